@@ -192,6 +192,7 @@ pub fn start<C: Containerizer>(node: &Node, options: AgentOptions<C>) -> Result<
         shell: None,
         exit: exit_sender,
     };
+    crate::edge::inspector::start(&api, &name)?;
     let (pid, shell) = shell::spawn(node, &name, machine, edge, move |install| {
         install.message::<AgentEvent>();
         install.message::<ExecutorCall>();

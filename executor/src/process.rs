@@ -151,6 +151,14 @@ pub(crate) fn kill_group(group: i32) {
     signal_group(group, Signal::SIGKILL);
 }
 
+/// Sends the signal that a framework message such as `signal SIGUSR1` names to a process group. Not in Mesos.
+pub(crate) fn forward_signal(group: i32, message: &[u8]) {
+    let name = str::from_utf8(message).ok().and_then(|text| text.strip_prefix("signal "));
+    if let Some(signal) = name.and_then(|name| name.parse().ok()) {
+        signal_group(group, signal);
+    }
+}
+
 fn signal_group(group: i32, signal: Signal) {
     match killpg(Pid::from_raw(group), signal) {
         Ok(()) | Err(Errno::ESRCH) => {}

@@ -13,6 +13,7 @@
 //! | `v0` | the older, read-only endpoints |
 //! | `statistics` | resource usage of containers |
 //! | `sandboxes` | serves sandboxes as files |
+//! | `inspector` | reads files and usage for the clients of a master |
 //! | `volumes` | creates and erases persistent volumes |
 //! | `access` | permissions of clients |
 
@@ -21,6 +22,7 @@ pub(crate) mod api;
 mod error_response;
 mod executor_api;
 pub(crate) mod executor_identity;
+pub(crate) mod inspector;
 pub(crate) mod limits;
 pub mod metrics;
 mod operator;

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// Maximum length of a URI in a message, in bytes.
 const MAX_MESSAGE_BYTES: usize = 512;
 const SHA256_FRAGMENT: &str = "#sha256=";
+const INLINE_PREFIX: &str = "data:;base64,";
+/// Maximum length of inline content in base64. It is passed in an environment variable, which Linux limits to 128 KiB.
+const MAX_INLINE_BYTES: usize = 96 << 10;
 /// Output files of the task in the sandbox, which a fetched file must not replace.
 pub(super) const TASK_OUTPUT_FILES: [&str; 2] = ["stdout", "stderr"];
 
@@ -20,6 +23,8 @@ pub(super) enum Source {
     Http(String),
     /// Absolute path on the agent's host.
     File(PathBuf),
+    /// Content of a `data:` URI, in base64. Not in Mesos.
+    Inline(String),
 }
 
 /// Treatment of a fetched file.
@@ -72,6 +77,7 @@ impl FetchItem {
         let source = parse_source(value, frameworks_home)?;
         let name = match &uri.output_file {
             Some(name) => name.clone(),
+            None if matches!(source, Source::Inline(_)) => String::new(),
             None => file_name(value)?.to_owned(),
         };
         let parts = name.split('/').filter(|part| !matches!(*part, "" | "."));
@@ -99,6 +105,12 @@ fn parse_checksum(sum: &str) -> Result<String, String> {
 }
 
 fn parse_source(value: &str, frameworks_home: Option<&Path>) -> Result<Source, String> {
+    if let Some(content) = value.strip_prefix(INLINE_PREFIX) {
+        return match content.len() <= MAX_INLINE_BYTES {
+            true => Ok(Source::Inline(content.to_owned())),
+            false => Err(format!("its content is longer than {MAX_INLINE_BYTES} bytes; use http or https")),
+        };
+    }
     let scheme = value.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest));
     match scheme {
         Some((scheme, rest)) if scheme == "file" => {
@@ -161,6 +173,7 @@ pub(super) fn redact(value: &str) -> String {
             let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
             format!("{scheme}://{host}{path}")
         }
+        None if value.starts_with(INLINE_PREFIX) => format!("{INLINE_PREFIX}..."),
         None => value.to_owned(),
     };
     if text.len() > MAX_MESSAGE_BYTES {

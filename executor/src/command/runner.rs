@@ -224,7 +224,8 @@ impl Runner {
                 }
             }
             Callback::Launch(_) => return self.reject(callback),
-            Callback::Registered { .. } | Callback::Kill { .. } | Callback::Message(_) => {}
+            Callback::Message(message) => process::forward_signal(task.process.pid, &message),
+            Callback::Registered { .. } | Callback::Kill { .. } => {}
         }
         self.driver.callback_returned();
     }

@@ -90,7 +90,7 @@ impl Master {
             }
         };
         match request {
-            OperatorRequest::Teardown { framework_id } => {
+            OperatorRequest::Teardown { framework_id } | OperatorRequest::KillTask { framework_id, .. } => {
                 let framework = self.frameworks.get(framework_id);
                 let object = framework.and_then(|framework| framework.info.principal.as_deref());
                 check(Action { kind: ActionKind::TeardownFramework, object })

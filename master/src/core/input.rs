@@ -6,7 +6,7 @@ use libactor::Pid;
 pub use libactor::RequestId;
 use protocol::access::Subject;
 use protocol::messages::{AgentCall, Call, SchedulerCall};
-use protocol::{AgentId, FrameworkId, ResourceChange, Role};
+use protocol::{AgentId, FrameworkId, KillPolicy, ResourceChange, Role, TaskId};
 
 use super::explain::Question;
 use crate::registry::{AgentNode, Drain, MachineId, MaintenanceWindow, Operation, Quota};
@@ -73,6 +73,8 @@ impl Ticket {
 pub enum OperatorRequest {
     /// Removes a framework: its tasks are killed, and its ID cannot subscribe again.
     Teardown { framework_id: FrameworkId },
+    /// Kills a task as its framework would. Without a kill policy, that of the task applies. Not in Mesos.
+    KillTask { framework_id: FrameworkId, task_id: TaskId, kill_policy: Option<KillPolicy> },
     /// Removes an agent for good: its tasks are lost, and it is rejected if it returns.
     MarkAgentGone { agent_id: AgentId },
     /// Stops offering an agent, and has it kill its tasks. `drain.drained` is false.

@@ -24,6 +24,10 @@ impl Master {
             OperatorRequest::Teardown { framework_id } => {
                 self.teardown_by_operator(turn, request_id, &framework_id);
             }
+            OperatorRequest::KillTask { framework_id, task_id, kill_policy } => {
+                let response = self.kill_by_operator(turn, &framework_id, task_id, kill_policy);
+                turn.respond(request_id, response);
+            }
             OperatorRequest::MarkAgentGone { agent_id } => self.mark_agent_gone(turn, request_id, &agent_id),
             OperatorRequest::DrainAgent { agent_id, drain } => {
                 self.drain_agent(turn, request_id, agent_id, drain);

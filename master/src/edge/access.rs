@@ -56,6 +56,7 @@ fn of_master(route: &str, reads: bool) -> Requirement {
         "/health" | "/version" | "/redirect" => Requirement::Nothing,
         "/flags" => Requirement::all(ActionKind::ViewFlags),
         "/files/browse" | "/files/read" | "/files/download" => Requirement::all(ActionKind::AccessMesosLog),
+        "/agents/usage" => Requirement::endpoint("/monitor/statistics"),
         "/files/debug" => Requirement::endpoint("/files/debug"),
         "/maintenance/schedule" if reads => Requirement::all(ActionKind::GetMaintenanceSchedule),
         "/maintenance/status" => Requirement::all(ActionKind::GetMaintenanceStatus),
@@ -66,6 +67,11 @@ fn of_master(route: &str, reads: bool) -> Requirement {
         | "/agents"
         | "/frameworks"
         | "/tasks"
+        | "/tasks/find"
+        | "/tasks/kill"
+        | "/sandbox/read"
+        | "/sandbox/browse"
+        | "/sandbox/download"
         | "/roles"
         | "/weights"
         | explain::PATH

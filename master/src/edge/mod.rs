@@ -10,6 +10,7 @@
 //! | [`tokens`] | tokens and revoked nodes |
 //! | [`secrets`], [`secret_values`] | secrets for tasks, and their encryption |
 //! | [`explain`] | answers why there are no offers |
+//! | [`task_search`], [`inspection`] | finds tasks, and reads their files and usage from agents |
 //! | [`changes`], [`weights`], [`quotas`] | older endpoints that change something |
 //! | [`routes`] | the routes of all endpoints |
 //! | [`access`], [`view_rights`], [`can_i`] | permissions of clients |
@@ -25,6 +26,7 @@ mod changes;
 pub(crate) mod events;
 mod explain;
 mod framework_metrics;
+mod inspection;
 pub(crate) mod leader;
 pub(crate) mod libprocess;
 mod limits;
@@ -47,6 +49,7 @@ pub(crate) mod secret_values;
 mod secrets;
 pub(crate) mod snapshot;
 pub(crate) mod streams;
+mod task_search;
 #[cfg(test)]
 mod test_cluster;
 mod tokens;

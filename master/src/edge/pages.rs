@@ -14,6 +14,7 @@ use protocol::{AgentId, FrameworkId, TaskId};
 
 use super::process_info::ProcessInfo;
 use super::snapshot::Snapshot;
+use super::task_search::{FoundTasks, TaskSearch};
 use super::view::View;
 use super::view_rights::ViewRights;
 use super::{operator, v0};
@@ -34,6 +35,7 @@ pub(crate) enum Page {
     Slaves,
     Frameworks,
     Tasks,
+    FoundTasks,
     Roles,
     /// The response to a call of the operator API.
     Operator(operator::Read, Format),
@@ -51,11 +53,20 @@ pub(crate) struct Filter {
     pub(crate) limit: usize,
     /// Whether the oldest task comes first.
     pub(crate) ascending: bool,
+    search: TaskSearch,
 }
 
 impl Default for Filter {
     fn default() -> Self {
-        Self { agent: None, framework: None, task: None, offset: 0, limit: DEFAULT_TASKS, ascending: false }
+        Self {
+            agent: None,
+            framework: None,
+            task: None,
+            offset: 0,
+            limit: DEFAULT_TASKS,
+            ascending: false,
+            search: TaskSearch::default(),
+        }
     }
 }
 
@@ -75,7 +86,13 @@ impl Filter {
             offset: number("offset").unwrap_or(ordinary.offset),
             limit: number("limit").unwrap_or(ordinary.limit),
             ascending: text("order") == Some("asc"),
+            search: ordinary.search,
         }
+    }
+
+    /// Returns the parameters of [`Page::FoundTasks`].
+    pub(crate) fn searching(search: TaskSearch) -> Self {
+        Self { search, ..Self::default() }
     }
 
     pub(crate) fn agent(&self, id: &AgentId) -> bool {
@@ -215,6 +232,7 @@ pub(crate) fn write_page(
         Page::Slaves => serde_json::to_writer(out, &v0::slaves::AgentsPage(snapshot, filter))?,
         Page::Frameworks => serde_json::to_writer(out, &v0::frameworks::FrameworksPage(snapshot, filter))?,
         Page::Tasks => serde_json::to_writer(out, &v0::tasks::TasksPage(snapshot, filter))?,
+        Page::FoundTasks => serde_json::to_writer(out, &FoundTasks(snapshot, &filter.search))?,
         Page::Roles => serde_json::to_writer(out, &v0::roles::RolesPage(snapshot))?,
         Page::Operator(read, format) => operator::write(out, snapshot, read, format)?,
     }

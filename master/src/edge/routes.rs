@@ -12,9 +12,11 @@ use protocol::wire::v1::master::call::Type;
 use super::access::subject;
 use super::pages::{Filter, Page};
 use super::process_info::FlagsPage;
+use super::task_search::TaskSearch;
 use super::view_rights::ViewRights;
 use super::{
-    Api, can_i, changes, explain, maintenance, operator, quotas, scheduler, secrets, tokens, weights,
+    Api, can_i, changes, explain, inspection, maintenance, operator, quotas, scheduler, secrets, tokens,
+    weights,
 };
 
 /// Pages with their help texts. Each is also served with the suffix `.json`, which old tools use.
@@ -56,6 +58,7 @@ where
     let mut routes = Routes { install, api };
     routes.apis();
     routes.pages();
+    routes.tasks();
     routes.fixed();
     routes.changes();
     routes.access();
@@ -110,6 +113,26 @@ where
                     std::future::ready(api.pages.respond(page, Filter::of(&request), rights))
                 });
             }
+        }
+    }
+
+    fn tasks(&mut self) {
+        let help = "tasks with their agents and frameworks. Parameters: name, framework, agent, all, limit";
+        self.serve(Handler::Leader, "/tasks/find", help, |api, request| {
+            let rights = ViewRights::of(&api.acls, &subject(&request));
+            std::future::ready(match TaskSearch::of(&request) {
+                Ok(search) => api.pages.respond(Page::FoundTasks, Filter::searching(search), rights),
+                Err(reason) => HttpResponse::bad_request(reason),
+            })
+        });
+        let help = "kills a task. Body: framework_id, task_id, grace_period_secs";
+        self.serve(Handler::Leader, "/tasks/kill", help, |api, request| async move {
+            changes::kill_task(&api, request).await
+        });
+        for (path, kind, help) in inspection::ENDPOINTS {
+            self.serve(Handler::Leader, path, help, move |api, request| {
+                inspection::respond(api, request, kind)
+            });
         }
     }
 

@@ -59,7 +59,7 @@ const OPEN: [&str; 8] = [
 ];
 
 /// Endpoints that filter their content, or whose calls are checked one by one.
-const FILTERED: [&str; 17] = [
+const FILTERED: [&str; 18] = [
     "/masters/status",
     "/master/api/v1",
     "/master/can-i",
@@ -75,6 +75,7 @@ const FILTERED: [&str; 17] = [
     "/master/frameworks.json",
     "/master/tasks",
     "/master/tasks.json",
+    "/master/tasks/find",
     "/master/roles",
     "/master/roles.json",
 ];

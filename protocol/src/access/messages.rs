@@ -35,6 +35,7 @@ const SENDERS: &[(&str, Senders)] = &[
     ("meseta.access.Watch", Senders::Role(AGENT)),
     ("meseta.agent.Event", Senders::Role(MASTER)),
     ("meseta.agent.Call", Senders::Role(AGENT)),
+    ("meseta.agent.Inspect", Senders::Role(MASTER)),
     ("meseta.scheduler.Event", Senders::Role(MASTER)),
     ("meseta.scheduler.Call", Senders::Schedulers),
     ("meseta.executor.Event", Senders::Role(AGENT)),
@@ -66,6 +67,7 @@ mod tests {
         for (message, expected) in [
             ("meseta.master.Parcel", "master"),
             ("meseta.agent.Event", "master"),
+            ("meseta.agent.Inspect", "master"),
             ("meseta.agent.Call", "agent"),
             ("meseta.scheduler.Call", "admin operator framework"),
             ("meseta.executor.Call", "executor"),

@@ -28,6 +28,8 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use base64::prelude::BASE64_STANDARD;
+use base64::read::DecoderReader;
 use nix::fcntl::OFlag;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::stat::{Mode, umask};
@@ -177,6 +179,9 @@ fn open(job: &Job) -> Result<Box<dyn Read>, ProcessError> {
     match &job.source {
         None => Ok(Box::new(clone_descriptor(io::stdin().as_fd())?)),
         Some(Source::Http(url)) => download::open(url, job.limits.stall_timeout),
+        Some(Source::Inline(text)) => {
+            Ok(Box::new(DecoderReader::new(io::Cursor::new(text.clone()), &BASE64_STANDARD)))
+        }
         Some(Source::File(path)) => Ok(Box::new(open_file(path)?)),
     }
 }

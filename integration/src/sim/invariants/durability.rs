@@ -82,6 +82,7 @@ impl RegistryDurability {
                 self.drains.insert(agent_id.clone(), drain.clone());
             }
             OperatorRequest::Teardown { .. }
+            | OperatorRequest::KillTask { .. }
             | OperatorRequest::UpdateQuotas { .. }
             | OperatorRequest::ChangeResources { .. }
             | OperatorRequest::UpdateSchedule { .. }

@@ -4,7 +4,7 @@ use protocol::messages::AgentEvent;
 use protocol::{AgentId, FrameworkId, KillPolicy, TaskId, Uuid};
 
 use crate::core::turn::Turn;
-use crate::core::{Change, Master};
+use crate::core::{Change, Master, RejectionKind, Response};
 
 impl Master {
     /// Forwards a kill to the task's agent. If the task is unknown, the framework receives its state, as in a
@@ -31,6 +31,34 @@ impl Master {
             return;
         }
         self.kill_task(turn, framework_id, task_id, kill_policy);
+    }
+
+    /// Kills a task for an operator. The framework receives the status updates, and may launch the task again.
+    pub(in crate::core) fn kill_by_operator(
+        &mut self,
+        turn: &mut Turn<'_>,
+        framework_id: &FrameworkId,
+        task_id: TaskId,
+        kill_policy: Option<KillPolicy>,
+    ) -> Response {
+        let task = self.frameworks.get(framework_id).and_then(|framework| {
+            let record = framework.tasks.get(&task_id).or_else(|| framework.unreachable.get(&task_id));
+            let task = record.map(|record| &record.task).or_else(|| framework.completed.get(&task_id))?;
+            Some((task.state, framework.tasks.contains_key(&task_id)))
+        });
+        let (kind, reason) = match task {
+            None => (RejectionKind::Unknown, format!("Framework {framework_id} has no task {task_id}")),
+            Some((state, _)) if state.is_terminal() => {
+                (RejectionKind::Conflict, format!("The task has ended with {state}"))
+            }
+            Some((_, false)) => (RejectionKind::Conflict, "The agent of the task is unreachable".to_owned()),
+            Some((_, true)) => {
+                tracing::info!(%framework_id, %task_id, "task killed by operator");
+                self.kill_task(turn, framework_id, task_id, kill_policy);
+                return Response::Accepted;
+            }
+        };
+        Response::Rejected(kind, reason)
     }
 
     /// Sends a kill to the agent of a task, now or when it is connected again.

@@ -1,0 +1,131 @@
+//! Answers the reads that a master makes for its clients: files in sandboxes, and resource usage.
+//!
+//! Sandboxes are found in the work directory, so that they can be read until they are removed, also when the agent has restarted
+//! or no longer lists their executors.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use libactor::files::{FileInfo, Files, FilesError};
+use libactor::http::{HttpBody, HttpResponse, StatusCode};
+use libactor::{Reply, SpawnError, actor, message};
+use protocol::access::{Requirement, Subject};
+use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
+use serde::Serialize;
+use serde_json::json;
+use tokio::sync::Semaphore;
+
+use super::access::{self, ViewRights};
+use super::api::Api;
+use super::error_response::ErrorResponse;
+use super::sandboxes;
+use super::statistics::{Container, containers};
+
+/// Maximum number of inspections in progress; further ones are rejected. Each may occupy a thread.
+const MAX_INSPECTIONS: usize = 32;
+
+#[message(reply = InspectionResult, name = "meseta.agent.Inspect")]
+struct Inspect(Inspection);
+
+struct Inspector {
+    api: Arc<Api>,
+    permits: Arc<Semaphore>,
+}
+
+/// Starts the inspector beside the agent's actor with this name.
+pub(crate) fn start(api: &Arc<Api>, agent: &str) -> Result<(), SpawnError> {
+    let inspector = Inspector { api: api.clone(), permits: Arc::new(Semaphore::new(MAX_INSPECTIONS)) };
+    api.node.spawn_local(&inspector_name(agent), inspector).map(drop)
+}
+
+#[actor]
+impl Inspector {
+    fn inspect(&mut self, Inspect(inspection): Inspect, reply: Reply<InspectionResult>) {
+        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
+            return reply.send(failure(ErrorResponse::unavailable()));
+        };
+        let api = self.api.clone();
+        tokio::spawn(async move {
+            reply.send(answer(&api, inspection).await.unwrap_or_else(failure));
+            drop(permit);
+        });
+    }
+}
+
+async fn answer(api: &Api, inspection: Inspection) -> Result<InspectionResult, ErrorResponse> {
+    let subject = Subject::new(&inspection.role, inspection.principal.as_deref());
+    let (size, body) = match inspection.target {
+        InspectionTarget::File { location, offset, length } => {
+            let (files, path) = open(api, &subject, &location).await?;
+            let part = files.read(&path, offset, length).await?;
+            (part.size, part.data)
+        }
+        InspectionTarget::Directory(location) => {
+            let (files, path) = open(api, &subject, &location).await?;
+            let entries = files.browse(&path).await?;
+            (0, blocking(move || encode(&entries.iter().map(entry).collect::<Vec<_>>())).await?)
+        }
+        InspectionTarget::Usage => {
+            access::check(&api.acls, &subject, Requirement::endpoint("/monitor/statistics"))?;
+            let snapshot = ViewRights::new(&api.acls, subject).containers(api.snapshot().await?);
+            let (usage, now) = (api.statistics.measure(&snapshot).await, api.node.clock().now());
+            let render = move || {
+                let containers = containers(&snapshot, &usage, now);
+                encode(&containers.iter().map(Container::statistics_entry).collect::<Vec<_>>())
+            };
+            (0, blocking(render).await?)
+        }
+    };
+    Ok(InspectionResult { status: StatusCode::OK.as_u16(), size, body })
+}
+
+/// Returns the files of a sandbox that a subject may read, and the path of a location among them.
+async fn open(
+    api: &Api,
+    subject: &Subject,
+    location: &SandboxLocation,
+) -> Result<(Files, String), ErrorResponse> {
+    let SandboxLocation { agent_id, framework_id, executor_id, container_id, path } = location;
+    let run = container_id.as_ref().map_or("latest", |id| id.as_str());
+    let names = [agent_id.as_str(), framework_id.as_str(), executor_id.as_str(), run];
+    if let Some(name) = names.iter().find(|name| matches!(**name, "" | "." | "..") || name.contains('/')) {
+        return Err(ErrorResponse::bad_request(format!("'{name}' is not a valid ID")));
+    }
+    let sandbox = format!("slaves/{agent_id}/frameworks/{framework_id}/executors/{executor_id}/runs/{run}");
+    access::check_file(api, subject, &sandbox).await?;
+    let directory = api.work_dir.join(sandbox);
+    let attach = move || {
+        let files = sandboxes::files(None);
+        let missing = |error| {
+            tracing::debug!(%error, "cannot open a sandbox");
+            ErrorResponse::new(StatusCode::GONE, "The sandbox was removed, or has not been created")
+        };
+        files.attach("/sandbox", directory).map_err(missing)?;
+        Ok(files)
+    };
+    Ok((blocking(attach).await?, format!("/sandbox/{path}")))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ErrorResponse> + Send + 'static,
+) -> Result<T, ErrorResponse> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| ErrorResponse::unavailable())?
+}
+
+fn entry(info: &FileInfo) -> serde_json::Value {
+    let (name, mtime) = (info.path.rsplit('/').next(), info.mtime.div_euclid(1_000_000_000));
+    json!({ "name": name, "size": info.size, "mtime": mtime, "mode": info.mode_text() })
+}
+
+fn encode(value: &impl Serialize) -> Result<Bytes, ErrorResponse> {
+    Ok(serde_json::to_vec(value).map_err(|error| FilesError::Failed(error.to_string()))?.into())
+}
+
+fn failure(error: ErrorResponse) -> InspectionResult {
+    let HttpResponse { status, body, .. } = error.into();
+    let body = match body {
+        HttpBody::Full(text) if !text.is_empty() => text,
+        _ => FilesError::NotFound.to_string().into(),
+    };
+    InspectionResult { status: status.as_u16(), size: 0, body }
+}

@@ -1,0 +1,66 @@
+//! Reads that a master makes on an agent for one of its clients, who may be unable to reach the agent.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::{AgentId, ContainerId, ExecutorId, FrameworkId};
+
+/// Returns the name of the actor that answers inspections for the agent's actor with this name.
+pub fn inspector_name(agent: &str) -> String {
+    format!("{agent}-inspector")
+}
+
+/// A read for a client of the master. The agent applies its own ACLs to this client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inspection {
+    /// Role of the client's login.
+    pub role: String,
+    /// Principal of the client's login. Absent for administrators on the host of the master.
+    pub principal: Option<String>,
+    /// The data that the client has requested.
+    pub target: InspectionTarget,
+}
+
+/// The data that an [`Inspection`] reads.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InspectionTarget {
+    /// A part of a file.
+    File {
+        /// Location of the file.
+        location: SandboxLocation,
+        /// Start of the part, in bytes. Absent: only the size of the file is needed.
+        offset: Option<u64>,
+        /// Maximum length of the part, in bytes. Absent: as much as the agent reads at once.
+        length: Option<u64>,
+    },
+    /// The entries of a directory, as JSON.
+    Directory(SandboxLocation),
+    /// The resource usage of all containers, as JSON.
+    Usage,
+}
+
+/// A path in the sandbox of an executor, which may have terminated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SandboxLocation {
+    /// The agent that has launched the executor.
+    pub agent_id: AgentId,
+    /// The framework of the executor.
+    pub framework_id: FrameworkId,
+    /// The executor that owns the sandbox.
+    pub executor_id: ExecutorId,
+    /// The run of the executor. Absent: the latest one.
+    pub container_id: Option<ContainerId>,
+    /// Path relative to the sandbox.
+    pub path: String,
+}
+
+/// The response to an [`Inspection`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InspectionResult {
+    /// HTTP status for the client.
+    pub status: u16,
+    /// Size of the whole file in bytes, or zero if no file was read.
+    pub size: u64,
+    /// The data, or the reason of a failure.
+    pub body: Bytes,
+}
