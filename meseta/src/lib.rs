@@ -1,19 +1,24 @@
 //! Meseta, a cluster manager: master, agent, local cluster and command line in one binary.
 //!
 //! The first argument selects a command. The command loads and checks its flags, runs, and returns the exit
-//! code of the process. If it can't start, it prints one line that says why, changes nothing and exits with 1.
+//! code of the process. If it can't start, it prints one line that says why, and changes nothing.
 
 #![allow(unreachable_pub, reason = "in a program, `pub` marks what a module offers to the others")]
 
 mod bench;
 mod commands;
+mod contexts;
+mod exit;
 mod flags;
 mod logging;
 mod master_client;
 mod memory;
+mod output;
 mod run;
 mod runtime;
 mod security;
+mod tasks;
+mod tui;
 mod version;
 mod work_dir;
 
@@ -38,25 +43,22 @@ pub fn main(plugins: Plugins) -> ExitCode {
     PLUGINS.get_or_init(|| plugins);
     let arguments: Vec<String> =
         std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect();
-    let (name, arguments) = match arguments.split_first() {
-        Some((name, arguments)) => (name.as_str(), arguments),
-        None => ("help", &[][..]),
+    let (command, arguments) = match commands::grammar::resolve(arguments) {
+        Ok(resolved) => resolved,
+        Err(problem) => {
+            commands::print_error("", &problem);
+            return ExitCode::from(exit::USAGE);
+        }
     };
-    let name = match name {
-        "--help" | "-h" => "help",
-        "--version" | "-V" => "version",
-        "slave" => "agent",
-        name => name,
-    };
-    let Some(command) = commands::find(name) else {
-        commands::print_error("", &format!("unknown command '{name}'; 'meseta help' lists all commands"));
-        return ExitCode::FAILURE;
-    };
-    if arguments.iter().take_while(|argument| *argument != "--").any(|argument| argument == "--help") {
+    let (name, arguments) = (command.name, &arguments[..]);
+    let own = commands::grammar::own_arguments(command, arguments);
+    if own.iter().any(|argument| argument == "--help" || argument == "-h") {
         commands::print(&commands::help::page(command));
         return ExitCode::SUCCESS;
     }
-    if arguments.iter().take_while(|argument| *argument != "--").any(|argument| argument == "--version") {
+    if own.iter().any(|argument| argument == "--version")
+        && commands::grammar::flag_named(command, "version").is_none()
+    {
         return commands::print_version();
     }
     if matches!(name, "agent" | "master")
@@ -71,7 +73,9 @@ pub fn main(plugins: Plugins) -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             commands::print_error(command.name, &error.to_string());
-            ExitCode::FAILURE
+            // Source: Mesos, whose daemons exit with 1 if they cannot start.
+            let is_daemon = matches!(name, "agent" | "master" | "local");
+            ExitCode::from(if is_daemon { exit::FAILED } else { exit::status_of(&error) })
         }
     }
 }

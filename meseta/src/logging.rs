@@ -140,6 +140,12 @@ pub fn start(config: &LogConfig, component: &str) -> Result<LogControl, LogError
     Ok(LogControl { handle, initial: directives, file })
 }
 
+/// Checks a value of `--logging_level`.
+pub fn check_level(level: &str) -> Result<(), LogError> {
+    let targets = parse_level(level).and_then(|directives| directives.parse::<Targets>().ok());
+    targets.map(drop).ok_or_else(|| LogError::Level { level: level.to_owned() })
+}
+
 /// Returns the path of a component's log file.
 pub fn log_file(directory: &Path, component: &str) -> PathBuf {
     directory.join(format!("{component}.log"))

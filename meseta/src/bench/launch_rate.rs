@@ -223,6 +223,7 @@ impl BenchCluster {
             resources: "cpus:0.1;mem:32".parse()?,
             role: Role::default(),
             instances: tasks,
+            timeout: None,
             kill_policy: KillPolicy::default(),
         };
         let (scheduler, job) = JobScheduler::new(spec);

@@ -1,15 +1,16 @@
 //! `meseta auth`: explains who may do what.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json;
 
-use super::shared_flags::{CLIENT_LOGGING, MASTER_FLAG};
-use super::{Command, CommandError, daemon, master_addresses, print};
+use super::leader::{CONNECTION_FLAGS, client};
+use super::shared_flags::CLIENT_LOGGING;
+use super::{Command, CommandError, daemon, print};
+use crate::exit::usage;
 use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
-use crate::master_client::{MasterClient, Request};
+use crate::master_client::Request;
 use crate::runtime;
 
 pub const COMMAND: Command = Command {
@@ -37,12 +38,9 @@ const FLAGS: &[FlagGroup] = &[
             ),
         ],
     },
-    FlagGroup { title: "Cluster", flags: &[MASTER_FLAG] },
+    CONNECTION_FLAGS,
     CLIENT_LOGGING,
 ];
-
-/// Time for which the leader is searched.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Response of the master.
 #[derive(Debug, Deserialize)]
@@ -57,16 +55,17 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let (action, object) = match arguments[..] {
         ["can-i", action] => (action, None),
         ["can-i", action, object] => (action, Some(object)),
-        _ => return Err("expected 'can-i ACTION [OBJECT]', such as 'can-i run_tasks root --as=alice'".into()),
+        _ => {
+            return Err(usage("expected 'can-i ACTION [OBJECT]', such as 'can-i run_tasks root --as=alice'"));
+        }
     };
     let (principal, role) = (flags.text("as"), flags.text("role"));
     let body =
         json!({ "action": action, "object": object, "principal": principal, "role": role }).to_string();
-    let addresses = master_addresses(&flags, "master")?;
+    let mut client = client(&flags)?;
     daemon::start_log(&flags, "auth", "ERROR")?;
     let request = Request::Post { path: "/can-i", body };
-    let response =
-        runtime::block_on(async { MasterClient::new(addresses, LEADER_TIMEOUT).ask_leader(&request).await })?;
+    let response = runtime::block_on(client.ask_leader(&request))?;
     if response.status != 200 {
         return Err(response.body.into());
     }

@@ -312,6 +312,7 @@ async fn run_task(
         role: Role::default(),
         instances: 1,
         kill_policy: KillPolicy::default(),
+        timeout: None,
     };
     let (scheduler, job) = JobScheduler::new(spec);
     let address = cluster.master.address().to_string();

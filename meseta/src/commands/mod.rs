@@ -1,28 +1,45 @@
 //! The commands of the program, one file or folder each.
 
 mod agent;
-mod agents;
+pub mod agents;
 mod auth;
 mod bench;
+mod completion;
+mod config;
+mod context;
+mod cp;
 pub mod daemon;
 mod environment;
 mod fetch;
+pub mod framework;
+pub mod grammar;
 pub mod help;
 mod inspect_journal;
+mod kill;
 mod launch;
-mod leader;
+pub mod leader;
 mod local;
+mod logs;
+mod maintenance;
+mod man;
 pub mod master;
 mod masters;
 mod mesos_flags;
 mod node;
+mod offer;
+mod ps;
 mod quota;
+pub mod role;
 mod run;
+mod run_options;
 mod secret;
 mod security_flags;
 mod shared_flags;
 mod table;
+mod task;
 mod token;
+mod top;
+mod tui;
 mod version;
 mod why;
 mod zookeeper;
@@ -31,6 +48,7 @@ use std::error::Error;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+use crate::contexts::{self, Contexts};
 use crate::flags::{FlagError, FlagGroup, Flags};
 
 pub use self::agent::start as start_agent;
@@ -55,10 +73,26 @@ pub struct Command {
     pub run: fn(&[String]) -> Result<ExitCode, CommandError>,
 }
 
-/// All commands, in the order of `meseta help`.
+/// All commands. Each one that is not hidden also has a page in `help/pages.rs`.
 pub const COMMANDS: &[&Command] = &[
     &local::COMMAND,
     &run::COMMAND,
+    &ps::COMMAND,
+    &logs::COMMAND,
+    &kill::COMMAND,
+    &cp::COMMAND,
+    &top::COMMAND,
+    &tui::COMMAND,
+    &task::COMMAND,
+    &framework::COMMAND,
+    &role::COMMAND,
+    &offer::COMMAND,
+    &maintenance::COMMAND,
+    &context::COMMAND,
+    &config::COMMAND,
+    &completion::COMMAND,
+    &man::COMMAND,
+    &completion::CANDIDATES,
     &master::COMMAND,
     &agent::COMMAND,
     &masters::COMMAND,
@@ -100,11 +134,43 @@ pub fn print_progress(command: &str, progress: &str) {
     let _ = io::stderr().lock().write_all(format!("meseta {command}: {}\n", printable(progress)).as_bytes());
 }
 
+/// Returns the masters that a flag names. Without `--master`, they are those of a context, whose login is used from now on, or
+/// those of this host.
+///
+/// # Errors
+/// An address is invalid, or the context does not exist.
+fn master_addresses(flags: &Flags, name: &'static str) -> Result<Vec<String>, CommandError> {
+    let is_named = match flags.text("context") {
+        Some(_) => flags.origin(name) == Some("command line"),
+        None => flags.is_set(name),
+    };
+    let named = (is_named || name != "master").then(|| parse_masters(flags, name)).transpose()?;
+    if let (Some(masters), None) = (&named, flags.text("context")) {
+        return Ok(masters.clone());
+    }
+    let contexts = Contexts::load()?;
+    let Some(selected) = flags.text("context").map(Into::into).or_else(|| contexts.selected()) else {
+        return contexts::local::masters();
+    };
+    let context = contexts.get(&selected)?;
+    if let Some(token) = &context.token
+        && std::env::var_os("MESETA_TOKEN").is_none_or(|token| token.is_empty())
+    {
+        crate::master_client::use_token(token);
+    }
+    Ok(named.unwrap_or_else(|| context.masters.clone()))
+}
+
+/// Returns the masters in the configuration of this host's agent, if this user can read one.
+pub fn configured_masters() -> Option<Vec<String>> {
+    parse_masters(&agent::load_flags(&[]).ok()?, "master").ok()
+}
+
 /// Parses a flag that names masters, as `host:port` separated by commas.
 ///
 /// # Errors
 /// The flag is missing, or an address is invalid.
-fn master_addresses(flags: &Flags, name: &'static str) -> Result<Vec<String>, FlagError> {
+fn parse_masters(flags: &Flags, name: &'static str) -> Result<Vec<String>, FlagError> {
     let invalid = || flags.invalid(name, "expected HOST:PORT, or several separated by commas");
     if let Some(advice) = zookeeper::master_advice(flags.required(name)?) {
         return Err(flags.invalid(name, advice));

@@ -4,9 +4,10 @@ use std::process::ExitCode;
 
 use serde_json::json;
 
-use super::leader::{client, post};
-use super::shared_flags::{CLIENT_LOGGING, LEADER_TIMEOUT_FLAG, MASTER_FLAG};
+use super::leader::{CONNECTION_FLAGS, client, post};
+use super::shared_flags::CLIENT_LOGGING;
 use super::{Command, CommandError, daemon, print};
+use crate::exit::usage;
 use crate::flags::{FlagGroup, FlagSources, Flags, Positional};
 use crate::runtime;
 
@@ -20,14 +21,13 @@ pub const COMMAND: Command = Command {
     run,
 };
 
-const FLAGS: &[FlagGroup] =
-    &[FlagGroup { title: "Cluster", flags: &[MASTER_FLAG, LEADER_TIMEOUT_FLAG] }, CLIENT_LOGGING];
+const FLAGS: &[FlagGroup] = &[CONNECTION_FLAGS, CLIENT_LOGGING];
 
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags = Flags::load("node", FLAGS, Positional::Anywhere, arguments, &FlagSources::of_process())?;
     let names = match flags.arguments.split_first() {
         Some((action, names)) if action == "revoke" && !names.is_empty() => names,
-        _ => return Err("expected 'meseta node revoke NAME...'".into()),
+        _ => return Err(usage("expected 'meseta node revoke NAME...'")),
     };
     let mut client = client(&flags)?;
     daemon::start_log(&flags, "node", "ERROR")?;

@@ -8,9 +8,11 @@ use serde_json::{Map, Value, json};
 
 use super::leader::{CLUSTER_FLAGS, client, get, post};
 use super::shared_flags::CLIENT_LOGGING;
-use super::table::format_table;
 use super::{Command, CommandError, daemon, print};
+use crate::exit::usage;
 use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
+use crate::output::units::{cell, items};
+use crate::output::{self, LIST_FLAGS, Listing};
 use crate::runtime;
 
 pub const COMMAND: Command = Command {
@@ -45,6 +47,7 @@ const FLAGS: &[FlagGroup] = &[
                 .default_value("false"),
         ],
     },
+    LIST_FLAGS,
     CLIENT_LOGGING,
 ];
 
@@ -57,21 +60,20 @@ enum QuotaAction {
 
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags = Flags::load("quota", FLAGS, Positional::Anywhere, arguments, &FlagSources::of_process())?;
-    let action = parse(&flags)?;
+    let action = parse(&flags).map_err(usage)?;
     let mut client = client(&flags)?;
     daemon::start_log(&flags, "quota", "ERROR")?;
     runtime::block_on(async {
         if let QuotaAction::Update(call) = action {
+            output::reject_flags(&flags, LIST_FLAGS, "list")?;
             post(&mut client, "/api/v1", &call, "cannot change the quota").await?;
             print("the quota is changed\n");
             return Ok(ExitCode::SUCCESS);
         }
-        let roles = get(&mut client, "/roles", "cannot list the quotas").await?;
-        let roles = roles["roles"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let set = |quota: &&Value| ["guarantee", "limit"].iter().any(|kind| quota[kind] != json!({}));
-        let quotas: Vec<&Value> = roles.iter().map(|role| &role["quota"]).filter(set).collect();
-        print(&if flags.switch("json") { format!("{:#}\n", json!(quotas)) } else { table(&quotas) });
-        Ok(ExitCode::SUCCESS)
+        output::show(&flags, async || {
+            Ok(listing(&get(&mut client, "/roles", "cannot list the quotas").await?))
+        })
+        .await
     })
 }
 
@@ -117,18 +119,14 @@ fn amounts(flags: &Flags, name: &'static str) -> Result<Map<String, Value>, Comm
     Ok(names.into_iter().map(amount).collect())
 }
 
-fn table(quotas: &[&Value]) -> String {
-    let mut rows = vec![["ROLE", "GUARANTEE", "LIMIT", "USED"].map(ToOwned::to_owned).to_vec()];
-    let text = |amounts: &Value| {
-        let amounts = amounts.as_object().into_iter().flatten();
-        let all: Vec<String> = amounts.map(|(name, amount)| format!("{name}:{amount}")).collect();
-        if all.is_empty() { "-".to_owned() } else { all.join(";") }
-    };
-    rows.extend(quotas.iter().map(|quota| {
-        let role = quota["role"].as_str().unwrap_or_default().to_owned();
-        vec![role, text(&quota["guarantee"]), text(&quota["limit"]), text(&quota["consumed"])]
-    }));
-    format_table(&rows)
+fn listing(page: &Value) -> Listing {
+    let mut listing = Listing::new(&["ROLE", "GUARANTEE", "LIMIT", "USED"], &[]);
+    let is_set = |quota: &&Value| ["guarantee", "limit"].iter().any(|kind| quota[kind] != json!({}));
+    for quota in items(&page["roles"]).iter().map(|role| &role["quota"]).filter(is_set) {
+        listing
+            .push(["role", "guarantee", "limit", "consumed"].map(|name| cell(&quota[name])), quota.clone());
+    }
+    listing
 }
 
 #[cfg(test)]

@@ -5,19 +5,18 @@ use std::time::Duration;
 
 use nix::unistd::{Uid, User};
 use protocol::wire::v1::{ContainerInfo, Secret, Volume, container_info, secret, volume};
-use protocol::{Capability, CommandInfo, FrameworkInfo, KillPolicy, Resources, Role};
+use protocol::{Capability, CommandInfo, FrameworkInfo, KillPolicy, Role};
 use scheduler_driver::SchedulerDriver;
 
-use super::shared_flags::{LOG_DIR_FLAG, MASTERS_FLAG, QUIET_FLAG};
-use super::{Command, CommandError, daemon, environment, master_addresses, print_error};
+use super::shared_flags::{CONTEXT_FLAG, LOG_DIR_FLAG, MASTER_FLAG, QUIET_FLAG};
+use super::{Command, CommandError, daemon, environment, master_addresses, print_error, run_options};
 use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, FlagSources, Flags, Positional};
-use crate::logging::LogError;
 use crate::run::{JobOptions, JobScheduler, JobSignals, JobSpec, Reporter, exit_status, run_job};
-use crate::runtime;
+use crate::{exit, master_client, runtime};
 
 pub const COMMAND: Command = Command {
     name: "run",
-    synopsis: "--master=HOST:PORT[,HOST:PORT...] [flags] (--command=TEXT | [--] PROGRAM [ARGUMENT...])",
+    synopsis: "[flags] (--command=TEXT | [--] PROGRAM [ARGUMENT...])",
     actions: &[],
     summary: "run a command as a task on a cluster, and exit with its status",
     flags: FLAGS,
@@ -29,7 +28,6 @@ const FLAGS: &[FlagGroup] = &[
     FlagGroup {
         title: "Task",
         flags: &[
-            MASTERS_FLAG,
             Flag::new(
                 "command",
                 FlagKind::Text("TEXT"),
@@ -47,7 +45,9 @@ const FLAGS: &[FlagGroup] = &[
                 FlagKind::Text("NAME=VALUE,..."),
                 "Environment variables for the task; also as a JSON object",
             )
-            .aliases(&["environment"]),
+            .aliases(&["environment"])
+            .short('e')
+            .repeatable(),
             Flag::new(
                 "secret_env",
                 FlagKind::Text("NAME=SECRET,..."),
@@ -74,9 +74,12 @@ const FLAGS: &[FlagGroup] = &[
             .default_value("3secs"),
         ],
     },
+    run_options::FLAGS,
     FlagGroup {
         title: "Connection",
         flags: &[
+            MASTER_FLAG,
+            CONTEXT_FLAG,
             Flag::new(
                 "master_timeout",
                 FlagKind::Duration,
@@ -99,7 +102,7 @@ const FLAGS: &[FlagGroup] = &[
                 FlagKind::Text("LEVEL"),
                 "Log level, as for a master (default: WARNING)",
             ),
-            Flag { help: "Print only the output of the task, and errors", ..QUIET_FLAG },
+            Flag { help: "Print only the output of the task, and errors", ..QUIET_FLAG.short('q') },
             LOG_DIR_FLAG,
         ],
     },
@@ -123,9 +126,11 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     // Scripts must be able to tell a wrong command line from a task that has failed with status 1.
     Ok(try_run(arguments).unwrap_or_else(|error| {
         print_error(COMMAND.name, &error.to_string());
-        let is_usage = error.is::<FlagError>() || error.is::<UsageError>() || error.is::<LogError>();
-        let status = if is_usage { exit_status::USAGE } else { exit_status::INTERNAL };
-        ExitCode::from(u8::try_from(status).unwrap_or(1))
+        ExitCode::from(match exit::status_of(&error) {
+            _ if error.is::<UsageError>() => exit::USAGE,
+            exit::FAILED => exit_status::INTERNAL as u8,
+            status => status,
+        })
     }))
 }
 
@@ -136,14 +141,16 @@ struct UsageError(String);
 
 fn try_run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags = Flags::load("run", FLAGS, Positional::Trailing, arguments, &FlagSources::of_process())?;
-    let masters = master_addresses(&flags, "master")?;
     let spec = job_spec(&flags)?;
+    let masters = master_addresses(&flags, "master")?;
     let framework = framework_info(&flags, &spec)?;
     daemon::start_log(&flags, "run", daemon::JOB_LOG_LEVEL)?;
     let (scheduler, job) = JobScheduler::new(spec);
-    let driver = SchedulerDriver::builder(scheduler, framework, &masters.join(","))
-        .build()
-        .map_err(|error| flags.invalid("master", error.to_string()))?;
+    let mut builder = SchedulerDriver::builder(scheduler, framework, &masters.join(","));
+    if let Some(token) = master_client::token()? {
+        builder = builder.token(token.clone());
+    }
+    let driver = builder.build().map_err(|error| flags.invalid("master", error.to_string()))?;
     let options = JobOptions {
         masters,
         master_timeout: flags.duration("master_timeout").unwrap_or(Duration::MAX),
@@ -188,13 +195,14 @@ fn job_spec(flags: &Flags) -> Result<JobSpec, CommandError> {
     };
     protocol::validate::task_id(&name.as_str().into())
         .map_err(|invalid| flags.invalid("name", invalid.to_string()))?;
-    let resources = Resources::parse(flags.text("resources").unwrap_or_default())?;
+    let resources = run_options::resources(flags)?;
     let mut command = environment::parse_variables(flags, "env")?
         .into_iter()
         .fold(command, |command, (name, value)| command.env(name, value));
     command = environment::parse_variables(flags, "secret_env")?
         .into_iter()
         .fold(command, |command, (name, secret)| command.secret_env(name, secret));
+    run_options::refine(flags, &mut command)?;
     command.user = flags.text("user").map(Into::into);
     let grace_period = flags.duration("kill_grace_period").unwrap_or(Duration::from_secs(3));
     let role = Role::from(flags.text("role").unwrap_or(Role::DEFAULT));
@@ -207,6 +215,7 @@ fn job_spec(flags: &Flags) -> Result<JobSpec, CommandError> {
         role,
         instances,
         kill_policy: KillPolicy { grace_period: Some(grace_period) },
+        timeout: flags.duration("timeout"),
     })
 }
 

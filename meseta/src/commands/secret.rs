@@ -7,9 +7,11 @@ use serde_json::{Value, json};
 
 use super::leader::{CLUSTER_FLAGS, client, get, post};
 use super::shared_flags::CLIENT_LOGGING;
-use super::table::format_table;
 use super::{Command, CommandError, daemon, print, print_progress};
+use crate::exit::usage;
 use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
+use crate::output::units::{cell, items};
+use crate::output::{self, LIST_FLAGS, Listing};
 use crate::runtime;
 
 pub const COMMAND: Command = Command {
@@ -18,7 +20,7 @@ pub const COMMAND: Command = Command {
     actions: &[
         ("list", "List the secrets, without their values; this is the default"),
         ("set NAME", "Store a value from standard input, without the newline at its end"),
-        ("rm NAME...", "Remove secrets; running tasks keep their values"),
+        ("rm SECRET...", "Remove secrets; running tasks keep their values"),
     ],
     summary: "list, set or remove the secrets of tasks",
     flags: FLAGS,
@@ -36,6 +38,7 @@ const FLAGS: &[FlagGroup] = &[
             "Principals of the frameworks that may use the secret (default: as before, or only administrators)",
         )],
     },
+    LIST_FLAGS,
     CLIENT_LOGGING,
 ];
 
@@ -57,14 +60,19 @@ enum SecretAction {
 
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags = Flags::load("secret", FLAGS, Positional::Anywhere, arguments, &FlagSources::of_process())?;
-    let action = parse(&flags)?;
+    let action = parse(&flags).map_err(usage)?;
+    if action != SecretAction::List {
+        output::reject_flags(&flags, LIST_FLAGS, "list")?;
+    }
     let mut client = client(&flags)?;
     daemon::start_log(&flags, "secret", "ERROR")?;
     runtime::block_on(async {
         match action {
             SecretAction::List => {
-                let secrets = get(&mut client, "/secrets", "cannot list the secrets").await?;
-                print(&if flags.switch("json") { format!("{secrets:#}\n") } else { table(&secrets) });
+                return output::show(&flags, async || {
+                    Ok(listing(&get(&mut client, "/secrets", "cannot list the secrets").await?))
+                })
+                .await;
             }
             SecretAction::Set { name, principals } => {
                 let mut body = json!({ "name": name, "value": read_value()? });
@@ -131,17 +139,13 @@ fn parse(flags: &Flags) -> Result<SecretAction, CommandError> {
 }
 
 /// Formats the secrets of a master's response.
-fn table(response: &Value) -> String {
-    let mut rows = vec![["NAME", "VERSION", "PRINCIPALS"].map(ToOwned::to_owned).to_vec()];
-    let secrets = response["secrets"].as_array().map(Vec::as_slice).unwrap_or_default();
-    rows.extend(secrets.iter().map(|secret| {
-        let principals = secret["principals"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let principals: Vec<&str> = principals.iter().filter_map(Value::as_str).collect();
-        let principals = if principals.is_empty() { "-".to_owned() } else { principals.join(",") };
-        let name = secret["name"].as_str().unwrap_or_default();
-        vec![name.to_owned(), secret["version"].to_string(), principals]
-    }));
-    format_table(&rows)
+fn listing(response: &Value) -> Listing {
+    let mut listing =
+        Listing::new(&["NAME", "VERSION", "PRINCIPALS"], &[]).within(response.clone(), "secrets");
+    for secret in items(&response["secrets"]) {
+        listing.push(["name", "version", "principals"].map(|name| cell(&secret[name])), secret.clone());
+    }
+    listing
 }
 
 #[cfg(test)]

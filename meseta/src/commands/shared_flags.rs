@@ -2,13 +2,18 @@
 
 use crate::flags::{Flag, FlagGroup, FlagKind};
 
-/// Cluster that `meseta masters` and `meseta agents` connect to.
+/// Cluster that a command connects to.
 pub const MASTER_FLAG: Flag = Flag::new(
     "master",
     FlagKind::Text("HOST:PORT,..."),
-    "Masters of the cluster; one that answers is enough to find the others",
-)
-.default_value("127.0.0.1:5050");
+    "Masters of the cluster; one is enough (default: those of the context, or the master of this host)",
+);
+
+pub const CONTEXT_FLAG: Flag = Flag::new(
+    "context",
+    FlagKind::Text("CONTEXT"),
+    "Cluster and login to use (default: MESETA_CONTEXT, or the current context)",
+);
 
 /// Masters that agents and frameworks register with.
 pub const MASTERS_FLAG: Flag = Flag::new(
@@ -21,8 +26,12 @@ pub const JSON_FLAG: Flag =
     Flag::new("json", FlagKind::Switch, "Print JSON instead of a table").default_value("false");
 
 /// Time for which a command looks for the leader: longer than an election takes.
-pub const LEADER_TIMEOUT_FLAG: Flag =
-    Flag::new("timeout", FlagKind::Duration, "Time to look for a leading master").default_value("30secs");
+pub const LEADER_TIMEOUT_FLAG: Flag = Flag::new(
+    "timeout",
+    FlagKind::Duration,
+    "Time to look for a leading master; if set, also while no master runs",
+)
+.default_value("30secs");
 
 pub const LISTEN_IP_FLAG: Flag = Flag::new(
     "ip",

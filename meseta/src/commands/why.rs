@@ -9,6 +9,7 @@ use super::leader::{CLUSTER_FLAGS, client, post};
 use super::shared_flags::CLIENT_LOGGING;
 use super::table::printable;
 use super::{Command, CommandError, daemon, print};
+use crate::exit::usage;
 use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
 use crate::runtime;
 
@@ -16,7 +17,7 @@ pub const COMMAND: Command = Command {
     name: "why",
     synopsis: "FRAMEWORK|ROLE|TASK [flags]",
     actions: &[],
-    summary: "explain why a framework gets no offers",
+    summary: "explain why a task or a framework waits",
     flags: FLAGS,
     hidden: false,
     run,
@@ -41,7 +42,7 @@ const FLAGS: &[FlagGroup] = &[
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags = Flags::load("why", FLAGS, Positional::Anywhere, arguments, &FlagSources::of_process())?;
     let [about] = &flags.arguments[..] else {
-        return Err("expected a framework, a role or a task, such as 'meseta why marathon'".into());
+        return Err(usage("expected a framework, a role or a task, such as 'meseta why marathon'"));
     };
     let mut question = json!({ "about": about });
     for name in ["resources", "role"] {

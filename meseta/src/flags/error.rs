@@ -37,6 +37,8 @@ pub enum FlagError {
     Required { name: &'static str, help: &'static str },
     #[error("cannot read {path} ({purpose}): {error}; make it readable or remove it")]
     File { path: PathBuf, purpose: String, error: std::io::Error },
+    #[error("{origin}: {problem}")]
+    Syntax { origin: String, problem: String },
     #[error("unexpected argument '{given}'; see 'meseta help {command}'")]
     UnexpectedArgument { given: String, command: &'static str },
 }
@@ -44,11 +46,14 @@ pub enum FlagError {
 /// Returns a hint that names the flag with the most similar name, or an empty text if none is similar.
 pub(super) fn similar_flag(given: &str, flags: impl Iterator<Item = &'static Flag>) -> String {
     let name = given.trim_start_matches('-').replace('-', "_");
-    let similar = flags
-        .map(|flag| (edit_distance(&name, flag.name), flag.name))
-        .min()
-        .filter(|(distance, similar)| *distance * 2 <= similar.len());
-    similar.map(|(_, similar)| format!(", did you mean '--{similar}'?")).unwrap_or_default()
+    let similar = most_similar(&name, flags.map(|flag| flag.name));
+    similar.map(|similar| format!(", did you mean '--{similar}'?")).unwrap_or_default()
+}
+
+/// Returns the name that a mistyped word probably means.
+pub fn most_similar<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let all = names.map(|name| (edit_distance(word, name), word.len().abs_diff(name.len()), name));
+    all.filter(|(distance, _, name)| distance * 2 <= name.len()).min().map(|(.., name)| name)
 }
 
 /// Returns the Levenshtein distance of two words.

@@ -12,6 +12,10 @@ pub struct Flag {
     pub name: &'static str,
     /// Former names, which Mesos accepts too.
     pub aliases: &'static [&'static str],
+    /// Letter of the short form, such as `-o`.
+    pub short: Option<char>,
+    /// Whether the values of several occurrences on the command line are joined by commas.
+    pub is_repeatable: bool,
     pub kind: FlagKind,
     pub default: Option<&'static str>,
     /// Description in one or two sentences, without a final period.
@@ -20,7 +24,7 @@ pub struct Flag {
 
 impl Flag {
     pub const fn new(name: &'static str, kind: FlagKind, help: &'static str) -> Self {
-        Self { name, aliases: &[], kind, default: None, help }
+        Self { name, aliases: &[], short: None, is_repeatable: false, kind, default: None, help }
     }
 
     /// Declares a flag of Mesos that has no effect, for this reason. Each value is accepted with a warning.
@@ -59,6 +63,14 @@ impl Flag {
 
     pub const fn default_value(self, value: &'static str) -> Self {
         Self { default: Some(value), ..self }
+    }
+
+    pub const fn short(self, letter: char) -> Self {
+        Self { short: Some(letter), ..self }
+    }
+
+    pub const fn repeatable(self) -> Self {
+        Self { is_repeatable: true, ..self }
     }
 
     pub const fn aliases(self, aliases: &'static [&'static str]) -> Self {

@@ -58,6 +58,7 @@ impl Flags {
             Self { values: BTreeMap::new(), declared, arguments: Vec::new(), warnings: Vec::new() };
         flags.read_command_line(command, positional, arguments)?;
         flags.read_environment(sources)?;
+        flags.read_config_file(command, sources)?;
         match flags.text("flags_dir").map(PathBuf::from) {
             Some(directory) => flags.read_directory(command, &directory, true)?,
             None => {
@@ -90,7 +91,8 @@ impl Flags {
             let Some(body) = argument.strip_prefix("--") else {
                 let given = argument.clone();
                 if argument.starts_with('-') && argument.len() > 1 {
-                    return Err(self.unknown(given, COMMAND_LINE.into(), command));
+                    self.read_short_flags(command, argument, &mut arguments)?;
+                    continue;
                 }
                 self.arguments.push(given.clone());
                 match positional {
@@ -120,11 +122,42 @@ impl Flags {
             };
             let value = if flag.is_switch() { value } else { value.or_else(|| arguments.next().cloned()) };
             let value = given_value(flag, negated, &format!("--{name}"), value, COMMAND_LINE)?;
-            // The last occurrence on the command line wins.
-            self.values.remove(flag.name);
-            self.set(flag, value, COMMAND_LINE.to_owned())?;
+            self.set_by_argument(flag, value)?;
         }
         Ok(())
+    }
+
+    /// Reads an argument such as `-f`, `-it` or `-ojson`. The value of its last flag may be the next argument.
+    fn read_short_flags(
+        &mut self,
+        command: &'static str,
+        argument: &str,
+        rest: &mut std::slice::Iter<'_, String>,
+    ) -> Result<(), FlagError> {
+        let mut letters = argument[1..].chars();
+        while let Some(letter) = letters.next() {
+            let Some(flag) = self.declared().find(|flag| flag.short == Some(letter)) else {
+                return Err(self.unknown(argument.to_owned(), COMMAND_LINE.into(), command));
+            };
+            if !flag.is_switch() {
+                let value = match letters.as_str() {
+                    "" => rest.next().ok_or(FlagError::MissingValue { name: flag.name })?,
+                    attached => attached.strip_prefix('=').unwrap_or(attached),
+                };
+                return self.set_by_argument(flag, value.to_owned());
+            }
+            self.set_by_argument(flag, true.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Stores a value of the command line. The last occurrence wins, unless the flag is repeatable.
+    fn set_by_argument(&mut self, flag: &'static Flag, value: String) -> Result<(), FlagError> {
+        let value = match self.values.remove(flag.name) {
+            Some(previous) if flag.is_repeatable => format!("{},{value}", previous.text),
+            _ => value,
+        };
+        self.set(flag, value, COMMAND_LINE.to_owned())
     }
 
     /// Checks and stores a value, unless a source of higher precedence has set the flag.
@@ -150,6 +183,7 @@ impl Flags {
                 error,
             })?,
         };
+        let text = if flag.kind == FlagKind::Duration { with_long_unit(text) } else { text };
         if let Err(problem) = flag.kind.check(&text) {
             return Err(FlagError::InvalidValue { name: flag.name, origin, value: text, problem });
         }
@@ -192,6 +226,21 @@ impl Flags {
     /// Returns whether a flag was set by the user, also if to its default value.
     pub fn is_set(&self, name: &str) -> bool {
         self.values.get(name).is_some_and(|value| value.origin != DEFAULT)
+    }
+
+    /// Returns the source of a flag's value, such as `command line`.
+    pub fn origin(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(|value| value.origin.as_str())
+    }
+
+    /// Returns the positional arguments, to be matched against patterns.
+    pub fn words(&self) -> Vec<&str> {
+        self.arguments.iter().map(String::as_str).collect()
+    }
+
+    /// Returns the comma-separated values of a flag.
+    pub fn list(&self, name: &str) -> Vec<&str> {
+        self.text(name).unwrap_or_default().split(',').filter(|part| !part.is_empty()).collect()
     }
 
     /// Returns the value of a flag that the command can't do without.
@@ -239,6 +288,17 @@ impl Flags {
         let values = self.values.iter().filter(move |(name, _)| has_function(name));
         values.map(|(name, value)| (*name, value.text.as_str()))
     }
+}
+
+/// Translates a duration such as `30s` to the notation of Mesos.
+fn with_long_unit(text: String) -> String {
+    let units = [('s', "secs"), ('m', "mins"), ('h', "hrs"), ('d', "days")];
+    let translate = |(short, long)| {
+        let number =
+            text.strip_suffix(short).filter(|number| number.ends_with(|last: char| last.is_ascii_digit()))?;
+        Some(format!("{number}{long}"))
+    };
+    units.into_iter().find_map(translate).unwrap_or(text)
 }
 
 /// Returns the precedence of a source: that of the command line is 0.

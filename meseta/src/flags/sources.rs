@@ -92,6 +92,8 @@ pub struct FlagSources {
     /// Directories with one file per flag, in the order in which they are read. Missing directories are skipped, and
     /// `--flags_dir` replaces them all.
     pub directories: Vec<PathBuf>,
+    /// TOML file that is read if it exists. `--config` replaces it.
+    pub config_file: Option<PathBuf>,
     /// Whether the command is a daemon, whose environment is made for it: unknown variables are probably mistakes, and those
     /// of libprocess apply.
     pub is_daemon: bool,
@@ -105,10 +107,11 @@ impl FlagSources {
         Self { environment, ..Self::default() }
     }
 
-    /// Returns the environment of a daemon, and these directories.
-    pub fn of_daemon(directories: &[&str]) -> Self {
+    /// Returns the environment of a daemon, its file in `/etc/meseta`, and these directories.
+    pub fn of_daemon(name: &str, directories: &[&str]) -> Self {
         let directories = directories.iter().map(PathBuf::from).collect();
-        Self { directories, is_daemon: true, ..Self::of_process() }
+        let config_file = Some(format!("/etc/meseta/{name}.toml").into());
+        Self { directories, config_file, is_daemon: true, ..Self::of_process() }
     }
 }
 

@@ -58,6 +58,7 @@ fn command_line_wins_over_environment_over_files_over_defaults() {
     }
     let environment = [("MESOS_PORT", "2"), ("MESOS_SLAVE_PING_TIMEOUT", "2mins")];
     let sources = FlagSources {
+        config_file: None,
         environment: environment.map(|(name, value)| (name.into(), value.into())).into(),
         directories: vec![directory.path().into(), "/nonexistent".into()],
         is_daemon: false,

@@ -57,7 +57,8 @@ pub fn wrap(text: &str, indent: usize) -> String {
     lines.join("\n")
 }
 
-fn help_and_default(flag: &Flag) -> String {
+/// Returns the description of a flag, with its default.
+pub fn help_and_default(flag: &Flag) -> String {
     match flag.default {
         None => flag.help.to_owned(),
         // Implied by the form --[no-]name.
@@ -69,8 +70,11 @@ fn help_and_default(flag: &Flag) -> String {
     }
 }
 
-fn name_and_value(flag: &Flag) -> String {
+/// Returns the forms of a flag, such as `-n, --tail=N`.
+pub fn name_and_value(flag: &Flag) -> String {
+    let short = flag.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
     let value = match flag.kind {
+        FlagKind::Switch if flag.short.is_some() => return format!("{short}--{}", flag.name),
         FlagKind::Switch | FlagKind::Mesos(_) => return format!("--[no-]{}", flag.name),
         FlagKind::Text(placeholder) | FlagKind::Secret(placeholder) => placeholder.to_owned(),
         FlagKind::Number => "N".to_owned(),
@@ -85,7 +89,7 @@ fn name_and_value(flag: &Flag) -> String {
         FlagKind::Weights => "ROLE=WEIGHT,...".to_owned(),
         FlagKind::Acls => "JSON|FILE".to_owned(),
     };
-    format!("--{}={value}", flag.name)
+    format!("{short}--{}={value}", flag.name)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::oneshot;
 use ureq::config::ConfigBuilder;
 use ureq::http::header;
@@ -14,7 +15,7 @@ use ureq::{Body, Error, RequestBuilder, Timeout};
 use super::login::{self, Server};
 
 /// Time to look up a master's name and to connect to it.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Largest response that is read, in bytes: the state of many thousand agents is far smaller.
 const MAX_RESPONSE_BYTES: u64 = 1 << 30;
 /// Largest response with a part of a file, in bytes. Agents return at most 64 KiB of it.
@@ -23,6 +24,8 @@ const MAX_PART_BYTES: u64 = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     Get(&'static str),
+    /// Requests a path with parameters, as [`query`] returns it.
+    Query(String),
     /// Posts a JSON document.
     Post {
         path: &'static str,
@@ -43,7 +46,9 @@ pub enum HttpError {
     #[error("{0}")]
     Login(String),
     /// The server requires a login, and this user has no token.
-    #[error("a login is required; set MESETA_TOKEN, or run the command as root on the host of a master")]
+    #[error(
+        "a login is required; set MESETA_TOKEN, store a token with 'meseta context add', or run the command as root on the host of a master"
+    )]
     NoLogin,
     /// The connection can't be opened, or was closed before the response.
     #[error("{0}")]
@@ -125,14 +130,24 @@ impl BlockingClient {
         self.read(request.send(body), MAX_PART_BYTES)
     }
 
-    /// Requests a page of the master at `host:port`. Returns the status code and the body of the response.
+    /// Requests a page of the server at `host:port`. Its body must be read within `timeout`.
     ///
     /// # Errors
     /// See [`HttpError`].
-    pub fn get(&self, address: &str, path: &str) -> Result<(u16, Vec<u8>), HttpError> {
-        let connection = self.connection(address, Server::Master)?;
-        let request = connection.get(path).header(header::ACCEPT, "application/json");
-        self.read(request.call(), MAX_RESPONSE_BYTES)
+    pub(super) fn open(
+        &self,
+        address: &str,
+        server: Server,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<ureq::http::Response<Body>, HttpError> {
+        let request = self.connection(address, server)?.get(path);
+        request
+            .config()
+            .timeout_global(Some(timeout))
+            .build()
+            .call()
+            .map_err(|error| describe(error, timeout))
     }
 
     fn read(
@@ -146,6 +161,13 @@ impl BlockingClient {
         };
         response.and_then(read).map_err(|error| describe(error, self.timeout))
     }
+}
+
+/// Returns a path with encoded parameters.
+pub fn query(path: &str, parameters: &[(&str, &str)]) -> String {
+    let encode =
+        |(name, value): &(&str, &str)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+    format!("{path}?{}", parameters.iter().map(encode).collect::<Vec<_>>().join("&"))
 }
 
 /// Does not follow redirects, because the caller must know which master answers, and does not use the proxies of the
@@ -188,6 +210,7 @@ pub async fn send(address: &str, request: &Request, timeout: Duration) -> Result
 fn exchange(connection: &ServerConnection, request: &Request) -> Result<Response, Error> {
     let response = match request {
         Request::Get(path) => connection.get(path).header(header::CONNECTION, "close").call(),
+        Request::Query(path) => connection.get(path).header(header::CONNECTION, "close").call(),
         Request::Post { path, body } => connection
             .post(path)
             .header(header::CONNECTION, "close")
@@ -204,8 +227,8 @@ fn read(mut response: ureq::http::Response<Body>, max_bytes: u64) -> Result<Resp
 
 fn describe(error: Error, timeout: Duration) -> HttpError {
     match error {
-        Error::Timeout(Timeout::Resolve | Timeout::Connect) => {
-            HttpError::Timeout(CONNECT_TIMEOUT.min(timeout))
+        Error::Timeout(Timeout::Resolve | Timeout::Connect) if timeout > CONNECT_TIMEOUT => {
+            HttpError::Disconnected("connection timed out".to_owned())
         }
         Error::Timeout(_) => HttpError::Timeout(timeout),
         Error::Protocol(_) | Error::LargeResponseHeader(..) => HttpError::NotHttp,

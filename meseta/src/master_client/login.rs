@@ -1,7 +1,7 @@
 //! Connections with a token: encrypted, and only to servers whose certificate is of the authority that the token names.
 //! On the host of a master, a certificate from that master replaces the token.
 
-use std::net::ToSocketAddrs;
+use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::OnceLock;
 
 use libactor::login::Token;
@@ -17,6 +17,7 @@ use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 use ureq::{Agent, Error};
 
 use super::HttpError;
+use super::http::CONNECT_TIMEOUT;
 use crate::runtime;
 
 /// Kind of the server, which its certificate proves: an agent must not pose as a master.
@@ -45,12 +46,20 @@ pub async fn request_certificate(address: &str) -> bool {
     CERTIFICATE.get().is_none() && requested.await.is_some_and(|tls| CERTIFICATE.set(tls).is_ok())
 }
 
+/// Login of this process, or the reason why it is invalid.
+static TOKEN: OnceLock<Result<Option<Token>, String>> = OnceLock::new();
+
+/// Uses the token of a context in place of this user's own. Call it before the first request.
+pub fn use_token(text: &str) {
+    TOKEN
+        .get_or_init(|| text.parse().map(Some).map_err(|error| format!("the token of the context: {error}")));
+}
+
 /// Returns the token of this user, if there is one.
 ///
 /// # Errors
 /// The variable or file contains no valid token.
 pub fn token() -> Result<Option<&'static Token>, HttpError> {
-    static TOKEN: OnceLock<Result<Option<Token>, String>> = OnceLock::new();
     let token = TOKEN.get_or_init(find_token).as_ref();
     token.map(Option::as_ref).map_err(|problem| HttpError::Login(problem.clone()))
 }
@@ -61,16 +70,24 @@ pub fn token() -> Result<Option<&'static Token>, HttpError> {
 /// The server cannot be reached, uses no TLS, or has another authority.
 pub fn tls_for(address: &str) -> Result<Option<TlsConfig>, HttpError> {
     let Some(token) = token()? else { return Ok(CERTIFICATE.get().cloned()) };
+    // The token names one authority, so the first server that presents it is enough.
+    static VERIFIED: OnceLock<TlsConfig> = OnceLock::new();
+    if let Some(tls) = VERIFIED.get() {
+        return Ok(Some(tls.clone()));
+    }
     let failed = |problem: String| HttpError::Login(problem);
     let incomplete =
         || failed("the token does not name the cluster's authority; copy the whole token".to_owned());
     let fingerprint = token.fingerprint().ok_or_else(incomplete)?;
     let unknown = || HttpError::Disconnected("unknown host".to_owned());
     let resolved = address.to_socket_addrs().ok().and_then(|mut all| all.next()).ok_or_else(unknown)?;
+    // A server that cannot be reached says nothing about the token.
+    TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT)
+        .map_err(|error| HttpError::Disconnected(error.to_string()))?;
     let authority =
         runtime::block_on(async { authority_of(resolved, fingerprint).await.map_err(std::io::Error::other) });
-    let authority = authority.map_err(|error| failed(error.to_string()))?;
-    Ok(Some(tls_config(&authority, None)))
+    let authority = authority.map_err(|error| HttpError::Disconnected(error.to_string()))?;
+    Ok(Some(VERIFIED.get_or_init(|| tls_config(&authority, None)).clone()))
 }
 
 fn tls_config(authority: &[u8], own: Option<ClientCert>) -> TlsConfig {

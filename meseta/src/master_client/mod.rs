@@ -7,22 +7,27 @@
 pub mod fake;
 mod http;
 mod login;
+mod sandbox;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use libactor::Clock;
 use tokio::task::JoinSet;
 
-pub use self::http::{BlockingClient, HttpError, Request, Response, send};
+pub use self::http::{HttpError, Request, Response, query, send};
+pub use self::login::{token, use_token};
+pub use self::sandbox::{FileEntry, FilePart, SandboxClient, TaskSandbox};
 #[cfg(test)]
 pub use self::status::tests as status_tests;
 pub use self::status::{ClusterStatus, MasterStatus, Member, MemberRole};
-use crate::commands::CommandError;
+use crate::commands::{CommandError, print_error};
+use crate::exit::{self, ExitError};
 
 /// Time for a master to report its status, which it does without asking others.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(1800);
 /// Time for the leader to execute a request, which may have to wait for the disks of a majority.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before masters are asked again.
@@ -31,14 +36,28 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Reason why no master serves a request.
 #[derive(Debug, thiserror::Error)]
 enum NotServed {
-    #[error("{0}; start a master, or name others with --master")]
+    /// Masters exist, but none leads, or they are slow.
+    #[error("{0}")]
     Unavailable(String),
-    /// All masters require a login, so a retry is of no use.
-    #[error("{}", HttpError::NoLogin)]
-    NoLogin,
+    /// No address accepts a connection, or belongs to a master.
+    #[error("{0}")]
+    Unreachable(String),
+    /// All masters reject the login, so a retry is of no use.
+    #[error("{0}")]
+    Denied(String),
 }
 
-#[derive(Debug)]
+impl NotServed {
+    fn into_error(self) -> CommandError {
+        let advice = "start a master, or name others with --master or 'meseta context'";
+        Box::new(match self {
+            Self::Denied(problem) => ExitError::new(exit::DENIED, problem),
+            problem => ExitError::new(exit::UNREACHABLE, format!("{problem}; {advice}")),
+        })
+    }
+}
+
+#[derive(Clone, Debug)]
 pub struct MasterClient {
     pub clock: Clock,
     /// Masters as `host:port`: those that the user named, and further members of the cluster.
@@ -47,11 +66,18 @@ pub struct MasterClient {
     leader: Option<String>,
     /// Time for which [`MasterClient::ask_leader`] retries.
     leader_timeout: Duration,
+    /// Whether the first request fails at once if no master can be reached, and says why it waits otherwise.
+    pub fails_fast: bool,
 }
 
 impl MasterClient {
     pub fn new(addresses: Vec<String>, leader_timeout: Duration) -> Self {
-        Self { clock: Clock::real(), addresses, leader: None, leader_timeout }
+        Self { clock: Clock::real(), addresses, leader: None, leader_timeout, fails_fast: false }
+    }
+
+    /// Returns a client for the same masters that does not wait for a leader.
+    pub fn without_retries(&self) -> Self {
+        Self { leader_timeout: Duration::ZERO, fails_fast: false, ..self.clone() }
     }
 
     /// Waits before masters are asked again.
@@ -65,7 +91,13 @@ impl MasterClient {
     /// No master answers.
     pub async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
         let status = self.survey(|_| false).await;
-        status.map_err(|problem| problem.to_string().into())
+        status.map_err(NotServed::into_error)
+    }
+
+    /// Explains why no master accepts connections, if that is so.
+    pub async fn unreachable_reason(&mut self) -> Option<CommandError> {
+        let problem = self.survey(|_| true).await.err()?;
+        matches!(problem, NotServed::Unreachable(_)).then(|| problem.into_error())
     }
 
     /// Sends a request to the leading master and returns its response. If the response is lost, the request is sent
@@ -74,7 +106,8 @@ impl MasterClient {
     /// # Errors
     /// No master leads for too long.
     pub async fn ask_leader(&mut self, request: &Request) -> Result<Response, CommandError> {
-        let end = self.clock.now() + self.leader_timeout;
+        let (start, fails_fast) = (self.clock.now(), std::mem::take(&mut self.fails_fast));
+        let mut reports_delay = fails_fast && std::io::stderr().is_terminal();
         loop {
             let problem = match self.find_leader().await {
                 Ok(leader) => match send(&leader, request, REQUEST_TIMEOUT).await {
@@ -88,10 +121,15 @@ impl MasterClient {
                     Err(error) => format!("{leader}: {error}"),
                 },
                 Err(NotServed::Unavailable(problem)) => problem,
-                Err(problem @ NotServed::NoLogin) => return Err(problem.to_string().into()),
+                Err(NotServed::Unreachable(problem)) if !fails_fast => problem,
+                Err(problem) => return Err(problem.into_error()),
             };
-            if self.clock.now() >= end {
-                return Err(NotServed::Unavailable(problem).to_string().into());
+            let waited = self.clock.now().since(start);
+            if waited >= self.leader_timeout {
+                return Err(NotServed::Unavailable(problem).into_error());
+            }
+            if waited >= RETRY_INTERVAL && std::mem::take(&mut reports_delay) {
+                print_error("", &format!("{problem}; still trying, 'meseta master list' shows the masters"));
             }
             self.pause().await;
         }
@@ -124,10 +162,17 @@ impl MasterClient {
             return Ok(status);
         }
         if errors.values().all(needs_login) {
-            return Err(NotServed::NoLogin);
+            return Err(NotServed::Denied(HttpError::NoLogin.to_string()));
         }
-        let errors: Vec<_> = errors.iter().map(|(address, error)| format!("{address}: {error}")).collect();
-        Err(NotServed::Unavailable(format!("no master answers ({})", errors.join("; "))))
+        let list: Vec<_> = errors.iter().map(|(address, error)| format!("{address}: {error}")).collect();
+        let (list, any) = (list.join("; "), |is: fn(&HttpError) -> bool| errors.values().any(is));
+        Err(if any(|error| matches!(error, HttpError::Login(_) | HttpError::NoLogin)) {
+            NotServed::Denied(list)
+        } else if any(|error| matches!(error, HttpError::Timeout(_))) {
+            NotServed::Unavailable(format!("no master answers ({list})"))
+        } else {
+            NotServed::Unreachable(format!("no master answers ({list})"))
+        })
     }
 
     /// Asks all masters for their status at the same time, until `enough` have answered. Also returns the errors by address.

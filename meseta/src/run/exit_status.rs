@@ -2,8 +2,6 @@
 
 use protocol::{Reason, TaskState, TaskStatus};
 
-/// The flags or arguments are invalid.
-pub const USAGE: i32 = 64;
 /// The master or the agent has rejected the job.
 pub const REJECTED: i32 = 65;
 /// No leading master was found.
@@ -14,6 +12,8 @@ pub const INTERNAL: i32 = 70;
 pub const NOT_STARTED: i32 = 73;
 /// The task was lost with its agent, or ended because its agent is drained.
 pub const LOST: i32 = 75;
+/// The task has exceeded `--timeout`. Source: the command `timeout`.
+pub const TIMED_OUT: i32 = 124;
 
 /// Added to the number of a signal that has ended a process. Source: POSIX shells.
 pub const SIGNALED: i32 = 128;
@@ -35,6 +35,7 @@ pub const MEANINGS: &[(&str, &str)] = &[
     ("70", "This command has failed"),
     ("73", "The agent could not start the task, for example because it lacks the program or the user"),
     ("75", "The task was lost with its agent, or its agent is drained; run it again"),
+    ("124", "The task has exceeded --timeout"),
 ];
 
 /// Returns the exit status for a task that has not finished successfully.
@@ -42,6 +43,9 @@ pub fn of_failed_task(status: &TaskStatus) -> i32 {
     let reason = status.reason;
     if reason == Some(Reason::AgentDraining) {
         return LOST;
+    }
+    if reason == Some(Reason::MaxCompletionTimeReached) {
+        return TIMED_OUT;
     }
     if let Some(code) = status.exit_status.filter(|code| *code != 0) {
         return code;

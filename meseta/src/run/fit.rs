@@ -13,28 +13,25 @@ struct Candidate {
     deactivated: bool,
 }
 
-/// Explains why a task that needs these resources waits for an offer. `page` is the leading master's page `/slaves`.
+/// Explains why a task that needs these resources waits for an offer. `page` is the leading master's page `/slaves`. Returns
+/// `None` if an agent has enough free resources: then only the master knows why it does not offer them.
 ///
 /// # Errors
 /// The page can't be parsed.
-pub fn explain(page: &str, required: &Resources, role: &Role) -> Result<String, String> {
+pub fn explain(page: &str, required: &Resources, role: &Role) -> Result<Option<String>, String> {
     let page: Value = serde_json::from_str(page).map_err(|error| error.to_string())?;
     let slaves = page["slaves"].as_array().ok_or("the master's response has no 'slaves'")?;
     let registered = slaves.iter().filter(|slave| slave["active"] == true || slave["deactivated"] == true);
     let agents = registered.map(|slave| parse(slave, role)).collect::<Result<Vec<_>, _>>()?;
     if agents.is_empty() {
-        return Ok("the cluster has no agents; waiting for one".to_owned());
+        return Ok(Some("the cluster has no agents; waiting for one".to_owned()));
     }
     let large: Vec<_> = agents.iter().filter(|agent| agent.total.find(required, role).is_some()).collect();
     let usable = large.iter().filter(|agent| !agent.deactivated).count();
-    let is_free = |agent: &&&Candidate| !agent.deactivated && agent.free.find(required, role).is_some();
-    let free = large.iter().filter(is_free).count();
-    Ok(if free > 0 {
-        format!(
-            "waiting for an offer: {free} agents have {required} free, but the master has not offered them; other frameworks may \
-             hold their offers"
-        )
-    } else if usable > 0 {
+    if large.iter().any(|agent| !agent.deactivated && agent.free.find(required, role).is_some()) {
+        return Ok(None);
+    }
+    Ok(Some(if usable > 0 {
         let agents = agents.len();
         format!(
             "all large agents are busy: a task needs {required}, which {usable} of {agents} agents have in total; waiting until \
@@ -47,7 +44,14 @@ pub fn explain(page: &str, required: &Resources, role: &Role) -> Result<String, 
             "no agent can ever run the task: {}; waiting for a larger agent, interrupt to give up",
             missing(&agents, required, role)
         )
-    })
+    }))
+}
+
+/// Returns the main causes in an answer of the master's endpoint `/explain`. Agents that are too small or busy are no news.
+pub fn causes(answer: &Value) -> String {
+    let causes = answer["explanations"][0]["causes"].as_array().into_iter().flatten();
+    let causes = causes.filter(|cause| cause["cause"] != "AGENT_TOO_SMALL" && cause["cause"] != "IN_USE");
+    causes.filter_map(|cause| cause["text"].as_str()).take(3).collect::<Vec<_>>().join(" ")
 }
 
 fn parse(slave: &Value, role: &Role) -> Result<Candidate, String> {
@@ -114,7 +118,9 @@ mod tests {
         ];
         let explain = |agents: &[Value], required: &str, role: &str| {
             let page = json!({ "slaves": agents }).to_string();
-            explain(&page, &required.parse().unwrap(), &Role::from(role)).unwrap()
+            explain(&page, &required.parse().unwrap(), &Role::from(role))
+                .unwrap()
+                .unwrap_or("ask the master".to_owned())
         };
         for (required, role, expected) in [
             (
@@ -122,11 +128,7 @@ mod tests {
                 "*",
                 "all large agents are busy: a task needs cpus:4;mem:50, which 1 of 3 agents have",
             ),
-            (
-                "cpus:3.5;mem:90",
-                "*",
-                "waiting for an offer: 1 agents have cpus:3.5;mem:90 free, but the master",
-            ),
+            ("cpus:3.5;mem:90", "*", "ask the master"),
             ("cpus:9;mem:50", "prod", "which 1 of 3 agents have in total"),
             ("cpus:1;mem:5000", "*", "the only agents that have cpus:1;mem:5000 are deactivated or drained"),
             (

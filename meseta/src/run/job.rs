@@ -32,6 +32,8 @@ pub struct JobSpec {
     pub role: Role,
     pub instances: u64,
     pub kill_policy: KillPolicy,
+    /// Time after which a running task is killed.
+    pub timeout: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -89,6 +91,11 @@ impl Job {
         self.launched.is_empty() && !self.pending.is_empty()
     }
 
+    /// Returns whether tasks are launched, but their agents still prepare all of them.
+    pub fn is_staging(&self) -> bool {
+        !self.launched.is_empty() && self.launched.values().all(|task| task.state == TaskState::Staging)
+    }
+
     /// Returns the tasks to launch with an offer, as many as fit into it, and a filter for the rest of it.
     pub fn launch(&mut self, offer: &Offer) -> (Vec<TaskInfo>, Filters) {
         let needs_gpus = self.spec.resources.gpus() > Scalar::ZERO;
@@ -116,6 +123,7 @@ impl Job {
             task.set_unread(v1::TaskInfo { container, ..Default::default() });
             task.name = self.spec.name.clone();
             task.kill_policy = Some(self.spec.kill_policy);
+            task.max_completion_time = self.spec.timeout;
             tasks.push(task);
         }
         (tasks, DECLINE)
@@ -219,6 +227,7 @@ mod tests {
             role: Role::default(),
             instances,
             kill_policy: KillPolicy::default(),
+            timeout: None,
         })
     }
 

@@ -3,10 +3,10 @@
 pub mod exit_status;
 mod fit;
 mod job;
-mod output;
+pub mod output;
 mod reporter;
 mod scheduler;
-mod tail;
+pub mod tail;
 mod wait;
 
 pub use job::{Job, JobSpec};

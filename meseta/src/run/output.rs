@@ -6,24 +6,19 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync
 use std::time::Duration;
 
 use libactor::Clock;
-use protocol::wire::v1::agent::{Call, Response, call};
-use protocol::wire::{self, Format};
-use protocol::{AgentId, TaskId};
-use serde_json::Value;
+use protocol::TaskId;
 use tokio::sync::oneshot;
 
 use super::reporter::print_note;
-use super::tail::{FilePart, Tail};
-use crate::master_client::BlockingClient;
+use super::tail::Tail;
+use crate::exit::{self, ExitError};
+use crate::master_client::{MasterClient, SandboxClient, TaskSandbox};
+use crate::output::{has_colors, single_line};
 
-/// Time for an agent to answer. Not in Mesos.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shortest and longest pause before the files are read again. Not in Mesos.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 /// Number of failed reads after which the output of a terminated task is given up. Not in Mesos.
 const MAX_FAILURES: u32 = 5;
-/// Number of failed reads after which the address of the agent is looked up. Not in Mesos.
-const FAILURES_UNTIL_SEARCH: u32 = 3;
 /// Number of parts of a file that are copied before the next file is read. Not in Mesos.
 const MAX_PARTS: usize = 16;
 /// Longest incomplete line that is kept back, in bytes. Not in Mesos.
@@ -31,25 +26,27 @@ const MAX_LINE_BYTES: usize = 64 << 10;
 /// Maximum number of queued requests. Further ones wait.
 const MAX_REQUESTS: usize = 1024;
 
-/// Task whose output is copied.
-#[derive(Clone, Debug)]
-pub struct TaskOutput {
-    pub task_id: TaskId,
-    pub agent_id: AgentId,
-    /// Address of the agent as `ip:port`. It changes if the agent is restarted with other flags.
-    pub agent: String,
-    /// Virtual path of the sandbox on the agent.
-    pub sandbox: String,
+/// Output files of a task.
+pub const STREAMS: &[&str] = &["stdout", "stderr"];
+
+/// Selects the output that is copied, and its form.
+#[derive(Clone, Copy, Debug)]
+pub struct CopyOptions {
+    pub streams: &'static [&'static str],
+    /// Whether incomplete lines are kept back, so that the lines of several tasks are not mixed.
+    pub whole_lines: bool,
+    /// Whether each line starts with the ID of its task.
+    pub has_prefix: bool,
+    /// Whether the output is all that the command is for: a missing sandbox is an error, and a closed pipe ends the copy.
+    pub is_essential: bool,
 }
 
 #[derive(Debug)]
 enum OutputRequest {
-    Follow(TaskOutput),
+    /// Starts at this number of last lines, or else at the beginning.
+    Follow(TaskSandbox, Option<u64>),
     /// The task has terminated, and writes nothing more.
-    Terminated {
-        task_id: TaskId,
-        is_lost: bool,
-    },
+    Terminated { task_id: TaskId, is_lost: bool },
     /// All tasks have terminated.
     Finish,
 }
@@ -60,31 +57,30 @@ pub struct OutputFollower {
     requests: SyncSender<OutputRequest>,
     /// Commands that did not fit into the channel, because the reader of this process's output is slow.
     queued: VecDeque<OutputRequest>,
-    finished: oneshot::Receiver<()>,
+    finished: oneshot::Receiver<u8>,
 }
 
 impl OutputFollower {
-    /// Starts the thread. `masters` are the addresses of the masters, which know where the agents are. With `whole_lines`, the
-    /// lines of several tasks are not mixed.
+    /// Starts the thread.
     ///
     /// # Errors
     /// The thread can't be started.
-    pub fn start(masters: Vec<String>, whole_lines: bool) -> io::Result<Self> {
+    pub fn start(masters: MasterClient, options: CopyOptions) -> io::Result<Self> {
         let (requests, receiver) = sync_channel(MAX_REQUESTS);
         let (sender, finished) = oneshot::channel();
-        let client = BlockingClient::new(READ_TIMEOUT);
-        let copier = Copier { client, masters, whole_lines, tasks: BTreeMap::new(), finishing: false };
+        let client = SandboxClient::new(masters);
+        let copier = Copier { client, options, tasks: BTreeMap::new(), finishing: false };
         std::thread::Builder::new().name("output".into()).spawn(move || {
-            copier.run(&receiver);
+            let status = copier.run(&receiver);
             // The job may have stopped waiting.
-            let _ = sender.send(());
+            let _ = sender.send(status);
         })?;
         Ok(Self { requests, queued: VecDeque::new(), finished })
     }
 
-    /// Starts to copy the output of a task from its beginning.
-    pub fn follow(&mut self, output: TaskOutput) {
-        self.send(OutputRequest::Follow(output));
+    /// Starts to copy the output of a task from its beginning, or from its last lines.
+    pub fn follow(&mut self, output: TaskSandbox, last_lines: Option<u64>) {
+        self.send(OutputRequest::Follow(output, last_lines));
     }
 
     /// Copies the rest of a task's output. If the task was lost with its agent, that will hardly answer.
@@ -108,30 +104,34 @@ impl OutputFollower {
         true
     }
 
-    /// Waits until the output of all tasks is copied.
+    /// Waits until the output of all tasks is copied. Returns the exit status for the last failure, or zero.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect, except that the rest of the output is lost if the process exits.
-    pub async fn finish(&mut self, clock: &Clock) {
+    pub async fn finish(&mut self, clock: &Clock) -> u8 {
         self.send(OutputRequest::Finish);
         while !self.send_queued() {
             clock.sleep(PAUSES.1).await;
         }
-        // An error means that the thread has panicked.
-        let _ = (&mut self.finished).await;
+        self.ended().await
+    }
+
+    /// Waits until the thread has ended, as it does early if nobody reads essential output.
+    pub async fn ended(&mut self) -> u8 {
+        (&mut self.finished).await.unwrap_or(exit::FAILED)
     }
 }
 
 struct Copier {
-    client: BlockingClient,
-    masters: Vec<String>,
-    whole_lines: bool,
+    client: SandboxClient,
+    options: CopyOptions,
     tasks: BTreeMap<TaskId, FollowedTask>,
     finishing: bool,
 }
 
 impl Copier {
-    fn run(mut self, requests: &Receiver<OutputRequest>) {
+    fn run(mut self, requests: &Receiver<OutputRequest>) -> u8 {
+        let mut status = 0;
         let mut pause = Duration::ZERO;
         while !self.finishing || !self.tasks.is_empty() {
             let request = match self.tasks.is_empty() {
@@ -145,27 +145,33 @@ impl Copier {
                     pause = Duration::ZERO;
                 }
                 Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Disconnected) => break,
             }
-            let (client, whole_lines) = (&self.client, self.whole_lines);
-            let mut any = false;
+            let (mut any, mut is_closed) = (false, false);
             self.tasks.retain(|_, task| {
-                let state = task.copy(client, whole_lines);
-                if task.failures == FAILURES_UNTIL_SEARCH {
-                    task.find_agent(client, &self.masters);
-                }
+                let state = task.copy(&mut self.client, self.options);
                 any |= state == Copied::Some;
-                state != Copied::Everything
+                is_closed |= task.files.iter().any(|file| file.closed);
+                if let Copied::Failed(failure) = state {
+                    status = failure;
+                }
+                matches!(state, Copied::Nothing | Copied::Some)
             });
+            if is_closed && self.options.is_essential {
+                break;
+            }
             pause = if any { Duration::ZERO } else { (pause * 2).clamp(PAUSES.0, PAUSES.1) };
         }
+        status
     }
 
     fn handle(&mut self, request: OutputRequest) {
         match request {
-            OutputRequest::Follow(output) => {
-                let task_id = output.task_id.clone();
-                self.tasks.entry(task_id).or_insert_with(|| FollowedTask::new(output));
+            OutputRequest::Follow(output, last_lines) => {
+                let task_id = output.task_id.as_str().into();
+                self.tasks
+                    .entry(task_id)
+                    .or_insert_with(|| FollowedTask::new(output, last_lines, self.options));
             }
             OutputRequest::Terminated { task_id, is_lost } => {
                 if let Some(task) = self.tasks.get_mut(&task_id) {
@@ -187,13 +193,15 @@ impl Copier {
 enum Copied {
     Nothing,
     Some,
-    /// The task has terminated and its output is complete, or can't be read.
+    /// The task has terminated and its output is complete.
     Everything,
+    /// The output can't be read. Holds the exit status for the reason.
+    Failed(u8),
 }
 
 struct FollowedTask {
-    output: TaskOutput,
-    files: [FollowedFile; 2],
+    output: TaskSandbox,
+    files: Vec<FollowedFile>,
     /// Number of failed passes after which the rest is given up. `None` until the task has terminated.
     max_failures: Option<u32>,
     /// Number of failed passes since the last successful one.
@@ -203,63 +211,81 @@ struct FollowedTask {
 }
 
 impl FollowedTask {
-    fn new(output: TaskOutput) -> Self {
-        let files = [FollowedFile::new("stdout"), FollowedFile::new("stderr")];
-        Self { output, files, max_failures: None, failures: 0, skipped: 0 }
+    fn new(output: TaskSandbox, last_lines: Option<u64>, options: CopyOptions) -> Self {
+        let prefix = options.has_prefix.then(|| prefix(&output.task_id));
+        let file = |&name| FollowedFile {
+            name,
+            tail: Tail::new(name),
+            last_lines,
+            prefix: prefix.clone(),
+            line: Vec::new(),
+            closed: false,
+        };
+        Self {
+            files: options.streams.iter().map(file).collect(),
+            output,
+            max_failures: None,
+            failures: 0,
+            skipped: 0,
+        }
     }
 
     /// Copies a limited amount of each file.
-    fn copy(&mut self, client: &BlockingClient, whole_lines: bool) -> Copied {
-        if self.skipped > 0 && self.max_failures.is_none() {
+    fn copy(&mut self, client: &mut SandboxClient, options: CopyOptions) -> Copied {
+        let is_ending = self.max_failures.is_some();
+        if self.skipped > 0 && !is_ending {
             self.skipped -= 1;
             return Copied::Nothing;
         }
-        let mut any = false;
+        let (mut any, mut has_more) = (false, false);
         for file in self.files.iter_mut().filter(|file| !file.closed) {
-            match file.copy(client, &self.output, whole_lines) {
-                Ok(some) => any |= some,
+            match file.copy(client, &self.output, options.whole_lines) {
+                Ok(some) => (any, has_more) = (any || some, has_more || (some && !file.tail.is_at_end)),
+                // The task has not started.
+                Err(error) if error.status == exit::NOT_FOUND && !(is_ending && options.is_essential) => {}
                 Err(error) => return self.failed(&error),
             }
         }
         self.failures = 0;
-        match (any, self.max_failures.is_some()) {
-            (true, _) => Copied::Some,
-            (false, false) => Copied::Nothing,
-            (false, true) => {
-                self.files.iter_mut().for_each(FollowedFile::write_rest);
-                Copied::Everything
-            }
-        }
-    }
-
-    fn find_agent(&mut self, client: &BlockingClient, masters: &[String]) {
-        if let Some(address) = agent_address(client, masters, &self.output.agent_id) {
-            self.output.agent = address;
-        }
-    }
-
-    fn failed(&mut self, error: &str) -> Copied {
-        self.failures += 1;
-        self.skipped = self.failures;
-        let TaskOutput { task_id, agent, sandbox, .. } = &self.output;
-        if self.max_failures.is_some_and(|most| self.failures >= most) {
-            print_note(&format!("the rest of the output of {task_id} stays on the agent {agent}: {sandbox}"));
+        if is_ending && !has_more {
             self.files.iter_mut().for_each(FollowedFile::write_rest);
             return Copied::Everything;
         }
+        if any { Copied::Some } else { Copied::Nothing }
+    }
+
+    fn failed(&mut self, error: &ExitError) -> Copied {
+        self.failures += 1;
+        self.skipped = self.failures.min(MAX_FAILURES);
+        let problem = format!("cannot read the output of {}: {error}", self.output.task_id);
+        if error.status == exit::DENIED || self.max_failures.is_some_and(|most| self.failures >= most) {
+            self.files.iter_mut().for_each(FollowedFile::write_rest);
+            print_note(&problem);
+            return Copied::Failed(error.status);
+        }
         if self.failures == MAX_FAILURES {
-            print_note(&format!(
-                "cannot read the output of {task_id} from its agent {agent}: {error}; still trying"
-            ));
+            print_note(&format!("{problem}; still trying"));
         }
         Copied::Nothing
     }
+}
+
+/// Returns the start of a task's lines. On a terminal, its color depends on the ID.
+fn prefix(task_id: &str) -> String {
+    use termion::color::{AnsiValue, Fg, Reset};
+    let prefix = format!("{} | ", single_line(task_id));
+    let color = AnsiValue(2 + task_id.bytes().fold(0, u8::wrapping_add) % 5);
+    if has_colors() { format!("{}{prefix}{}", Fg(color), Fg(Reset)) } else { prefix }
 }
 
 /// Output file of a task, and the stream of this process that it is copied to.
 struct FollowedFile {
     name: &'static str,
     tail: Tail,
+    /// Number of lines before the end at which to start, until that position is found.
+    last_lines: Option<u64>,
+    /// Text before each line.
+    prefix: Option<String>,
     /// Start of a line whose end was not read yet.
     line: Vec<u8>,
     /// Whether nobody reads the stream any more. The task continues.
@@ -267,20 +293,18 @@ struct FollowedFile {
 }
 
 impl FollowedFile {
-    fn new(name: &'static str) -> Self {
-        Self { name, tail: Tail::new(name), line: Vec::new(), closed: false }
-    }
-
     /// Copies some parts of the file. Returns whether there were any.
     fn copy(
         &mut self,
-        client: &BlockingClient,
-        output: &TaskOutput,
+        client: &mut SandboxClient,
+        output: &TaskSandbox,
         whole_lines: bool,
-    ) -> Result<bool, String> {
-        let read = &mut |name: &str, offset| {
-            read_file(client, &output.agent, format!("{}/{name}", output.sandbox), offset)
-        };
+    ) -> Result<bool, ExitError> {
+        let read = &mut |name: &str, offset| client.read(output, name, offset);
+        if let Some(lines) = self.last_lines {
+            self.tail.skip_to_last(lines, read)?;
+            self.last_lines = None;
+        }
         for part in 0..MAX_PARTS {
             let data = self.tail.next(read)?;
             if self.tail.take_gap() {
@@ -312,66 +336,19 @@ impl FollowedFile {
 
     /// Writes everything that was read.
     fn write_rest(&mut self) {
-        let bytes = std::mem::take(&mut self.line);
+        let mut bytes = std::mem::take(&mut self.line);
+        if let Some(prefix) = &self.prefix {
+            let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+            bytes = lines
+                .flat_map(|line| [prefix.as_bytes(), line.strip_suffix(b"\n").unwrap_or(line), b"\n"])
+                .collect::<Vec<_>>()
+                .concat();
+        }
         let write = |output: &mut dyn Write| output.write_all(&bytes).and_then(|()| output.flush());
         let written = match self.name {
             "stdout" => write(&mut io::stdout().lock()),
             _ => write(&mut io::stderr().lock()),
         };
         self.closed |= written.is_err();
-    }
-}
-
-/// Reads a part of a file in a sandbox. Returns `None` if the file does not exist.
-fn read_file(
-    client: &BlockingClient,
-    agent: &str,
-    path: String,
-    offset: u64,
-) -> Result<Option<FilePart>, String> {
-    let call = Call {
-        r#type: Some(call::Type::ReadFile.into()),
-        read_file: Some(call::ReadFile { path, offset, length: None }),
-        ..Default::default()
-    };
-    let call = wire::encode(Format::Protobuf, &call);
-    let (status, body) = client.post_protobuf(agent, "/api/v1", &call).map_err(|error| error.to_string())?;
-    let response = match status {
-        200 => wire::decode::<Response>(Format::Protobuf, &body).map_err(|error| error.to_string())?,
-        404 => return Ok(None),
-        _ => return Err(format!("status {status}: {}", String::from_utf8_lossy(&body).trim())),
-    };
-    let file = response.read_file.ok_or("the response has no 'read_file'")?;
-    Ok(Some(FilePart { size: file.size, data: file.data.to_vec() }))
-}
-
-/// Returns the address at which an agent is registered, if one of the masters leads and has it.
-fn agent_address(client: &BlockingClient, masters: &[String], agent_id: &AgentId) -> Option<String> {
-    masters.iter().find_map(|master| {
-        let (status, body) = client.get(master, "/slaves").ok()?;
-        let page: Value = serde_json::from_slice(&body).ok().filter(|_| status == 200)?;
-        let agent = page["slaves"].as_array()?.iter().find(|slave| slave["id"] == agent_id.as_str())?;
-        let (_, address) = agent["pid"].as_str()?.split_once('@')?;
-        Some(address.to_owned())
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::master_client::fake::FakeMaster;
-
-    #[tokio::test]
-    async fn a_moved_agent_is_found_through_the_leading_master() {
-        let masters = FakeMaster::start_cluster(2).await;
-        masters[0].respond(&[(307, "")]);
-        masters[1].respond(&[(200, r#"{"slaves": [{"id": "a", "pid": "slave(1)@10.0.0.1:5052"}]}"#)]);
-        let addresses: Vec<String> = masters.iter().map(|master| master.address.clone()).collect();
-        let find = move |agent_id: &str| {
-            let client = BlockingClient::new(READ_TIMEOUT);
-            agent_address(&client, &addresses, &agent_id.into())
-        };
-        let found = tokio::task::spawn_blocking(move || [find("a"), find("b")]).await.unwrap();
-        assert_eq!(found, [Some("10.0.0.1:5052".to_owned()), None]);
     }
 }

@@ -6,26 +6,22 @@
 
 use std::fmt::Write as _;
 
+use crate::exit::ExitError;
+use crate::master_client::FilePart;
+
 /// Number of bytes before the position that identify it. Not in Mesos.
 const OVERLAP_BYTES: usize = 512;
 /// Maximum number of rotated files that are searched. Not in Mesos.
 const MAX_ROTATED_FILES: usize = 100;
 /// Maximum number of reads to find a position again: 1 GB of output. Not in Mesos.
 const MAX_SEARCH_READS: usize = 16 * 1024;
+/// Number of bytes that are searched for line breaks at a time: agents return no more at once.
+const SEARCH_BYTES: u64 = 64 << 10;
 /// Maximum number of files that one call of [`Tail::next`] passes. Not in Mesos.
 const MAX_STEPS: usize = 8;
 
-/// Part of a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FilePart {
-    /// Size of the whole file, in bytes.
-    pub size: u64,
-    /// Bytes from the requested offset; empty at and after the end.
-    pub data: Vec<u8>,
-}
-
 /// Reads a file of a sandbox by its name, from an offset. Returns `None` if there is no such file.
-pub type ReadFile<'a> = dyn FnMut(&str, u64) -> Result<Option<FilePart>, String> + 'a;
+pub type ReadFile<'a> = dyn FnMut(&str, u64) -> Result<Option<FilePart>, ExitError> + 'a;
 
 /// Position in the output of a task.
 #[derive(Debug)]
@@ -37,19 +33,51 @@ pub struct Tail {
     /// Last bytes that were returned.
     recent: Vec<u8>,
     has_gap: bool,
+    /// Whether the last part has reached the end of the output.
+    pub is_at_end: bool,
 }
 
 impl Tail {
     /// Starts at the beginning of the output file `name`.
     pub fn new(name: &'static str) -> Self {
-        Self { name, rotated: 0, offset: 0, recent: Vec::new(), has_gap: false }
+        Self { name, rotated: 0, offset: 0, recent: Vec::new(), has_gap: false, is_at_end: false }
+    }
+
+    /// Moves from the beginning of the output to its last lines.
+    ///
+    /// # Errors
+    /// Returns the error of `read`. The position stays the same.
+    pub fn skip_to_last(&mut self, lines: u64, read: &mut ReadFile<'_>) -> Result<(), ExitError> {
+        // Ends of lines that were passed. The last byte ends a line, whatever it is.
+        let mut ends = 0;
+        for rotated in 0..=MAX_ROTATED_FILES {
+            let name = self.file(rotated);
+            let Some(FilePart { size: mut end, .. }) = read(&name, 0)? else { break };
+            while end > 0 {
+                let start = end.saturating_sub(SEARCH_BYTES);
+                let data = read_range(read, &name, start, end)?;
+                let found = data.iter().rposition(|byte| {
+                    ends += u64::from(ends == 0 || *byte == b'\n');
+                    ends > lines
+                });
+                if let Some(index) = found {
+                    let offset = start + index as u64 + 1;
+                    self.recent =
+                        read_range(read, &name, offset.saturating_sub(OVERLAP_BYTES as u64), offset)?;
+                    (self.rotated, self.offset) = (rotated, offset);
+                    return Ok(());
+                }
+                end = start;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the next part of the output, which is empty if there is no more at the moment.
     ///
     /// # Errors
     /// Returns the error of `read`. The position stays the same.
-    pub fn next(&mut self, read: &mut ReadFile<'_>) -> Result<Vec<u8>, String> {
+    pub fn next(&mut self, read: &mut ReadFile<'_>) -> Result<Vec<u8>, ExitError> {
         for _ in 0..MAX_STEPS {
             let overlap = self.recent.len().min(usize::try_from(self.offset).unwrap_or(usize::MAX));
             let part = read(&self.file(self.rotated), self.offset - overlap as u64)?;
@@ -63,6 +91,7 @@ impl Tail {
                     let data = &part.data[overlap..];
                     if !data.is_empty() {
                         self.advance(data);
+                        self.is_at_end = self.rotated == 0 && self.offset >= part.size;
                         return Ok(data.to_vec());
                     }
                     if self.rotated == 0 {
@@ -106,7 +135,7 @@ impl Tail {
         self.recent.drain(..excess);
     }
 
-    fn count_rotated(&self, read: &mut ReadFile<'_>) -> Result<usize, String> {
+    fn count_rotated(&self, read: &mut ReadFile<'_>) -> Result<usize, ExitError> {
         let mut count = 0;
         while count < MAX_ROTATED_FILES && read(&self.file(count + 1), 0)?.is_some() {
             count += 1;
@@ -115,7 +144,7 @@ impl Tail {
     }
 
     /// Finds the position again after a rotation. If its surroundings are gone, continues with the oldest file.
-    fn search(&mut self, read: &mut ReadFile<'_>) -> Result<(), String> {
+    fn search(&mut self, read: &mut ReadFile<'_>) -> Result<(), ExitError> {
         let oldest = self.count_rotated(read)?;
         let overlap = self.recent.len().min(usize::try_from(self.offset).unwrap_or(usize::MAX));
         // Mostly the whole file was moved, so that the offset is still the same.
@@ -154,6 +183,18 @@ impl Tail {
         (self.rotated, self.offset) = (oldest, 0);
         Ok(())
     }
+}
+
+fn read_range(read: &mut ReadFile<'_>, name: &str, start: u64, end: u64) -> Result<Vec<u8>, ExitError> {
+    let mut data = Vec::new();
+    while start + (data.len() as u64) < end
+        && let Some(part) = read(name, start + data.len() as u64)?
+        && !part.data.is_empty()
+    {
+        data.extend(part.data);
+    }
+    data.truncate((end - start) as usize);
+    Ok(data)
 }
 
 fn find(text: &[u8], wanted: &[u8]) -> Option<usize> {
@@ -256,6 +297,19 @@ mod tests {
         let rest = sandbox.rest(&mut tail);
         assert!(rest.starts_with("line 2000\n") && rest.ends_with("line 4099\n"), "{rest}");
         assert!(tail.take_gap() && !tail.take_gap());
+    }
+
+    #[test]
+    fn last_lines_are_found_across_rotated_files() {
+        let mut sandbox = Sandbox::default();
+        sandbox.write(&lines(0..9000));
+        sandbox.rotate(usize::MAX);
+        sandbox.write(&lines(9000..9003));
+        for count in [0, 1, 3, 4, 8000, 9003, 20_000_u32] {
+            let mut tail = Tail::new("stdout");
+            tail.skip_to_last(count.into(), &mut |name, offset| Ok(sandbox.read(name, offset))).unwrap();
+            assert!(sandbox.rest(&mut tail) == lines(9003_u32.saturating_sub(count)..9003), "{count}");
+        }
     }
 
     #[test]

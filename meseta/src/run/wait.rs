@@ -5,16 +5,23 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use libactor::{Clock, Time};
-use protocol::{FrameworkId, TaskState, TaskStatus};
+use protocol::{FrameworkId, Resources, Role, TaskState, TaskStatus};
 use scheduler_driver::SchedulerDriver;
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
 
-use super::output::{OutputFollower, TaskOutput};
+use super::output::{CopyOptions, OutputFollower, STREAMS};
 use super::reporter::{Reporter, print_note};
 use super::scheduler::{SharedJob, reconcile};
 use super::{JobEvent, JobHandle, exit_status, fit};
-use crate::master_client::{MasterClient, Request};
+use crate::commands::CommandError;
+use crate::commands::leader::post;
+use crate::master_client::{MasterClient, Request, TaskSandbox};
+use crate::output::{Progress, REFRESH_INTERVAL};
 use crate::runtime::{HangupSignal, TerminationSignals};
 
+/// Time without a master after which the reason is determined.
+const PROBE_DELAY: Duration = Duration::from_millis(300);
 /// Time without a master after which the user is told. The message is repeated at ten times this interval.
 const NO_MASTER_DELAY: Duration = Duration::from_secs(3);
 /// Time with a master but without a launched task after which the user is told why.
@@ -83,7 +90,10 @@ pub async fn run_job(
     mut signals: JobSignals,
     options: JobOptions,
 ) -> io::Result<ExitCode> {
-    let output = OutputFollower::start(options.masters.clone(), job.job.lock().spec().instances > 1)?;
+    let whole_lines = job.job.lock().spec().instances > 1;
+    let copy = CopyOptions { streams: STREAMS, whole_lines, has_prefix: false, is_essential: false };
+    let output = OutputFollower::start(MasterClient::new(options.masters.clone(), Duration::ZERO), copy)?;
+    forward_signals(&job.job, driver)?;
     let clock = Clock::real();
     let mut run = JobRun { driver, job, options, output, clock, framework_id: None, interrupted: None };
     let code = run.wait(&mut signals).await;
@@ -92,7 +102,7 @@ pub async fn run_job(
     let code = tokio::select! {
         biased;
         signal = signals.next() => exit_status::SIGNALED + signal,
-        () = run.output.finish(&clock) => code,
+        _ = run.output.finish(&clock) => code,
         // The agent of an interrupted task may not answer.
         () = clock.sleep(OUTPUT_TIMEOUT), if is_interrupted => code,
     };
@@ -118,6 +128,9 @@ impl JobRun<'_> {
     async fn wait(&mut self, signals: &mut JobSignals) -> i32 {
         let start = self.clock.now();
         let mut deadline = start + NO_MASTER_DELAY.min(self.options.master_timeout);
+        let mut unreachable = Box::pin(report_unreachable(self.options.masters.clone()));
+        let (mut progress, downloads) =
+            (Progress::transient(), self.job.job.lock().spec().command.uris.len());
         loop {
             let waits_for_time = self.framework_id.is_none() || self.interrupted.is_some();
             tokio::select! {
@@ -133,8 +146,15 @@ impl JobRun<'_> {
                     deadline = self.clock.now() + KILL_TIMEOUT;
                 }
                 event = self.job.events.recv() => {
+                    progress.erase();
                     if let Some(code) = self.handle(event) {
                         return self.interrupted.map_or(code, |signal| exit_status::SIGNALED + signal);
+                    }
+                }
+                () = &mut unreachable, if self.framework_id.is_none() => {}
+                () = self.clock.sleep(REFRESH_INTERVAL), if downloads > 0 && self.options.reporter.all_states => {
+                    if self.job.job.lock().is_staging() {
+                        progress.update("the agent is fetching the files of the task", 0, 0);
                     }
                 }
                 () = self.clock.sleep_until(deadline), if waits_for_time => {
@@ -154,14 +174,19 @@ impl JobRun<'_> {
     fn handle(&mut self, event: Option<JobEvent>) -> Option<i32> {
         match event {
             Some(JobEvent::Subscribed(framework_id)) => {
-                self.framework_id = Some(framework_id);
+                self.framework_id = Some(framework_id.clone());
                 tokio::task::spawn_local(reconcile_regularly(
                     self.job.job.clone(),
                     self.driver.clone(),
                     self.clock.clone(),
                 ));
                 let masters = self.options.masters.clone();
-                tokio::task::spawn_local(explain_waiting(self.job.job.clone(), masters, self.clock.clone()));
+                tokio::task::spawn_local(explain_waiting(
+                    self.job.job.clone(),
+                    framework_id,
+                    masters,
+                    self.clock.clone(),
+                ));
             }
             Some(JobEvent::Disconnected) => print_note("lost connection to the master; reconnecting"),
             Some(JobEvent::Task(status)) => {
@@ -185,19 +210,17 @@ impl JobRun<'_> {
     /// Copies the output of a task from its first state on. The sandbox exists then, unless the task could not be started.
     fn copy_output(&mut self, status: &TaskStatus) {
         let job = self.job.job.lock();
-        let (Some(framework_id), Some((agent_id, agent))) = (&self.framework_id, job.agent(&status.task_id))
-        else {
+        let (Some(framework_id), Some((_, agent))) = (&self.framework_id, job.agent(&status.task_id)) else {
             return;
         };
         let executor_id = status.executor_id.as_ref().map_or(status.task_id.as_str(), |id| id.as_str());
         let sandbox = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest");
         if !matches!(status.state, TaskState::Staging | TaskState::Unreachable) {
-            self.output.follow(TaskOutput {
-                task_id: status.task_id.clone(),
-                agent_id: agent_id.clone(),
-                agent: agent.to_owned(),
-                sandbox,
-            });
+            let (framework_id, task_id) = (framework_id.to_string(), status.task_id.to_string());
+            self.output.follow(
+                TaskSandbox { framework_id, task_id, agent: Some(agent.to_owned()), path: sandbox },
+                None,
+            );
         }
         if status.state.is_terminal() {
             let is_lost =
@@ -228,7 +251,7 @@ async fn reconcile_regularly(job: SharedJob, driver: SchedulerDriver, clock: Clo
 }
 
 /// Tells the user why no task has been launched, and again when the reason changes.
-async fn explain_waiting(job: SharedJob, masters: Vec<String>, clock: Clock) {
+async fn explain_waiting(job: SharedJob, framework_id: FrameworkId, masters: Vec<String>, clock: Clock) {
     let mut client = MasterClient::new(masters, Duration::ZERO);
     let mut previous = String::new();
     clock.sleep(NO_TASK_DELAY).await;
@@ -237,13 +260,9 @@ async fn explain_waiting(job: SharedJob, masters: Vec<String>, clock: Clock) {
             let job = job.lock();
             (job.spec().resources.clone(), job.spec().role.clone())
         };
-        let page = client.ask_leader(&Request::Get("/slaves")).await;
-        let explanation = match page {
-            Ok(page) => fit::explain(&page.body, &required, &role),
-            Err(error) => Err(error.to_string()),
-        };
+        let explanation = explain(&mut client, &framework_id, &required, &role).await;
         let explanation = explanation.unwrap_or_else(|error| {
-            tracing::debug!(error, "cannot list the agents");
+            tracing::debug!(%error, "cannot explain why the job waits");
             format!("waiting for an offer of {required}")
         });
         if explanation != previous && job.lock().is_waiting() {
@@ -252,4 +271,53 @@ async fn explain_waiting(job: SharedJob, masters: Vec<String>, clock: Clock) {
         }
         clock.sleep(EXPLANATION_INTERVAL).await;
     }
+}
+
+async fn explain(
+    client: &mut MasterClient,
+    framework_id: &FrameworkId,
+    required: &Resources,
+    role: &Role,
+) -> Result<String, CommandError> {
+    let page = client.ask_leader(&Request::Get("/slaves")).await?;
+    if let Some(explanation) = fit::explain(&page.body, required, role)? {
+        return Ok(explanation);
+    }
+    let question = json!({ "about": framework_id, "resources": required.to_string() });
+    let answer = post(client, "/explain", &question, "no explanation").await?;
+    Ok(format!("waiting for an offer of {required}. {}", fit::causes(&answer)))
+}
+
+/// Tells the user once why no master answers. The future never completes.
+async fn report_unreachable(masters: Vec<String>) {
+    let mut client = MasterClient::new(masters, Duration::ZERO);
+    client.clock.sleep(PROBE_DELAY).await;
+    if let Some(problem) = client.unreachable_reason().await {
+        print_note(&problem.to_string());
+    }
+    std::future::pending().await
+}
+
+/// Starts to send the signals that programs use for their own purposes to the running tasks.
+fn forward_signals(job: &SharedJob, driver: &SchedulerDriver) -> io::Result<()> {
+    for (kind, name) in [
+        (SignalKind::quit(), "SIGQUIT"),
+        (SignalKind::user_defined1(), "SIGUSR1"),
+        (SignalKind::user_defined2(), "SIGUSR2"),
+    ] {
+        let (mut signals, job, driver) = (signal(kind)?, job.clone(), driver.clone());
+        tokio::task::spawn_local(async move {
+            while signals.recv().await.is_some() {
+                let job = job.lock();
+                for (task_id, (agent_id, _)) in job.running().filter_map(|id| Some((id, job.agent(id)?))) {
+                    driver.send_framework_message(
+                        &task_id.as_str().into(),
+                        agent_id,
+                        format!("signal {name}"),
+                    );
+                }
+            }
+        });
+    }
+    Ok(())
 }

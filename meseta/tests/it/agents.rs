@@ -59,9 +59,9 @@ impl TwoAgentCluster {
     }
 
     /// Runs a command that must fail with this message.
-    fn fail(&self, arguments: &[&str], message: &str) {
+    fn fail(&self, status: i32, arguments: &[&str], message: &str) {
         let (code, stdout, stderr) = self.run(arguments);
-        assert_eq!((code, stdout.as_str()), (Some(1), ""), "{arguments:?}: {stderr}");
+        assert_eq!((code, stdout.as_str()), (Some(status), ""), "{arguments:?}: {stderr}");
         assert!(stderr.contains(message), "{arguments:?}: {stderr}");
     }
 
@@ -97,11 +97,11 @@ fn agents_are_listed_deactivated_drained_and_removed() {
     assert_eq!(cluster.agent("one", |_| true)["state"], "deactivated");
     assert!(cluster.succeed(&["reactivate", "one"]).ends_with("on one is reactivated"));
     assert!(cluster.succeed(&["reactivate", "one"]).ends_with("on one is already active"));
-    cluster.fail(&["drain", "three"], "unknown agent 'three'; 'meseta agents' lists all agents");
-    cluster.fail(&["drain"], "'meseta agents drain' needs one or more agents");
-    cluster.fail(&["empty"], "unknown action 'meseta agents empty'");
-    cluster.fail(&["gone", "one", "--wait"], "only 'meseta agents drain' has this flag");
-    cluster.fail(&["drain", "one", "--max_grace_period=soon"], "max_grace_period");
+    cluster.fail(66, &["drain", "three"], "unknown agent 'three'; 'meseta agents' lists all agents");
+    cluster.fail(64, &["drain"], "'meseta agents drain' needs one or more agents");
+    cluster.fail(64, &["empty"], "unknown action 'meseta agents empty'");
+    cluster.fail(64, &["gone", "one", "--wait"], "only 'meseta agents drain' has this flag");
+    cluster.fail(64, &["drain", "one", "--max_grace_period=soon"], "max_grace_period");
 
     let output = cluster.succeed(&["drain", "one", "two", "--wait", "--max_grace_period=5secs"]);
     assert_eq!(output.matches(" is draining").count(), 2, "{output}");
@@ -120,7 +120,7 @@ fn agents_are_listed_deactivated_drained_and_removed() {
     let output = cluster.succeed(&["gone", "two"]);
     assert!(output.contains("on two is marked gone; its tasks are lost"), "{output}");
     assert_eq!(cluster.succeed(&["gone", &id]), format!("agent {id} is already marked gone"));
-    cluster.fail(&["reactivate", &id], "is marked gone; its host can only join as a new agent");
+    cluster.fail(1, &["reactivate", &id], "is marked gone; its host can only join as a new agent");
     assert_eq!(cluster.succeed(&["list"]).lines().count(), 1);
 }
 
@@ -186,7 +186,7 @@ fn a_disconnected_agent_drains_when_it_reregisters() {
 #[test]
 fn a_missing_master_is_reported() {
     let (status, _, stderr) = Meseta::start(&["agents", "--master=127.0.0.1:1", "--timeout=1secs"]).wait();
-    assert_eq!(status.code(), Some(1));
+    assert_eq!(status.code(), Some(69));
     let output = stderr.last().expect("the error is printed");
     assert!(output.contains("no master answers (127.0.0.1:1: Connection refused"), "{output}");
     assert!(output.contains("name others with --master"), "{output}");

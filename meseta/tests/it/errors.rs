@@ -1,10 +1,10 @@
-//! Errors at the start of a command: one line that says what to do, exit code 1, and nothing left running.
+//! Errors at the start of a command: one line that says what to do, an exit status for scripts, and nothing left running.
 
 use std::net::TcpListener;
 
 use crate::support::Meseta;
 
-/// Exit status of `meseta run` for invalid arguments, which differs from those of most tasks.
+/// Exit status for invalid arguments, except of daemons.
 const USAGE: i32 = 64;
 
 /// Runs a command that must fail, and returns its error message.
@@ -14,7 +14,12 @@ fn error(arguments: &[&str]) -> String {
 
 fn error_with(arguments: &[&str], environment: &[(&str, &str)]) -> String {
     let (status, stdout, stderr) = Meseta::start_with(arguments, environment).wait();
-    let expected = if arguments[0] == "run" { USAGE } else { 1 };
+    let expected = match arguments[0] {
+        "master" | "agent" | "local" | "bench" => 1,
+        _ if stderr.concat().contains("no master answers") => 69,
+        _ if stderr.concat().contains("does not record") => 1,
+        _ => USAGE,
+    };
     assert_eq!(status.code(), Some(expected), "{arguments:?}: {stderr:?}");
     assert!(stdout.is_empty(), "{arguments:?}: {stdout:?}");
     assert_eq!(stderr.len(), 1, "{arguments:?}: one line: {stderr:#?}");
@@ -43,7 +48,6 @@ fn invalid_commands_and_flags_are_rejected() {
         (&["agent", "--work_dir=/tmp", "--master=127.0.0.1:1", "--resources=cpus"], "flag '--resources'"),
         (&["local", "--agents=many"], "expected a whole number"),
         (&["run", "--master=127.0.0.1:1"], "nothing to run"),
-        (&["run", "--", "true"], "flag '--master' is required"),
         (&["run", "--master=no port here", "--", "true"], "--master"),
         (
             &["run", "--master=zk://a:2181/mesos", "--", "true"],
@@ -106,7 +110,7 @@ fn invalid_requests_to_masters_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let work_dir = format!("--work_dir={}", directory.path().display());
     for (arguments, expected) in [
-        (&["list"][..], "unknown action 'meseta masters list': expected status, add, remove"),
+        (&["count"][..], "unknown action 'meseta masters count': expected list, add, remove"),
         (&["add", "4"], "'4' is not ID=HOST:PORT"),
         (&["--master=nowhere", "status"], "expected HOST:PORT, or several"),
         (&["--timeout=0secs", "remove", "1"], "expected a duration above zero"),

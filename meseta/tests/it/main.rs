@@ -6,6 +6,7 @@ mod agents;
 mod auth;
 mod benchmarks;
 mod cluster;
+mod command_line;
 mod configuration;
 mod errors;
 mod jobs;

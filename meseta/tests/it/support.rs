@@ -52,6 +52,11 @@ impl Meseta {
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("MESOS_")) {
             command.env_remove(name);
         }
+        // The contexts and the login of the developer must not apply.
+        command
+            .env("XDG_CONFIG_HOME", "/nonexistent")
+            .env_remove("MESETA_CONTEXT")
+            .env_remove("MESETA_TOKEN");
         command.envs(environment.iter().copied());
         let mut child = command.spawn().unwrap();
         let (sender, lines) = sync_channel(100_000);

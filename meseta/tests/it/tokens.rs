@@ -22,7 +22,11 @@ fn tokens_are_created_listed_and_revoked() {
     };
     let fail = |arguments: &[&str], message: &str| {
         let (code, stdout, stderr) = run(&address, arguments);
-        assert_eq!((code, stdout.as_str()), (Some(1), ""), "{arguments:?}: {stderr}");
+        assert_eq!(
+            (code, stdout.as_str()),
+            (Some(if arguments == ["node"] { 64 } else { 1 }), ""),
+            "{arguments:?}: {stderr}"
+        );
         assert!(stderr.contains(message), "{arguments:?}: {stderr}");
     };
     let token = succeed(&["token", "create", "--principal=alice", "--role=operator", "--expires=30days"]);

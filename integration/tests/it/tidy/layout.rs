@@ -45,6 +45,9 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("use zip::", &["agent/src/fetcher/process/unpack/zip.rs"]),
     ("ureq::", &["agent/src/fetcher/process/download.rs", "meseta/src/master_client"]),
     ("use ring::", &["agent/src/fetcher/process/mod.rs", "libactor/src/login"]),
+    ("termion::", &["meseta/src"]),
+    ("unicode_width::", &["meseta/src/output"]),
+    ("percent_encoding::", &["meseta/src/master_client/http.rs"]),
     ("raft::", &["master/src/replication"]),
     ("protobuf::", &["master/src/replication/convert.rs"]),
     ("slog::", &["master/src/replication/drain.rs"]),
@@ -59,7 +62,15 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("rcgen::", &["libactor/src/security"]),
     ("webpki::", &["libactor/src/security"]),
     ("pem::", &["libactor/src/security"]),
-    ("base64::", &["libactor/src/login", "protocol/src/wire/json"]),
+    (
+        "base64::",
+        &[
+            "libactor/src/login",
+            "protocol/src/wire/json",
+            "agent/src/fetcher/process/mod.rs",
+            "meseta/src/commands/run_options.rs",
+        ],
+    ),
     (
         "nix::",
         &[

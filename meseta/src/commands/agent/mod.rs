@@ -57,6 +57,27 @@ fn run_agent(arguments: &[String]) -> Result<ExitCode, CommandError> {
     })
 }
 
+/// Reads the flags of an agent from all their sources.
+pub fn load_flags(arguments: &[String]) -> Result<Flags, FlagError> {
+    let sources = FlagSources::of_daemon("agent", &["/etc/mesos-agent", "/etc/mesos-slave"]);
+    Flags::load("agent", flags::FLAGS, Positional::None, arguments, &sources)
+}
+
+/// Checks the flags as the start of an agent does, as far as that is possible without a change to the host.
+pub(super) fn check_flags(arguments: &[String]) -> Result<Flags, CommandError> {
+    let flags = load_flags(arguments)?;
+    daemon::listen_config(&flags)?;
+    masters(&flags)?;
+    mesos_flags::check_containerizers(&flags)?;
+    oversubscription::Settings::read(&flags)?;
+    containers::settings(&flags, Path::new(flags.required("work_dir")?))?;
+    cgroups::settings(&flags)?;
+    daemon::domain(&flags)?;
+    daemon::acls(&flags)?;
+    environment::parse_variables(&flags, "executor_environment_variables")?;
+    Ok(flags)
+}
+
 struct Signals {
     terminate: TerminationSignals,
     unregister: UnregisterSignal,
@@ -67,8 +88,7 @@ async fn run(
     signals: Signals,
     survived: SurvivedSignals,
 ) -> Result<ExitCode, CommandError> {
-    let sources = FlagSources::of_daemon(&["/etc/mesos-agent", "/etc/mesos-slave"]);
-    let flags = Flags::load("agent", flags::FLAGS, Positional::None, arguments, &sources)?;
+    let flags = load_flags(arguments)?;
     let mut listen = daemon::listen_config(&flags)?;
     let work_dir = flags.required("work_dir")?;
     let masters = masters(&flags)?;

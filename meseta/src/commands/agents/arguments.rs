@@ -8,6 +8,7 @@ use crate::flags::{FlagError, Flags};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     List,
+    Show(String),
     /// Changes agents, which are named as the user typed them.
     Change(AgentChange, Vec<String>),
 }
@@ -47,6 +48,8 @@ pub fn parse(flags: &Flags) -> Result<Action, CommandError> {
     let change = match action {
         "list" if names.is_empty() => return Ok(Action::List),
         "list" => return Err("'meseta agents list' takes flags only".into()),
+        "show" if names.len() == 1 => return Ok(Action::Show(names[0].to_owned())),
+        "show" => return Err("'meseta agents show' needs one agent".into()),
         "drain" => AgentChange::Drain {
             max_grace_period: flags.duration("max_grace_period"),
             mark_gone: flags.switch("mark_gone"),
@@ -56,7 +59,7 @@ pub fn parse(flags: &Flags) -> Result<Action, CommandError> {
         "reactivate" => AgentChange::Reactivate,
         "gone" => AgentChange::Gone,
         _ => {
-            let expected = "expected list, drain, deactivate, reactivate or gone";
+            let expected = "expected list, show, drain, deactivate, reactivate or gone";
             return Err(format!("unknown action 'meseta agents {action}': {expected}").into());
         }
     };

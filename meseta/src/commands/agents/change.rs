@@ -8,7 +8,10 @@ use super::super::CommandError;
 use super::arguments::AgentChange;
 use super::inventory::{Agent, AgentConnection};
 use super::{InventoryScope, read_inventory};
+use crate::exit::ExitError;
 use crate::master_client::{MasterClient, Request, Response};
+use crate::output::Progress;
+use crate::tasks::short_agent_id;
 
 /// Response of the master to REACTIVATE_AGENT for an agent that is active already. This happens also if the command repeats
 /// a call whose first response was lost.
@@ -30,7 +33,7 @@ pub async fn change(
     match response.status {
         200 => Ok(describe_effect(&name, agent, change)),
         _ if response.body == ALREADY_ACTIVE => Ok(format!("agent {name} is already active")),
-        _ => Err(describe_rejection(id, &name, &response).into()),
+        _ => Err(ExitError::of_http(response.status, describe_rejection(id, &name, &response)).into()),
     }
 }
 
@@ -96,7 +99,7 @@ fn describe_rejection(id: &str, name: &str, response: &Response) -> String {
     }
 }
 
-/// Waits until an agent is drained, and marked gone if that was requested. `report` receives the progress.
+/// Waits until an agent is drained, and marked gone if that was requested.
 ///
 /// # Errors
 /// The agent was reactivated or removed, no master leads, or `timeout` has passed.
@@ -105,10 +108,9 @@ pub async fn wait_until_drained(
     id: &str,
     name: &str,
     timeout: Duration,
-    report: fn(&str),
 ) -> Result<String, CommandError> {
     let start = client.clock.now();
-    let mut reported = String::new();
+    let (mut progress, mut total) = (Progress::logged(super::COMMAND.name), 0);
     loop {
         let inventory = read_inventory(client, InventoryScope::All).await?;
         if inventory.gone.contains(id) {
@@ -123,11 +125,9 @@ pub async fn wait_until_drained(
         if drain.drained && drain.config["mark_gone"] != true {
             return Ok(format!("agent {name} is drained"));
         }
-        let progress = drain_progress(agent);
-        if progress != reported {
-            report(&format!("agent {name}: {progress}"));
-            reported = progress;
-        }
+        let (reported, left) = (drain_progress(agent), agent.tasks.unwrap_or_default());
+        total = left.max(total);
+        progress.update(&format!("{}: {reported}", agent.describe(&short_agent_id(id))), total - left, total);
         if client.clock.now().since(start) >= timeout {
             return Err(format!(
                 "timed out: agent {name} is still draining ({reported}) and continues to do so"

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+use crate::commands::CommandError;
+use crate::exit::{not_found, usage};
+
 /// Non-terminal task states, as `/state-summary` counts them.
 const ACTIVE_TASK_STATES: [&str; 4] = ["TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING"];
 
@@ -99,7 +102,7 @@ impl Inventory {
     ///
     /// # Errors
     /// No agent matches, or several do.
-    pub fn find(&self, name: &str) -> Result<&str, String> {
+    pub fn find(&self, name: &str) -> Result<&str, CommandError> {
         if let Some((id, _)) = self.agents.get_key_value(name) {
             return Ok(id);
         }
@@ -112,15 +115,15 @@ impl Inventory {
         let found: Vec<_> = self.agents.iter().filter(matches).collect();
         match found.as_slice() {
             [(id, _)] => Ok(id),
-            [] => Err(format!("unknown agent '{name}'; 'meseta agents' lists all agents")),
+            [] => Err(not_found(format!("unknown agent '{name}'; 'meseta agents' lists all agents"))),
             many => {
                 let names: Vec<_> = many.iter().take(5).map(|(id, agent)| agent.describe(id)).collect();
                 let more = if many.len() > names.len() { ", ..." } else { "" };
-                Err(format!(
+                Err(usage(format!(
                     "'{name}' matches {} agents ({}{more}); give more of the ID",
                     many.len(),
                     names.join(", ")
-                ))
+                )))
             }
         }
     }
@@ -279,7 +282,9 @@ pub mod tests {
         ] {
             match (inventory.find(name), id) {
                 (Ok(found), Ok(id)) => assert_eq!(found, id, "{name}"),
-                (Err(error), Err(expected)) => assert!(error.contains(expected), "{name}: {error}"),
+                (Err(error), Err(expected)) => {
+                    assert!(error.to_string().contains(expected), "{name}: {error}")
+                }
                 (found, _) => panic!("{name}: {found:?}"),
             }
         }

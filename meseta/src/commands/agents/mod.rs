@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use self::arguments::{Action, AgentChange};
 use self::inventory::Inventory;
-use super::shared_flags::{CLIENT_LOGGING, JSON_FLAG, MASTER_FLAG};
+use super::shared_flags::{CLIENT_LOGGING, CONTEXT_FLAG, JSON_FLAG, MASTER_FLAG};
 use super::{Command, CommandError, daemon, master_addresses, print, print_error};
+use crate::exit::{self, ExitError, usage};
 use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
 use crate::master_client::{MasterClient, Request, Response};
+use crate::output::{self, LIST_FLAGS, Listing};
 use crate::runtime;
 
 pub const COMMAND: Command = Command {
@@ -21,6 +23,7 @@ pub const COMMAND: Command = Command {
     synopsis: "[ACTION] [flags]",
     actions: &[
         ("list", "List the agents; this is the default"),
+        ("show AGENT", "Describe an agent"),
         ("drain AGENT...", "End the tasks of agents and stop offering them"),
         ("deactivate AGENT...", "Stop offering agents; their tasks continue"),
         ("reactivate AGENT...", "Offer drained or deactivated agents again"),
@@ -37,6 +40,7 @@ const FLAGS: &[FlagGroup] = &[
         title: "Cluster",
         flags: &[
             MASTER_FLAG,
+            CONTEXT_FLAG,
             JSON_FLAG,
             Flag::new(
                 "timeout",
@@ -59,6 +63,7 @@ const FLAGS: &[FlagGroup] = &[
             Flag::new("wait", FlagKind::Switch, "Wait until the agents are drained").default_value("false"),
         ],
     },
+    LIST_FLAGS,
     CLIENT_LOGGING,
 ];
 
@@ -68,27 +73,36 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let sources = FlagSources::of_process();
     let flags = Flags::load("agents", FLAGS, Positional::Anywhere, arguments, &sources)?;
-    let action = arguments::parse(&flags)?;
+    let action = arguments::parse(&flags).map_err(usage)?;
     let timeout = flags.duration("timeout");
     if timeout.is_some_and(|timeout| timeout.is_zero()) {
         return Err(flags.invalid("timeout", "expected a duration above zero").into());
     }
     let leader_timeout = timeout.unwrap_or(LEADER_TIMEOUT).min(LEADER_TIMEOUT);
     let mut client = MasterClient::new(master_addresses(&flags, "master")?, leader_timeout);
+    client.fails_fast = timeout.is_none();
     daemon::start_log(&flags, "agents", "ERROR")?;
     runtime::block_on(async {
         match action {
-            Action::List => {
-                let agents = read_inventory(&mut client, InventoryScope::Visible).await?;
-                let json = flags.switch("json");
-                print(&if json { format!("{:#}\n", table::json(&agents)) } else { table::text(&agents) });
-                Ok(ExitCode::SUCCESS)
+            Action::List => output::show(&flags, async || listing(&mut client).await).await,
+            Action::Show(name) => {
+                let fetch = async || {
+                    let agents = read_inventory(&mut client, InventoryScope::Visible).await?;
+                    Ok(table::listing(&agents).only(agents.find(&name)?))
+                };
+                output::show(&flags, fetch).await
             }
             Action::Change(change, names) => {
+                output::reject_flags(&flags, LIST_FLAGS, "list")?;
                 change_agents(&mut client, &change, &names, timeout.unwrap_or(Duration::MAX)).await
             }
         }
     })
+}
+
+/// Lists the agents that this user may see.
+pub async fn listing(client: &mut MasterClient) -> Result<Listing, CommandError> {
+    Ok(table::listing(&read_inventory(client, InventoryScope::Visible).await?))
 }
 
 /// Changes one agent after the other. All names are resolved before the first change, and a rejected change does not stop
@@ -125,14 +139,14 @@ async fn change_agents(
             }
             Err(error) => {
                 print_error(COMMAND.name, &error.to_string());
-                code = ExitCode::FAILURE;
+                code = ExitCode::from(exit::status_of(&error));
             }
         }
     }
     if matches!(change, AgentChange::Drain { wait: true, .. }) {
         for id in changed {
             let name = inventory.agents[id].describe(id);
-            let drained = change::wait_until_drained(client, id, &name, timeout, report).await?;
+            let drained = change::wait_until_drained(client, id, &name, timeout).await?;
             print(&format!("{drained}\n"));
         }
     }
@@ -163,11 +177,7 @@ fn body_of(path: &str, response: Response) -> Result<String, CommandError> {
     match response.status {
         200 => Ok(response.body),
         // The text starts with the status.
-        403 => Err(format!("{path}: {}", response.body.trim()).into()),
+        403 => Err(ExitError::new(exit::DENIED, format!("{path}: {}", response.body.trim())).into()),
         status => Err(format!("the master responds to {path} with {status} {}", response.body.trim()).into()),
     }
-}
-
-fn report(progress: &str) {
-    super::print_progress(COMMAND.name, progress);
 }

@@ -2,18 +2,21 @@
 
 use serde_json::{Map, Value, json};
 
-use super::super::table::format_table;
 use super::inventory::{Agent, Inventory};
+use crate::output::Listing;
+use crate::output::units::items;
 
 /// Resources that have a column in the table. JSON has them all.
 const RESOURCES: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
 
 /// Formats the agents as a table for operators.
-pub fn text(inventory: &Inventory) -> String {
+pub fn listing(inventory: &Inventory) -> Listing {
     let headings = ["ID", "HOST", "STATE", "TASKS", "CPUS", "MEM", "DISK", "GPUS", "ATTRIBUTES"];
-    let mut rows = vec![headings.map(ToOwned::to_owned).to_vec()];
-    rows.extend(inventory.agents.iter().map(|(id, agent)| row(id, agent)));
-    format_table(&rows)
+    let mut listing = Listing::new(&headings, &[]);
+    for ((id, agent), json) in inventory.agents.iter().zip(items(&json(inventory))) {
+        listing.push(row(id, agent), json.clone());
+    }
+    listing
 }
 
 fn row(id: &str, agent: &Agent) -> Vec<String> {
@@ -38,7 +41,7 @@ fn row(id: &str, agent: &Agent) -> Vec<String> {
 }
 
 /// Formats the agents as JSON for scripts.
-pub fn json(inventory: &Inventory) -> Value {
+fn json(inventory: &Inventory) -> Value {
     let agents = inventory.agents.iter().map(|(id, agent)| {
         let drain = agent.drain.as_ref().map(|drain| {
             json!({
@@ -78,7 +81,7 @@ ID      HOST     STATE                  TASKS  CPUS   MEM      DISK  GPUS  ATTRI
 3f-S10  h2:5052  awaited, deactivated   -      -      -        -     -     -
 3f-S2   h3:5051  unreachable, draining  -      -      -        -     -     -
 ";
-        assert_eq!(text(&inventory()), expected);
+        assert_eq!(listing(&inventory()).text(), expected);
     }
 
     #[test]

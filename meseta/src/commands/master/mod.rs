@@ -31,7 +31,7 @@ use self::flags::FLAGS;
 use self::membership::{Bootstrap, Membership, format_members};
 use self::registry::OpenedRegistry;
 use super::{Command, CommandError, daemon};
-use crate::flags::{FlagSources, Flags, Positional};
+use crate::flags::{FlagError, FlagSources, Flags, Positional};
 use crate::memory::{release_startup_pages, return_large_allocations};
 use crate::runtime::{self, SurvivedSignals, TerminationSignals};
 use crate::security;
@@ -58,13 +58,34 @@ fn run_master(arguments: &[String]) -> Result<ExitCode, CommandError> {
     })
 }
 
+fn load_flags(arguments: &[String]) -> Result<Flags, FlagError> {
+    Flags::load(
+        "master",
+        FLAGS,
+        Positional::None,
+        arguments,
+        &FlagSources::of_daemon("master", &["/etc/mesos-master"]),
+    )
+}
+
+/// Checks the flags as the start of a master does, without a change to the host.
+pub(super) fn check_flags(arguments: &[String]) -> Result<Flags, CommandError> {
+    let flags = load_flags(arguments)?;
+    let listen = daemon::listen_config(&flags)?;
+    let membership = Membership::from_flags(&flags, listen.advertise_port.unwrap_or(listen.port))?;
+    mesos_flags::reject_unsupported(&flags, &membership)?;
+    config::raft_tick(&flags)?;
+    config::master_config(&flags)?;
+    flags.required("work_dir")?;
+    Ok(flags)
+}
+
 async fn run(
     arguments: &[String],
     mut signals: TerminationSignals,
     survived: SurvivedSignals,
 ) -> Result<ExitCode, CommandError> {
-    let sources = FlagSources::of_daemon(&["/etc/mesos-master"]);
-    let flags = Flags::load("master", FLAGS, Positional::None, arguments, &sources)?;
+    let flags = load_flags(arguments)?;
     let mut listen = daemon::listen_config(&flags)?;
     let membership = Membership::from_flags(&flags, listen.advertise_port.unwrap_or(listen.port))?;
     mesos_flags::reject_unsupported(&flags, &membership)?;

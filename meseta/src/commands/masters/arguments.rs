@@ -83,7 +83,7 @@ impl fmt::Display for Change {
 pub fn parse(arguments: &[String]) -> Result<Action, String> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let change = match arguments.as_slice() {
-        [] | ["status"] => return Ok(Action::Status),
+        [] | ["list" | "status"] => return Ok(Action::Status),
         ["repair"] => return Ok(Action::Repair),
         ["add", master] => {
             let (id, address) = parse_master(master, "add")?;
@@ -109,10 +109,10 @@ fn expected(action: &str) -> String {
             "'meseta masters replace' takes the ID of the old master and the new master, as OLD NEW=HOST:PORT"
         }
         "transfer" => "'meseta masters transfer' takes the ID of one master, or no argument",
-        "status" | "repair" => return format!("'meseta masters {action}' takes flags only"),
+        "list" | "status" | "repair" => return format!("'meseta masters {action}' takes flags only"),
         _ => {
             return format!(
-                "unknown action 'meseta masters {action}': expected status, add, remove, replace, transfer or repair"
+                "unknown action 'meseta masters {action}': expected list, add, remove, replace, transfer or repair"
             );
         }
     };
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn invalid_arguments_are_rejected_with_the_expected_ones() {
         for (words, expected) in [
-            ("list", "unknown action 'meseta masters list': expected status, add, remove"),
+            ("count", "unknown action 'meseta masters count': expected list, add, remove"),
             ("add", "takes one master, as ID=HOST:PORT"),
             ("add 4", "'4' is not ID=HOST:PORT"),
             ("add 4=host", "'4=host' is not ID=HOST:PORT"),

@@ -10,17 +10,19 @@ use std::time::Duration;
 
 use self::arguments::Action;
 use self::change::{Until, change};
-use super::shared_flags::{CLIENT_LOGGING, JSON_FLAG, MASTER_FLAG};
+use super::shared_flags::{CLIENT_LOGGING, CONTEXT_FLAG, JSON_FLAG, MASTER_FLAG};
 use super::{Command, CommandError, daemon, master_addresses, print};
+use crate::exit::{self, ExitError, usage};
 use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
 use crate::master_client::MasterClient;
+use crate::output::{self, LIST_FLAGS};
 use crate::runtime;
 
 pub const COMMAND: Command = Command {
     name: "masters",
     synopsis: "[ACTION] [flags]",
     actions: &[
-        ("status", "List the masters; this is the default"),
+        ("list", "List the masters; this is the default"),
         ("add ID=HOST:PORT", "Add a master that was started with --join"),
         ("remove ID", "Remove a master"),
         ("replace OLD NEW=HOST:PORT", "Add a master and remove another one in a single step"),
@@ -38,6 +40,7 @@ const FLAGS: &[FlagGroup] = &[
         title: "Cluster",
         flags: &[
             MASTER_FLAG,
+            CONTEXT_FLAG,
             JSON_FLAG,
             Flag::new("timeout", FlagKind::Duration, "Time to wait for a change to complete")
                 .default_value("5mins"),
@@ -51,23 +54,27 @@ const FLAGS: &[FlagGroup] = &[
             Flag::new("id", FlagKind::Number, "ID of the master, if its work directory no longer records it"),
         ],
     },
+    LIST_FLAGS,
     CLIENT_LOGGING,
 ];
 
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let sources = FlagSources::of_process();
     let flags = Flags::load("masters", FLAGS, Positional::Anywhere, arguments, &sources)?;
-    let action = arguments::parse(&flags.arguments)?;
-    let addresses = master_addresses(&flags, if action == Action::Repair { "from_peer" } else { "master" })?;
+    let action = arguments::parse(&flags.arguments).map_err(usage)?;
+    if action != Action::Status {
+        output::reject_flags(&flags, LIST_FLAGS, "list")?;
+    }
     let timeout = flags.duration("timeout").unwrap_or(Duration::MAX);
     if timeout.is_zero() {
         return Err(flags.invalid("timeout", "expected a duration above zero").into());
     }
+    let addresses = master_addresses(&flags, if action == Action::Repair { "from_peer" } else { "master" })?;
     daemon::start_log(&flags, "masters", "ERROR")?;
     runtime::block_on(async {
         let mut client = MasterClient::new(addresses, timeout);
         match &action {
-            Action::Status => return status(&mut client, flags.switch("json")).await,
+            Action::Status => return status(&mut client, &flags).await,
             Action::Change(wanted) => {
                 change(&mut client, wanted, timeout, Until::Done, report).await?;
                 print(&format!("{wanted}\n"));
@@ -78,13 +85,15 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     })
 }
 
-async fn status(client: &mut MasterClient, json: bool) -> Result<ExitCode, CommandError> {
-    let status = client.status().await?;
-    print(&if json { format!("{:#}\n", table::json(&status)) } else { table::text(&status) });
-    match status.leaderless_reason() {
-        None => Ok(ExitCode::SUCCESS),
-        Some(reason) => Err(reason.into()),
-    }
+async fn status(client: &mut MasterClient, flags: &Flags) -> Result<ExitCode, CommandError> {
+    let mut leaderless = None;
+    let fetch = async || {
+        let status = client.status().await?;
+        leaderless = status.leaderless_reason();
+        Ok(table::listing(&status))
+    };
+    let code = output::show(flags, fetch).await?;
+    leaderless.map_or(Ok(code), |reason| Err(ExitError::new(exit::UNREACHABLE, reason).into()))
 }
 
 fn report(progress: &str) {

@@ -1,12 +1,10 @@
 //! Shows the status of the masters, as a table or as JSON.
 
-use std::fmt::Write as _;
-
 use master::registry::MemberId;
 use serde_json::{Value, json};
 
-use super::super::table::format_table;
 use crate::master_client::{ClusterStatus, MemberRole};
+use crate::output::{Listing, single_line};
 
 struct Row {
     id: MemberId,
@@ -52,27 +50,29 @@ fn rows(cluster: &ClusterStatus) -> Vec<Row> {
 }
 
 /// Formats the status as a table for operators.
-pub fn text(cluster: &ClusterStatus) -> String {
+pub fn listing(cluster: &ClusterStatus) -> Listing {
     let number = |number: Option<u64>| number.map_or("-".to_owned(), |number| number.to_string());
     let headings = ["ID", "ADDRESS", "ROLE", "TERM", "INDEX", "LAG", "REACHABLE"];
-    let mut lines = vec![headings.map(ToOwned::to_owned).to_vec()];
-    lines.extend(rows(cluster).into_iter().map(|row| {
+    let (mut listing, document) = (Listing::new(&headings, &[]), json(cluster));
+    for (position, row) in rows(cluster).into_iter().enumerate() {
         let Row { id, address, role, term, index, lag, reachable } = row;
         let (term, index, lag) = (number(term), number(index), number(lag));
-        vec![id.to_string(), address, role.into(), term, index, lag, reachable.into()]
-    }));
-    let mut text = format_table(&lines);
-    if let Some(id) = cluster.newest().and_then(|newest| newest.cluster) {
-        let _ = writeln!(text, "cluster {id}");
+        listing.push(
+            [id.to_string(), address, role.into(), term, index, lag, reachable.into()],
+            document["masters"][position].clone(),
+        );
     }
-    if let Some(change) = cluster.newest().and_then(|newest| newest.change.as_deref()) {
-        let _ = writeln!(text, "in progress: {change}");
+    if let Some(newest) = cluster.newest() {
+        listing.notes.extend(newest.cluster.map(|id| format!("cluster {id}")));
+        listing
+            .notes
+            .extend(newest.change.as_deref().map(|change| format!("in progress: {}", single_line(change))));
     }
-    text
+    listing.within(document, "masters")
 }
 
 /// Formats the status as JSON for scripts.
-pub fn json(cluster: &ClusterStatus) -> Value {
+fn json(cluster: &ClusterStatus) -> Value {
     let newest = cluster.newest();
     let active = |id: MemberId| {
         let members = cluster.leader().map_or(&[][..], |leader| &leader.masters);
@@ -122,7 +122,7 @@ ID  ADDRESS     ROLE      TERM  INDEX  LAG  REACHABLE
 3   host3:5050  learner   -     -      -    no
 in progress: adding master 3
 ";
-        assert_eq!(text(&cluster), expected);
+        assert_eq!(listing(&cluster).text(), expected);
         assert_eq!(cluster.leaderless_reason(), None);
         let json = json(&cluster);
         assert_eq!((&json["leader"], &json["term"], &json["commit"]), (&json!(1), &json!(7), &json!(120)));
@@ -137,7 +137,7 @@ in progress: adding master 3
     #[test]
     fn unreachable_masters_are_listed_without_a_leader() {
         let voters = (1..=3).map(|id| member(id, MemberRole::Follower, None, None)).collect();
-        let text = text(&cluster([status(1, 7, None, 9, voters)]));
+        let text = listing(&cluster([status(1, 7, None, 9, voters)])).text();
         assert!(text.contains("3   host3:5050  follower  -     -      -    no"), "{text}");
     }
 }

@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use super::leader::{CLUSTER_FLAGS, client, get, post};
 use super::shared_flags::CLIENT_LOGGING;
 use super::{Command, CommandError, daemon, print, print_progress};
+use crate::exit::usage;
 use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
+use crate::output::{self, LIST_FLAGS};
 use crate::runtime;
 
 pub const COMMAND: Command = Command {
@@ -21,7 +23,7 @@ pub const COMMAND: Command = Command {
     actions: &[
         ("list", "List the tokens, without their secrets; this is the default"),
         ("create", "Create a token and print it, once"),
-        ("revoke ID...", "Reject tokens from now on"),
+        ("revoke TOKEN...", "Reject tokens from now on"),
         (
             "rotate",
             "Replace the join tokens in the work directories of the masters, for example after the theft of a host",
@@ -52,6 +54,7 @@ const FLAGS: &[FlagGroup] = &[
             ),
         ],
     },
+    LIST_FLAGS,
     CLIENT_LOGGING,
 ];
 
@@ -74,21 +77,25 @@ enum TokenAction {
 
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags = Flags::load("token", FLAGS, Positional::Anywhere, arguments, &FlagSources::of_process())?;
-    let action = parse(&flags)?;
+    let action = parse(&flags).map_err(usage)?;
+    if matches!(action, TokenAction::Revoke { .. } | TokenAction::Rotate) {
+        output::reject_flags(&flags, LIST_FLAGS, "list")?;
+    }
     let mut client = client(&flags)?;
     daemon::start_log(&flags, "token", "ERROR")?;
-    let json = flags.switch("json");
     runtime::block_on(async {
         match action {
             TokenAction::List => {
-                let tokens = get(&mut client, "/tokens", "cannot list the tokens").await?;
-                let now = UnixTime(client.clock.now().as_nanos());
-                print(&if json { format!("{tokens:#}\n") } else { table::text(&tokens, now) });
+                let fetch = async || {
+                    let tokens = get(&mut client, "/tokens", "cannot list the tokens").await?;
+                    Ok(table::listing(&tokens, UnixTime(client.clock.now().as_nanos())))
+                };
+                return output::show(&flags, fetch).await;
             }
             TokenAction::Create { body } => {
                 let token = post(&mut client, "/tokens/create", &body, "cannot create the token").await?;
-                if json {
-                    print(&format!("{token:#}\n"));
+                if let Some(text) = output::structured(&flags, &token) {
+                    print(&text);
                 } else {
                     let text = |name: &str| token[name].as_str().unwrap_or_default();
                     let (id, principal, role) = (text("id"), text("principal"), text("role"));

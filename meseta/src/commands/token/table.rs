@@ -6,22 +6,22 @@ use protocol::UnixTime;
 use protocol::notation::Span;
 use serde_json::Value;
 
-use super::super::table::format_table;
+use crate::output::Listing;
+use crate::output::units::{cell, date, items};
 
 /// Units of remaining times, in seconds.
 const UNITS: [u64; 4] = [24 * 3600, 3600, 60, 1];
 
 /// Formats the tokens of a master's response.
-pub fn text(response: &Value, now: UnixTime) -> String {
-    let headings = ["ID", "PRINCIPAL", "ROLE", "EXPIRES", "USES LEFT"];
-    let mut rows = vec![headings.map(ToOwned::to_owned).to_vec()];
-    let tokens = response["tokens"].as_array().map(Vec::as_slice).unwrap_or_default();
-    rows.extend(tokens.iter().map(|token| {
-        let text = |name: &str| token[name].as_str().unwrap_or_default().to_owned();
-        let uses = token["remaining_uses"].as_u64().map_or_else(|| "-".to_owned(), |uses| uses.to_string());
-        vec![text("id"), text("principal"), text("role"), expiry(token["expires"].as_f64(), now), uses]
-    }));
-    format_table(&rows)
+pub fn listing(response: &Value, now: UnixTime) -> Listing {
+    let mut listing = Listing::new(&["ID", "PRINCIPAL", "ROLE", "EXPIRES", "USES LEFT"], &["CREATED"]);
+    for token in items(&response["tokens"]) {
+        let [id, principal, role, uses] =
+            ["id", "principal", "role", "remaining_uses"].map(|name| cell(&token[name]));
+        let (expires, created) = (expiry(token["expires"].as_f64(), now), date(token["created"].as_f64()));
+        listing.push([id, principal, role, expires, uses, created], token.clone());
+    }
+    listing.within(response.clone(), "tokens")
 }
 
 /// Describes the end of a token's validity, given in seconds since 1970.
@@ -56,6 +56,6 @@ aaaaaaaa  p          admin   never    -
 bbbbbbbb  p          agent   in 3hrs  2
 cccccccc  p          viewer  expired  -
 ";
-        assert_eq!(text(&tokens, UnixTime(100_000_000_000)), expected);
+        assert_eq!(listing(&tokens, UnixTime(100_000_000_000)).text(), expected);
     }
 }

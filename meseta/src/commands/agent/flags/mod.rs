@@ -68,6 +68,11 @@ const GENERAL: FlagGroup = FlagGroup {
         )
         .default_value("1secs"),
         Flag::new(
+            "config",
+            FlagKind::Text("FILE"),
+            "TOML file with flags (default: /etc/meseta/agent.toml, if it exists)",
+        ),
+        Flag::new(
             "flags_dir",
             FlagKind::Text("DIR"),
             "Directory with one file per flag (default: /etc/mesos-agent and /etc/mesos-slave, if they exist)",

@@ -1,0 +1,92 @@
+//! Finds the cluster of this host, for commands that name none.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use nix::unistd::Uid;
+
+use crate::commands::{CommandError, configured_masters};
+use crate::exit::usage;
+
+pub const DEFAULT_PORT: u16 = 5050;
+/// State of a listening socket in `/proc/net/tcp`.
+const LISTENING: &str = "0A";
+
+/// Returns the first of these that exists: a server on the default port, the masters in the configuration of this host's agent,
+/// and a master that this user runs on another port.
+///
+/// # Errors
+/// This user runs several masters, which may belong to different clusters.
+pub fn masters() -> Result<Vec<String>, CommandError> {
+    // A table is missing if the kernel lacks its protocol.
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
+    let listeners: BTreeMap<u64, SocketAddr> =
+        tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect();
+    let on_default_port = listeners.values().filter(|address| address.port() == DEFAULT_PORT);
+    if let Some(address) = on_default_port.min_by_key(|address| !address.ip().is_loopback()) {
+        return Ok(vec![address.to_string()]);
+    }
+    if let Some(masters) = configured_masters() {
+        return Ok(masters);
+    }
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let found: Vec<String> =
+        processes.filter_map(|process| own_master(&process.path(), &listeners)).collect();
+    match found.len() {
+        0 => Ok(vec![format!("127.0.0.1:{DEFAULT_PORT}")]),
+        1 => Ok(found),
+        _ => Err(usage(format!(
+            "several masters run on this host ({}); select one with --master",
+            found.join(", ")
+        ))),
+    }
+}
+
+/// Parses a line of `/proc/net/tcp`. Returns the inode of a listening socket, and an address at which it is reachable.
+fn listener(line: &str) -> Option<(u64, SocketAddr)> {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let [_, local, _, LISTENING, _, _, _, _, _, inode, ..] = fields[..] else { return None };
+    let (ip, port) = local.split_once(':')?;
+    let word = |start: usize| u32::from_str_radix(ip.get(start..start + 8)?, 16).ok().map(u32::to_ne_bytes);
+    let bytes = (0..ip.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.concat();
+    let (ip, loopback): (IpAddr, IpAddr) = match <[u8; 4]>::try_from(bytes) {
+        Ok(bytes) => (bytes.into(), Ipv4Addr::LOCALHOST.into()),
+        Err(bytes) => (<[u8; 16]>::try_from(bytes).ok()?.into(), Ipv6Addr::LOCALHOST.into()),
+    };
+    let ip = if ip.is_unspecified() { loopback } else { ip };
+    Some((inode.parse().ok()?, SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?)))
+}
+
+/// Returns the address of a process if it is a master of this user. A master opens its socket before those of local agents.
+fn own_master(process: &Path, listeners: &BTreeMap<u64, SocketAddr>) -> Option<String> {
+    process.metadata().ok().filter(|metadata| metadata.uid() == Uid::effective().as_raw())?;
+    let command_line = fs::read_to_string(process.join("cmdline")).ok()?;
+    let mut words = command_line.split('\0');
+    if !words.next()?.ends_with("meseta") || !matches!(words.next()?, "master" | "local") {
+        return None;
+    }
+    let sockets = fs::read_dir(process.join("fd")).ok()?.flatten().filter_map(|entry| {
+        let target = fs::read_link(entry.path()).ok()?;
+        let inode = target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()?;
+        Some((entry.file_name().to_str()?.parse::<u32>().ok()?, listeners.get(&inode)?))
+    });
+    sockets.min().map(|(_, address)| address.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listening_sockets_are_found_with_reachable_addresses() {
+        for (bound, expected) in [("127.0.0.9:0", [127, 0, 0, 9]), ("0.0.0.0:0", [127, 0, 0, 1])] {
+            let socket = std::net::TcpListener::bind(bound).unwrap();
+            let expected = SocketAddr::from((expected, socket.local_addr().unwrap().port()));
+            let table = fs::read_to_string("/proc/net/tcp").unwrap();
+            assert!(table.lines().filter_map(listener).any(|(_, address)| address == expected));
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Finds the tasks of all frameworks by the names that people type.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::commands::CommandError;
+use crate::commands::leader::get;
+use crate::exit::{not_found, usage};
+use crate::flags::{Flag, FlagKind};
+use crate::master_client::{MasterClient, TaskSandbox, query};
+use crate::output::Listing;
+use crate::output::units::{age, cell, date, megabytes, resources};
+
+pub const FRAMEWORK_FLAG: Flag =
+    Flag::new("framework", FlagKind::Text("FRAMEWORK"), "Only tasks of this framework");
+
+/// States of tasks that may still be running.
+const ACTIVE_STATES: [&str; 5] =
+    ["TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING", "TASK_UNREACHABLE"];
+
+/// A task as `/tasks/find` describes it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TaskEntry {
+    pub id: String,
+    pub state: String,
+    /// Name of the job that has launched the task.
+    pub job: Option<String>,
+    pub framework_id: String,
+    pub executor_id: String,
+    pub agent_id: String,
+    /// Address of the agent as `ip:port`, while it is registered.
+    pub agent_address: Option<String>,
+    /// ID of the container with its parents, as the agent's API expects it. Null until the task has started.
+    pub container_id: Value,
+    /// Virtual path of the sandbox on the agent.
+    sandbox: String,
+    /// Fields that are only shown.
+    #[serde(flatten)]
+    pub details: Value,
+}
+
+impl TaskEntry {
+    pub fn is_active(&self) -> bool {
+        ACTIVE_STATES.contains(&self.state.as_str())
+    }
+
+    /// Returns the state as tables show it.
+    pub fn short_state(&self) -> String {
+        match self.state.as_str() {
+            "TASK_RUNNING" if self.details["healthy"] == false => "unhealthy".to_owned(),
+            state => state.trim_start_matches("TASK_").to_lowercase(),
+        }
+    }
+
+    /// Returns the location of the task's files. An agent lists only recent sandboxes, but finds all for the master.
+    pub fn sandbox(&self) -> TaskSandbox {
+        TaskSandbox {
+            framework_id: self.framework_id.clone(),
+            task_id: self.id.clone(),
+            agent: self.agent_address.clone().filter(|_| self.is_active()),
+            path: self.sandbox.clone(),
+        }
+    }
+}
+
+/// Selects tasks. Absent fields select all.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TaskSelector<'a> {
+    /// ID, job or name of tasks, or the start of their IDs.
+    pub name: Option<&'a str>,
+    pub framework: Option<&'a str>,
+    pub agent: Option<&'a str>,
+    /// Whether tasks that have ended are included.
+    pub all: bool,
+    pub limit: Option<usize>,
+}
+
+/// Returns the selected tasks, the newest first.
+pub async fn search(
+    client: &mut MasterClient,
+    selector: TaskSelector<'_>,
+) -> Result<Vec<TaskEntry>, CommandError> {
+    let TaskSelector { name, framework, agent, all, limit } = selector;
+    let limit = limit.map(|limit| limit.to_string());
+    let parameters = [
+        ("name", name),
+        ("framework", framework),
+        ("agent", agent),
+        ("all", all.then_some("true")),
+        ("limit", limit.as_deref()),
+    ];
+    let parameters: Vec<_> =
+        parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+    let mut page = get(client, &query("/tasks/find", &parameters), "cannot list the tasks").await?;
+    let tasks = serde_json::from_value(page.get_mut("tasks").map(Value::take).unwrap_or_default());
+    Ok(tasks.map_err(|error| format!("cannot list the tasks: {error}; upgrade the masters"))?)
+}
+
+/// Returns the tasks that a name means, the newest first. An ID has precedence over the names of other tasks. Without `all`,
+/// tasks that have ended count only if none is active.
+///
+/// # Errors
+/// No task has this name.
+pub async fn find(
+    client: &mut MasterClient,
+    name: &str,
+    framework: Option<&str>,
+    all: bool,
+) -> Result<Vec<TaskEntry>, CommandError> {
+    if name.is_empty() {
+        return Err(usage("the name of the task is empty"));
+    }
+    let mut tasks =
+        search(client, TaskSelector { name: Some(name), framework, all: true, ..TaskSelector::default() })
+            .await?;
+    if !all && tasks.iter().any(TaskEntry::is_active) {
+        tasks.retain(TaskEntry::is_active);
+    }
+    if tasks.iter().any(|task| task.id == name) {
+        tasks.retain(|task| task.id == name);
+    }
+    match tasks.is_empty() {
+        true => Err(not_found(format!("unknown task '{name}'; 'meseta ps --all' lists all tasks"))),
+        false => Ok(tasks),
+    }
+}
+
+/// Returns the only active task that a name means, or else the newest one that has ended.
+///
+/// # Errors
+/// No task has this name, or several active ones have it.
+pub async fn find_one(
+    client: &mut MasterClient,
+    name: &str,
+    framework: Option<&str>,
+) -> Result<TaskEntry, CommandError> {
+    let mut tasks = find(client, name, framework, false).await?;
+    match tasks.len() > 1 && tasks[0].is_active() {
+        true => Err(usage(ambiguity(name, &tasks))),
+        false => Ok(tasks.swap_remove(0)),
+    }
+}
+
+/// Explains that a name means several tasks.
+pub fn ambiguity(name: &str, tasks: &[TaskEntry]) -> String {
+    let same_id = tasks.iter().all(|task| task.id == name);
+    let names: Vec<&str> =
+        tasks.iter().take(5).map(|task| if same_id { &*task.framework_id } else { &*task.id }).collect();
+    let (count, more) = (tasks.len(), if tasks.len() > names.len() { ", ..." } else { "" });
+    match same_id {
+        true => format!(
+            "{count} frameworks have a task '{name}' ({}{more}); select one with --framework",
+            names.join(", ")
+        ),
+        false => {
+            format!("'{name}' matches {count} tasks ({}{more}); give one of these IDs", names.join(", "))
+        }
+    }
+}
+
+/// Returns the last part of an agent's ID, which commands accept in its place.
+pub fn short_agent_id(id: &str) -> String {
+    id.rsplit('-').next().unwrap_or(id).to_owned()
+}
+
+pub fn listing(tasks: &[TaskEntry]) -> Listing {
+    let wide = ["JOB", "ROLE", "USER", "RESOURCES", "STARTED", "ENDED", "MESSAGE"];
+    let mut listing =
+        Listing::new(&["ID", "STATE", "AGE", "HOST", "AGENT", "CPUS", "MEM", "FRAMEWORK"], &wide);
+    for task in tasks {
+        let json = json!(task);
+        let (text, time) = (|name: &str| cell(&json[name]), |name: &str| json[name].as_f64());
+        let amounts = &json["resources"];
+        let cells = [
+            text("id"),
+            task.short_state(),
+            age(time("started_at")),
+            text("host"),
+            short_agent_id(&task.agent_id),
+            cell(&amounts["cpus"]),
+            megabytes(&amounts["mem"]),
+            text("framework"),
+            text("job"),
+            text("role"),
+            text("user"),
+            resources(amounts),
+            date(time("started_at")),
+            date(time("ended_at")),
+            text("message"),
+        ];
+        listing.push(cells, json);
+    }
+    listing
+}

@@ -1,0 +1,129 @@
+//! The content of a view, and how it is fetched.
+
+use std::collections::VecDeque;
+use std::io;
+use std::time::Duration;
+
+use super::Poller;
+use crate::commands::{CommandError, agents, framework, role};
+use crate::master_client::{MasterClient, SandboxClient, TaskSandbox};
+use crate::output::{Listing, REFRESH_INTERVAL, single_line};
+use crate::run::tail::Tail;
+use crate::runtime;
+use crate::tasks::{self, TaskSelector};
+
+/// Maximum number of tasks, and of lines of a log, in a view.
+pub(super) const MAX_ROWS: usize = 5000;
+/// Longer lines of a log are broken, in bytes.
+const MAX_LINE_BYTES: usize = 4096;
+/// Maximum number of parts of a log that are read for one update.
+const MAX_PARTS: usize = 32;
+const LOG_INTERVAL: Duration = Duration::from_millis(300);
+
+#[derive(Clone, Debug)]
+pub(super) enum Topic {
+    Tasks(TaskScope),
+    Agents,
+    Frameworks,
+    Roles,
+    /// An output file of a task.
+    Log(TaskSandbox, &'static str),
+    /// Lines that do not change.
+    Text(Vec<String>),
+}
+
+/// Restricts a list of tasks.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TaskScope {
+    pub(super) name: Option<String>,
+    pub(super) agent: Option<String>,
+    pub(super) framework: Option<String>,
+    pub(super) only_active: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum PaneContent {
+    Table(Listing),
+    Lines(Vec<String>),
+}
+
+impl Topic {
+    /// Starts to fetch the content. An update without content means that nothing has changed.
+    pub(super) fn watch(self, mut client: MasterClient) -> io::Result<Poller<Option<PaneContent>>> {
+        match self {
+            Self::Text(lines) => Poller::once(|| Ok(Some(PaneContent::Lines(lines)))),
+            Self::Log(sandbox, name) => watch_log(SandboxClient::new(client), sandbox, name),
+            Self::Agents => watch_list(async move || agents::listing(&mut client).await),
+            Self::Frameworks => watch_list(async move || framework::listing(&mut client).await),
+            Self::Roles => watch_list(async move || role::listing(&mut client).await),
+            Self::Tasks(scope) => watch_list(async move || {
+                let [name, agent, framework] =
+                    [&scope.name, &scope.agent, &scope.framework].map(Option::as_deref);
+                let selector =
+                    TaskSelector { name, agent, framework, all: !scope.only_active, limit: Some(MAX_ROWS) };
+                Ok(tasks::listing(&tasks::search(&mut client, selector).await?))
+            }),
+        }
+    }
+}
+
+fn watch_list(
+    mut fetch: impl AsyncFnMut() -> Result<Listing, CommandError> + Send + 'static,
+) -> io::Result<Poller<Option<PaneContent>>> {
+    Poller::repeat(REFRESH_INTERVAL, move || Ok(Some(PaneContent::Table(runtime::block_on(fetch())?))))
+}
+
+fn watch_log(
+    mut files: SandboxClient,
+    sandbox: TaskSandbox,
+    name: &'static str,
+) -> io::Result<Poller<Option<PaneContent>>> {
+    let (mut tail, mut is_placed, mut has_changed) = (Tail::new(name), false, true);
+    let mut lines: VecDeque<Vec<u8>> = VecDeque::new();
+    Poller::repeat(LOG_INTERVAL, move || {
+        let read = &mut |name: &str, offset| files.read(&sandbox, name, offset);
+        if !is_placed {
+            tail.skip_to_last(MAX_ROWS as u64, read)?;
+            is_placed = true;
+        }
+        for _ in 0..MAX_PARTS {
+            let data = tail.next(read)?;
+            if tail.take_gap() {
+                lines.push_back(b"[some output was rotated away before it could be read]\n".to_vec());
+            }
+            if data.is_empty() {
+                break;
+            }
+            for piece in
+                data.split_inclusive(|byte| *byte == b'\n').flat_map(|line| line.chunks(MAX_LINE_BYTES))
+            {
+                match lines.back_mut().filter(|last| !last.ends_with(b"\n") && last.len() < MAX_LINE_BYTES) {
+                    Some(last) => last.extend(piece),
+                    None => lines.push_back(piece.to_vec()),
+                }
+            }
+            lines.drain(..lines.len().saturating_sub(MAX_ROWS));
+            has_changed = true;
+        }
+        Ok(std::mem::take(&mut has_changed)
+            .then(|| PaneContent::Lines(lines.iter().map(|line| plain(line)).collect())))
+    })
+}
+
+/// Returns a line of a log as a terminal would leave it, without colors and other control sequences.
+fn plain(line: &[u8]) -> String {
+    let line = String::from_utf8_lossy(line);
+    let mut parts = line.trim_end().rsplit('\r').next().unwrap_or_default().split("\x1b[");
+    let first = parts.next().unwrap_or_default();
+    let rest: String =
+        parts.filter_map(|part| Some(part.split_once(|last| ('@'..='~').contains(&last))?.1)).collect();
+    single_line(&format!("{first}{rest}").replace('\t', "    "))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn logs_cannot_control_the_screen() {
+        assert_eq!(super::plain(b"10%\r\x1b[1;31m20%\x1b[2J \x1b]0;x\r\n"), "20% \\u{1b}]0;x");
+    }
+}

@@ -1,0 +1,25 @@
+//! Contexts, and clusters that cannot be reached.
+
+use std::os::unix::fs::PermissionsExt;
+
+use super::Workplace;
+
+#[test]
+fn contexts_keep_addresses_and_logins() {
+    let place = Workplace::start();
+    let token = place.log_in("alice", "viewer");
+    let file = std::fs::metadata(place.path("meseta/contexts.toml")).unwrap();
+    assert_eq!(file.permissions().mode() & 0o777, 0o600);
+    assert!(!place.succeed("context -o json").contains(token.split_once('.').unwrap().1));
+    assert_eq!(place.succeed("context use alice"), "commands use the context alice");
+    place.fail("drain node1", 77, "'alice'");
+    place.succeed(&format!("--context=test token revoke {token}"));
+    place.fail("ps", 77, "the token is not valid");
+    place.succeed(&format!("ps --master={}", place.address));
+    // A token does not turn a closed port into a rejected login, and nobody waits for a leader there.
+    place.fail(&format!("context add down 127.0.0.1:1 --token={token}"), 69, "Connection refused");
+    place.fail("ps --master=127.0.0.1:1", 69, "start a master");
+    place.spawn("run --master=127.0.0.1:1 true", &[]).wait_for("Connection refused");
+    place.fail("ps --context=down", 66, "unknown context 'down'");
+    assert_eq!(place.succeed("context rm alice"), "removed alice; commands use the master of this host");
+}

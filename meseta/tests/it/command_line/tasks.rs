@@ -1,0 +1,93 @@
+//! `ps`, `logs`, `kill`, `cp` and `top`.
+
+use std::fs;
+
+use serde_json::Value;
+
+use super::Workplace;
+use crate::support::{get_with, wait_until};
+
+#[test]
+fn failed_task_is_found_and_read_after_a_crash_of_its_agent() {
+    let mut place = Workplace::start();
+    let script = "seq 100; echo oops >&2; mkdir -p out/sub; cp /bin/sh 'out/sub/a b'; ln -s /etc/passwd out/link; exit 3";
+    place.task("nightly", script).wait();
+    place.restart_agent(&[]);
+    assert_eq!(place.succeed("ps --no-headers"), "");
+    assert_eq!(place.succeed("task ls --filter state=failed -o name"), "nightly");
+    assert!(place.succeed("task show night").contains("status 3"));
+    assert!(place.succeed("ps -aoyaml").contains("\n  host: node1\n"));
+    let (_, stdout, stderr) = place.spawn("logs -fn2 night", &[]).wait();
+    assert_eq!((stdout.join(" "), stderr.join(" ")), ("99 100".into(), "oops".into()));
+    assert_eq!(place.succeed("task files nightly out -o name"), "link\nsub");
+    place.fail(&format!("cp nightly:out {}", place.path("")), 0, "skipped: out/link");
+    assert!(fs::read(place.path("out/sub/a b")).unwrap() == fs::read("/bin/sh").unwrap());
+    assert_eq!(place.succeed("cp nightly:stderr -"), "oops");
+    place.fail("cp nightly:out/link -", 77, "inaccessible");
+    place.fail("task files nightly ../..", 77, "inaccessible");
+    place.fail("cp nightly:none -", 66, "has no file 'none'");
+    place.fail("logs weekly", 66, "unknown task 'weekly'");
+    fs::remove_dir_all(place.path("agent/slaves")).unwrap();
+    place.fail("logs nightly", 66, "The sandbox was removed");
+}
+
+#[test]
+fn several_tasks_are_followed_until_they_are_killed() {
+    let place = Workplace::start();
+    let script = "trap 'echo bye; exit' TERM; echo hello; sleep 1000 & wait";
+    let _first = [place.task("web-1", script), place.task("web-10", script)];
+    let mut logs = place.spawn("logs -f web", &[]);
+    let mut watch = place.spawn("ps --watch", &[]);
+    logs.wait_for("| hello");
+    logs.wait_for("| hello");
+    watch.wait_for("web-10 ");
+    let _later = place.task("web-2", script);
+    logs.wait_for("web-2 | hello");
+    watch.wait_for("web-2 ");
+    let top: Value = serde_json::from_str(&place.succeed("top tasks -o json")).unwrap();
+    assert!(top[2]["usage"]["mem_rss_bytes"].as_u64() > Some(0), "{top}");
+    place.fail("kill web", 64, "'web' matches 3 tasks");
+    assert_eq!(place.succeed("kill web-1 --grace-period=1m"), "task web-1 is killed");
+    assert_eq!(place.succeed("kill web-1"), "task web-1 has already ended: killed");
+    assert_eq!(place.succeed("ps -o name --sort-by=id --agent=node1"), "web-2\nweb-10");
+    place.succeed("kill --all web --grace-period=1m");
+    let (status, mut lines, _) = logs.wait();
+    lines.sort();
+    let expected = ["web-1", "web-10", "web-2"].map(|id| [format!("{id} | bye"), format!("{id} | hello")]);
+    assert_eq!((status.code(), lines), (Some(0), expected.concat()));
+}
+
+/// The files of a task that has ended are always read through the master.
+#[test]
+fn rotated_output_is_read_through_the_master() {
+    let place = Workplace::start_with(&[], &["--max_stdout_size=256KB"]);
+    place.task("long", "seq 60000; until [ -e stdout.1 ]; do sleep 0.1; done; seq 60001 60010").wait();
+    let numbers =
+        |first| (first..=60010).map(|number: u32| number.to_string()).collect::<Vec<_>>().join("\n");
+    assert!(place.succeed("logs long -n 30000") == numbers(30011));
+}
+
+#[test]
+fn files_and_kills_need_the_permission_of_master_and_agent() {
+    let deny = |name| {
+        format!(
+            r#"--acls={{"access_sandboxes":[{{"principals":{{"values":["{name}"]}},"users":{{"type":"NONE"}}}}]}}"#
+        )
+    };
+    let place = Workplace::start_with(&[&deny("mia"), "--no-authenticate_http_readonly"], &[&deny("al")]);
+    for (principal, role) in [("mia", "viewer"), ("al", "framework"), ("owner", "framework")] {
+        place.log_in(principal, role);
+    }
+    let job = place.task("private --context=owner", "echo secret; sleep 1000");
+    wait_until("the task has written", || place.succeed("logs private --context=owner") == "secret");
+    for other in ["mia", "al"] {
+        place.fail(&format!("kill private --context={other}"), 77, "teardown_frameworks");
+    }
+    place.succeed("--context owner kill private");
+    job.wait();
+    for other in ["mia", "al"] {
+        place.fail(&format!("logs private --context={other}"), 77, "access_sandboxes");
+    }
+    let anonymous = get_with(&place.address, "/sandbox/read", "Via: proxy\r\n");
+    assert!(anonymous.contains("needs a login"), "{anonymous}");
+}
