@@ -9,6 +9,8 @@ use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
 use nix::unistd::{self, Gid, Uid, User};
 
+use crate::containerizer::isolation::plan::UserIds;
+
 /// Why the agent cannot run something as a user.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AccountError {
@@ -43,6 +45,25 @@ impl Account {
         let c_name = CString::new(name).map_err(|source| lookup(source.into()))?;
         let groups = unistd::getgrouplist(&c_name, user.gid).map_err(|source| lookup(source.into()))?;
         Ok(Some(Self { name: owned_name(), uid: user.uid, gid: user.gid, groups }))
+    }
+
+    /// Describes a user of an image, with `offset` added to all IDs.
+    pub(crate) fn from_numbers(user: &UserIds, offset: u32) -> Self {
+        let groups = user.groups.iter().map(|group| (group + offset).into()).collect();
+        Self {
+            name: user.uid.to_string(),
+            uid: (user.uid + offset).into(),
+            gid: (user.gid + offset).into(),
+            groups,
+        }
+    }
+
+    pub(crate) fn numbers(&self) -> UserIds {
+        UserIds {
+            uid: self.uid.into(),
+            gid: self.gid.into(),
+            groups: self.groups.iter().map(|group| group.as_raw()).collect(),
+        }
     }
 
     /// Returns the ids of the user and of its primary group.

@@ -448,6 +448,7 @@ impl ContainerReporter {
                 self.attach_sandboxes(containers.keys().cloned().collect()).await;
                 Input::ContainersRecovered { containers }
             }
+            ContainerEvent::Reported(container_id, report) => Input::ContainerReported(container_id, report),
             ContainerEvent::Resources { total } => Input::ResourcesChanged { total },
             ContainerEvent::DiskFull => {
                 self.sandbox_gc.collect_now();

@@ -1,9 +1,9 @@
 //! Runs a session over the socket that the agent passed to the process: without a node or a connection, until the agent
-//! exits.
+//! exits. An executor in a network of its own then waits until the next agent process connects to it.
 
 use std::collections::VecDeque;
 use std::io;
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
 
 use libactor::driver::{Calls, Outcome};
 use libactor::pipe::{self, PipeError, PipeReceiver, PipeSender};
@@ -35,6 +35,7 @@ struct PipedSession<'a> {
 /// If the runtime cannot poll the socket.
 pub(crate) async fn run_session(
     stream: UnixStream,
+    listener: Option<UnixListener>,
     session: Session,
     callbacks: &Callbacks,
     watchdog: Watchdog,
@@ -54,7 +55,14 @@ pub(crate) async fn run_session(
                 if let Some(error) = error {
                     tracing::warn!(%error, "the agent's socket failed");
                 }
-                return Ok(PipeEnd::Disconnected(Box::new(piped.session)));
+                let Some(listener) = &listener else {
+                    return Ok(PipeEnd::Disconnected(Box::new(piped.session)));
+                };
+                match Box::pin(piped.accept(listener, calls)).await? {
+                    Ok(stream) => (piped.sender, receiver) = pipe::pipe(stream)?,
+                    Err(outcome) => return Ok(PipeEnd::Terminated(outcome)),
+                }
+                None
             }
         };
     }
@@ -94,6 +102,28 @@ impl PipedSession<'_> {
                     }
                 }
             }
+        }
+    }
+
+    /// Runs the session without an agent until one connects, or the session is over. Calls to the agent are lost meanwhile;
+    /// the session repeats its subscription.
+    async fn accept(
+        &mut self,
+        listener: &UnixListener,
+        calls: &mut Calls<Input>,
+    ) -> io::Result<Result<UnixStream, Outcome>> {
+        listener.set_nonblocking(true)?;
+        let listener = tokio::net::UnixListener::from_std(listener.try_clone()?)?;
+        let mut next = Some(Input::Exited { pid: self.session.config().agent.clone() });
+        loop {
+            if let Some(outcome) = self.handle(next) {
+                return Ok(Err(outcome));
+            }
+            next = tokio::select! {
+                accepted = listener.accept() => return Ok(Ok(accepted?.0.into_std()?)),
+                Some(input) = calls.recv() => Some(input),
+                () = sleep_until(self.clock, self.session.deadline()) => None,
+            };
         }
     }
 

@@ -11,6 +11,7 @@
 //! | [`attribute`] | attributes of agents |
 //! | [`notation`] | Mesos's notation of durations, sizes and rates, such as `15secs` and `512MB` |
 //! | [`framework`], [`agent`], [`executor`], [`command`], [`task`], [`check`], [`status`], [`offer`], [`operation`] | descriptions of the objects of a cluster |
+//! | [`container`] | images and networks of containers, and how executors run tasks in them |
 //! | [`change`] | reservations and persistent volumes |
 //! | [`validate`] | validation of single values, which does not depend on the state of the cluster |
 //! | [`messages`] | messages between components, such as [`messages::SchedulerCall`] and [`messages::Event`] |
@@ -37,6 +38,7 @@ pub mod change;
 pub mod check;
 pub mod command;
 pub mod constraints;
+pub mod container;
 pub mod domain;
 pub mod executor;
 pub mod framework;

@@ -7,6 +7,9 @@
 //! | [`launch`] | the launcher: forks the main process of each container and sets it up until it becomes the executor |
 //! | `process_tree` | finds and kills all processes of a container |
 //! | [`isolation`] | the isolators, which enforce limits and isolate containers from each other |
+//! | [`provisioner`] | provides [`image`]s, [`network`]s and volumes of `plugins`, and removes them |
+//! | [`docker`] | containers that a Docker daemon runs |
+//! | `context`, `files`, `http`, `namespace` | error messages, records, HTTP clients and namespaces for these |
 //! | [`logger`] | rotation of the containers' `stdout` and `stderr` |
 //! | [`usage`] | resource usage of containers |
 //! | `nofollow` | opens paths inside a sandbox without following symbolic links |
@@ -17,11 +20,20 @@
 //! The *main process* of a container is the one that the launcher forked for it; it becomes the executor.
 
 mod containers;
+mod context;
+pub mod docker;
+mod files;
+mod http;
+pub mod image;
 pub mod isolation;
 pub mod launch;
 pub mod logger;
+mod namespace;
+pub mod network;
 mod nofollow;
+mod plugins;
 mod process_tree;
+pub mod provisioner;
 mod syscalls;
 pub mod usage;
 pub(crate) mod volumes;
@@ -38,7 +50,7 @@ use std::sync::Arc;
 use libactor::Metrics;
 use protocol::{ContainerId, Resources};
 
-use crate::core::{ContainerEnd, ContainerSpec, Found};
+use crate::core::{ContainerEnd, ContainerReport, ContainerSpec, Found};
 
 /// An event that a containerizer reports. The shell turns it into an input of the agent machine.
 #[derive(Debug)]
@@ -50,6 +62,8 @@ pub enum ContainerEvent {
         /// The agent's end, which carries messages of [`libactor::pipe`].
         stream: UnixStream,
     },
+    /// News about a container that is starting, or being recovered.
+    Reported(ContainerId, ContainerReport),
     /// A launch has succeeded or failed.
     Launched {
         container_id: ContainerId,

@@ -15,6 +15,8 @@ pub(super) const CLONE_PARENT: u64 = libc::CLONE_PARENT as u64;
 pub(super) const CLONE_NEWPID: u64 = libc::CLONE_NEWPID as u64;
 /// New namespace of System V IPC objects and POSIX message queues.
 pub(super) const CLONE_NEWIPC: u64 = libc::CLONE_NEWIPC as u64;
+/// New user namespace.
+pub(super) const CLONE_NEWUSER: u64 = libc::CLONE_NEWUSER as u64;
 /// New mount namespace.
 pub(super) const CLONE_NEWNS: u64 = libc::CLONE_NEWNS as u64;
 /// The new process starts in a given cgroup. Defined here because the constant of `libc` overflows its type.
@@ -27,6 +29,7 @@ pub(super) const MOUNT_READ_ONLY: u64 = 0x1;
 pub(super) const MOUNT_NOSUID: u64 = 0x2;
 pub(super) const MOUNT_NODEV: u64 = 0x4;
 pub(super) const MOUNT_NOEXEC: u64 = 0x8;
+const MOUNT_IDMAP: u64 = 0x10_0000;
 
 /// Maximum length of an extended attribute that is read, in bytes. Not in Mesos.
 const MAX_ATTRIBUTE_BYTES: usize = 4096;
@@ -85,7 +88,8 @@ fn descriptor(returned: c_long) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd as RawFd) })
 }
 
-/// Forks this process, which must be single-threaded. Returns the ID of the new process, or `None` in the new
+/// Forks this process, which must be single-threaded unless the new one makes only system calls.
+/// Returns the ID of the new process, or `None` in the new
 /// process.
 pub(super) fn clone_process(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Option<i32>> {
     // SAFETY: all zeros is a valid `clone_args`: no flags, no pointers.
@@ -153,7 +157,16 @@ pub(super) fn clone_mount(path: BorrowedFd<'_>) -> io::Result<OwnedFd> {
 
 /// Sets attributes of a mount and of all mounts below it.
 pub(super) fn set_mount_attributes(mount: BorrowedFd<'_>, set: u64) -> io::Result<()> {
-    let attributes = MountAttributes { set, ..MountAttributes::default() };
+    change_mount(mount, MountAttributes { set, ..MountAttributes::default() })
+}
+
+/// Maps the owners of the files of a detached mount, as a user namespace maps its IDs.
+pub(super) fn map_mount(mount: BorrowedFd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
+    let user_namespace = namespace.as_raw_fd() as u64;
+    change_mount(mount, MountAttributes { set: MOUNT_IDMAP, user_namespace, ..MountAttributes::default() })
+}
+
+fn change_mount(mount: BorrowedFd<'_>, attributes: MountAttributes) -> io::Result<()> {
     let flags = libc::AT_EMPTY_PATH | libc::AT_RECURSIVE;
     // SAFETY: the path is a literal; `attributes` outlives the call, and its size is passed.
     checked(unsafe {
@@ -178,6 +191,31 @@ pub(super) fn attach_mount(mount: BorrowedFd<'_>, path: BorrowedFd<'_>) -> io::R
         libc::syscall(libc::SYS_move_mount, from, c"".as_ptr(), to, c"".as_ptr(), empty_from | empty_to)
     })
     .map(drop)
+}
+
+/// Installs a filter of system calls for the calling thread and its later children.
+pub(super) fn set_seccomp_filter(filter: &[libc::sock_filter]) -> io::Result<()> {
+    let len = filter.len().try_into().map_err(|_| io::ErrorKind::InvalidInput)?;
+    let program = libc::sock_fprog { len, filter: filter.as_ptr().cast_mut() };
+    // SAFETY: `program` and the instructions outlive the call, which only reads them.
+    checked(unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program) })
+        .map(drop)
+}
+
+/// Waits until a descriptor is readable, and returns the index of the first such one. Returns `None` at the timeout.
+pub(super) fn wait_readable(
+    descriptors: &[BorrowedFd<'_>],
+    timeout: Option<std::time::Duration>,
+) -> io::Result<Option<usize>> {
+    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+    let mut polled: Vec<_> = descriptors.iter().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
+    let timeout = timeout.and_then(|timeout| timeout.try_into().ok()).unwrap_or(PollTimeout::NONE);
+    loop {
+        match poll(&mut polled, timeout) {
+            Err(nix::Error::EINTR) => {}
+            ready => return Ok(ready.map(|_| polled.iter().position(|fd| fd.any() == Some(true)))?),
+        }
+    }
 }
 
 /// Sets a resource limit of this process.

@@ -27,6 +27,11 @@ pub trait Meter: Send + Sync + 'static {
         None
     }
 
+    /// Returns the store of images, if the containerizer has one.
+    fn images(&self) -> Option<std::sync::Arc<super::image::ImageStore>> {
+        None
+    }
+
     /// Adds what the isolators know to the status of a container.
     fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
         let _ = (container_id, status);

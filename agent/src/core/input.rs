@@ -8,7 +8,7 @@ use libactor::Pid;
 pub use libactor::RequestId;
 use libactor::detect::Leader;
 use protocol::messages::{AgentCall, AgentEvent, ExecutorCall, ExecutorCallKind, ExecutorEvent};
-use protocol::wire::v1::ContainerInfo;
+use protocol::wire::v1::{ContainerInfo, NetworkInfo};
 use protocol::{
     Carried, ContainerId, ExecutorId, ExecutorInfo, FrameworkId, Reason, ResourceLimits, Resources, Uuid,
 };
@@ -51,6 +51,8 @@ pub enum Input {
     /// The connection to a linked actor has failed because its node does not respond. The actor may still be running,
     /// and messages to it may be lost. The link has ended.
     Unresponsive { pid: Pid },
+    /// News about a container that is starting, or being recovered.
+    ContainerReported(ContainerId, ContainerReport),
     /// The launch requested by [`Output::LaunchContainer`] has succeeded or failed.
     ContainerLaunched {
         container_id: ContainerId,
@@ -191,6 +193,15 @@ impl fmt::Debug for ContainerSpec {
             .field("resources", &self.resources)
             .finish_non_exhaustive()
     }
+}
+
+/// News about a container, for the statuses of its tasks.
+#[derive(Clone, Debug)]
+pub enum ContainerReport {
+    /// The launch is in this long step, such as the pull of an image.
+    Progress(String),
+    /// The container has these networks instead of that of the host.
+    Networks(Vec<NetworkInfo>),
 }
 
 /// How a container terminated.

@@ -79,7 +79,9 @@ use protocol::messages::{AgentEvent, ExecutorCallKind};
 pub use config::{AgentConfig, ReconfigurationPolicy, RecoveryMode};
 pub use executors::ResourceSum;
 pub use history::{CompletedExecutor, CompletedFramework};
-pub use input::{ContainerEnd, ContainerSpec, Found, Input, Limitation, Output, Rejection, RequestId};
+pub use input::{
+    ContainerEnd, ContainerReport, ContainerSpec, Found, Input, Limitation, Output, Rejection, RequestId,
+};
 pub use registration::RegistrationPhase;
 pub use registration::reconfiguration::IncompatibleConfig;
 pub use state::{Agent, Counters, Executor, ExecutorState, Framework};
@@ -137,6 +139,9 @@ impl Agent {
             }
             Input::Exited { pid } => self.peer_exited(now, &pid, false, out),
             Input::Unresponsive { pid } => self.peer_exited(now, &pid, true, out),
+            Input::ContainerReported(container_id, report) => {
+                self.container_reported(now, &container_id, report, out)
+            }
             Input::ContainerLaunched { container_id, result } => {
                 self.container_launched(now, &container_id, result, out)
             }

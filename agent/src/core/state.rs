@@ -109,6 +109,8 @@ pub struct Executor {
     pub state: ExecutorState,
     /// Process id, once the container is launched.
     pub os_pid: Option<u32>,
+    /// Networks of its container; empty for that of the host. Reported again after a restart, so they are not recorded.
+    pub networks: Vec<protocol::wire::v1::NetworkInfo>,
     /// Tasks that wait for the executor to subscribe, in order. They are also in [`Framework::tasks`].
     pub queued: VecDeque<TaskOrGroup>,
     /// Tasks whose terminal update is acknowledged, oldest first.

@@ -42,6 +42,7 @@ fn requirement(actor: &str, request: &HttpRequest) -> Requirement {
         // Executors have no level: the machine identifies them.
         (_, "/health" | "/version" | "/api/v1/executor") => Requirement::Nothing,
         (_, "/flags") => Requirement::all(ActionKind::ViewFlags),
+        (_, "/images") => Requirement::all(ActionKind::ViewContainer),
         (_, "/containers") => Requirement::endpoint("/containers"),
         (_, "/monitor/statistics" | "/monitor/statistics.json") => {
             Requirement::endpoint("/monitor/statistics")

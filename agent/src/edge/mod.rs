@@ -23,6 +23,7 @@ mod error_response;
 mod executor_api;
 pub(crate) mod executor_identity;
 pub(crate) mod inspector;
+mod images;
 pub(crate) mod limits;
 pub mod metrics;
 mod operator;

@@ -30,6 +30,10 @@ impl Statistics {
         Self { meter, permit: Arc::new(Semaphore::new(1)) }
     }
 
+    pub(crate) fn images(&self) -> Option<Arc<crate::containerizer::image::ImageStore>> {
+        self.meter.as_ref()?.images()
+    }
+
     /// Measures the running containers of a snapshot. Containers that cannot be measured, or not in time, are missing.
     pub(crate) async fn measure(&self, snapshot: &Snapshot) -> BTreeMap<ContainerId, Measurement> {
         let Some(meter) = self.meter.clone() else { return BTreeMap::new() };

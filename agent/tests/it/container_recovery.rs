@@ -91,6 +91,7 @@ fn describe(event: ContainerEvent) -> String {
             };
             format!("recovered{}", containers.into_iter().map(describe).collect::<String>())
         }
+        ContainerEvent::Reported(..) => "reported".into(),
         ContainerEvent::DiskFull => "disk full".into(),
         ContainerEvent::Resources { .. } => "resources".into(),
     }

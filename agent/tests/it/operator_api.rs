@@ -127,7 +127,7 @@ async fn errors_have_the_messages_of_mesos() {
                 400,
                 "Failed to validate agent::Call: Expecting 'launch_nested_container.container_id.parent' to be present",
             ),
-            (r#"{"type":"PRUNE_IMAGES"}"#, 501, "PRUNE_IMAGES is not implemented\n"),
+            (r#"{"type":"PRUNE_IMAGES"}"#, 200, ""),
         ] {
             let response = cluster.call(call).await;
             assert_eq!((response.status, response.text().as_str()), (status, text), "{call}");

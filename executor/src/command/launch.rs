@@ -7,9 +7,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use protocol::container::{ProxyRequest, TaskRuntime};
 use protocol::{Command, CommandInfo, TaskInfo};
 use tokio::process::Child;
 
+use super::docker::{self, DockerTask};
 use crate::process::{self, AwaitedChild, AwaitedChildren};
 
 const SHELL: &str = "/bin/sh";
@@ -39,6 +41,7 @@ pub(crate) struct LaunchContext {
     pub(crate) sandbox: Option<PathBuf>,
     pub(crate) output: TaskOutput,
     pub(crate) awaited: AwaitedChildren,
+    pub(crate) runtime: TaskRuntime,
 }
 
 /// A process that leads its own process group.
@@ -47,20 +50,50 @@ pub(crate) struct LaunchedProcess {
     pub(crate) child: Child,
     /// The ID of the process and of its group.
     pub(crate) pid: i32,
+    /// The container that the process stands in for.
+    pub(super) docker: Option<DockerTask>,
     _awaited: AwaitedChild,
 }
 
 /// Launches the command of a task.
 pub(super) fn launch(task: &TaskInfo, context: &LaunchContext) -> Result<LaunchedProcess, String> {
     let info = task.command.as_ref().ok_or("the task has no command")?;
+    let of_image;
+    let info = match &context.runtime {
+        TaskRuntime::Image(image) => {
+            of_image = CommandInfo { command: image.resolve(&info.command)?, ..info.clone() };
+            &of_image
+        }
+        _ => info,
+    };
+    let docker = matches!(context.runtime, TaskRuntime::Docker { .. }).then(DockerTask::new).transpose();
+    let (docker, reports) = docker.map_err(|error| format!("cannot create a socket: {error}"))?.unzip();
     let make = |mode| {
-        let mut command = prepare(info, &[info], task, context, mode)?;
+        let mut command = for_runtime(prepare(info, &[info], task, context, mode)?, info, context, false)?;
+        if let Some(reports) = &reports {
+            command.stdin(duplicate(reports)?);
+        }
         if let TaskOutput::Files { stdout, stderr } = &context.output {
             command.stdout(duplicate(stdout)?).stderr(duplicate(stderr)?);
         }
         Ok(command)
     };
-    start(make, info, context)
+    Ok(LaunchedProcess { docker, ..start(make, info, context)? })
+}
+
+/// Replaces a command by the proxy that runs it, if the task has a Docker container. See [`ProxyRequest::joins`].
+fn for_runtime(
+    command: std::process::Command,
+    info: &CommandInfo,
+    context: &LaunchContext,
+    joins: bool,
+) -> Result<std::process::Command, String> {
+    let TaskRuntime::Docker { proxy, container } = &context.runtime else { return Ok(command) };
+    let text = |text: &OsStr| text.to_string_lossy().into_owned();
+    let environment =
+        command.get_envs().filter_map(|(name, value)| Some((text(name), text(value?)))).collect();
+    let (container, command) = (container.clone(), info.command.clone());
+    docker::proxy_command(proxy, &ProxyRequest { container, joins, command, environment })
 }
 
 /// Launches the command of a check like the task's command: in its environment and sandbox, and as its user. The check
@@ -73,13 +106,15 @@ pub(crate) fn launch_check(
     context: &LaunchContext,
     mark: &(&str, String),
 ) -> Result<LaunchedProcess, String> {
-    let as_task = CommandInfo {
-        user: info.user.clone().or_else(|| task.command.as_ref().and_then(|own| own.user.clone())),
-        ..info.clone()
-    };
+    let own_user = task.command.as_ref().and_then(|own| own.user.as_ref());
+    if context.runtime != TaskRuntime::Host && info.user.as_ref().is_some_and(|user| Some(user) != own_user) {
+        return Err("a check in an image runs as the user of its task; leave its 'user' out".into());
+    }
+    let as_task = CommandInfo { user: info.user.clone().or_else(|| own_user.cloned()), ..info.clone() };
     let variables: Vec<&CommandInfo> = task.command.iter().chain([info]).collect();
     let make = |mode| {
-        let mut command = prepare(&as_task, &variables, task, context, mode)?;
+        let mut command =
+            for_runtime(prepare(&as_task, &variables, task, context, mode)?, info, context, true)?;
         command.env(mark.0, &mark.1);
         match &context.output {
             TaskOutput::Files { stderr, .. } => command.stdout(duplicate(stderr)?).stderr(duplicate(stderr)?),
@@ -141,6 +176,7 @@ fn prepare(
         set_variables(&mut command, added)?;
     }
     if let Some(user) = &info.user
+        && context.runtime == TaskRuntime::Host
         && let Some(identity) = process::identity(user)?
     {
         identity.apply(&mut command);
@@ -220,7 +256,7 @@ fn start(
         .id()
         .and_then(|pid| i32::try_from(pid).ok())
         .ok_or("the process has exited before its ID was read")?;
-    Ok(LaunchedProcess { child, pid, _awaited: context.awaited.add(pid) })
+    Ok(LaunchedProcess { child, pid, docker: None, _awaited: context.awaited.add(pid) })
 }
 
 #[cfg(test)]

@@ -19,18 +19,20 @@
 //! While the task is running, further TASK_RUNNING updates report the results of its health check (`healthy`) and its
 //! check (`check_status`).
 
+mod docker;
 pub(crate) mod launch;
 mod runner;
 #[cfg(test)]
 mod tests;
 
 use std::ffi::OsString;
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use libactor::driver::{Calls, Outcome, seed, with_node};
 use libactor::{Clock, Node};
+use protocol::container::TaskRuntime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::task::LocalSet;
@@ -95,6 +97,7 @@ pub fn start(node: &Node, config: CommandConfig) -> CommandExecutor {
         sandbox: Some(config.sandbox),
         output: config.output,
         awaited: AwaitedChildren::default(),
+        runtime: TaskRuntime::Host,
     };
     let transport = Transport::SharedNode(node.clone());
     let (executor, run) = prepare(transport, node.clock().clone(), config.session, context, scope);
@@ -110,12 +113,14 @@ pub struct ProcessContext {
     /// A socket to the agent, for messages of [`libactor::pipe::VERSION`]. Without it, the executor connects to the
     /// agent's address.
     pub pipe: Option<UnixStream>,
+    /// A socket to which a restarted agent connects, for executors that cannot reach the agent's address.
+    pub listener: Option<UnixListener>,
 }
 
 impl ProcessContext {
     /// Returns the environment of this process, without a socket.
     pub fn current() -> Self {
-        Self { environment: std::env::vars().collect(), pipe: None }
+        Self { environment: std::env::vars().collect(), pipe: None, listener: None }
     }
 }
 
@@ -133,18 +138,27 @@ pub fn main(context: ProcessContext) -> u8 {
 }
 
 fn run(context: ProcessContext) -> Result<(), String> {
-    let ProcessContext { environment, pipe } = context;
+    let ProcessContext { mut environment, pipe, listener } = context;
     let variable =
         |wanted: &str| environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone());
     let session = SessionConfig::from_variables(variable, seed()).map_err(|error| error.to_string())?;
+    let runtime = variable(TaskRuntime::VARIABLE).map(|text| serde_json::from_str(&text)).transpose();
+    let runtime =
+        runtime.map_err(|error| format!("invalid {}: {error}", TaskRuntime::VARIABLE))?.unwrap_or_default();
+    environment.retain(|(name, _)| name != TaskRuntime::VARIABLE);
     process::become_subreaper().map_err(|error| format!("cannot become a child subreaper: {error}"))?;
     let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
     let awaited = AwaitedChildren::default();
-    let context =
-        LaunchContext { environment, sandbox: None, output: TaskOutput::Inherited, awaited: awaited.clone() };
+    let context = LaunchContext {
+        environment,
+        sandbox: None,
+        output: TaskOutput::Inherited,
+        awaited: awaited.clone(),
+        runtime,
+    };
     let work = async {
         let orphans = awaited.reap_orphans();
-        let transport = pipe.map_or(Transport::OwnNode, Transport::Pipe);
+        let transport = pipe.map_or(Transport::OwnNode, |pipe| Transport::Pipe(pipe, listener));
         let (executor, run) = prepare(transport, Clock::real(), session, context, TaskScope::AllDescendants);
         let signals = shut_down_on_signals(executor.driver.clone())?;
         tokio::select! {
@@ -186,8 +200,8 @@ enum Transport {
     SharedNode(Node),
     /// A node of its own. The process belongs to the executor.
     OwnNode,
-    /// The socket that the agent passed to the process, and a node when the socket is closed.
-    Pipe(UnixStream),
+    /// The socket that the agent passed to the process, and the listener or a node when the socket is closed.
+    Pipe(UnixStream, Option<UnixListener>),
 }
 
 /// Creates an executor, and the future that runs it until it has ended.
@@ -216,7 +230,7 @@ fn prepare(
     };
     let watchdog = match transport {
         Transport::SharedNode(_) => Watchdog::Disabled,
-        Transport::OwnNode | Transport::Pipe(_) => Watchdog::Enabled,
+        Transport::OwnNode | Transport::Pipe(..) => Watchdog::Enabled,
     };
     let run = async move {
         let session = run_session(transport, &clock, Session::new(session), callbacks, watchdog, calls);
@@ -241,8 +255,9 @@ async fn run_session(
             return Box::pin(run).await;
         }
         Transport::OwnNode => (session, Input::Start),
-        Transport::Pipe(stream) => {
-            match piped::run_session(stream, session, &callbacks, watchdog, clock, &mut calls).await {
+        Transport::Pipe(stream, listener) => {
+            match piped::run_session(stream, listener, session, &callbacks, watchdog, clock, &mut calls).await
+            {
                 Err(error) => return Outcome::aborted(format!("cannot poll the agent's socket: {error}")),
                 Ok(PipeEnd::Terminated(outcome)) => return outcome,
                 Ok(PipeEnd::Disconnected(session)) => {

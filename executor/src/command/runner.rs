@@ -92,7 +92,10 @@ impl Runner {
         let status =
             |state| with_check(TaskStatus::new(info.task_id.clone(), state, Source::Executor), check);
         self.update(status(TaskState::Starting));
-        let launched = checks.and_then(|checks| Ok((launch(&info, &self.context)?, checks)));
+        let mut launched = checks.and_then(|checks| Ok((launch(&info, &self.context)?, checks)));
+        if let Ok((LaunchedProcess { docker: Some(docker), .. }, _)) = &mut launched {
+            launched = docker.wait_for_start().await.and(launched);
+        }
         match launched {
             Err(error) => {
                 self.update(status(TaskState::Failed).because(Reason::CommandExecutorFailed, error));
@@ -100,8 +103,6 @@ impl Runner {
             }
             Ok((process, checks)) => {
                 tracing::info!(task_id = %info.task_id, pid = process.pid, "task running");
-                self.update(status(TaskState::Running));
-                self.driver.callback_returned();
                 let completion_deadline = info.max_completion_time.map(|max| self.clock.now() + max);
                 let checker = Checker::start(checks, self.prober(&info));
                 let task = RunningTask {
@@ -114,6 +115,8 @@ impl Runner {
                     check,
                     shutting_down: false,
                 };
+                self.update(task.status(TaskState::Running));
+                self.driver.callback_returned();
                 self.supervise(task).await;
             }
         }
@@ -199,7 +202,11 @@ impl Runner {
             return;
         }
         let reason = task.termination.take().map(|termination| termination.reason);
-        self.update(terminal_status(task.status(TaskState::Running), &result, reason));
+        let mut status = terminal_status(task.status(TaskState::Running), &result, reason);
+        if let Some(docker) = &mut task.process.docker {
+            status = docker.finish(status).await;
+        }
+        self.update(status);
         if task.shutting_down {
             self.driver.callback_returned();
         }
@@ -331,7 +338,10 @@ impl RunningTask {
 
     /// Returns a status with the last check results.
     fn status(&self, state: TaskState) -> TaskStatus {
-        let status = TaskStatus::new(self.info.task_id.clone(), state, Source::Executor);
+        let mut status = TaskStatus::new(self.info.task_id.clone(), state, Source::Executor);
+        if let Some(docker) = &self.process.docker {
+            docker.describe(&mut status);
+        }
         TaskStatus { healthy: self.healthy, ..with_check(status, self.check) }
     }
 }

@@ -113,7 +113,9 @@ fn unsupported_calls_return_501() {
     let cluster = Cluster::start(ClusterConfig::default()).unwrap();
     let master = cluster.master(0);
     let agent = agent_of(master);
-    let response = operator_call(agent, json!({ "type": "PRUNE_IMAGES" }));
+    let provider = json!({ "resource_provider_id": { "value": "p" } });
+    let call = json!({ "type": "MARK_RESOURCE_PROVIDER_GONE", "mark_resource_provider_gone": provider });
+    let response = operator_call(agent, call);
     assert_eq!(response.status, 501, "{response:?}");
-    assert!(response.text().contains("PRUNE_IMAGES"), "{response:?}");
+    assert!(response.text().contains("MARK_RESOURCE_PROVIDER_GONE"), "{response:?}");
 }

@@ -25,8 +25,11 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
             agent::launch::baseline(count.parse()?, &cgroups)?;
             Ok(ExitCode::SUCCESS)
         }
-        _ => Ok(agent::launch::launch_main(|agent::launch::CommandExecutorArgs { environment, pipe }| {
-            executor::command::main(ProcessContext { environment, pipe })
-        })),
+        [mode] if mode == "docker" => Ok(agent::containerizer::docker::proxy_main()),
+        _ => Ok(agent::launch::launch_main(
+            |agent::launch::CommandExecutorArgs { environment, pipe, listener }| {
+                executor::command::main(ProcessContext { environment, pipe, listener })
+            },
+        )),
     }
 }

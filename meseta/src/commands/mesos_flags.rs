@@ -10,9 +10,6 @@ const ALWAYS_CERTIFICATES: &str =
 /// Advice for flags that load or select modules.
 pub const NO_MODULES: &str =
     "Meseta loads no modules; remove the flag, and check that you can do without them";
-/// Reason for flags of images and the Docker containerizer.
-pub const NO_DOCKER: &str =
-    "Docker containers and images are not supported yet; tasks that request them are rejected";
 
 /// Flag for the fault domain of both daemons.
 pub const DOMAIN: Flag = Flag::new(
@@ -79,16 +76,6 @@ pub const AGENT_SECURITY: FlagGroup = FlagGroup {
             "secret_resolver",
             &[],
             "Secrets are not supported yet; remove the flag, and pass them to the tasks in another way",
-        ),
-        Flag::unsupported(
-            "seccomp_config_dir",
-            &[],
-            "System calls can't be filtered yet; use 'linux/capabilities' and 'linux/nnp' in --isolation",
-        ),
-        Flag::unsupported(
-            "seccomp_profile_name",
-            &[],
-            "System calls can't be filtered yet; use 'linux/capabilities' and 'linux/nnp' in --isolation",
         ),
         Flag::fixed_switch(
             "http_executor_domain_sockets",

@@ -14,6 +14,7 @@ mod fetch;
 pub mod framework;
 pub mod grammar;
 pub mod help;
+mod images;
 mod inspect_journal;
 mod kill;
 mod launch;
@@ -32,6 +33,7 @@ mod quota;
 pub mod role;
 mod run;
 mod run_options;
+mod run_container;
 mod secret;
 mod security_flags;
 mod shared_flags;
@@ -97,6 +99,7 @@ pub const COMMANDS: &[&Command] = &[
     &agent::COMMAND,
     &masters::COMMAND,
     &agents::COMMAND,
+    &images::COMMAND,
     &token::COMMAND,
     &node::COMMAND,
     &secret::COMMAND,

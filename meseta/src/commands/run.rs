@@ -75,6 +75,7 @@ const FLAGS: &[FlagGroup] = &[
         ],
     },
     run_options::FLAGS,
+    super::run_container::FLAGS,
     FlagGroup {
         title: "Connection",
         flags: &[
@@ -177,6 +178,7 @@ fn job_spec(flags: &Flags) -> Result<JobSpec, CommandError> {
             let problem = format!("use either --command or a program ('{program}'), not both");
             return Err(UsageError(problem).into());
         }
+        (None, None) if flags.is_set("image") => (CommandInfo::argv("", [""; 0]), "image"),
         (None, None) => {
             let problem = "nothing to run: use --command=TEXT, or -- PROGRAM [ARGUMENT...]";
             return Err(UsageError(problem.into()).into());
@@ -195,7 +197,7 @@ fn job_spec(flags: &Flags) -> Result<JobSpec, CommandError> {
     };
     protocol::validate::task_id(&name.as_str().into())
         .map_err(|invalid| flags.invalid("name", invalid.to_string()))?;
-    let resources = run_options::resources(flags)?;
+    let mut resources = run_options::resources(flags)?;
     let mut command = environment::parse_variables(flags, "env")?
         .into_iter()
         .fold(command, |command, (name, value)| command.env(name, value));
@@ -210,7 +212,7 @@ fn job_spec(flags: &Flags) -> Result<JobSpec, CommandError> {
     Ok(JobSpec {
         name,
         command,
-        container: secret_volumes(flags)?,
+        container: super::run_container::describe(flags, secret_volumes(flags)?, &mut resources)?,
         resources,
         role,
         instances,

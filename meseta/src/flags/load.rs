@@ -275,6 +275,9 @@ impl Flags {
     /// Returns the error for a value that has the right syntax but that the command can't use.
     pub fn invalid(&self, name: &'static str, problem: impl Into<String>) -> FlagError {
         let FlagValue { text, origin } = self.values.get(name).cloned().unwrap_or_default();
+        let is_secret =
+            self.declared().any(|flag| flag.name == name && matches!(flag.kind, FlagKind::Secret(_)));
+        let text = if is_secret && text.contains('{') { "...".to_owned() } else { text };
         FlagError::InvalidValue { name, origin, value: text, problem: problem.into() }
     }
 

@@ -141,7 +141,8 @@ impl Job {
         // The master has forgotten the agent: nobody will ever report the end of the task.
         let is_lost = status.state == TaskState::Unknown && !task.state.is_terminal();
         if !is_lost && (task.state == status.state || !task.state.may_become(status.state)) {
-            return false;
+            // Agents report the progress of a pull in this way.
+            return task.state == TaskState::Staging && status.source == protocol::Source::Agent;
         }
         let offer_rescinded =
             matches!(status.reason, Some(Reason::InvalidOffers | Reason::MasterDisconnected));

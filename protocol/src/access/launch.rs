@@ -94,8 +94,16 @@ fn host_path(volume: &Volume) -> Option<&str> {
 
 fn is_privileged(container: &ContainerInfo) -> bool {
     let shares = |linux: &LinuxInfo| {
-        linux.share_pid_namespace() || linux.ipc_mode() == linux_info::IpcMode::ShareParent
+        linux.share_pid_namespace()
+            || linux.ipc_mode() == linux_info::IpcMode::ShareParent
+            || linux.seccomp.as_ref().is_some_and(|seccomp| seccomp.unconfined())
     };
+    let mut parameters = container.docker.iter().flat_map(|docker| &docker.parameters);
+    // Options of Docker's driver `local` mount any path of the host.
+    let mut of_drivers =
+        container.volumes.iter().filter_map(|volume| volume.source.as_ref()?.docker_volume.as_ref());
     container.docker.as_ref().is_some_and(|docker| docker.privileged())
+        || parameters.any(|parameter| crate::container::is_privileged_parameter(&parameter.key))
+        || of_drivers.any(|volume| volume.driver_options.is_some())
         || container.linux_info.as_ref().is_some_and(shares)
 }

@@ -2,7 +2,7 @@
 //! features which Meseta lacks are unsupported. Agents decide whether they can isolate a valid container.
 
 use super::{Invalid, excerpt, invalid};
-use crate::wire::v1::{self, container_info::Type, volume::source};
+use crate::wire::v1::{self, volume::source};
 
 /// Validates the container of a task or executor, which `owner` names in errors. A container of type MESOS without
 /// further fields is always valid.
@@ -11,6 +11,9 @@ pub(super) fn container(owner: &str, info: &v1::ContainerInfo) -> Result<(), Inv
         |error: String| invalid(format!("The container of the {owner} is invalid: {error}"));
     if let Err(error) = info.volumes.iter().try_for_each(volume) {
         return invalid_container(format!("Invalid volume: {error}"));
+    }
+    if let Err(error) = super::image::container(info) {
+        return invalid_container(error);
     }
     let limits = info.rlimit_info.as_ref().map(|info| info.rlimits.as_slice()).unwrap_or_default();
     if let Err(error) = limits.iter().try_for_each(limit) {
@@ -33,14 +36,7 @@ fn unsupported(info: &v1::ContainerInfo, linux: &v1::LinuxInfo) -> Option<String
     if let Some(error) = info.volumes.iter().find_map(unsupported_volume) {
         return Some(error);
     }
-    let not_default = |network: &v1::NetworkInfo| *network != v1::NetworkInfo::default();
-    let image = info.mesos.as_ref().is_some_and(|mesos| mesos.image.is_some());
     let features = [
-        (info.r#type() == Type::Docker, "it is of type DOCKER: use MESOS, without an image"),
-        (image, "it has an image: leave 'mesos.image' out"),
-        (info.hostname.is_some(), "it has a host name of its own: leave 'hostname' out"),
-        (info.network_infos.iter().any(not_default), "it has networks: leave 'network_infos' out"),
-        (linux.seccomp.is_some(), "it has a seccomp profile: leave 'linux_info.seccomp' out"),
         (
             !linux.share_cgroups(),
             "it does not share its parent's cgroups: leave 'linux_info.share_cgroups' out",
@@ -74,6 +70,7 @@ fn volume(volume: &v1::Volume) -> Result<(), String> {
         source::Type::CsiVolume => {
             (source_info.csi_volume.is_some(), "CSIVolume is not set for CSI_VOLUME volume")
         }
+        source::Type::Tmpfs => return Ok(()),
         source::Type::Unknown => (false, "'source.type' is unknown"),
     };
     if !is_set {
@@ -98,25 +95,13 @@ fn unsupported_volume(volume: &v1::Volume) -> Option<String> {
     let propagation =
         source_info.host_path.as_ref().and_then(|path| path.mount_propagation).unwrap_or_default();
     let features = [
-        (volume.image.is_some(), "a volume has an image: use one of the host's paths"),
         (parent, "a volume is in the sandbox of a parent: use SELF"),
         (
             propagation.mode() == v1::mount_propagation::Mode::Bidirectional,
             "a volume propagates its mounts to the host: leave 'mount_propagation' out",
         ),
     ];
-    if let Some((_, error)) = features.iter().find(|(used, _)| *used) {
-        return Some((*error).to_owned());
-    }
-    match source_info.r#type() {
-        source::Type::HostPath | source::Type::SandboxPath | source::Type::Secret | source::Type::Unknown => {
-            None
-        }
-        other => Some(format!(
-            "a volume is of type {}: use HOST_PATH, SANDBOX_PATH or SECRET",
-            other.as_str_name()
-        )),
-    }
+    features.iter().find(|(used, _)| *used).map(|(_, error)| (*error).to_owned())
 }
 
 /// Validates an rlimit: both bounds or none must be set, and the soft bound must not exceed the hard one.
@@ -204,32 +189,20 @@ mod tests {
 
     #[test]
     fn unsupported_features_are_rejected() {
-        let docker = r#""docker_volume": {"name": "v"}"#;
         let host = r#""type": "HOST_PATH", "host_path": {"path": "/x", "mount_propagation": {"mode": "BIDIRECTIONAL"}}"#;
         for (fields, part) in [
-            (r#""mesos": {"image": {"type": "DOCKER"}}"#.to_owned(), "leave 'mesos.image' out"),
-            (r#""hostname": "h""#.to_owned(), "leave 'hostname' out"),
-            (r#""network_infos": [{"name": "n"}]"#.to_owned(), "leave 'network_infos' out"),
-            (r#""linux_info": {"seccomp": {}}"#.to_owned(), "leave 'linux_info.seccomp' out"),
             (r#""linux_info": {"share_cgroups": false}"#.to_owned(), "leave 'linux_info.share_cgroups' out"),
             (r#""tty_info": {}"#.to_owned(), "leave 'tty_info' out"),
-            (
-                source(&format!(r#""type": "DOCKER_VOLUME", {docker}"#)),
-                "of type DOCKER_VOLUME: use HOST_PATH, SANDBOX_PATH or SECRET",
-            ),
             (source(host), "leave 'mount_propagation' out"),
             (
                 source(r#""type": "SANDBOX_PATH", "sandbox_path": {"type": "PARENT", "path": "a"}"#),
                 "use SELF",
             ),
-            (volume(r#", "image": {"type": "DOCKER"}"#), "a volume has an image"),
         ] {
             let error = error_for(&fields).expect(part);
             assert!(error.starts_with("The container of the task is not supported yet: "), "{error}");
             assert!(error.ends_with(part) || error.contains(part), "{error}");
         }
-        let docker = v1::ContainerInfo { r#type: 1, ..Default::default() };
-        assert!(container("task", &docker).unwrap_err().0.contains("it is of type DOCKER"));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! Source: Mesos `src/common/validation.cpp` and `src/master/validation.cpp`.
 
 mod container;
+mod image;
 mod size;
 #[cfg(test)]
 mod tests;
@@ -385,7 +386,8 @@ pub fn executor(executor: &ExecutorInfo) -> Result<(), Invalid> {
         framework_id(id)?;
     }
     let location = || format!("The executor '{}' is invalid", executor.executor_id);
-    command(&executor.command).map_err(|error| error.within(&location()))?;
+    image::command(&executor.command, || executor.read_unread().container)
+        .map_err(|error| error.within(&location()))?;
     resources(&executor.resources).map_err(|error| error.within(&location()))?;
     if let Some(unread) = &executor.unread {
         no_clear_secrets(unread)?;
@@ -452,9 +454,8 @@ fn validate_task(
             resources(&together)
                 .map_err(|error| error.within("The task and its executor together are invalid"))?;
         }
-        (None, Some(task_command)) => {
-            command(task_command).map_err(|error| error.within("The task's command is invalid"))?
-        }
+        (None, Some(task_command)) => image::command(task_command, || task.read_unread().container)
+            .map_err(|error| error.within("The task's command is invalid"))?,
         (Some(_), Some(_)) => {
             return invalid("The task has both an executor and a command: set exactly one".into());
         }

@@ -15,6 +15,7 @@ use super::records::{self, ContainerRecord};
 use crate::containerizer::ContainerEvent;
 use crate::containerizer::isolation::disk;
 use crate::containerizer::process_tree::orphans;
+use crate::containerizer::provisioner;
 use crate::containerizer::watcher::Watcher;
 use crate::core::Limitation;
 use crate::disk_space;
@@ -62,7 +63,7 @@ impl DiskGuard {
 fn kill_largest(inner: &Inner) {
     let running =
         inner.records.all().into_iter().filter(|record| inner.control(&record.container_id).is_some());
-    let Some((record, used)) = largest(running) else {
+    let Some((record, used)) = largest(&inner.config.work_dir, running) else {
         return tracing::error!(
             "the disk is full, and no container uses more of it than it requested: make room"
         );
@@ -83,9 +84,13 @@ fn kill_largest(inner: &Inner) {
 }
 
 /// Returns the container that exceeds its request the most, with its disk usage in bytes.
-fn largest(records: impl Iterator<Item = ContainerRecord>) -> Option<(ContainerRecord, u64)> {
+fn largest(
+    work_dir: &Path,
+    records: impl Iterator<Item = ContainerRecord>,
+) -> Option<(ContainerRecord, u64)> {
     let measured = records.filter_map(|record| {
-        let used = disk::measure(&record.sandbox).ok()?;
+        let in_image = disk::measure(&provisioner::directory(work_dir, &record.container_id)).unwrap_or(0);
+        let used = disk::measure(&record.sandbox).ok()? + in_image;
         let excess = used.checked_sub(disk::limit(&record.resources).unwrap_or(0))?;
         (excess >= MIN_EXCESS_BYTES).then_some((excess, record, used))
     });
@@ -100,7 +105,7 @@ pub fn make_room_to_start(work_dir: &Path, runtime_dir: &Path) {
         return;
     }
     let mut containers = records::read(runtime_dir);
-    if let Some((culprit, used)) = largest(containers.values().cloned()) {
+    if let Some((culprit, used)) = largest(work_dir, containers.values().cloned()) {
         containers.remove(&culprit.container_id);
         let others: Vec<PathBuf> = containers.into_values().map(|record| record.sandbox).collect();
         let processes = orphans::kill(work_dir, &others);

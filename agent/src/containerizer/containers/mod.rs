@@ -11,6 +11,7 @@
 mod control;
 mod full_disk;
 mod main_process;
+mod provision;
 mod records;
 mod recover;
 mod sandbox;
@@ -33,6 +34,7 @@ use super::isolation::{DeviceAccess, IsolationFlagError, IsolationSettings, Isol
 use super::launch::zygote::Zygote;
 use super::logger::{Logger, LoggerSettings};
 use super::process_tree::{LauncherError, LauncherKind, ProcessTree};
+use super::provisioner::{Provisioner, ProvisionerSettings};
 use super::usage::{Meter, Usage};
 use super::watcher::Watcher;
 use super::{ContainerEvent, Containerizer};
@@ -74,6 +76,8 @@ pub enum ContainerizerError {
     Logger(io::Error),
     #[error("cannot watch the free disk space: {0}")]
     DiskGuard(String),
+    #[error("{0}")]
+    Provisioner(String),
 }
 
 /// Settings of the [`ProcessContainerizer`].
@@ -97,6 +101,7 @@ pub struct ProcessConfig {
     /// `--isolation` of the previous agent process, if it was different and its containers still run.
     pub previous_isolation: Option<String>,
     pub settings: IsolationSettings,
+    pub provisioner: ProvisionerSettings,
     pub fetcher: FetcherSettings,
     pub logger: LoggerSettings,
     /// Read by the agent's shell, which deletes the sandboxes of terminated containers.
@@ -119,6 +124,7 @@ impl ProcessConfig {
             isolation: "auto".to_owned(),
             previous_isolation: None,
             settings: IsolationSettings::default(),
+            provisioner: ProvisionerSettings::default(),
             fetcher: FetcherSettings::default(),
             logger: LoggerSettings::default(),
             sandbox_gc: SandboxGcSettings::default(),
@@ -138,6 +144,7 @@ struct Inner {
     tree: ProcessTree,
     isolators: Isolators,
     records: ContainerRecords,
+    provisioner: Arc<Provisioner>,
     zygote: Zygote,
     fetcher: Fetcher,
     logger: Logger,
@@ -218,6 +225,7 @@ impl ProcessContainerizer {
             .map_err(ContainerizerError::FetcherCache)?;
         let logger = Logger::new(config.logger).map_err(ContainerizerError::Logger)?;
         let inner = Inner {
+            provisioner: Provisioner::new(&config).map_err(ContainerizerError::Provisioner)?,
             config,
             tree,
             isolators,
@@ -307,17 +315,27 @@ impl Meter for ContainerMeter {
         let mut all = inner.tree.usage(containers);
         for (container_id, usage) in &mut all {
             inner.isolators.usage(container_id, usage);
+            inner.provisioner.usage(container_id, usage);
         }
         all
     }
 
     fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {
-        Some(self.0.upgrade()?.tree.processes(container_id, main))
+        let inner = self.0.upgrade()?;
+        Some(
+            [inner.tree.processes(container_id, main), inner.provisioner.docker_processes(container_id)]
+                .concat(),
+        )
+    }
+
+    fn images(&self) -> Option<Arc<super::image::ImageStore>> {
+        Some(self.0.upgrade()?.provisioner.store.clone())
     }
 
     fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
         if let Some(inner) = self.0.upgrade() {
             inner.isolators.status(container_id, status);
+            status.network_infos.extend(inner.provisioner.networks(container_id));
         }
     }
 }

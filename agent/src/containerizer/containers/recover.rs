@@ -86,6 +86,11 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
         found.entry(requested).or_insert_with(|| Found::Ended(ContainerEnd::default()));
     }
     let failed = recover_all_isolation(&inner, &running).await;
+    super::provision::recover(
+        &inner,
+        running.iter().map(|process| process.record.container_id.clone()).collect(),
+    )
+    .await;
     inner.report(ContainerEvent::Recovered { containers: found }).await;
     for (process, control) in running.into_iter().zip(controls) {
         let container_id = process.record.container_id.clone();

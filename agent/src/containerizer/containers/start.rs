@@ -12,6 +12,7 @@ use tokio::net::UnixStream;
 
 use super::control::Control;
 use super::main_process::MainProcess;
+use super::provision::provision;
 use super::records::ContainerRecord;
 use super::sandbox::{self, SandboxError};
 use super::teardown::tear_down;
@@ -21,6 +22,7 @@ use crate::containerizer::isolation::{IsolationError, NewContainer, States, requ
 use crate::containerizer::launch::zygote::ZygoteError;
 use crate::containerizer::launch::{COMMAND_EXECUTOR_READY, DEFAULT_PATH, LaunchSpec};
 use crate::containerizer::process_tree::{identity, orphans, session};
+use crate::containerizer::provisioner::Provision;
 use crate::core::ContainerSpec;
 use crate::crash_points;
 use crate::fetcher::{FetchError, FetchRequest};
@@ -50,6 +52,8 @@ pub(super) enum StartError {
     Record(io::Error),
     #[error(transparent)]
     Fetch(#[from] FetchError),
+    #[error("{0}")]
+    Provision(String),
     /// The launcher's own message.
     #[error("{0}")]
     Launcher(String),
@@ -86,11 +90,11 @@ async fn try_start(
     control: &Control,
     process: &mut Option<MainProcess>,
 ) -> Result<Option<StdStream>, StartError> {
-    fetch(inner, &spec, control).await?;
+    let (spec, provision) = Box::pin(provision(inner, spec, control)).await?;
     let permit = inner.starting.acquire().await.expect("the semaphore is never closed");
     let ForkedContainer { record, registered, launch_spec, stream } = {
         let inner = inner.clone();
-        run_blocking(move || fork(&inner, spec)).await?
+        run_blocking(move || fork(&inner, spec, provision)).await?
     };
     drop(permit);
     let pid = record.pid;
@@ -114,7 +118,11 @@ async fn try_start(
 
 /// Fetches the URIs of the command into the sandbox. This may take long, so it happens without a permit to
 /// start and delays no other launch.
-async fn fetch(inner: &Arc<Inner>, spec: &ContainerSpec, control: &Control) -> Result<(), StartError> {
+pub(super) async fn fetch(
+    inner: &Arc<Inner>,
+    spec: &ContainerSpec,
+    control: &Control,
+) -> Result<(), StartError> {
     let uris = &spec.executor.command.uris;
     if uris.is_empty() {
         return Ok(());
@@ -146,7 +154,11 @@ struct ForkedContainer {
 }
 
 /// Creates the sandbox and the cgroups, prepares the isolators, and forks the main process. May block.
-fn fork(inner: &Inner, spec: ContainerSpec) -> Result<ForkedContainer, StartError> {
+fn fork(
+    inner: &Inner,
+    spec: ContainerSpec,
+    provision: Option<Provision>,
+) -> Result<ForkedContainer, StartError> {
     let sandbox = sandbox::create(&inner.config.work_dir, &spec.sandbox)?;
     crash_points::reached("sandbox-created");
     let cgroup = inner.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
@@ -162,7 +174,7 @@ fn fork(inner: &Inner, spec: ContainerSpec) -> Result<ForkedContainer, StartErro
     environment.push(("HOME".to_string(), path));
     environment.extend(spec.environment);
     environment.extend(plan.environment.iter().cloned());
-    let launch = LaunchSpec {
+    let mut launch = LaunchSpec {
         sandbox,
         user: spec.user,
         command: (!spec.command_executor).then_some(spec.executor.command.command),
@@ -171,6 +183,9 @@ fn fork(inner: &Inner, spec: ContainerSpec) -> Result<ForkedContainer, StartErro
         pipe: Some(pipe::VERSION),
         adopts_orphans: cgroup.is_none(),
     };
+    if let Some(provision) = provision {
+        inner.provisioner.finish(provision, &mut launch).map_err(StartError::Provision)?;
+    }
     let launch_spec = encode(&launch)?;
     let (stream, remote) = StdStream::pair().map_err(StartError::Socket)?;
     stream.set_nonblocking(true).map_err(StartError::Socket)?;

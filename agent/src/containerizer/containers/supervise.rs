@@ -10,6 +10,7 @@ use super::start::start;
 use super::teardown::tear_down;
 use super::{Inner, run_blocking};
 use crate::containerizer::ContainerEvent;
+use crate::containerizer::process_tree::identity;
 use crate::core::{ContainerEnd, ContainerSpec, Limitation};
 use crate::crash_points;
 
@@ -103,6 +104,12 @@ pub(super) async fn kill(
 
 async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resources, control: &Control) {
     process.record.resources = resources.clone();
+    let is_running = || identity::is_running(process.record.pid, process.record.start_time);
+    let in_docker = tokio::select! {
+        biased;
+        updated = inner.provisioner.update(&process.record.container_id, &resources, is_running) => updated,
+        () = control.must_kill() => Ok(()),
+    };
     let (inner, record) = (inner.clone(), process.record.clone());
     let updated = run_blocking(move || {
         if let Err(error) = inner.records.write(&record) {
@@ -111,7 +118,7 @@ async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resour
         }
         inner.isolators.update(&record.container_id, &record.resources)
     });
-    if let Err(error) = updated.await {
+    if let Err(error) = updated.await.map_err(|error| error.0).and(in_docker) {
         control.kill_for(Limitation {
             reason: Reason::ContainerUpdateFailed,
             message: format!("Failed to change the resources of the container to {resources}: {error}"),

@@ -20,6 +20,7 @@ pub(super) async fn tear_down(
         descriptors::wait_until_free().await;
     }
     let killed = inner.tree.kill_remaining(container_id, main).await;
+    problems.extend(inner.provisioner.clone().release(container_id.clone()).await);
     let permit = inner.stopping.acquire().await.expect("the semaphore is never closed");
     let (exceeded, removed, failures) = {
         let (inner, container_id) = (inner.clone(), container_id.clone());

@@ -20,6 +20,7 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::{IsolationError, Isolator, IsolatorContext, LaunchPlan, NewContainer, RecoveredContainer, Usage};
+use crate::containerizer::provisioner;
 use crate::containerizer::watcher::{Pacer, Watcher};
 use crate::core::Limitation;
 
@@ -58,6 +59,7 @@ pub struct DiskIsolator {
 }
 
 struct Inner {
+    work_dir: PathBuf,
     enforce: bool,
     limitations: mpsc::Sender<(ContainerId, Limitation)>,
     containers: Mutex<BTreeMap<ContainerId, Sandbox>>,
@@ -78,7 +80,12 @@ impl DiskIsolator {
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
         let DiskSettings { interval, enforce } = context.settings.disk;
         let containers = Mutex::default();
-        let inner = Arc::new(Inner { enforce, limitations: context.limitations.clone(), containers });
+        let inner = Arc::new(Inner {
+            work_dir: context.work_dir.clone(),
+            enforce,
+            limitations: context.limitations.clone(),
+            containers,
+        });
         let _watcher = Watcher::start("disk/du", interval, inner.clone(), Inner::scan)?;
         Ok(Arc::new(Self { inner, _watcher }))
     }
@@ -146,6 +153,10 @@ impl Inner {
                     continue;
                 }
             };
+            // Only containers with an image have changes to it.
+            let changes =
+                usage(&provisioner::directory(&self.work_dir, &container_id), pacer).unwrap_or_default();
+            let (used, incomplete) = (used + changes.bytes, incomplete || changes.incomplete);
             let mut containers = self.lock();
             let Some(sandbox) = containers.get_mut(&container_id) else { continue };
             sandbox.used_bytes = Some(used);

@@ -57,7 +57,7 @@ impl Isolator for FilesystemIsolator {
     }
 
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
-        if self.settings.private_tmp {
+        if self.settings.private_tmp && !container.has_image() {
             let failed = |error| IsolationError(format!("cannot create a private /tmp: {error}"));
             private_tmp(container.sandbox, plan).map_err(failed)?;
         }
@@ -89,7 +89,8 @@ impl Isolator for FilesystemIsolator {
     }
 }
 
-fn add(mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
+fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
+    mount.maps_owners = mount.source.as_ref().is_some_and(|source| !source.starts_with(container.sandbox));
     // Programs with the set-user-ID bit trust files such as those in /etc/pam.d.
     plan.no_new_privileges |= !mount.target.starts_with(container.sandbox) && container.has_ordinary_user();
     plan.mounts.push(mount);
@@ -123,12 +124,12 @@ fn private_tmp(sandbox: &Path, plan: &mut LaunchPlan) -> io::Result<()> {
 }
 
 /// Returns the mount point of a volume.
-fn mount_point(container_path: &str, container: &NewContainer<'_>) -> Result<PathBuf, String> {
+pub(crate) fn mount_point(container_path: &str, container: &NewContainer<'_>) -> Result<PathBuf, String> {
     let target = resolve(container_path, container.sandbox)?;
     if target == container.sandbox || target == Path::new("/") {
         return Err("'container_path' must be below the sandbox or the root directory".to_owned());
     }
-    if !target.starts_with(container.sandbox) && !target.exists() {
+    if !target.starts_with(container.sandbox) && !target.exists() && !container.has_image() {
         return Err(
             "an absolute 'container_path' must exist on the agent; use a relative one to mount in the sandbox"
                 .to_owned()
@@ -179,8 +180,7 @@ fn volume_source(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Pa
         return match (&volume.host_path, &volume.image) {
             (Some(path), None) if Path::new(path).is_absolute() => host_path(path),
             (Some(path), None) => sandbox_directory(path, container),
-            (None, None) => Err("it has no source".to_owned()),
-            (_, Some(_)) => Err("images are not supported".to_owned()),
+            _ => Err("it has no source".to_owned()),
         };
     };
     match (source.r#type(), &source.host_path, &source.sandbox_path) {
@@ -249,7 +249,7 @@ fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf
 }
 
 /// Resolves a path of the container: absolute, or relative to its sandbox.
-fn resolve(path: &str, sandbox: &Path) -> Result<PathBuf, String> {
+pub(crate) fn resolve(path: &str, sandbox: &Path) -> Result<PathBuf, String> {
     let requested = Path::new(path);
     let plain = |part| matches!(part, Component::Normal(_) | Component::RootDir | Component::CurDir);
     if path.is_empty() || !requested.components().all(plain) {

@@ -73,6 +73,11 @@ impl NewContainer<'_> {
         self.spec.container.as_ref().map(protocol::Carried::read).unwrap_or_default()
     }
 
+    /// Whether an image is the root file system of the container.
+    pub fn has_image(&self) -> bool {
+        protocol::container::image_name(&self.info()).is_some()
+    }
+
     /// Returns the user of the container. Absent if that is the agent's own.
     pub(crate) fn user(&self) -> Result<Option<Account>, AccountError> {
         self.spec.user.as_deref().map_or(Ok(None), Account::find)

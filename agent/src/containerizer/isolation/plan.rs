@@ -5,17 +5,31 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::containerizer::image::overlay::Overlay;
+
 /// Launch plan of a container, which the agent sends to the launcher as part of the launch specification.
 /// Performed in the order of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct LaunchPlan {
     /// Directories of the cgroups to join.
     pub cgroups: Vec<PathBuf>,
     /// Value for `/proc/self/oom_score_adj`: the kernel prefers to kill processes with a high one.
-    #[serde(default)]
     pub oom_score_adjustment: i32,
     /// New namespaces of the container.
     pub namespaces: Namespaces,
+    /// Directory for the socket on which a built-in executor waits for a restarted agent.
+    pub listener: Option<PathBuf>,
+    /// Network namespace to join.
+    pub network: Option<PathBuf>,
+    /// Host name, in a new UTS namespace.
+    pub hostname: Option<String>,
+    /// Images that are sources of mounts.
+    pub overlays: Vec<Overlay>,
+    /// The image to enter. The targets of all mounts are then in it, and are created if they are missing.
+    pub root: Option<RootFilesystem>,
+    /// Device files of an image, besides those of every container.
+    pub devices: Vec<DeviceFile>,
     /// Mounts in the container's mount namespace, in order.
     pub mounts: Vec<Mount>,
     /// Resource limits: number of the `RLIMIT_*` constant, soft and hard limit. Absent values mean no limit.
@@ -24,6 +38,7 @@ pub struct LaunchPlan {
     pub capabilities: Option<Capabilities>,
     /// Whether to set `PR_SET_NO_NEW_PRIVS`.
     pub no_new_privileges: bool,
+    pub confinement: Confinement,
     /// Variables added to the executor's environment. They override those of the framework.
     pub environment: Vec<(String, String)>,
 }
@@ -62,9 +77,56 @@ pub struct Mount {
     /// it: to write, unless the mount is read-only.
     #[serde(default)]
     pub checks_access: bool,
+    /// Whether the source has owners of the host, which must be mapped into a user namespace.
+    #[serde(default)]
+    pub maps_owners: bool,
     /// Content of a file in memory, which is mounted instead of a source. Only the container's user can read it.
     #[serde(default)]
     pub content: Option<SecretContent>,
+}
+
+/// An image as the root directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RootFilesystem {
+    pub overlay: Overlay,
+    pub read_only: bool,
+    /// Directories that are writable in any case.
+    pub writable: Vec<PathBuf>,
+    pub working_dir: PathBuf,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceFile {
+    pub path: PathBuf,
+    /// Whether this is a block device rather than a character device.
+    pub block: bool,
+    pub major: u32,
+    pub minor: u32,
+}
+
+/// Restrictions that every process of a container must take on with its credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confinement {
+    /// User namespace to join. All other namespaces belong to that of the host.
+    pub user_namespace: Option<PathBuf>,
+    /// User in the image, which replaces that of the host.
+    pub user: Option<UserIds>,
+    /// Filter of system calls. Implies [`LaunchPlan::no_new_privileges`].
+    pub seccomp: Option<SeccompProfile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserIds {
+    pub uid: u32,
+    pub gid: u32,
+    pub groups: Vec<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SeccompProfile {
+    Default,
+    /// A profile in Docker's format.
+    File(PathBuf),
 }
 
 /// A secret that a file contains. `Debug` hides it.

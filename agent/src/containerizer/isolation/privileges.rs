@@ -13,7 +13,7 @@ use super::plan::Capabilities;
 use super::{IsolationError, Isolator, IsolatorContext, LaunchPlan, NewContainer, RecoveredContainer};
 
 /// Offset of the enum's numbers from those of the kernel. Source: Mesos.
-const ENUM_OFFSET: i32 = 1000;
+pub(crate) const ENUM_OFFSET: i32 = 1000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CapabilitySet(BTreeSet<Capability>);

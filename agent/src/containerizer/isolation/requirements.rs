@@ -28,7 +28,11 @@ pub(in crate::containerizer) fn check(
         (needs_persistent_volumes, "persistent volumes", "filesystem/linux"),
         (info.rlimit_info.is_some_and(|limits| !limits.rlimits.is_empty()), "rlimits", "posix/rlimits"),
         (capabilities, "capabilities", "linux/capabilities"),
-        (linux.share_pid_namespace == Some(false), "its own PID namespace", "namespaces/pid"),
+        (
+            linux.share_pid_namespace == Some(false) && !container.has_image(),
+            "its own PID namespace",
+            "namespaces/pid",
+        ),
         (
             linux.ipc_mode() == IpcMode::Private || linux.shm_size.is_some(),
             "its own IPC namespace",

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command as Process;
@@ -13,11 +13,12 @@ use libactor::pipe;
 use nix::fcntl::OFlag;
 use protocol::Command;
 
+use super::confinement::{OpenConfinement, enter_network};
 use super::credentials::{self, CredentialsError};
 use super::init::Init;
-use super::{COMMAND_EXECUTOR_READY, LaunchError, LaunchSpec, mounts};
+use super::{COMMAND_EXECUTOR_READY, LaunchError, LaunchSpec, mounts, root};
 use crate::account::Account;
-use crate::containerizer::syscalls;
+use crate::containerizer::{provisioner, syscalls};
 use crate::os;
 
 /// Maximum size of a launch specification, in bytes. Larger than the arguments and environment that the
@@ -31,6 +32,7 @@ pub(super) enum NextStep {
         environment: Vec<(String, String)>,
         /// Whether the command executor keeps the socket to the agent.
         pipe: bool,
+        listener: Option<UnixListener>,
     },
     /// Execute the command of a custom executor.
     Execute { command: Command, environment: Vec<(String, String)> },
@@ -41,6 +43,8 @@ pub(super) struct PreparedContainer {
     spec: LaunchSpec,
     /// The user of the executor, if that is not the agent's own.
     user: Option<Account>,
+    confinement: OpenConfinement,
+    listener: Option<UnixListener>,
 }
 
 /// Performs all steps of the launch that need the agent's privileges.
@@ -59,9 +63,14 @@ pub(super) fn prepare(stream: &mut UnixStream, null: File) -> Result<PreparedCon
     }
     // Looked up now, because a mount may hide `/etc/passwd`.
     let user = spec.user.as_deref().map(Account::find).transpose().map_err(CredentialsError::from)?.flatten();
+    let confinement = OpenConfinement::open(&spec.plan).map_err(LaunchError::Confinement)?;
+    let listen = |directory| provisioner::with_executor_socket(directory, UnixListener::bind);
+    let listener = spec.plan.listener.as_deref().map(listen).transpose().map_err(LaunchError::Listen)?;
+    enter_network(&spec.plan).map_err(LaunchError::Confinement)?;
     mounts::mount_all(&spec.plan, &spec.sandbox, user.as_ref())?;
     enter_sandbox(&spec.sandbox, user.as_ref(), &null)?;
-    Ok(PreparedContainer { spec, user })
+    root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement).map_err(LaunchError::Confinement)?;
+    Ok(PreparedContainer { spec, user, confinement, listener })
 }
 
 impl PreparedContainer {
@@ -80,15 +89,17 @@ impl PreparedContainer {
 
     /// Gives up the agent's privileges. Returns the last step of the launch.
     pub(super) fn finish(self, stream: &mut UnixStream) -> Result<NextStep, LaunchError> {
-        let Self { spec, user } = self;
-        credentials::apply(&spec.plan, user)?;
+        let Self { spec, user, confinement, listener } = self;
+        credentials::apply(&spec.plan, user, confinement)?;
         let pipe = spec.command.is_none() && spec.pipe == Some(pipe::VERSION);
         if pipe {
             stream.write_all(&[COMMAND_EXECUTOR_READY]).map_err(LaunchError::Input)?;
         }
         Ok(match spec.command {
             Some(command) => NextStep::Execute { command, environment: spec.environment },
-            None => NextStep::CommandExecutor { environment: valid_variables(spec.environment), pipe },
+            None => {
+                NextStep::CommandExecutor { environment: valid_variables(spec.environment), pipe, listener }
+            }
         })
     }
 }

@@ -2,8 +2,10 @@
 
 use std::io;
 
+use nix::sched::{CloneFlags, setns};
 use nix::unistd;
 
+use super::confinement::OpenConfinement;
 use crate::account::{Account, AccountError};
 use crate::containerizer::isolation::LaunchPlan;
 use crate::containerizer::isolation::plan::Capabilities;
@@ -25,23 +27,41 @@ pub(super) enum CredentialsError {
     Capabilities(io::Error),
     #[error("cannot set no_new_privs for the container: {0}")]
     NoNewPrivileges(io::Error),
+    #[error("cannot take on the user of the image: {0}")]
+    ImageUser(nix::Error),
+    #[error("cannot install the seccomp profile: {0}")]
+    Seccomp(io::Error),
 }
 
 /// Applies everything in the plan that needs privileges which this process then gives up.
-pub(super) fn apply(plan: &LaunchPlan, user: Option<Account>) -> Result<(), CredentialsError> {
+pub(super) fn apply(
+    plan: &LaunchPlan,
+    user: Option<Account>,
+    confinement: OpenConfinement,
+) -> Result<(), CredentialsError> {
     for (number, soft, hard) in &plan.rlimits {
         set_limit(*number, *soft, *hard)?;
     }
+    if let Some(namespace) = confinement.user_namespace {
+        setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(CredentialsError::ImageUser)?;
+    }
+    let user = plan.confinement.user.as_ref().map(|user| Account::from_numbers(user, 0)).or(user);
     match (&plan.capabilities, user) {
         (Some(requested), user) => apply_capabilities(requested, user)?,
         (None, Some(user)) => user.switch_to()?,
         (None, None) => {}
     }
-    if plan.no_new_privileges {
+    if plan.confinement.user.is_some() {
+        // Tasks must not reach the program and the sockets of this process through /proc.
+        nix::sys::prctl::set_dumpable(false).map_err(CredentialsError::ImageUser)?;
+    }
+    if plan.no_new_privileges || confinement.filter.is_some() {
         let set = nix::sys::prctl::set_no_new_privs();
         set.map_err(|error| CredentialsError::NoNewPrivileges(error.into()))?;
     }
-    Ok(())
+    confinement
+        .filter
+        .map_or(Ok(()), |filter| syscalls::set_seccomp_filter(&filter).map_err(CredentialsError::Seccomp))
 }
 
 fn set_limit(number: u32, soft: Option<u64>, hard: Option<u64>) -> Result<(), CredentialsError> {

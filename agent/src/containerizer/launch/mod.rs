@@ -32,16 +32,19 @@
 
 mod baseline;
 mod child;
+mod confinement;
 mod credentials;
 mod inherited;
 mod init;
 mod mounts;
+mod root;
+pub(super) mod seccomp;
 mod secret_file;
 mod server;
 pub(super) mod zygote;
 
 use std::io::{self, Write};
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -91,6 +94,8 @@ pub struct CommandExecutorArgs {
     /// Socket to the agent, for messages of [`libactor::pipe::VERSION`]. Absent if the agent does not support
     /// that version.
     pub pipe: Option<UnixStream>,
+    /// Socket to which a restarted agent connects, if the executor may be unable to connect to the agent.
+    pub listener: Option<UnixListener>,
 }
 
 /// Reason why an executor does not start.
@@ -112,6 +117,10 @@ enum LaunchError {
     Sandbox { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Credentials(#[from] credentials::CredentialsError),
+    #[error("{0}")]
+    Confinement(String),
+    #[error("cannot create the socket for a restarted agent: {0}")]
+    Listen(io::Error),
     #[error("cannot fork the executor: {0}")]
     Fork(io::Error),
     #[error("cannot execute '{program}': {source}")]
@@ -142,9 +151,9 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     // The executor must not find the mounts of the agent.
     drop(mounts);
     let error = match container.finish(&mut stream) {
-        Ok(NextStep::CommandExecutor { environment, pipe }) => {
+        Ok(NextStep::CommandExecutor { environment, pipe, listener }) => {
             let pipe = pipe.then_some(stream);
-            let status = command_executor(CommandExecutorArgs { environment, pipe });
+            let status = command_executor(CommandExecutorArgs { environment, pipe, listener });
             // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
             syscalls::exit(status);
         }

@@ -27,6 +27,8 @@ pub(super) enum MountError {
     Own(io::Error),
     #[error("cannot mount /proc for the container's PID namespace: {0}")]
     Proc(io::Error),
+    #[error("cannot mount the image of a volume: {0}")]
+    Image(io::Error),
     #[error("cannot open the mount source '{path}': {source}")]
     Source { path: PathBuf, source: io::Error },
     #[error("cannot create the secret file '{path}' in memory: {source}")]
@@ -52,23 +54,14 @@ pub(super) fn mount_all(plan: &LaunchPlan, sandbox: &Path, user: Option<&Account
         mount(Some("proc"), "/proc", Some("proc"), flags, nothing)
             .map_err(|error| MountError::Proc(error.into()))?;
     }
-    if plan.mounts.is_empty() {
+    plan.overlays.iter().try_for_each(|overlay| overlay.mount()).map_err(MountError::Image)?;
+    // The mounts in an image follow when it is entered.
+    if plan.mounts.is_empty() || plan.root.is_some() {
         return Ok(());
     }
-    let at_sandbox = |source| MountError::Source { path: sandbox.to_owned(), source };
-    let base = nofollow::open_directory(sandbox).map_err(at_sandbox)?;
-    let mut bases = NoFollowBases(vec![(sandbox.to_owned(), base)]);
+    let mut bases = NoFollowBases::of(sandbox)?;
     // All sources are opened before a mount can hide one of them.
-    let mut copies = Vec::with_capacity(plan.mounts.len());
-    for request in &plan.mounts {
-        copies.push(match &request.content {
-            Some(content) => {
-                let failed = |source| MountError::Secret { path: request.target.clone(), source };
-                Some(secret_file::create(&content.0, user, sandbox).map_err(failed)?)
-            }
-            None => clone_source(request, &bases, user)?,
-        });
-    }
+    let copies = open_sources(plan, sandbox, user, user)?;
     for (request, copy) in plan.mounts.iter().zip(copies) {
         let failed = |source| MountError::Target { path: request.target.clone(), source };
         match copy {
@@ -83,6 +76,28 @@ pub(super) fn mount_all(plan: &LaunchPlan, sandbox: &Path, user: Option<&Account
         }
     }
     Ok(())
+}
+
+/// Returns a detached mount for each mount of the plan that has a source. `user` needs access to the paths of the host, and
+/// `reader` gets the secrets.
+pub(super) fn open_sources(
+    plan: &LaunchPlan,
+    sandbox: &Path,
+    user: Option<&Account>,
+    reader: Option<&Account>,
+) -> Result<Vec<Option<OwnedFd>>, MountError> {
+    let bases = NoFollowBases::of(sandbox)?;
+    let mut copies = Vec::with_capacity(plan.mounts.len());
+    for request in &plan.mounts {
+        copies.push(match &request.content {
+            Some(content) => {
+                let failed = |source| MountError::Secret { path: request.target.clone(), source };
+                Some(secret_file::create(&content.0, reader, sandbox).map_err(failed)?)
+            }
+            None => clone_source(request, &bases, user)?,
+        });
+    }
+    Ok(copies)
 }
 
 /// Clones the source of a bind mount. Returns `None` for other file systems.
@@ -132,7 +147,7 @@ fn mount_file_system(request: &Mount, bases: &NoFollowBases) -> io::Result<()> {
 }
 
 /// Splits mount options into flags and the options of the file system.
-fn options(request: &Mount) -> (MsFlags, String) {
+pub(super) fn options(request: &Mount) -> (MsFlags, String) {
     let mut flags = if request.read_only { MsFlags::MS_RDONLY } else { MsFlags::empty() };
     let mut rest = Vec::new();
     for option in request.options.split(',').filter(|option| !option.is_empty()) {
@@ -159,6 +174,11 @@ fn attributes(flags: MsFlags) -> u64 {
 }
 
 impl NoFollowBases {
+    fn of(sandbox: &Path) -> Result<Self, MountError> {
+        let at_sandbox = |source| MountError::Source { path: sandbox.to_owned(), source };
+        Ok(Self(vec![(sandbox.to_owned(), nofollow::open_directory(sandbox).map_err(at_sandbox)?)]))
+    }
+
     /// Opens a path. Below a base no symbolic link is followed, and missing components may be created; any
     /// other path must exist.
     fn open(&self, path: &Path, create: Create) -> io::Result<OwnedFd> {
@@ -170,6 +190,6 @@ impl NoFollowBases {
     }
 }
 
-fn is_directory(mount: &OwnedFd) -> io::Result<bool> {
+pub(super) fn is_directory(mount: &OwnedFd) -> io::Result<bool> {
     Ok(File::from(mount.try_clone()?).metadata()?.is_dir())
 }

@@ -134,6 +134,9 @@ pub(in crate::core) fn add_container_status(status: &mut TaskStatus, executor: &
         container.container_id = Some(wire::v1::ContainerId { value, parent: None });
     }
     if container.network_infos.is_empty() {
+        container.network_infos.clone_from(&executor.networks);
+    }
+    if container.network_infos.is_empty() {
         let protocol = if agent.is_ipv4() { Protocol::IPv4 } else { Protocol::IPv6 };
         container.network_infos.push(NetworkInfo {
             ip_addresses: vec![IpAddress {
@@ -246,6 +249,7 @@ mod tests {
             sandbox: PathBuf::new(),
             state: ExecutorState::Registering,
             os_pid: Some(7),
+            networks: Vec::new(),
             queued: Default::default(),
             completed_tasks: Default::default(),
             termination_reason: None,

@@ -73,6 +73,7 @@ impl Agent {
             sandbox: record.sandbox,
             state: if record.subscribed { ExecutorState::Disconnected } else { ExecutorState::Registering },
             os_pid: None,
+            networks: Vec::new(),
             queued: Default::default(),
             completed_tasks: Default::default(),
             termination_reason: None,

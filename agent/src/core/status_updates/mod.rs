@@ -13,7 +13,7 @@ use protocol::{
 use crate::core::Output;
 use crate::core::checkpoint::RecordKey;
 use crate::core::executors::{add_container_status, add_limitation};
-use crate::core::input::Limitation;
+use crate::core::input::{ContainerReport, Limitation};
 use crate::core::limits::{MAX_UPDATE_RETRY, MIN_UPDATE_RETRY};
 use crate::core::registration::RegistrationPhase;
 use crate::core::state::{Agent, Timer};
@@ -105,6 +105,37 @@ impl Agent {
         if let Some(to) = pid {
             let event = ExecutorEvent::Acknowledged { task_id: task_id.clone(), uuid };
             out.push(Output::ToExecutor { to, event });
+        }
+    }
+
+    /// Stores the networks of a container, or reports the progress of its launch for the tasks that wait for it.
+    pub(in crate::core) fn container_reported(
+        &mut self,
+        now: Time,
+        container_id: &ContainerId,
+        report: ContainerReport,
+        out: &mut Vec<Output>,
+    ) {
+        let Some(executor) = self.executor_mut(container_id) else { return };
+        let message = match report {
+            ContainerReport::Networks(networks) => return executor.networks = networks,
+            ContainerReport::Progress(message) => message,
+        };
+        let waiting: Vec<_> =
+            executor.queued.iter().flat_map(|work| work.tasks()).map(|task| task.task_id.clone()).collect();
+        let (framework_id, executor_id) = self.containers[container_id].clone();
+        for task_id in waiting {
+            // Progress is soon out of date, so it never waits behind another update.
+            if self
+                .update_streams
+                .get(&(framework_id.clone(), task_id.clone()))
+                .is_none_or(UpdateStream::is_empty)
+            {
+                let mut status = TaskStatus::new(task_id, TaskState::Staging, Source::Agent);
+                (status.message, status.executor_id) = (Some(message.clone()), Some(executor_id.clone()));
+                status.uuid = Some(Uuid::from_random(self.random.next_u128()));
+                self.report_status(now, &framework_id, status, out);
+            }
         }
     }
 

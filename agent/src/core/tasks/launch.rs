@@ -284,6 +284,7 @@ impl Agent {
             sandbox: spec.sandbox.clone(),
             state: ExecutorState::Registering,
             os_pid: None,
+            networks: Vec::new(),
             queued,
             completed_tasks: VecDeque::new(),
             termination_reason: None,

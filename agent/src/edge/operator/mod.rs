@@ -114,6 +114,7 @@ async fn dispatch(
             ..Default::default()
         }),
         Type::SetLoggingLevel => set_logging_level(api, call.set_logging_level),
+        Type::PruneImages => super::images::prune(api, call.prune_images).await,
         Type::ListFiles => respond(list_files(api, call.list_files).await?),
         Type::ReadFile => respond(read_file(api, call.read_file).await?),
         Type::GetContainers => get_containers(api, &rights, format).await,
@@ -140,8 +141,7 @@ async fn dispatch(
         | Type::AddResourceProviderConfig
         | Type::UpdateResourceProviderConfig
         | Type::RemoveResourceProviderConfig
-        | Type::MarkResourceProviderGone
-        | Type::PruneImages => Err(not_implemented(kind)),
+        | Type::MarkResourceProviderGone => Err(not_implemented(kind)),
     }
 }
 

@@ -30,18 +30,19 @@ pub(super) fn open(url: &str, stall_timeout: Duration) -> Result<Box<dyn Read>, 
         .timeout_recv_response(Some(stall_timeout))
         .timeout_per_read(Some(stall_timeout));
     // Always set, because a redirect may lead from `http` to `https`.
-    let config = config.tls_config(TlsConfig::builder().root_certs(trusted_certificates()?).build());
+    let config = config.tls_config(
+        TlsConfig::builder().root_certs(trusted_certificates().map_err(ProcessError::Http)?).build(),
+    );
     let response = ureq::Agent::new_with_config(config.build()).get(url).call().map_err(failed)?;
     let expected = response.body().content_length();
     Ok(Box::new(CompleteBody { body: response.into_body().into_reader(), expected, read: 0 }))
 }
 
-fn trusted_certificates() -> Result<RootCerts, ProcessError> {
+pub(crate) fn trusted_certificates() -> Result<RootCerts, String> {
     let named = std::env::var(CERTIFICATES_VARIABLE).ok();
     let text = match &named {
-        Some(path) => {
-            std::fs::read(path).map_err(|source| ProcessError::Read { path: path.into(), source })?
-        }
+        Some(path) => std::fs::read(path)
+            .map_err(|source| ProcessError::Read { path: path.into(), source }.to_string())?,
         None => match SYSTEM_CERTIFICATES.iter().find_map(|path| std::fs::read(path).ok()) {
             Some(text) => text,
             None => return Ok(RootCerts::WebPki),

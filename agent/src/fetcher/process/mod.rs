@@ -10,7 +10,7 @@
 //! The process exits if there is no progress for too long, or if the agent has exited.
 
 mod budget;
-mod download;
+pub(crate) mod download;
 #[cfg(test)]
 mod malicious_archives;
 mod sandbox;

@@ -24,6 +24,7 @@ use crate::process::{AwaitedChildren, TaskScope};
 
 fn prober() -> Prober {
     let context = LaunchContext {
+        runtime: Default::default(),
         environment: Vec::new(),
         sandbox: None,
         output: TaskOutput::Inherited,

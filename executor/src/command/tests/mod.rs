@@ -58,6 +58,7 @@ impl TestRunner {
             destroy: destroy.clone(),
             clock,
             context: Arc::new(LaunchContext {
+                runtime: Default::default(),
                 environment,
                 sandbox: Some(sandbox.path().to_owned()),
                 output,

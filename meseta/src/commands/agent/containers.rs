@@ -23,6 +23,7 @@ pub(super) fn settings(flags: &Flags, work_dir: &Path) -> Result<ProcessConfig, 
     if let Some(directory) = flags.text("runtime_dir") {
         config.runtime_dir = std::path::absolute(directory)?;
     }
+    config.provisioner = super::images::settings(flags)?;
     let settings = &mut config.settings;
     settings.filesystem.private_tmp = flags.switch("private_tmp");
     settings.namespaces.no_shared_pid = flags.switch("disallow_sharing_agent_pid_namespace");

@@ -1,11 +1,11 @@
 //! Flags of Mesos that agents do not need or do not support, and names of isolators that have another one here.
 
-use super::super::mesos_flags::NO_DOCKER;
-use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
+use crate::flags::{Flag, FlagGroup};
 
-const NO_NETWORKS: &str = "Container networks are not supported yet; tasks that request one are rejected";
-const NO_PORT_MAPPING: &str =
-    "Containers use the network of the host; there is no isolator network/port_mapping";
+const NO_APPC: &str = "Images of type APPC are not supported; tasks that request one are rejected";
+const NO_IP6: &str = "Statuses of containers on the host's network have the one address of the agent";
+const IN_WORK_DIR: &str = "Networks and volumes of containers are always recorded in the work directory";
+const NO_PORT_MAPPING: &str = "There is no isolator network/port_mapping; the network 'bridge' maps ports";
 const NO_BANDWIDTH: &str = "The network bandwidth of containers can't be limited yet; remove the flag";
 const NO_AUTHENTICATION: &str = "Agents do not authenticate with masters";
 const NO_PERF: &str = "Containers have no perf statistics; remove the flag";
@@ -17,37 +17,27 @@ const NO_NET_CLS: &str = "Network packets of containers can't be marked yet; rem
 pub(super) const CONTAINERS: FlagGroup = FlagGroup {
     title: "Flags of Mesos for containers that have no effect, or must have their default",
     flags: &[
-        Flag::new(
-            "containerizers",
-            FlagKind::Text("NAME,..."),
-            "Must contain mesos; docker is accepted, but not supported yet",
-        )
-        .default_value("mesos"),
-        Flag::ineffective("docker", NO_DOCKER),
-        Flag::ineffective("docker_config", NO_DOCKER),
-        Flag::ineffective_switch("docker_ignore_runtime", NO_DOCKER),
-        Flag::ineffective_switch("docker_kill_orphans", NO_DOCKER),
-        Flag::ineffective("docker_mesos_image", NO_DOCKER),
-        Flag::ineffective("docker_registry", NO_DOCKER),
-        Flag::ineffective("docker_remove_delay", NO_DOCKER),
-        Flag::ineffective("docker_socket", NO_DOCKER),
-        Flag::ineffective("docker_stop_timeout", NO_DOCKER),
-        Flag::ineffective("docker_store_dir", NO_DOCKER),
-        Flag::ineffective("docker_volume_checkpoint_dir", NO_DOCKER),
-        Flag::ineffective_switch("docker_volume_chown", NO_DOCKER),
-        Flag::ineffective("image_providers", NO_DOCKER),
-        Flag::ineffective("image_provisioner_backend", NO_DOCKER),
-        Flag::ineffective("image_gc_config", NO_DOCKER),
-        Flag::ineffective("appc_simple_discovery_uri_prefix", NO_DOCKER),
-        Flag::ineffective("appc_store_dir", NO_DOCKER),
-        Flag::ineffective("sandbox_directory", NO_DOCKER),
-        Flag::ineffective("network_cni_plugins_dir", NO_NETWORKS),
-        Flag::ineffective("network_cni_config_dir", NO_NETWORKS),
-        Flag::ineffective_switch("network_cni_metrics", NO_NETWORKS),
-        Flag::ineffective_switch("network_cni_root_dir_persist", NO_NETWORKS),
-        Flag::ineffective("default_container_dns", NO_NETWORKS),
-        Flag::ineffective("ip6", NO_NETWORKS),
-        Flag::ineffective("ip6_discovery_command", NO_NETWORKS),
+        Flag::ineffective("docker", "The agent uses --docker_socket, not Docker's command line"),
+        Flag::fixed_switch(
+            "docker_ignore_runtime",
+            false,
+            "Let the tasks override the defaults of their images",
+        ),
+        Flag::ineffective("docker_mesos_image", "Executors of Docker containers run beside the agent"),
+        Flag::ineffective(
+            "docker_remove_delay",
+            "Docker containers are removed at once; their output is in the sandbox",
+        ),
+        Flag::ineffective("docker_stop_timeout", "The kill policy of a task applies"),
+        Flag::ineffective("docker_volume_checkpoint_dir", IN_WORK_DIR),
+        Flag::fixed_switch("docker_volume_chown", false, "Let the driver set the owner of its volumes"),
+        Flag::ineffective("image_provisioner_backend", "Images always use overlayfs"),
+        Flag::ineffective("appc_simple_discovery_uri_prefix", NO_APPC),
+        Flag::ineffective("appc_store_dir", NO_APPC),
+        Flag::ineffective_switch("network_cni_metrics", "Containers have no network statistics"),
+        Flag::ineffective_switch("network_cni_root_dir_persist", IN_WORK_DIR),
+        Flag::ineffective("ip6", NO_IP6),
+        Flag::ineffective("ip6_discovery_command", NO_IP6),
         Flag::ineffective("ephemeral_ports_per_container", NO_PORT_MAPPING),
         Flag::ineffective("eth0_name", NO_PORT_MAPPING),
         Flag::ineffective("lo_name", NO_PORT_MAPPING),
@@ -129,13 +119,12 @@ pub(super) const OTHERS: FlagGroup = FlagGroup {
         Flag::ineffective_switch("systemd_enable_support", SYSTEMD),
         Flag::ineffective("systemd_runtime_directory", SYSTEMD),
         Flag::unsupported("resource_provider_config_dir", &[], NO_PROVIDERS),
-        Flag::unsupported("csi_plugin_config_dir", &[], NO_PROVIDERS),
         Flag::unsupported("disk_profile_adaptor", &[], NO_PROVIDERS),
     ],
 };
 
 /// Isolators of Mesos, each with the one that has its function here. `None`: the function needs no isolator.
-const ISOLATORS: [(&str, Option<&str>); 7] = [
+const ISOLATORS: [(&str, Option<&str>); 12] = [
     ("cgroups/cpuacct", Some("cgroups/cpu")),
     ("filesystem/posix", None),
     ("volume/host_path", Some("filesystem/linux")),
@@ -143,35 +132,15 @@ const ISOLATORS: [(&str, Option<&str>); 7] = [
     ("volume/secret", Some("filesystem/linux")),
     ("environment_secret", None),
     ("docker/runtime", None),
+    ("docker/volume", None),
+    ("linux/seccomp", None),
+    ("network/cni", None),
+    ("volume/csi", None),
+    ("volume/image", None),
 ];
 
-fn names(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn names(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|name| !name.is_empty())
-}
-
-/// Checks `--containerizers`.
-///
-/// # Errors
-/// A name is unknown, or the only containerizer is that for Docker.
-pub(super) fn check_containerizers(flags: &Flags) -> Result<(), FlagError> {
-    let text = flags.text("containerizers").unwrap_or("mesos");
-    let invalid = |problem: &str| Err(flags.invalid("containerizers", problem));
-    if names(text).any(|name| !["mesos", "docker"].contains(&name)) {
-        return invalid("expected mesos");
-    }
-    match names(text).any(|name| name == "mesos") {
-        true => Ok(()),
-        false => invalid("Docker containers are not supported yet; use mesos for other tasks"),
-    }
-}
-
-/// Logs a warning if Docker containers or images were enabled.
-pub(super) fn warn_about_docker(flags: &Flags) {
-    for (flag, name) in [("containerizers", "docker"), ("isolation", "docker/runtime")] {
-        if names(flags.text(flag).unwrap_or_default()).any(|given| given == name) {
-            tracing::warn!("'{name}' in --{flag} has no effect. {NO_DOCKER}");
-        }
-    }
 }
 
 /// Replaces the names of Mesos's isolators that have another one here.
@@ -187,23 +156,11 @@ pub(super) fn isolators(isolation: &str) -> String {
 mod tests {
     use super::super::flags::FLAGS;
     use super::*;
-    use crate::flags::{FlagSources, Positional};
+    use crate::flags::{FlagError, FlagSources, Flags, Positional};
 
     fn load(arguments: &[&str]) -> Result<Flags, FlagError> {
         let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
         Flags::load("agent", FLAGS, Positional::None, &arguments, &FlagSources::default())
-    }
-
-    #[test]
-    fn docker_is_accepted_only_beside_the_containerizer_of_mesos() {
-        for accepted in ["mesos", "docker,mesos", "mesos, docker"] {
-            check_containerizers(&load(&[&format!("--containerizers={accepted}")]).unwrap()).unwrap();
-        }
-        for (rejected, problem) in [("docker", "not supported yet"), ("mesos,rkt", "expected mesos")] {
-            let flags = load(&[&format!("--containerizers={rejected}")]).unwrap();
-            let error = check_containerizers(&flags).unwrap_err().to_string();
-            assert!(error.contains(problem), "{error}");
-        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod containers;
 mod flags;
 mod gpu;
 mod identity;
+mod images;
 mod mesos_flags;
 mod oversubscription;
 mod recovery;
@@ -95,7 +96,6 @@ async fn run(
     if listen.ip.is_unspecified() && listen.advertise_ip.is_none() {
         listen.advertise_ip = detect::local_ip_towards(&masters).await;
     }
-    mesos_flags::check_containerizers(&flags)?;
     let oversubscription = oversubscription::Settings::read(&flags)?;
     let work_dir = WorkDir::lock(Path::new(work_dir), "agent")?;
     let log = daemon::start_log(&flags, "agent", "INFO")?;
@@ -126,7 +126,6 @@ async fn run(
     config.executor_key = executor_key;
     return_large_allocations();
     daemon::log_flags(&flags);
-    mesos_flags::warn_about_docker(&flags);
     tokio::task::spawn_local(release_startup_pages(node.clock().clone()));
     tracing::info!(work_dir = %work_dir.path().display(), resources = %config.info.resources, "listening on {}", config.pid);
     sandbox::configure(&flags, &config.info.resources, &mut containers)?;

@@ -2300,9 +2300,17 @@ pub mod volume {
         pub secret: ::core::option::Option<super::Secret>,
         #[prost(message, optional, tag = "6")]
         pub csi_volume: ::core::option::Option<source::CsiVolume>,
+        #[prost(message, optional, tag = "1000")]
+        pub tmpfs: ::core::option::Option<source::Tmpfs>,
     }
     /// Nested message and enum types in `Source`.
     pub mod source {
+        /// A file system in memory. Not in Mesos.
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Tmpfs {
+            #[prost(uint32, optional, tag = "1")]
+            pub size_mb: ::core::option::Option<u32>,
+        }
         #[derive(Clone, PartialEq, ::prost::Message)]
         pub struct DockerVolume {
             #[prost(string, optional, tag = "1")]
@@ -2463,6 +2471,8 @@ pub mod volume {
             SandboxPath = 2,
             Secret = 3,
             CsiVolume = 5,
+            /// Not in Mesos.
+            Tmpfs = 1000,
         }
         impl Type {
             /// String value of the enum field names used in the ProtoBuf definition.
@@ -2477,6 +2487,7 @@ pub mod volume {
                     Self::SandboxPath => "SANDBOX_PATH",
                     Self::Secret => "SECRET",
                     Self::CsiVolume => "CSI_VOLUME",
+                    Self::Tmpfs => "TMPFS",
                 }
             }
             /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2488,6 +2499,7 @@ pub mod volume {
                     "SANDBOX_PATH" => Some(Self::SandboxPath),
                     "SECRET" => Some(Self::Secret),
                     "CSI_VOLUME" => Some(Self::CsiVolume),
+                    "TMPFS" => Some(Self::Tmpfs),
                     _ => None,
                 }
             }
@@ -2984,6 +2996,12 @@ pub mod container_info {
     pub struct MesosInfo {
         #[prost(message, optional, tag = "1")]
         pub image: ::core::option::Option<super::Image>,
+        /// Whether the root file system of the image is read-only. Not in Mesos.
+        #[prost(bool, optional, tag = "1000")]
+        pub read_only: ::core::option::Option<bool>,
+        /// Replaces the working directory of the image. Not in Mesos.
+        #[prost(string, optional, tag = "1001")]
+        pub working_dir: ::core::option::Option<::prost::alloc::string::String>,
     }
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use nix::sys::stat::{major, minor};
 
+use super::super::plan::DeviceFile;
 use super::super::{DeviceRule, IsolationError};
 use super::device::Device;
 use super::settings::GpuSettings;
@@ -47,6 +48,22 @@ pub(super) fn rules(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<De
     rules.sort_unstable();
     rules.dedup();
     Ok(rules)
+}
+
+/// Returns the same device files as [`rules`], with their paths.
+pub(super) fn named(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<DeviceFile>, IsolationError> {
+    let uvm = major_number(settings, "nvidia-uvm");
+    let file = |DeviceRule { block, major, minor }| {
+        let name = match (major, minor?) {
+            (NVIDIA_MAJOR, CONTROL_MINOR) => "nvidiactl".to_owned(),
+            (NVIDIA_MAJOR, minor) => format!("nvidia{minor}"),
+            (_, 0) if Some(major) == uvm => "nvidia-uvm".to_owned(),
+            _ if Some(major) == uvm => "nvidia-uvm-tools".to_owned(),
+            (_, minor) => format!("nvidia-caps/nvidia-cap{minor}"),
+        };
+        Some(DeviceFile { path: Path::new("/dev").join(name), block, major, minor: minor? })
+    };
+    Ok(rules(settings, devices)?.into_iter().filter_map(file).collect())
 }
 
 /// Returns the minor number of the device `/dev/nvidia-caps/nvidia-capN` that permits the use of a MIG

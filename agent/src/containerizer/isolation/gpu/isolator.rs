@@ -17,7 +17,7 @@ use super::super::{
 use super::device::Device;
 use super::pool::{Pool, PoolError};
 use super::settings::GpuSettings;
-use super::{device_files, monitor};
+use super::{device_files, injection, monitor};
 use crate::core::Limitation;
 
 /// Environment variable for NVIDIA's container runtimes and tools. With `void` they provide neither GPUs nor
@@ -165,8 +165,17 @@ impl Isolator for GpuIsolator {
         if !devices.is_empty() {
             self.inner.grant(container_id, &devices)?;
         }
-        let uuids: Vec<&str> = devices.iter().map(|device| device.uuid.as_str()).collect();
-        let visible = if devices.is_empty() { "void".to_owned() } else { uuids.join(",") };
+        let environment = &container.spec.environment;
+        let selected = if container.has_image() {
+            injection::select(&devices, environment)
+        } else {
+            Some(devices.clone())
+        };
+        if let Some(selected) = selected.as_ref().filter(|_| container.has_image()) {
+            injection::inject(&self.inner.settings, selected, environment, plan).map_err(IsolationError)?;
+        }
+        let uuids: Vec<&str> = selected.iter().flatten().map(|device| device.uuid.as_str()).collect();
+        let visible = if uuids.is_empty() { "void".to_owned() } else { uuids.join(",") };
         plan.environment.push((NVIDIA_VISIBLE_DEVICES.to_owned(), visible));
         plan.environment.push((CUDA_VISIBLE_DEVICES.to_owned(), uuids.join(",")));
         if devices.is_empty() {

@@ -22,6 +22,7 @@ pub mod device;
 mod device_files;
 pub mod driver;
 mod health;
+mod injection;
 mod isolator;
 mod monitor;
 mod pool;

@@ -17,6 +17,8 @@ pub(super) const FLAGS: &[FlagGroup] = &[
     EXECUTORS,
     RECOVERY,
     containers::CONTAINERS,
+    super::images::IMAGES,
+    super::images::NETWORKS,
     containers::CGROUPS,
     containers::PRIVILEGES,
     containers::GPUS,

@@ -1,0 +1,82 @@
+//! The steps of a launch that may take long: the fetcher's and the provisioner's.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::ContainerId;
+use tokio::sync::watch;
+
+use super::control::Control;
+use super::start::{StartError, fetch};
+use super::{Inner, run_blocking};
+use crate::containerizer::ContainerEvent;
+use crate::containerizer::provisioner::Provision;
+use crate::core::{ContainerReport, ContainerSpec};
+
+/// Time until the progress of a pull is reported for the first time. Doubled each time. Not in Mesos.
+const FIRST_REPORT: Duration = Duration::from_secs(1);
+/// Maximum time between two reports of a pull that advances. Not in Mesos.
+const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(8);
+
+/// Provides the files, images, networks and volumes of a container. Returns the container as the isolators must see it.
+pub(super) async fn provision(
+    inner: &Arc<Inner>,
+    mut spec: ContainerSpec,
+    control: &Control,
+) -> Result<(ContainerSpec, Option<Provision>), StartError> {
+    if inner.provisioner.ignores(&spec) {
+        return fetch(inner, &spec, control).await.map(|()| (spec, None));
+    }
+    let provisioner = inner.provisioner.clone();
+    let (admitted, spec) = run_blocking(move || (provisioner.admit(&mut spec), spec)).await;
+    let mut provision = admitted.map_err(StartError::Provision)?;
+    fetch(inner, &spec, control).await?;
+    let (progress, reports) = watch::channel(String::new());
+    let images = tokio::select! {
+        images = inner.provisioner.pull(&mut provision, &spec, progress) => images.map_err(StartError::Provision)?,
+        never = report_progress(inner, &spec.container_id, reports) => match never {},
+        () = control.must_kill() => return Err(StartError::Killed),
+    };
+    let (provision, spec) =
+        inner.provisioner.provide(provision, spec, images).await.map_err(StartError::Provision)?;
+    report_networks(inner, &spec.container_id).await;
+    Ok((spec, Some(provision)))
+}
+
+async fn report_progress(
+    inner: &Inner,
+    container_id: &ContainerId,
+    progress: watch::Receiver<String>,
+) -> std::convert::Infallible {
+    let (mut interval, mut reported) = (FIRST_REPORT, String::new());
+    loop {
+        tokio::time::sleep(interval).await;
+        interval = MAX_REPORT_INTERVAL.min(interval * 2);
+        let latest = progress.borrow().clone();
+        if std::mem::replace(&mut reported, latest.clone()) != latest {
+            inner
+                .report(ContainerEvent::Reported(container_id.clone(), ContainerReport::Progress(latest)))
+                .await;
+        }
+    }
+}
+
+async fn report_networks(inner: &Inner, container_id: &ContainerId) {
+    let networks = inner.provisioner.networks(container_id);
+    if !networks.is_empty() {
+        inner
+            .report(ContainerEvent::Reported(container_id.clone(), ContainerReport::Networks(networks)))
+            .await;
+    }
+}
+
+/// Recovers the provisioner, and connects to the executors that cannot connect to the agent.
+pub(super) async fn recover(inner: &Inner, running: Vec<ContainerId>) {
+    inner.provisioner.recover(running.iter().cloned().collect()).await;
+    for container_id in running {
+        report_networks(inner, &container_id).await;
+        if let Some(stream) = inner.provisioner.reconnect(&container_id).await {
+            inner.report(ContainerEvent::ExecutorConnected { container_id, stream }).await;
+        }
+    }
+}

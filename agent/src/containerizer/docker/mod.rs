@@ -1,0 +1,152 @@
+//! The Docker containerizer: runs containers of type DOCKER through the API of Docker or Podman.
+//!
+//! The executor of such a container is an ordinary process of the host. In place of the task it starts a `proxy`, which
+//! creates the container from a `description`. So kills, checks, output and recovery work as for other tasks, and the agent
+//! needs the daemon only to pull images and to remove containers. Without this containerizer, `native` translates them.
+
+pub(super) mod description;
+pub(super) mod native;
+mod parameters;
+mod proxy;
+
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use protocol::ContainerId;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::files;
+use super::http::{MAX_DOCUMENT_BYTES, SocketClient, escape};
+use super::image::Logins;
+use super::image::digest::Digest;
+use super::image::manifest::RuntimeDefaults;
+use super::image::reference::{DOCKER_HUB, ImageName};
+use super::process_tree::identity;
+pub use proxy::proxy_main;
+
+/// Label with the identity of the agent that has created a container.
+const AGENT_LABEL: &str = "meseta.agent";
+/// Label with the agent's ID for a container.
+const CONTAINER_LABEL: &str = "meseta.container";
+/// File in which the proxy records the first process of the container.
+const PROCESS_FILE: &str = "docker-process.json";
+/// A daemon may be silent for this many timeouts during a pull, while it unpacks a large layer.
+const PULL_PATIENCE: u32 = 10;
+
+#[derive(Clone, Debug)]
+pub struct DockerSettings {
+    /// `--docker_socket`: the socket of Docker or Podman.
+    pub socket: PathBuf,
+    /// `--docker_timeout`: time for the daemon to respond.
+    pub timeout: Duration,
+    /// `--docker_kill_orphans`: whether to remove containers of this agent of which it has no record.
+    pub kill_orphans: bool,
+}
+
+/// The agent's client for the daemon. All methods may block.
+#[derive(Clone, Debug, serde::Serialize, Deserialize)]
+pub(super) struct DockerDaemon {
+    client: SocketClient,
+    /// Value of [`AGENT_LABEL`], which follows from the work directory.
+    owner: String,
+}
+
+/// Returns the name of a container in Docker. A Mesos agent on the same host would remove names that start with `mesos-`.
+pub(super) fn container_name(container_id: &ContainerId) -> String {
+    format!("meseta-{container_id}")
+}
+
+fn boot_id() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+}
+
+/// Returns the first process of a running container, given the provisioner's directory for it.
+pub(super) fn first_process(directory: &Path) -> Option<i32> {
+    let (pid, start_time, boot): (i32, u64, String) = files::read_json(&directory.join(PROCESS_FILE)).ok()?;
+    (boot == boot_id() && identity::is_running(pid, start_time)).then_some(pid)
+}
+
+impl DockerDaemon {
+    pub(super) fn new(settings: &DockerSettings, work_dir: &Path) -> Self {
+        let client = SocketClient { socket: settings.socket.clone(), timeout: settings.timeout };
+        Self { client, owner: Digest::of(work_dir.as_os_str().as_encoded_bytes()).short().to_owned() }
+    }
+
+    /// Pulls an image if it is missing or `force` is set, while `report` returns true. Returns its defaults.
+    pub(super) fn pull(
+        &self,
+        name: &str,
+        force: bool,
+        logins: &Logins,
+        report: impl Fn(String) -> bool,
+    ) -> io::Result<RuntimeDefaults> {
+        let image = ImageName::parse(name).map_err(io::Error::other)?;
+        let inspect = || {
+            io::Result::Ok(
+                Option::deserialize(&self.client.get(&format!("/images/{name}/json"))?["Config"])?
+                    .unwrap_or_default(),
+            )
+        };
+        match inspect() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Ok(_) if force => {}
+            found => return found,
+        }
+        let login = logins.for_docker(image.registry.as_deref().unwrap_or(DOCKER_HUB[0]));
+        let login = login.as_deref().map(|login| ("x-registry-auth", login));
+        let patient = SocketClient {
+            timeout: self.client.timeout.saturating_mul(PULL_PATIENCE),
+            ..self.client.clone()
+        };
+        let path = format!("/images/create?fromImage={}", escape(&image.to_string()));
+        let mut events =
+            BufReader::new(patient.send("POST", &path, login.as_slice(), &Value::Null)?.into_reader());
+        let mut line = String::new();
+        while events.by_ref().take(MAX_DOCUMENT_BYTES).read_line(&mut line)? > 0 {
+            let event: Value = serde_json::from_str(&std::mem::take(&mut line)).unwrap_or_default();
+            if let Some(error) = event["error"].as_str() {
+                return Err(io::Error::other(format!("{error:.500}")));
+            }
+            let amount =
+                event["progressDetail"]["current"].as_u64().map(|bytes| format!(", {} MB", bytes >> 20));
+            if !report(format!(
+                "{:.100}{}",
+                event["status"].as_str().unwrap_or_default(),
+                amount.unwrap_or_default()
+            )) {
+                return Err(io::Error::other("the pull was cancelled"));
+            }
+        }
+        inspect()
+    }
+
+    /// Changes the limits of a container.
+    pub(super) fn update(&self, container_id: &ContainerId, limits: &Value) -> io::Result<()> {
+        self.client.post(&format!("/containers/{}/update", container_name(container_id)), limits).map(drop)
+    }
+
+    /// Removes a container with its anonymous volumes, if it exists.
+    pub(super) fn remove(&self, container_id: &ContainerId) -> io::Result<()> {
+        let path = format!("/containers/{}?force=true&v=true", escape(&container_name(container_id)));
+        match self.client.send("DELETE", &path, &[], &Value::Null) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lists the containers that agents with this work directory have created.
+    pub(super) fn own_containers(&self) -> io::Result<Vec<ContainerId>> {
+        let filter = json!({"label": [format!("{AGENT_LABEL}={}", self.owner)]});
+        let all =
+            self.client.get(&format!("/containers/json?all=true&filters={}", escape(&filter.to_string())))?;
+        Ok(all
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|one| one["Labels"][CONTAINER_LABEL].as_str())
+            .map(Into::into)
+            .collect())
+    }
+}

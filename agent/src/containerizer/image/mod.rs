@@ -1,0 +1,65 @@
+//! Docker and OCI images, without Docker.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `reference`, `digest`, `manifest` | names of images, and the documents that describe them |
+//! | `login`, `registry`, `archive` | sources of images |
+//! | `pull` | downloads and unpacks the layers that are missing |
+//! | `layer`, `overlay` | unpacks a layer, and stacks layers |
+//! | `store` | the images of an agent, and their garbage collection |
+//! | `users` | users and groups of an image |
+
+mod archive;
+pub(super) mod digest;
+mod layer;
+pub(super) mod login;
+pub(super) mod manifest;
+pub(super) mod overlay;
+mod pull;
+pub(super) mod reference;
+mod registry;
+pub(super) mod store;
+pub(super) mod users;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use digest::Digest;
+pub use login::Logins;
+pub use store::{ImageStore, ImageSummary};
+
+/// Settings of the [`ImageStore`]. The defaults are those of the flags.
+#[derive(Clone, Debug)]
+pub struct ImageSettings {
+    /// `--docker_store_dir`, absolute. The default is `images` in the work directory.
+    pub store_dir: Option<PathBuf>,
+    /// `--docker_registry`: sources of the images whose names have no registry, in order. URLs, or directories with archives.
+    pub registries: Vec<String>,
+    /// `--insecure_registries`: hosts that may be used without TLS, besides this one.
+    pub insecure_registries: Vec<String>,
+    /// `--docker_config`: logins for tasks that have none for a registry.
+    pub logins: Logins,
+    /// `--fetcher_stall_timeout`: longest time for which a server may be silent.
+    pub stall_timeout: Duration,
+    /// Unused images are removed while less than this part of the disk is free.
+    pub disk_headroom: f64,
+    /// Time between two checks of the free space.
+    pub watch_interval: Duration,
+    /// Names of images that are never removed.
+    pub excluded_images: Vec<String>,
+}
+
+impl Default for ImageSettings {
+    fn default() -> Self {
+        Self {
+            store_dir: None,
+            registries: vec!["https://registry-1.docker.io".to_owned()],
+            insecure_registries: Vec::new(),
+            logins: Logins::default(),
+            stall_timeout: Duration::from_secs(60),
+            disk_headroom: 0.1,
+            watch_interval: Duration::from_secs(60),
+            excluded_images: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Makes an image the root file system of a container.
+//!
+//! The order of the steps is the protection. Sources of mounts are opened first. Every path in the image is resolved after
+//! `pivot_root`, when the host is out of reach, and before `/proc` is mounted, whose links would lead back to it.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, lchown, symlink};
+use std::path::Path;
+
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
+use nix::unistd::{pivot_root, setfsgid, setfsuid};
+
+use super::confinement::OpenConfinement;
+use super::mounts;
+use crate::account::Account;
+use crate::containerizer::context::During;
+use crate::containerizer::isolation::LaunchPlan;
+use crate::containerizer::isolation::plan::{DeviceFile, Mount};
+use crate::containerizer::namespace::{ID_COUNT, create_user_namespace};
+use crate::containerizer::{nofollow, syscalls};
+
+/// Paths that reveal the host. Source: Docker.
+const MASKED: &str = "/proc/acpi /proc/asound /proc/interrupts /proc/kcore /proc/keys /proc/latency_stats /proc/sched_debug \
+    /proc/scsi /proc/timer_list /sys/firmware /sys/devices/virtual/powercap";
+/// Paths that change the host. Source: Docker.
+const READ_ONLY: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
+/// Devices of every container. Source: the OCI runtime specification.
+const DEVICES: [(&str, u64, u64); 6] = [
+    ("/dev/null", 1, 3),
+    ("/dev/zero", 1, 5),
+    ("/dev/full", 1, 7),
+    ("/dev/random", 1, 8),
+    ("/dev/urandom", 1, 9),
+    ("/dev/tty", 5, 0),
+];
+const LINKS: [(&str, &str); 5] = [
+    ("/dev/fd", "/proc/self/fd"),
+    ("/dev/stdin", "fd/0"),
+    ("/dev/stdout", "fd/1"),
+    ("/dev/stderr", "fd/2"),
+    ("/dev/ptmx", "pts/ptmx"),
+];
+/// Fetched files in deeper directories keep their owner.
+const MAX_SANDBOX_DEPTH: u32 = 128;
+const NO_PROGRAMS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
+const ONLY_DATA: MsFlags = NO_PROGRAMS.union(MsFlags::MS_NODEV);
+
+/// The users of a container with an image.
+struct Owners<'a> {
+    /// The user of the task on the host, unless that is root.
+    task: Option<&'a Account>,
+    /// The user of the container, with the IDs that the host sees.
+    container: &'a Account,
+    user_namespace: Option<&'a File>,
+}
+
+/// Mounts everything in the image, if the plan has one, and leaves the file systems of the host.
+pub(super) fn enter(
+    plan: &LaunchPlan,
+    sandbox: &Path,
+    task: Option<&Account>,
+    confinement: &OpenConfinement,
+) -> Result<(), String> {
+    let (Some(root), Some(user)) = (&plan.root, &plan.confinement.user) else { return Ok(()) };
+    let container = &Account::from_numbers(user, root.overlay.first_id);
+    let owners = &Owners { task, container, user_namespace: confinement.user_namespace.as_ref() };
+    hand_over(sandbox, owners, MAX_SANDBOX_DEPTH).during("cannot change the owner of the sandbox")?;
+    let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container))
+        .map_err(|error| error.to_string())?;
+    for (request, source) in plan.mounts.iter().zip(&sources) {
+        if let (Some(source), Some(namespace), true) = (source, owners.user_namespace, request.maps_owners) {
+            map_owners(request, source, namespace, root.overlay.first_id, owners)
+                .during(format_args!("cannot map the owners of '{}'", request.target.display()))?;
+        }
+    }
+    root.overlay.mount().during("cannot mount the image")?;
+    pivot(&root.overlay.directory).during("cannot change the root directory")?;
+    let null = create_devices(&plan.devices).during("cannot create /dev")?;
+    mount_sys(plan).during("cannot mount /sys")?;
+    let (uid, gid) = owners.container.ids();
+    let (user, first) = ((uid.as_raw(), gid.as_raw()), (root.overlay.first_id, root.overlay.first_id));
+    for path in &root.writable {
+        let made =
+            create(path, true, &[first]).and_then(|()| if root.read_only { bind(path, 0) } else { Ok(()) });
+        made.during(format_args!("cannot create the volume '{}' of the image", path.display()))?;
+    }
+    for (request, source) in plan.mounts.iter().zip(sources) {
+        attach(request, source, &[first, user])
+            .during(format_args!("cannot mount at '{}'", request.target.display()))?;
+    }
+    let entered = create(&root.working_dir, true, &[user, first])
+        .and_then(|()| std::env::set_current_dir(&root.working_dir));
+    entered.during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
+    mount_proc(&null).during("cannot mount /proc")?;
+    if root.read_only {
+        let flags = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY | MsFlags::MS_NODEV;
+        mount_new("none", "/", flags, "").during("cannot make the image read-only")?;
+    }
+    Ok(())
+}
+
+/// Gives the files of the task's user in the sandbox to the user of the container. The former may rename them meanwhile.
+fn hand_over(path: &Path, owners: &Owners<'_>, depth: u32) -> io::Result<()> {
+    let file =
+        File::options().read(true).custom_flags(nix::libc::O_PATH | nix::libc::O_NOFOLLOW).open(path)?;
+    let (metadata, (uid, gid)) = (file.metadata()?, owners.container.ids());
+    if metadata.uid() != owners.task.map_or(0, |task| task.ids().0.as_raw()) {
+        return Ok(());
+    }
+    if metadata.is_dir() && depth > 0 {
+        for entry in fs::read_dir(format!("/proc/self/fd/{}", file.as_raw_fd()))? {
+            hand_over(&entry?.path(), owners, depth - 1)?;
+        }
+    }
+    Ok(nix::unistd::fchownat(&file, "", Some(uid), Some(gid), nix::fcntl::AtFlags::AT_EMPTY_PATH)?)
+}
+
+/// Lets the user of the container access a volume as the user of the task would. Tasks of root see the IDs of a path of the
+/// host unchanged.
+fn map_owners(
+    request: &Mount,
+    source: &OwnedFd,
+    namespace: &File,
+    first_id: u32,
+    owners: &Owners<'_>,
+) -> io::Result<()> {
+    let namespace = if request.checks_access && owners.task.is_none() {
+        namespace.try_clone()?
+    } else {
+        let map = |on_disk: u32, own: u32| {
+            let ranges = [
+                (on_disk, own, 1),
+                (first_id, first_id, own - first_id),
+                (own + 1, own + 1, first_id + ID_COUNT - own - 1),
+            ];
+            let ranges = ranges.iter().filter(|(.., count)| *count > 0);
+            ranges.fold(String::new(), |text, (from, to, count)| text + &format!("{from} {to} {count}\n"))
+        };
+        let (task, own) = (owners.task.map_or((0.into(), 0.into()), Account::ids), owners.container.ids());
+        create_user_namespace(&map(task.0.as_raw(), own.0.as_raw()), &map(task.1.as_raw(), own.1.as_raw()))?
+    };
+    match syscalls::map_mount(source.as_fd(), namespace.as_fd()) {
+        // The file system cannot map IDs, as NFS. The container has the access of any other user then.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        mapped => mapped,
+    }
+}
+
+fn pivot(root: &Path) -> io::Result<()> {
+    std::env::set_current_dir(root)?;
+    pivot_root(".", ".")?;
+    umount2(".", MntFlags::MNT_DETACH)?;
+    std::env::set_current_dir("/")
+}
+
+fn mount_new(kind: &str, target: &str, flags: MsFlags, options: &str) -> io::Result<()> {
+    Ok(mount(Some(kind), target, Some(kind), flags, Some(options))?)
+}
+
+/// Makes a path a mount of its own, with these attributes.
+fn bind(path: &Path, attributes: u64) -> io::Result<()> {
+    let path = nofollow::open_path(path)?;
+    let copy = syscalls::clone_mount(path.as_fd())?;
+    syscalls::set_mount_attributes(copy.as_fd(), attributes)?;
+    syscalls::attach_mount(copy.as_fd(), path.as_fd())
+}
+
+/// Creates `/dev`. Returns its `null`, which a volume may hide later.
+fn create_devices(further: &[DeviceFile]) -> io::Result<OwnedFd> {
+    mount_new("tmpfs", "/dev", NO_PROGRAMS, "mode=755,size=64k")?;
+    fs::create_dir("/dev/pts")?;
+    mount_new("devpts", "/dev/pts", NO_PROGRAMS, "newinstance,ptmxmode=0666,mode=0620")?;
+    LINKS.iter().try_for_each(|(link, target)| symlink(target, link))?;
+    further.iter().filter_map(|device| device.path.parent()).try_for_each(fs::create_dir_all)?;
+    let standard =
+        DEVICES.iter().map(|(path, major, minor)| (Path::new(path), false, makedev(*major, *minor)));
+    let further = further
+        .iter()
+        .map(|one| (one.path.as_path(), one.block, makedev(one.major.into(), one.minor.into())));
+    let mask = umask(Mode::empty());
+    for (path, block, number) in standard.chain(further) {
+        match mknod(
+            path,
+            if block { SFlag::S_IFBLK } else { SFlag::S_IFCHR },
+            Mode::from_bits_truncate(0o666),
+            number,
+        ) {
+            Err(nix::Error::EEXIST) => {}
+            made => made?,
+        }
+    }
+    umask(mask);
+    nofollow::open_path(Path::new("/dev/null"))
+}
+
+/// Mounts `/sys` with the container's own cgroups, in which runtimes such as the JVM find their limits.
+fn mount_sys(plan: &LaunchPlan) -> io::Result<()> {
+    unshare(CloneFlags::CLONE_NEWCGROUP)?;
+    mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
+    match plan.cgroups.is_empty() {
+        true => mount_new("cgroup2", "/sys/fs/cgroup", ONLY_DATA | MsFlags::MS_RDONLY, ""),
+        // The hierarchies of cgroup v1 are among the mounts of the plan.
+        false => mount_new("tmpfs", "/sys/fs/cgroup", ONLY_DATA, "mode=755,size=4k"),
+    }
+}
+
+fn mount_proc(null: &OwnedFd) -> io::Result<()> {
+    mount_new("proc", "/proc", ONLY_DATA, "")?;
+    for path in READ_ONLY.map(Path::new).into_iter().filter(|path| path.exists()) {
+        bind(path, syscalls::MOUNT_READ_ONLY)?;
+    }
+    for path in MASKED.split(' ') {
+        match fs::symlink_metadata(path) {
+            Ok(found) if found.is_dir() => mount_new("tmpfs", path, ONLY_DATA | MsFlags::MS_RDONLY, "")?,
+            Ok(_) => syscalls::attach_mount(
+                syscalls::clone_mount(null.as_fd())?.as_fd(),
+                nofollow::open_path(Path::new(path))?.as_fd(),
+            )?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn attach(request: &Mount, source: Option<OwnedFd>, owners: &[(u32, u32)]) -> io::Result<()> {
+    create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners)?;
+    let target = fs::canonicalize(&request.target)?;
+    if target == Path::new("/") || target.starts_with("/proc") {
+        return Err(io::Error::other("the path leads to the root directory or into /proc"));
+    }
+    match source {
+        Some(source) => syscalls::attach_mount(source.as_fd(), nofollow::open_path(&target)?.as_fd()),
+        None => {
+            let (flags, options) = mounts::options(request);
+            Ok(mount(
+                request.kind.as_deref(),
+                &target,
+                request.kind.as_deref(),
+                flags,
+                Some(options.as_str()),
+            )?)
+        }
+    }
+}
+
+/// Creates a missing path as the first of these owners that may: root cannot write to a volume with mapped IDs.
+fn create(path: &Path, directory: bool, owners: &[(u32, u32)]) -> io::Result<()> {
+    let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
+    for part in missing.into_iter().rev() {
+        let make = || {
+            if directory || part != path { fs::create_dir(part) } else { File::create_new(part).map(drop) }
+        };
+        let make_as = |(uid, gid): &(u32, u32)| {
+            let own = (setfsgid((*gid).into()), setfsuid((*uid).into()));
+            let made = make();
+            setfsuid(own.1);
+            setfsgid(own.0);
+            made.is_ok()
+        };
+        if !owners.iter().any(make_as) {
+            make()?;
+            lchown(part, Some(owners[0].0), Some(owners[0].1))?;
+        }
+    }
+    Ok(())
+}

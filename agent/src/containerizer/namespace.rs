@@ -1,0 +1,46 @@
+//! Namespaces without a process: those of threads, and user namespaces that only a descriptor holds.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::CloneFlags;
+
+use super::syscalls;
+use crate::os;
+
+/// Number of user and group IDs that an image can use.
+pub(super) const ID_COUNT: u32 = 65_536;
+/// ID of the user and group without rights.
+pub(super) const NOBODY: u32 = 65_534;
+
+/// Runs work that changes the namespaces or the root of its thread, on a thread that ends with it.
+pub(super) fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("namespace".into()).spawn_scoped(scope, work)?;
+        thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread has panicked")))
+    })
+}
+
+/// Gives the calling thread mounts that the host does not see.
+pub(super) fn unshare_mounts() -> io::Result<()> {
+    let nothing = None::<&str>;
+    nix::sched::unshare(CloneFlags::CLONE_NEWNS)?;
+    Ok(mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)?)
+}
+
+/// Creates a user namespace with maps in the format of `/proc/PID/uid_map`.
+pub(super) fn create_user_namespace(users: &str, groups: &str) -> io::Result<File> {
+    let (mut reader, writer) = io::pipe()?;
+    let Some(pid) = syscalls::clone_process(syscalls::CLONE_NEWUSER, None)? else {
+        // Only system calls are allowed here, because another thread may have held a lock during the fork.
+        drop(writer);
+        syscalls::exit(reader.read(&mut [0]).is_err().into());
+    };
+    let namespace = fs::write(format!("/proc/{pid}/uid_map"), users)
+        .and_then(|()| fs::write(format!("/proc/{pid}/gid_map"), groups))
+        .and_then(|()| File::open(format!("/proc/{pid}/ns/user")));
+    os::kill(pid);
+    os::reap_exiting(pid);
+    namespace
+}

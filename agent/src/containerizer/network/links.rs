@@ -1,0 +1,120 @@
+//! Interfaces, addresses and routes. Source: `linux/rtnetlink.h` and `linux/if_link.h`.
+
+use std::fs::File;
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::AsRawFd;
+
+use nix::libc::{self, IFLA_IFNAME, IFLA_INFO_KIND, IFLA_LINKINFO};
+use nix::sys::socket::SockProtocol;
+
+use super::netlink::{self, CREATE, EXCLUSIVE, attribute, nested, text};
+
+const VETH_INFO_PEER: u16 = 1;
+const IFLA_BRPORT_MODE: u16 = 4;
+
+fn request(kind: u16, flags: u16, parts: &[Vec<u8>]) -> io::Result<[u8; 8]> {
+    netlink::request(SockProtocol::NetlinkRoute, &netlink::message(kind, flags, parts))
+}
+
+/// Returns a `struct ifinfomsg` and the name of its interface.
+fn link(name: &str, up: bool) -> Vec<u8> {
+    let flags = u32::from(up).to_ne_bytes();
+    [&[0; 8][..], &flags, &flags, &text(IFLA_IFNAME, name)].concat()
+}
+
+/// Derives a hardware address from an IP address, so that neighbors' caches stay valid when the latter is reused.
+fn hardware_address(address: Ipv4Addr) -> Vec<u8> {
+    attribute(libc::IFLA_ADDRESS, &[&[0x02, 0x6d][..], &address.octets()].concat())
+}
+
+fn index(name: &str) -> io::Result<Vec<u8>> {
+    Ok(request(libc::RTM_GETLINK, 0, &[link(name, false)])?[4..].to_vec())
+}
+
+pub(super) fn set_up(name: &str) -> io::Result<()> {
+    request(libc::RTM_NEWLINK, 0, &[link(name, true)]).map(drop)
+}
+
+/// Removes an interface, if it exists.
+pub(super) fn remove(name: &str) -> io::Result<()> {
+    match request(libc::RTM_DELLINK, 0, &[link(name, false)]) {
+        Err(error) if error.raw_os_error() != Some(libc::ENODEV) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Creates a bridge, unless it exists.
+pub(super) fn add_bridge(name: &str, address: Ipv4Addr) -> io::Result<()> {
+    let parts = [
+        link(name, true),
+        hardware_address(address),
+        nested(IFLA_LINKINFO, &[text(IFLA_INFO_KIND, "bridge")]),
+    ];
+    match request(libc::RTM_NEWLINK, CREATE | EXCLUSIVE, &parts) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => set_up(name),
+        added => added.map(drop),
+    }
+}
+
+/// Creates a pair of interfaces: `name` on a bridge, and `peer` in a namespace. Fails if `name` exists.
+pub(super) fn add_pair(
+    name: &str,
+    bridge: &str,
+    peer: &str,
+    namespace: &File,
+    address: Ipv4Addr,
+) -> io::Result<()> {
+    let peer = [
+        link(peer, false),
+        hardware_address(address),
+        attribute(libc::IFLA_NET_NS_FD, &namespace.as_raw_fd().to_ne_bytes()),
+    ];
+    let info = [
+        text(IFLA_INFO_KIND, "veth"),
+        nested(libc::IFLA_INFO_DATA, &[attribute(VETH_INFO_PEER, &peer.concat())]),
+    ];
+    request(
+        libc::RTM_NEWLINK,
+        CREATE | EXCLUSIVE,
+        &[link(name, true), attribute(libc::IFLA_MASTER, &index(bridge)?), nested(IFLA_LINKINFO, &info)],
+    )?;
+    // In hairpin mode, a container reaches itself through its mapped ports.
+    let hairpin = nested(libc::IFLA_INFO_SLAVE_DATA, &[attribute(IFLA_BRPORT_MODE, &[1])]);
+    request(libc::RTM_NEWLINK, 0, &[link(name, true), nested(IFLA_LINKINFO, &[hairpin])]).map(drop)
+}
+
+pub(super) fn add_address(name: &str, address: Ipv4Addr, prefix: u8) -> io::Result<()> {
+    let parts = [
+        vec![libc::AF_INET as u8, prefix, 0, 0],
+        index(name)?,
+        attribute(libc::IFA_LOCAL, &address.octets()),
+    ];
+    request(libc::RTM_NEWADDR, CREATE | libc::NLM_F_REPLACE as u16, &parts).map(drop)
+}
+
+/// Adds a default route, unless another network has done so.
+pub(super) fn add_default_route(gateway: Ipv4Addr) -> io::Result<()> {
+    let route = vec![
+        libc::AF_INET as u8,
+        0,
+        0,
+        0,
+        libc::RT_TABLE_MAIN,
+        libc::RTPROT_BOOT,
+        libc::RT_SCOPE_UNIVERSE,
+        libc::RTN_UNICAST,
+        0,
+        0,
+        0,
+        0,
+    ];
+    match request(
+        libc::RTM_NEWROUTE,
+        CREATE | EXCLUSIVE,
+        &[route, attribute(libc::RTA_GATEWAY, &gateway.octets())],
+    ) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        _ => Ok(()),
+    }
+}

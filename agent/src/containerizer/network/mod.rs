@@ -1,0 +1,239 @@
+//! Networks of containers: those of CNI plugins (`cni`), and a built-in one (`bridge`, with `links`, `nftables`, `netlink`).
+//!
+//! A network is recorded durably before it is added, and the record is removed after the network. So it is removed after every
+//! crash and reboot.
+
+mod bridge;
+mod cni;
+pub(super) mod dns;
+mod links;
+mod netlink;
+mod nftables;
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
+use protocol::container::{BRIDGE_NETWORK, HOST_NETWORK, NO_NETWORK};
+use protocol::wire::v1::network_info::{IpAddress, Protocol};
+use protocol::wire::v1::{ContainerInfo, NetworkInfo};
+use protocol::{Carried, ContainerId};
+use serde::{Deserialize, Serialize};
+
+use super::context::During;
+use super::{files, namespace};
+pub use bridge::Subnet;
+use cni::{Interface, PluginChain};
+pub use dns::DnsDefaults;
+use dns::{NetworkMode, Resolver};
+
+/// Files of `/etc` that describe the network.
+pub(super) const NAME_FILES: [&str; 3] = ["hosts", "hostname", "resolv.conf"];
+const RECORD: &str = "networks.json";
+
+#[derive(Clone, Debug, Default)]
+pub struct NetworkSettings {
+    /// `--network_cni_config_dir`: contains one file for each network.
+    pub config_dir: Option<PathBuf>,
+    /// `--network_cni_plugins_dir`: directories with plugins.
+    pub plugin_dirs: Vec<PathBuf>,
+    /// `--bridge_subnet`: addresses of the built-in network.
+    pub bridge_subnet: Subnet,
+    pub dns: DnsDefaults,
+}
+
+/// Record of one network of a container.
+#[derive(Serialize, Deserialize)]
+struct Attachment {
+    interface: String,
+    /// Absent for the built-in bridge.
+    plugins: Option<PluginChain>,
+    /// The request with the assigned addresses, once the network is added.
+    status: Option<Carried<NetworkInfo>>,
+}
+
+/// Returns whether a container requests a network namespace.
+pub(super) fn is_requested(info: &ContainerInfo) -> bool {
+    info.network_infos.iter().any(|network| network.name.as_ref().is_some_and(|name| name != HOST_NETWORK))
+}
+
+/// Returns the protocol of a valid port mapping.
+pub(super) fn protocol_name(requested: &str) -> &'static str {
+    if requested.eq_ignore_ascii_case("udp") { "udp" } else { "tcp" }
+}
+
+pub(super) fn describe_address(address: IpAddr) -> IpAddress {
+    let protocol = if address.is_ipv4() { Protocol::IPv4 } else { Protocol::IPv6 };
+    IpAddress { protocol: Some(protocol.into()), ip_address: Some(address.to_string()) }
+}
+
+fn in_namespace(network: &File, work: impl FnOnce() -> io::Result<()> + Send) -> io::Result<()> {
+    namespace::on_own_thread(|| {
+        setns(network, CloneFlags::CLONE_NEWNET).map_err(io::Error::from).and_then(|()| work())
+    })
+}
+
+/// The networks of one container. All methods may block.
+pub(super) struct ContainerNetwork<'a> {
+    pub(super) container_id: &'a ContainerId,
+    /// The provisioner's directory for the container.
+    pub(super) directory: &'a Path,
+}
+
+impl ContainerNetwork<'_> {
+    /// Returns the file at which the namespace is mounted.
+    pub(super) fn namespace(&self) -> PathBuf {
+        self.directory.join("network")
+    }
+
+    fn create_namespace(&self) -> io::Result<File> {
+        File::create(self.namespace())?;
+        namespace::on_own_thread(|| {
+            unshare(CloneFlags::CLONE_NEWNET)?;
+            links::set_up("lo")?;
+            // Capabilities in a user namespace do not apply to this network.
+            fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
+            fs::write("/proc/sys/net/ipv4/ping_group_range", format!("0 {}", i32::MAX))?;
+            Ok(mount(
+                Some("/proc/thread-self/ns/net"),
+                &self.namespace(),
+                None::<&str>,
+                MsFlags::MS_BIND,
+                None::<&str>,
+            )?)
+        })?;
+        File::open(self.namespace())
+    }
+
+    /// Creates the namespace, adds the networks, and writes the [`NAME_FILES`]. [`Self::remove`] must follow, also on an error.
+    pub(super) fn create(
+        &self,
+        settings: &NetworkSettings,
+        requests: &[NetworkInfo],
+        hostname: &str,
+    ) -> Result<(), String> {
+        let namespace = self.create_namespace().during("cannot create a network namespace")?;
+        let mut attachments = Vec::new();
+        for request in requests.iter().filter(|request| request.name() != NO_NETWORK) {
+            self.add(settings, &namespace, request, &mut attachments)
+                .during(format_args!("cannot join the network '{}'", request.name()))?;
+        }
+        let of_plugins = attachments
+            .iter()
+            .filter_map(|one| Resolver::deserialize(&one.plugins.as_ref()?.result["dns"]).ok());
+        let defaults = requests
+            .iter()
+            .filter_map(|request| settings.dns.find(NetworkMode::Cni, request.name()).cloned());
+        let resolver = of_plugins.chain(defaults).find(|resolver| !resolver.nameservers.is_empty());
+        let address = attachments
+            .iter()
+            .find_map(|one| one.status.as_ref()?.read().ip_addresses.first()?.ip_address.clone());
+        let hosts = format!(
+            "127.0.0.1 localhost\n::1 localhost\n{} {hostname}\n",
+            address.as_deref().unwrap_or("127.0.1.1")
+        );
+        self.write_name_files([
+            hosts,
+            format!("{hostname}\n"),
+            resolver.map_or_else(dns::of_host, |resolver| resolver.to_file()),
+        ])
+    }
+
+    /// Writes the [`NAME_FILES`] of a container that has a name of its own in the network of the host.
+    pub(super) fn rename(&self, hostname: &str) -> Result<(), String> {
+        let [hosts, resolver] =
+            ["/etc/hosts", "/etc/resolv.conf"].map(|path| fs::read_to_string(path).unwrap_or_default());
+        self.write_name_files([format!("{hosts}\n127.0.1.1 {hostname}\n"), format!("{hostname}\n"), resolver])
+    }
+
+    fn write_name_files(&self, contents: [String; 3]) -> Result<(), String> {
+        NAME_FILES.iter().zip(contents).try_for_each(|(name, content)| {
+            let path = self.directory.join(name);
+            fs::write(&path, content)
+                .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
+                .during(format_args!("cannot write /etc/{name}"))
+        })
+    }
+
+    fn add(
+        &self,
+        settings: &NetworkSettings,
+        namespace: &File,
+        request: &NetworkInfo,
+        all: &mut Vec<Attachment>,
+    ) -> Result<(), String> {
+        let plugins = PluginChain::find(settings, request)?;
+        if plugins.is_none() && request.name() != BRIDGE_NETWORK {
+            return Err(
+                "this agent has no such network; use bridge, none, host, or one in --network_cni_config_dir"
+                    .into(),
+            );
+        }
+        let record = |all: &Vec<Attachment>| {
+            files::write_json(&self.directory.join(RECORD), all).during("cannot record it")
+        };
+        let (index, Self { container_id, directory }) = (all.len(), self);
+        all.push(Attachment { interface: format!("eth{index}"), plugins, status: None });
+        record(all)?;
+        let Attachment { interface: name, plugins, status } = &mut all[index];
+        let addresses = match plugins {
+            Some(plugins) => plugins
+                .add(&Interface { container_id, name, namespace: &self.namespace(), directory })
+                .map(|()| plugins.addresses())?,
+            None => vec![bridge::add(settings.bridge_subnet, container_id, namespace, name, request)?.into()],
+        };
+        *status = Carried::new(&NetworkInfo {
+            ip_addresses: addresses.iter().copied().map(describe_address).collect(),
+            ..request.clone()
+        });
+        record(all)?;
+        let mut wanted = request.ip_addresses.iter().filter_map(|one| one.ip_address().parse().ok());
+        wanted
+            .find(|address| !addresses.contains(address))
+            .map_or(Ok(()), |address| Err(format!("its plugins have not assigned {address}")))
+    }
+
+    fn attachments(&self) -> Result<Vec<Attachment>, String> {
+        Ok(files::read_optional(&self.directory.join(RECORD))
+            .during("cannot read the record of its networks")?
+            .unwrap_or_default())
+    }
+
+    /// Returns the networks with their addresses. Empty for the network of the host.
+    pub(super) fn status(&self) -> Result<Vec<NetworkInfo>, String> {
+        let mut all: Vec<_> =
+            self.attachments()?.iter().filter_map(|one| one.status.as_ref()).map(Carried::read).collect();
+        if all.is_empty() && self.namespace().exists() {
+            all.push(NetworkInfo { name: Some(NO_NETWORK.into()), ..Default::default() });
+        }
+        Ok(all)
+    }
+
+    /// Removes the networks and the namespace, as far as they exist.
+    pub(super) fn remove(&self) -> Result<(), String> {
+        let Self { container_id, directory } = self;
+        // After a reboot, only the mount point is left.
+        let mounted = File::open(self.namespace())
+            .ok()
+            .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC));
+        let namespace = &if mounted.is_some() { self.namespace() } else { PathBuf::new() };
+        let mut outcome = Ok(());
+        for Attachment { interface: name, plugins, .. } in self.attachments()?.iter().rev() {
+            outcome = outcome.and(match plugins {
+                Some(plugins) => plugins.delete(&Interface { container_id, name, namespace, directory }),
+                None => {
+                    bridge::remove(container_id, mounted.as_ref(), name).during("cannot leave the bridge")
+                }
+            });
+        }
+        outcome?;
+        mounted.map_or(Ok(()), |_| {
+            umount2(namespace, MntFlags::MNT_DETACH).during("cannot remove the network namespace")
+        })
+    }
+}

@@ -1,0 +1,296 @@
+//! Pulls the images of a container, adds its networks, and mounts its volumes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use protocol::container::image_name;
+use protocol::wire::v1::Volume;
+use protocol::wire::v1::volume::{Mode, source};
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::admit::host_user;
+use super::{DOCKER_FILE, Holdings, IMAGES_FILE, Provision, Provisioner, on_thread};
+use crate::containerizer::context::During;
+use crate::containerizer::docker::{DockerDaemon, container_name};
+use crate::containerizer::files;
+use crate::containerizer::image::manifest::RuntimeDefaults;
+use crate::containerizer::image::overlay::Overlay;
+use crate::containerizer::image::store::{EMPTY_LAYER, ImageLease};
+use crate::containerizer::image::users;
+use crate::containerizer::isolation::NewContainer;
+use crate::containerizer::isolation::filesystem::mount_point;
+use crate::containerizer::isolation::plan::{Mount, RootFilesystem, UserIds};
+use crate::containerizer::namespace::ID_COUNT;
+use crate::containerizer::network::{self, ContainerNetwork, NAME_FILES};
+use crate::core::ContainerSpec;
+
+impl Provisioner {
+    /// Pulls the images of the volumes, and then that of the container. Cancel safe.
+    pub(crate) async fn pull(
+        &self,
+        provision: &mut Provision,
+        spec: &ContainerSpec,
+        progress: watch::Sender<String>,
+    ) -> Result<Vec<ImageLease>, String> {
+        let reporter = |name: &str| {
+            let (name, progress) = (name.to_owned(), progress.clone());
+            move |state: String| progress.send(format!("Pulling image '{name}': {state}")).is_ok()
+        };
+        let mut root = provision.info.mesos.as_ref().and_then(|mesos| mesos.image.clone());
+        let login = if provision.docker_type { self.fetched_login(spec)? } else { None };
+        if let (Some(daemon), Some(docker), true) =
+            (self.daemon.clone(), provision.info.docker.clone(), provision.docker_type)
+        {
+            let logins = self.settings().images.logins.with(login.as_ref().map(String::as_bytes))?;
+            let report = reporter(&docker.image);
+            let pull = move || {
+                daemon
+                    .pull(&docker.image, docker.force_pull_image(), &logins, report)
+                    .during(format_args!("Docker cannot pull the image '{}'", docker.image))
+            };
+            provision.defaults = on_thread(pull).await?;
+            root = None;
+        }
+        if let (Some(login), Some(docker)) = (login, root.as_mut().and_then(|image| image.docker.as_mut())) {
+            docker.config.get_or_insert_default().value.get_or_insert_default().data = login.into();
+        }
+        let mut leases = Vec::new();
+        let images: Vec<_> =
+            provision.volumes.iter().filter_map(|volume| volume.image.clone()).chain(root).collect();
+        for image in images {
+            if !self.settings().provides_images {
+                return Err("images need 'docker' in the agent's --image_providers".into());
+            }
+            let name = image.docker.as_ref().map_or("", |docker| &docker.name);
+            let report = reporter(name);
+            let lease = self.store.get(&image, provision.first_id, |state| _ = report(state)).await;
+            leases.push(lease.during(format_args!("cannot pull the image '{name}'"))?);
+        }
+        Ok(leases)
+    }
+
+    /// Returns the Docker configuration that the fetcher has put into the sandbox. Source: Mesos.
+    fn fetched_login(&self, spec: &ContainerSpec) -> Result<Option<String>, String> {
+        for name in [".docker/config.json", ".dockercfg"]
+            .into_iter()
+            .filter(|_| !spec.executor.command.uris.is_empty())
+        {
+            let text = users::read_file(&self.config.work_dir.join(&spec.sandbox), &[String::new()], name)
+                .during(format_args!("cannot read {name}"))?;
+            if !text.is_empty() {
+                return Ok(Some(text));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Creates everything that [`Self::release`] removes. Not cancel safe: the release must not overtake it.
+    pub(crate) async fn provide(
+        self: &Arc<Self>,
+        mut provision: Provision,
+        mut spec: ContainerSpec,
+        images: Vec<ImageLease>,
+    ) -> Result<(Provision, ContainerSpec), String> {
+        if !provision.needs_directory() {
+            return Ok((provision, spec));
+        }
+        let docker = self.daemon.clone().filter(|_| provision.docker.is_some());
+        let held = Holdings { _images: images.clone(), networks: Vec::new(), docker: docker.clone() };
+        self.containers().insert(spec.container_id.clone(), held);
+        let this = self.clone();
+        on_thread(move || {
+            let directory = this.directory(&spec.container_id);
+            create_directory(&directory, &images, docker.as_ref()).during("cannot record the container")?;
+            let mut images = images.iter();
+            for volume in std::mem::take(&mut provision.volumes) {
+                let image = volume.image.as_ref().and_then(|_| images.next());
+                this.add_volume(&mut provision, &spec, &volume, image)
+                    .during(format_args!("cannot provide the volume '{}'", volume.container_path))?;
+            }
+            let home = images.next().map(|image| this.add_root(&mut provision, &spec, image)).transpose()?;
+            if image_name(&provision.info).is_some() {
+                this.set_environment(&mut spec, &provision.defaults, home);
+            }
+            match docker {
+                Some(_) => {
+                    spec.environment.push(("MESOS_CONTAINER_NAME".into(), container_name(&spec.container_id)))
+                }
+                None => this.add_network(&mut provision, &directory)?,
+            }
+            Ok((provision, spec))
+        })
+        .await
+    }
+
+    fn overlay(&self, provision: &Provision, image: &ImageLease, name: &str, top: String) -> Overlay {
+        Overlay {
+            store: self.store.path("layers"),
+            layers: image.image.layers.iter().cloned().chain([top]).collect(),
+            directory: self.directory(&provision.container_id).join(name),
+            first_id: provision.first_id,
+        }
+    }
+
+    fn add_volume(
+        &self,
+        provision: &mut Provision,
+        spec: &ContainerSpec,
+        volume: &Volume,
+        image: Option<&ImageLease>,
+    ) -> Result<(), String> {
+        let sandbox = self.config.work_dir.join(&spec.sandbox);
+        let target = mount_point(&volume.container_path, &NewContainer { spec, sandbox: &sandbox })?;
+        let mut mount = Mount {
+            target,
+            read_only: volume.mode() == Mode::Ro,
+            options: "nosuid,nodev".into(),
+            ..Mount::default()
+        };
+        let source = volume.source.clone().unwrap_or_default();
+        if let Some(image) = image {
+            let overlay = self.overlay(
+                provision,
+                image,
+                &format!("volume-{}", provision.plan.overlays.len()),
+                EMPTY_LAYER.into(),
+            );
+            mount.source = Some(overlay.directory.clone());
+            provision.plan.overlays.push(overlay);
+        } else if source.r#type() == source::Type::Tmpfs {
+            mount.kind = Some("tmpfs".into());
+            mount
+                .options
+                .extend(source.tmpfs.and_then(|tmpfs| tmpfs.size_mb).map(|size| format!(",size={size}m")));
+        } else {
+            let path = self.plugins.mount(
+                &spec.container_id,
+                &self.directory(&spec.container_id),
+                &source,
+                volume.mode(),
+            )?;
+            if !path.is_dir() {
+                return Err("its plugin has provided no directory; block volumes are not supported".into());
+            }
+            (mount.source, mount.maps_owners) = (Some(path), true);
+        }
+        provision.plan.mounts.push(mount);
+        Ok(())
+    }
+
+    /// Plans the root file system and the user. Returns the home directory.
+    fn add_root(
+        &self,
+        provision: &mut Provision,
+        spec: &ContainerSpec,
+        image: &ImageLease,
+    ) -> Result<String, String> {
+        let top = self.store.mount_points(provision.first_id).during("cannot create the mount points")?;
+        let overlay = self.overlay(provision, image, "root", top);
+        let (defaults, mesos) =
+            (image.image.defaults.clone(), provision.info.mesos.clone().unwrap_or_default());
+        let (user, home) = find_user(spec, &overlay, &defaults)?;
+        let sandbox = &self.settings().sandbox_directory;
+        let absolute = |path: &str| Path::new("/").join(path);
+        let named =
+            mesos.working_dir.as_deref().or(defaults.working_dir.as_deref()).filter(|path| !path.is_empty());
+        let working_dir =
+            named.or(provision.docker_type.then_some("/")).map_or_else(|| sandbox.clone(), absolute);
+        let volumes = defaults.volumes.iter().flatten().map(|(path, _)| path.as_str());
+        let writable = volumes.chain(mesos.read_only().then_some("/tmp")).map(absolute).collect();
+        provision.plan.root =
+            Some(RootFilesystem { overlay, read_only: mesos.read_only(), writable, working_dir });
+        provision.plan.confinement.user = Some(user);
+        provision.defaults = defaults;
+        Ok(home.unwrap_or_else(|| sandbox.to_string_lossy().into_owned()))
+    }
+
+    /// Adds the variables of the image. They replace those that the agent has for programs of its host.
+    fn set_environment(&self, spec: &mut ContainerSpec, defaults: &RuntimeDefaults, home: Option<String>) {
+        let of_image = defaults.variables();
+        let of_framework = spec.executor.command.variables().unwrap_or_default();
+        spec.environment.retain(|(name, _)| {
+            name.starts_with("MESOS_")
+                || name.starts_with("LIBPROCESS_")
+                || of_framework.iter().any(|(other, _)| other == name)
+                || of_image.iter().all(|(other, _)| other != name)
+        });
+        let sandbox = ["MESOS_SANDBOX", "MESOS_DIRECTORY"]
+            .map(|name| (name.to_owned(), self.settings().sandbox_directory.to_string_lossy().into_owned()));
+        spec.environment.splice(
+            ..0,
+            home.map(|home| ("HOME".to_owned(), home)).into_iter().chain(of_image).chain(sandbox),
+        );
+    }
+
+    fn add_network(&self, provision: &mut Provision, directory: &Path) -> Result<(), String> {
+        let Provision { container_id, info, plan, .. } = provision;
+        let own = ContainerNetwork { container_id, directory };
+        plan.hostname.clone_from(&info.hostname);
+        if network::is_requested(info) {
+            let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
+            own.create(&self.settings().networks, &info.network_infos, hostname)?;
+            plan.network = Some(own.namespace());
+            let networks = own.status()?;
+            let address =
+                networks.iter().find_map(|network| network.ip_addresses.first()?.ip_address.clone());
+            let address = address.unwrap_or_else(|| "127.0.0.1".to_owned());
+            plan.environment.extend(
+                ["LIBPROCESS_IP", "MESOS_CONTAINER_IP"].map(|name| (name.to_owned(), address.clone())),
+            );
+            self.containers().entry(container_id.clone()).or_default().networks = networks;
+        } else if let Some(hostname) = &plan.hostname {
+            own.rename(hostname)?;
+        }
+        let source: PathBuf = if plan.hostname.is_some() { directory.into() } else { "/etc".into() };
+        for (source, target) in NAME_FILES.map(|name| (source.join(name), Path::new("/etc").join(name))) {
+            if source.exists() && (plan.root.is_some() || (source != target && target.exists())) {
+                plan.mounts
+                    .insert(0, Mount { source: Some(source), target, read_only: true, ..Mount::default() });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn create_directory(
+    directory: &Path,
+    images: &[ImageLease],
+    docker: Option<&DockerDaemon>,
+) -> std::io::Result<()> {
+    files::create_private(directory)?;
+    // Only running containers need this record, so it need not survive a reboot.
+    fs::write(
+        directory.join(IMAGES_FILE),
+        json!(Vec::from_iter(images.iter().map(|lease| &lease.image))).to_string(),
+    )?;
+    docker.map_or(Ok(()), |daemon| files::write_json(&directory.join(DOCKER_FILE), daemon))
+}
+
+/// Returns the user of a container and its home directory: that of the command, or else that of the image.
+fn find_user(
+    spec: &ContainerSpec,
+    overlay: &Overlay,
+    defaults: &RuntimeDefaults,
+) -> Result<(UserIds, Option<String>), String> {
+    let on_host = host_user(spec.user.as_deref())?.map(|account| (account.numbers(), None));
+    // Without a user namespace, an image must not choose who it is on the host.
+    if let (Some(user), 0) = (&on_host, overlay.first_id) {
+        return Ok(user.clone());
+    }
+    let read = |path| {
+        users::read_file(&overlay.store, &overlay.layers, path)
+            .during(format_args!("cannot read /{path} of the image"))
+    };
+    let of_command = spec.executor.command.user.as_deref();
+    let name = of_command.or(defaults.user.as_deref()).unwrap_or_default();
+    let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?)
+        .or(on_host.filter(|_| of_command == spec.user.as_deref()));
+    let (mut user, home) = found.ok_or_else(|| format!("the image has no user '{name:.100}'"))?;
+    user.groups.retain(|group| *group < ID_COUNT);
+    match user.uid.max(user.gid) < ID_COUNT {
+        true => Ok((user, home)),
+        false => Err(format!("the IDs of the user '{name:.100}' must be below {ID_COUNT}")),
+    }
+}

@@ -1,0 +1,128 @@
+//! Removes what a container has held: when it ends, and after a restart of the agent.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use protocol::ContainerId;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::{DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, on_thread};
+use crate::containerizer::context::During;
+use crate::containerizer::docker::{self, DockerDaemon};
+use crate::containerizer::files;
+use crate::containerizer::image::store::StoredImage;
+use crate::containerizer::network::ContainerNetwork;
+use crate::os;
+
+/// Time for which the end of a container waits for its release, which then continues in the background. Not in Mesos.
+const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
+/// Pause after a failed release. Doubled each time. Not in Mesos.
+pub(super) const FIRST_RETRY: Duration = Duration::from_millis(250);
+/// Maximum of that pause, and the time between two searches for orphans in Docker. Not in Mesos.
+const MAX_RETRY: Duration = Duration::from_secs(30);
+
+impl Provisioner {
+    /// Releases a container that has no processes any more. Returns the reason if the release continues in the background.
+    pub(crate) async fn release(self: Arc<Self>, container_id: ContainerId) -> Option<String> {
+        self.containers().get(&container_id)?;
+        let (sender, first_attempt) = oneshot::channel();
+        let provisioner = Arc::downgrade(&self);
+        tokio::spawn(async move {
+            let (mut sender, mut pause) = (Some(sender), FIRST_RETRY);
+            while let Some(this) = provisioner.upgrade() {
+                let id = container_id.clone();
+                let Err(error) = on_thread(move || this.remove(&id)).await else { return };
+                tracing::warn!(%container_id, %error, "cannot release a container; retrying");
+                sender.take().map(|sender| sender.send(error));
+                sleep(pause).await;
+                pause = MAX_RETRY.min(pause * 2);
+            }
+        });
+        timeout(RELEASE_PATIENCE, first_attempt).await.ok()?.ok()
+    }
+
+    fn remove(&self, container_id: &ContainerId) -> Result<(), String> {
+        let directory = &self.directory(container_id);
+        if let Some(daemon) = files::read_optional::<DockerDaemon>(&directory.join(DOCKER_FILE))
+            .during("cannot read its record")?
+        {
+            // The container must end even if the daemon hangs.
+            docker::first_process(directory).into_iter().for_each(os::kill);
+            daemon.remove(container_id).during("cannot remove the Docker container")?;
+        }
+        ContainerNetwork { container_id, directory }.remove().and(self.plugins.unmount_all(directory))?;
+        files::remove(directory).during(format_args!("cannot remove {}", directory.display()))?;
+        self.containers().remove(container_id);
+        Ok(())
+    }
+
+    /// Restores the state of the running containers, releases all others, and starts the collection of garbage.
+    pub(crate) async fn recover(self: &Arc<Self>, running: BTreeSet<ContainerId>) {
+        let (this, kept) = (self.clone(), running.clone());
+        if let Err(error) = on_thread(move || this.restore(&kept)).await {
+            tracing::error!(%error, "cannot recover the images and networks of containers; no image will be removed");
+        }
+        let ended: Vec<_> = self.containers().keys().filter(|id| !running.contains(id)).cloned().collect();
+        tokio::task::JoinSet::from_iter(ended.into_iter().map(|id| self.clone().release(id)))
+            .join_all()
+            .await;
+        let collect = |this: &Self| this.store.collect().during("cannot remove unused images");
+        tokio::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
+        if self.settings().docker.as_ref().is_some_and(|docker| docker.kill_orphans) {
+            tokio::spawn(repeat(Arc::downgrade(self), MAX_RETRY, Self::remove_orphans));
+        }
+    }
+
+    fn restore(&self, running: &BTreeSet<ContainerId>) -> Result<(), String> {
+        let mut outcome = Ok(());
+        for name in files::names(&self.directory(&"".into())).during("cannot list them")? {
+            let container_id = ContainerId::from(name);
+            let held = if running.contains(&container_id) {
+                self.read_holdings(&container_id)
+            } else {
+                Ok(Holdings::default())
+            };
+            let held = held.inspect_err(|error| outcome = Err(format!("{container_id}: {error}")));
+            self.containers().insert(container_id, held.unwrap_or_default());
+        }
+        outcome.and_then(|()| self.store.finish_recovery().during("cannot remove interrupted pulls"))
+    }
+
+    fn read_holdings(&self, container_id: &ContainerId) -> Result<Holdings, String> {
+        let directory = &self.directory(container_id);
+        let images: Vec<StoredImage> = files::read_json(&directory.join(IMAGES_FILE)).during(IMAGES_FILE)?;
+        Ok(Holdings {
+            _images: images.into_iter().map(|image| self.store.lease(image)).collect(),
+            networks: ContainerNetwork { container_id, directory }.status()?,
+            docker: files::read_optional(&directory.join(DOCKER_FILE)).during(DOCKER_FILE)?,
+        })
+    }
+
+    /// Removes Docker containers of this agent that have no directory: a slow daemon may create one after its release.
+    fn remove_orphans(&self) -> Result<(), String> {
+        let Some(daemon) = &self.daemon else { return Ok(()) };
+        for container_id in daemon.own_containers().during("cannot list the containers of Docker")? {
+            if !self.directory(&container_id).exists() {
+                tracing::info!(%container_id, "removing an orphaned Docker container");
+                daemon.remove(&container_id).during("cannot remove an orphaned Docker container")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Runs work now and at an interval, as long as the provisioner exists.
+async fn repeat(
+    provisioner: Weak<Provisioner>,
+    interval: Duration,
+    work: fn(&Provisioner) -> Result<(), String>,
+) {
+    while let Some(this) = provisioner.upgrade() {
+        if let Err(error) = on_thread(move || work(&this)).await {
+            tracing::warn!("{error}");
+        }
+        sleep(interval).await;
+    }
+}

@@ -1,0 +1,155 @@
+//! Images and networks of containers, and how a command executor runs its task in them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::wire::v1::{self, container_info::Type};
+use crate::{Carried, Command};
+
+/// Name of the network of the agent's host.
+pub const HOST_NETWORK: &str = "host";
+/// Name of a network with only the loopback interface.
+pub const NO_NETWORK: &str = "none";
+/// Name of the network that every agent has, behind a bridge.
+pub const BRIDGE_NETWORK: &str = "bridge";
+
+/// Parameters of Docker containers that give them no access to their host and lift no limit.
+const UNPRIVILEGED_PARAMETERS: &str = "add-host cap-drop dns dns-option dns-search entrypoint env hostname init label \
+    read-only shm-size stop-signal tmpfs workdir";
+
+/// Returns whether a parameter of a Docker container needs the permission to run privileged containers.
+pub fn is_privileged_parameter(key: &str) -> bool {
+    !UNPRIVILEGED_PARAMETERS.split(' ').any(|harmless| harmless == key)
+}
+
+/// Describes a Docker or OCI image.
+pub fn image(name: impl Into<String>) -> v1::Image {
+    let docker = Some(v1::image::Docker { name: name.into(), ..Default::default() });
+    v1::Image { r#type: v1::image::Type::Docker.into(), docker, ..Default::default() }
+}
+
+/// Returns the name of the image that is the root file system of a container.
+pub fn image_name(info: &v1::ContainerInfo) -> Option<&str> {
+    match info.r#type() {
+        Type::Docker => Some(&info.docker.as_ref()?.image),
+        Type::Mesos => Some(&info.mesos.as_ref()?.image.as_ref()?.docker.as_ref()?.name),
+    }
+}
+
+/// The command that an image runs by default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageCommand {
+    /// `ENTRYPOINT` of the image.
+    pub entrypoint: Vec<String>,
+    /// `CMD` of the image.
+    pub cmd: Vec<String>,
+    /// Whether the container is of type DOCKER, whose arguments never include the name of the program.
+    pub docker: bool,
+}
+
+impl ImageCommand {
+    /// Combines the command of a task with that of its image. Source: Mesos, `docker/runtime` and the Docker containerizer.
+    ///
+    /// # Errors
+    /// Neither names a program.
+    pub fn resolve(&self, command: &Command) -> Result<Command, String> {
+        let Command::Argv { path, arguments } = command else { return Ok(command.clone()) };
+        let (program, rest) = match (path.is_empty(), arguments.is_empty()) {
+            (false, _) if !self.docker => return Ok(command.clone()),
+            (false, _) => (std::slice::from_ref(path), arguments),
+            (true, true) => (&self.entrypoint[..], &self.cmd),
+            (true, false) if self.entrypoint.is_empty() && !self.docker => {
+                (self.cmd.get(..1).unwrap_or_default(), arguments)
+            }
+            (true, false) => (&self.entrypoint[..], arguments),
+        };
+        let arguments = [program, &rest[..]].concat();
+        let path =
+            arguments.first().ok_or("the image has no entrypoint and no command; give the task a command")?;
+        Ok(Command::Argv { path: path.clone(), arguments })
+    }
+}
+
+/// The way in which a command executor runs its task. The agent passes it as JSON, in [`TaskRuntime::VARIABLE`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TaskRuntime {
+    /// The task uses the files and users of the host.
+    #[default]
+    Host,
+    /// The executor is in the image already, as the user of the task.
+    Image(ImageCommand),
+    /// The task runs in a Docker container, for which a process on the host stands in: the *proxy*.
+    Docker {
+        /// Command line of the proxy, which takes a [`ProxyRequest`] from its environment.
+        proxy: Vec<String>,
+        /// Description of the container. Only the proxy reads it.
+        container: String,
+    },
+}
+
+impl TaskRuntime {
+    /// Name of the environment variable.
+    pub const VARIABLE: &str = "MESETA_RUNTIME";
+}
+
+/// A command for the proxy of a Docker container, as JSON in [`ProxyRequest::VARIABLE`].
+#[derive(Clone, Serialize, Deserialize)]
+pub struct ProxyRequest {
+    /// See [`TaskRuntime::Docker`] for this description.
+    pub container: String,
+    /// Whether the command joins the running container. Otherwise it starts the container.
+    pub joins: bool,
+    /// The command of the task, executor or check.
+    pub command: Command,
+    /// Variables of the command, with the values of secrets.
+    pub environment: Vec<(String, String)>,
+}
+
+impl ProxyRequest {
+    /// Name of the environment variable.
+    pub const VARIABLE: &str = "MESETA_DOCKER_REQUEST";
+}
+
+/// A line of JSON that the proxy writes to the socket that is its standard input.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ProxyReport {
+    /// The container has started.
+    Started {
+        /// ID and start time of its first process. Absent if that has exited already.
+        process: Option<(i32, u64)>,
+        /// The networks of the container, unless it uses that of the host.
+        networks: Option<Carried<v1::ContainerStatus>>,
+    },
+    /// The kernel has killed the container, because it exceeded its memory.
+    OutOfMemory,
+    /// The container has not started, or its exit status is unknown.
+    Failed(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_of_task_and_image_are_combined_as_in_mesos() {
+        let words = |text: &str| text.split_whitespace().map(String::from).collect::<Vec<_>>();
+        for (entrypoint, cmd, docker, path, arguments, expected) in [
+            ("e 1", "c 2", false, "", "", Some("e 1 c 2")),
+            ("e 1", "c 2", false, "", "a", Some("e 1 a")),
+            ("", "c 2", false, "", "", Some("c 2")),
+            ("", "c 2", false, "", "a", Some("c a")),
+            ("", "c 2", true, "", "a", Some("a")),
+            ("e 1", "c 2", false, "p", "p a", Some("p a")),
+            ("e 1", "c 2", true, "p", "a", Some("p a")),
+            ("", "", false, "", "", None),
+        ] {
+            let image = ImageCommand { entrypoint: words(entrypoint), cmd: words(cmd), docker };
+            let expected =
+                expected.map(|text| Command::Argv { path: text[..1].into(), arguments: words(text) });
+            assert_eq!(
+                image.resolve(&Command::Argv { path: path.into(), arguments: words(arguments) }).ok(),
+                expected
+            );
+            assert_eq!(image.resolve(&Command::Shell("s".into())), Ok(Command::Shell("s".into())));
+        }
+    }
+}
