@@ -173,7 +173,7 @@ pub(crate) fn target_directory() -> PathBuf {
 
 /// Returns the path of `meseta`. If the program is older than its sources, it is built first. This is
 /// necessary if only the tests of this package run.
-fn meseta_program() -> &'static Path {
+pub(crate) fn meseta_program() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
         let path = target_directory().join("meseta");

@@ -56,6 +56,18 @@ const ISOLATIONS: [Isolation; 2] = [
 ];
 
 pub(super) fn run(scale: Scale) -> Results {
+    in_directory(scale, measure)
+}
+
+pub(super) fn run_images(scale: Scale) -> Results {
+    in_directory(scale, |scale, directory| {
+        runtime::block_on(with_cluster(&ISOLATIONS[1], directory, |cluster| {
+            super::images::measure(cluster, scale)
+        }))
+    })
+}
+
+fn in_directory(scale: Scale, measure: fn(Scale, &Path) -> Results) -> Results {
     let directory = std::env::temp_dir().join(format!("meseta-bench-{:016x}", random_seed()?));
     std::fs::create_dir_all(&directory)?;
     let results = measure(scale, &directory);
@@ -125,7 +137,10 @@ fn start_with_kernel_alone(processes: u64, isolation: &Isolation) -> Result<Dura
 }
 
 /// Cluster of one master and one agent, seen by a framework.
-struct BenchCluster {
+#[derive(Clone)]
+pub(super) struct BenchCluster {
+    /// Container of all tasks.
+    pub(super) container: Option<protocol::wire::v1::ContainerInfo>,
     clock: Clock,
     masters: String,
 }
@@ -141,7 +156,9 @@ async fn with_cluster<T, F: Future<Output = Result<T, Box<dyn Error>>>>(
     let master = Master::start().await?;
     let node = Node::bind(NodeConfig::default()).await?;
     let agent = agent(master.address, &node, isolation, &directory)?;
-    let result = measure(BenchCluster { clock: Clock::real(), masters: master.address.to_string() }).await;
+    let result =
+        measure(BenchCluster { container: None, clock: Clock::real(), masters: master.address.to_string() })
+            .await;
     agent.shutdown().await;
     agent.exited().await;
     node.shutdown().await;
@@ -219,7 +236,7 @@ impl BenchCluster {
         let spec = JobSpec {
             name: "task".into(),
             command,
-            container: None,
+            container: self.container.clone(),
             resources: "cpus:0.1;mem:32".parse()?,
             role: Role::default(),
             instances: tasks,
@@ -234,7 +251,7 @@ impl BenchCluster {
     }
 
     /// Returns the time for all tasks, and the time of each from its first status to its terminal one.
-    async fn run_all(self, tasks: u64) -> Result<(Duration, Vec<Duration>), Box<dyn Error>> {
+    pub(super) async fn run_all(self, tasks: u64) -> Result<(Duration, Vec<Duration>), Box<dyn Error>> {
         let start = self.clock.now();
         let (driver, mut job) = self.start_job(tasks, CommandInfo::argv("true", ["true"]))?;
         let mut started = BTreeMap::new();

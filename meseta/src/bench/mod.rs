@@ -3,6 +3,7 @@
 mod allocation;
 mod encryption;
 mod gangs;
+mod images;
 mod launch_rate;
 mod masters;
 mod measurement;
@@ -67,6 +68,11 @@ pub const BENCHMARKS: &[Benchmark] = &[
         run: task_throughput::run,
     },
     Benchmark { name: "B7", summary: "Short tasks as real processes on one agent", run: launch_rate::run },
+    Benchmark {
+        name: "B7b",
+        summary: "Short tasks in an image, and the pull of a new image",
+        run: launch_rate::run_images,
+    },
     Benchmark {
         name: "B8",
         summary: "Reads of a large cluster's state over HTTP, and their effect on others (B8b)",

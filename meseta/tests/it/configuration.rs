@@ -67,11 +67,7 @@ fn an_agent_starts_with_the_files_of_mesos_and_names_those_without_effect() {
     assert_eq!(offered["hostname"], "node1");
     agent.signal(nix::sys::signal::Signal::SIGTERM);
     let (.., log) = agent.wait();
-    for warning in [
-        "'docker' in --containerizers has no effect. Docker containers and images are not supported yet",
-        "flag '--launcher_dir' (file ",
-        "hostname.dpkg-old is ignored",
-    ] {
+    for warning in ["flag '--launcher_dir' (file ", "hostname.dpkg-old is ignored"] {
         assert!(
             log.iter().any(|line| line.contains("WARN") && line.contains(warning)),
             "{warning}: {log:#?}"

@@ -13,6 +13,7 @@ mod gpu_recovery;
 mod gpus;
 mod http_executor;
 mod http_framework;
+mod images;
 mod inherited;
 mod lost_key;
 mod private_files;

@@ -159,7 +159,12 @@ impl TestFramework {
     }
 
     /// Waits until the history of a task fulfills a condition. `what` describes the condition.
-    fn wait_for(&self, id: &str, what: &str, condition: impl Fn(&TaskHistory) -> bool) -> TaskHistory {
+    pub(crate) fn wait_for(
+        &self,
+        id: &str,
+        what: &str,
+        condition: impl Fn(&TaskHistory) -> bool,
+    ) -> TaskHistory {
         let clock = Clock::real();
         let start = clock.now();
         let task_id = TaskId::from(id);

@@ -48,7 +48,14 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ),
     ("bzip2::", &["agent/src/fetcher/process/unpack"]),
     ("lzma_rust2::", &["agent/src/fetcher/process/unpack"]),
-    ("use tar::", &["agent/src/containerizer/image", "agent/src/fetcher/process/unpack/tar.rs"]),
+    (
+        "use tar::",
+        &[
+            "meseta/src/bench/images.rs",
+            "agent/src/containerizer/image",
+            "agent/src/fetcher/process/unpack/tar.rs",
+        ],
+    ),
     ("use zip::", &["agent/src/fetcher/process/unpack/zip.rs"]),
     ("termion::", &["meseta/src"]),
     ("unicode_width::", &["meseta/src/output"]),

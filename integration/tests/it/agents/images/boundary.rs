@@ -1,0 +1,129 @@
+//! The root file system as a boundary, and the parts of the host that a container gets.
+
+use super::*;
+use crate::agents::gpus::FakeGpus;
+
+#[test]
+fn root_in_an_image_has_no_access_to_the_host() {
+    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let script = "not mount -t tmpfs a /tmp; not unshare -U true; not mknod /tmp/disk b 7 0; not hostname a; not ip link set lo down
+        not cat /proc/1/exe; not readlink /proc/1/fd/0; test $PPID = 1; test -z \"$(cat /proc/timer_list; ls /sys/firmware)\"
+        grep -q ' /proc/sys proc ro' /proc/mounts; not grep 'cgroup2* rw' /proc/mounts; touch /a; chown 5:5 /a; true </dev/ptmx
+        ls /dev /proc/self/fd; grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status; cat /proc/self/uid_map";
+    let expected = "/dev: fd full null ptmx pts random shm stderr stdin stdout tty urandom zero /proc/self/fd: 0 1 2 3 NoNewPrivs: 1 Seccomp: 2";
+    assert_eq!(test.run("mapped", in_image("busybox", script)), format!("{expected} 0 1879048192 65536"));
+    test.run(
+        "master",
+        in_image("busybox", &format!("wget -O- http://{}/flags 2>&1 | grep ' 40[13]'", test.cluster.address)),
+    );
+    test.registry.push("data", &json!({"Volumes": {"/data": {}}}), &[TarLayer::busybox()]);
+    test.run(
+        "read-only",
+        in_image("data", "test ! -e /a; not touch /a; touch /data/a /tmp/a a")
+            .with("container.mesos.read_only", true),
+    );
+    test.cluster.kill_agent();
+    test.start_agent(&["--user_namespaces=off"]);
+    assert_eq!(test.run("unmapped", in_image("busybox", script)), format!("{expected} 0 0 4294967295"));
+    test.registry.push(
+        "liar",
+        &json!({}),
+        &[TarLayer::busybox(), TarLayer::new().file("etc/passwd", "nobody:x:0:0::/:").finish()],
+    );
+    assert_eq!(test.run("liar", in_image("liar", "id -u").with("command.user", "nobody")), "65534");
+    test.wait_until_clean();
+}
+
+#[test]
+fn known_escapes_of_runtimes_fail() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    write("/run/host/victim", "intact");
+    let links = [
+        ("proc", "/tmp"),
+        ("sys", "/run/host"),
+        ("dev/null", "/proc/sys/kernel/core_pattern"),
+        ("etc/hosts", "/run/host/victim"),
+        ("mnt", "/run/host"),
+        ("out", "/proc/1/root/run/host"),
+        ("in", "/proc"),
+    ];
+    let layer = links.iter().fold(TarLayer::new(), |layer, (name, target)| layer.link(name, target));
+    test.registry.push("links", &json!({}), &[TarLayer::busybox(), layer.finish()]);
+    test.run(
+        "links",
+        in_image(
+            "links",
+            "test -c /dev/null -a -c /proc/timer_list -a ! -L /proc; not grep intact /etc/hosts",
+        ),
+    );
+    for (id, target) in [("out", "/out/new"), ("in", "/in/sys")] {
+        let volumes = json!([{"mode": "RW", "host_path": "data", "container_path": target}]);
+        test.fails(id, in_image("links", "true").with("container.volumes", volumes), "cannot mount at");
+    }
+    for descriptor in 3..12 {
+        let task = in_image("busybox", "not cat ../../../../../../../../../../../../run/host/victim");
+        test.run(
+            &format!("fd{descriptor}"),
+            task.with("container.mesos.working_dir", format!("/proc/self/fd/{descriptor}")),
+        );
+    }
+    assert_eq!(shell("cat /run/host/*"), "intact");
+}
+
+#[test]
+fn seccomp_profiles_apply_with_and_without_an_image() {
+    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let rule = json!({"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"});
+    write("/run/seccomp/strict", json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}));
+    write("/run/seccomp/broken", json!({"defaultAction": "SCMP_ACT_NOTIFY"}));
+    test.cluster.spawn_agent(&["--seccomp_config_dir=/run/seccomp", "--seccomp_profile_name=broken"], &[]);
+    assert!(test.cluster.wait_for_agent_exit().log.concat().contains("'SCMP_ACT_NOTIFY' is not supported"));
+    test.start_agent(&["--seccomp_config_dir=/run/seccomp", "--seccomp_profile_name=strict"]);
+    test.run("host", json!({"command": {"value": "! mkdir a"}}));
+    test.run("image", in_image("busybox", "not mkdir a"));
+    let with = |field: &str, value: Value| {
+        in_image("busybox", "mkdir a").with(&format!("container.linux_info.seccomp.{field}"), value)
+    };
+    test.run("unconfined", with("unconfined", json!(true)));
+    test.fails(
+        "missing",
+        with("profile_name", json!("../seccomp/strict")),
+        "is not in the agent's --seccomp_config_dir",
+    );
+    match fs::copy("/usr/share/containers/seccomp.json", "/run/seccomp/podman") {
+        Ok(_) => drop(test.run("podman", with("profile_name", json!("podman")))),
+        Err(_) => println!("SKIPPED: the seccomp profile of Podman is not installed"),
+    }
+}
+
+#[test]
+fn images_get_the_driver_and_only_their_gpus() {
+    let Some(gpus) = FakeGpus::new() else { return };
+    let Some(test) = ImageCluster::start("", &[&gpus.flag()]) else { return };
+    test.registry.push("second", &json!({"Env": ["NVIDIA_VISIBLE_DEVICES=1,7"]}), &[TarLayer::busybox()]);
+    let run = |id, resources, image, script| {
+        test.launch_with(id, resources, in_image(image, script));
+        let output = test.finished(id);
+        test.wait_until_clean();
+        output
+    };
+    shell("mount -t tmpfs local /usr/local");
+    write("/usr/local/nvidia/lib64/libnvidia-test.so.1", "found");
+    assert_eq!(
+        run(
+            "plain",
+            "gpus:1",
+            "busybox",
+            "ls /dev/nvidia? | wc -l; cat $LD_LIBRARY_PATH/libnvidia-test.so.1"
+        ),
+        "1 found"
+    );
+    shell("mkdir /run/driver; cd /run/driver; echo cuda >libcuda.so.550; ln -s libcuda.so.550 libcuda.so.1");
+    write(
+        "/run/cdi/nvidia.yaml",
+        "kind: nvidia.com/gpu\ncontainerEdits:\n  env:\n  - NVIDIA_VISIBLE_DEVICES=void\n  mounts:\n  - hostPath: /run/driver/libcuda.so.550\n    containerPath: /lib/libcuda.so.550\n",
+    );
+    let script = "echo /dev/nvidia? /dev/nvidiactl* $NVIDIA_VISIBLE_DEVICES; cat /lib/libcuda.so.550 $LD_LIBRARY_PATH/libcuda.so.1";
+    assert_eq!(run("cdi", "gpus:2", "second", script), "/dev/nvidia1 /dev/nvidiactl GPU-1 cuda cuda");
+    assert_eq!(run("none", "", "second", "echo /dev/nvidia* $NVIDIA_VISIBLE_DEVICES"), "/dev/nvidia* void");
+}

@@ -1,0 +1,187 @@
+//! The Docker containerizer, with real daemons.
+
+use protocol::Reason;
+
+use super::*;
+
+const FLAGS: [&str; 1] = ["--containerizers=docker,mesos"];
+
+fn start_containerd() -> Service {
+    shell("mount -t tmpfs opt /opt; [ ! -d /etc/docker ] || mount -t tmpfs docker /etc/docker");
+    write(
+        "/run/containerd.toml",
+        "version = 2\nroot = '/run/containerd-data'\ndisabled_plugins = ['io.containerd.grpc.v1.cri']",
+    );
+    Service::start("containerd --config /run/containerd.toml", "test -S /run/containerd/containerd.sock")
+}
+
+fn start_dockerd() -> Service {
+    let flags = "--data-root /run/docker-data --storage-driver vfs --live-restore --exec-opt native.cgroupdriver=cgroupfs";
+    Service::start(&format!("dockerd {flags} --containerd /run/containerd/containerd.sock"), "docker version")
+}
+
+fn in_docker(test: &ImageCluster, script: &str) -> Value {
+    let container =
+        json!({"type": "DOCKER", "docker": {"image": format!("{}/busybox", test.registry.address)}});
+    in_image("", script)
+        .with("container", container)
+        .with("kill_policy.grace_period.nanoseconds", 200_000_000)
+}
+
+fn parameters(all: &[(&str, &str)]) -> Value {
+    all.iter().map(|(key, value)| json!({"key": key, "value": value})).collect()
+}
+
+/// Checks commands, output, exit statuses, health checks and kills.
+fn check_basics(test: &ImageCluster) {
+    test.registry.push(
+        "busybox",
+        &json!({"Entrypoint": ["echo"], "Cmd": ["default"]}),
+        &[TarLayer::busybox()],
+    );
+    let plain = || in_docker(test, "").with("command", json!({"shell": false}));
+    assert_eq!(test.run("default", plain()), "default");
+    assert_eq!(test.run("arguments", plain().with("command.arguments", ["own"])), "own");
+    test.fails(
+        "status",
+        in_docker(test, "set +x; seq 20000; echo problem >&2; exit 7"),
+        "exited with status 7",
+    );
+    assert!(
+        test.output("status", "stdout").lines().count() == 20_000
+            && test.output("status", "stderr").ends_with("problem")
+    );
+    test.fails(
+        "missing",
+        plain().with("container.docker.image", format!("{}/missing", test.registry.address)),
+        "cannot pull",
+    );
+    let task = in_docker(test, "trap 'echo bye; exit' TERM; touch /ready; sleep 600 & wait");
+    let task = task.with("health_check", health_check("command", json!({"value": "test -e /ready"})));
+    test.launch("checked", task.with("kill_policy.grace_period.nanoseconds", 600_000_000_000_u64));
+    test.running("checked", true);
+    test.kill("checked");
+    assert_eq!(test.output("checked", "stdout"), "bye");
+}
+
+#[test]
+fn docker_runs_tasks_with_their_limits_volumes_and_parameters() {
+    let Some(test) = ImageCluster::start("dockerd", &FLAGS) else { return };
+    let _containerd = start_containerd();
+    test.fails("down", in_docker(&test, "true"), "cannot connect to /var/run/docker.sock");
+    let _dockerd = start_dockerd();
+    check_basics(&test);
+    write("/run/file", "host");
+    let volumes = json!([
+        {"mode": "RO", "container_path": "file", "host_path": "/run/file"},
+        {"mode": "RW", "container_path": "/named", "source": {"type": "DOCKER_VOLUME", "docker_volume": {"name": "named"}}},
+    ]);
+    let task = in_docker(
+        &test,
+        "touch /named/a; not touch /a; echo $A; ulimit -n; ip -o link show up | grep -c eth || cat $MESOS_SANDBOX/file",
+    );
+    let task = task.with(
+        "container.docker.parameters",
+        parameters(&[("env", "A=b"), ("ulimit", "nofile=99"), ("read-only", "true")]),
+    );
+    let task = task.with("container.volumes", volumes).with("container.docker.network", "NONE");
+    let pulls = test.registry.requests("busybox/manifests");
+    assert_eq!(
+        test.run("options", task.clone().with("container.docker.force_pull_image", true)),
+        "b 99 0 host"
+    );
+    assert!(test.registry.requests("busybox/manifests") > pulls);
+    test.fails("escalation", task.clone().with("command.user", "nobody"), "only tasks of the user root");
+    test.fails(
+        "unknown",
+        task.with("container.docker.parameters", parameters(&[("rm", "")])),
+        "'rm' is not supported",
+    );
+    assert_eq!(
+        test.run(
+            "ordinary",
+            in_docker(&test, "touch $MESOS_SANDBOX/a; id -u").with("command.user", "nobody")
+        ),
+        "65534"
+    );
+    shell("docker network create --subnet 10.3.0.0/24 own");
+    let own = in_docker(&test, "hostname -i").with(
+        "container.network_infos",
+        json!([{"name": "own", "ip_addresses": [{"ip_address": "10.3.0.9"}]}]),
+    );
+    assert_eq!(test.run("network", own.with("container.docker.network", "USER")), "10.3.0.9");
+    test.launch(
+        "memory",
+        in_docker(&test, "sleep 1; dd if=/dev/zero of=/dev/null bs=500M count=1 || { sleep 1; exit 1; }"),
+    );
+    assert_eq!(test.ended("memory", TaskState::Failed).reason, Some(Reason::ContainerLimitationMemory));
+    test.fails("custom", json!({"executor": in_docker(&test, "echo $MESOS_EXECUTOR_ID; exit 3").with("executor_id.value", "custom")}), "status 3");
+    assert_eq!(test.output("custom", "stdout"), "custom");
+    test.wait_until_clean();
+    assert_eq!(shell("docker ps -aq"), "");
+}
+
+#[test]
+fn docker_tasks_survive_crashes_and_can_be_killed_while_the_daemon_hangs() {
+    let Some(mut test) = ImageCluster::start("dockerd", &FLAGS) else { return };
+    let _containerd = start_containerd();
+    let dockerd = start_dockerd();
+    let web = in_docker(&test, SERVER)
+        .with("container.docker.network", "BRIDGE")
+        .with("health_check", health_check("http", json!({"port": 80})));
+    test.launch_with(
+        "web",
+        "ports:[31000-31000]",
+        web.with("container.docker.port_mappings", json!([{"host_port": 31000, "container_port": 80}])),
+    );
+    test.launch("waiting", in_docker(&test, "until [ -e $MESOS_SANDBOX/go ]; do sleep 0.1; done; exit 5"));
+    let address = addresses(&test.running("web", true)).remove(0);
+    test.running("waiting", false);
+    assert_eq!([download(&address), download("127.0.0.1:31000")], ["hello"; 2]);
+    let owner = shell(r#"docker ps -l --format '{{.Label "meseta.agent"}}'"#);
+    for (name, owner) in [("orphan", owner.as_str()), ("foreign", "other")] {
+        shell(&format!(
+            "docker create --name meseta-{name} -l meseta.agent={owner} -l meseta.container={name} {}/busybox true",
+            test.registry.address
+        ));
+    }
+    dockerd.signal("STOP");
+    test.crash_agent();
+    test.launch("stuck", in_docker(&test, "true"));
+    test.run("native", in_image("busybox", "true"));
+    test.kill("stuck");
+    test.kill("web");
+    poll("the container is killed", || (!test.cluster.processes().concat().contains("httpd")).then_some(()));
+    dockerd.signal("CONT");
+    poll("the orphan is removed", || (shell("docker ps -aq").lines().count() == 2).then_some(()));
+    dockerd.signal("KILL");
+    drop(dockerd);
+    let _dockerd = start_dockerd();
+    fs::write(test.sandbox("waiting").join("go"), "").unwrap();
+    assert_eq!(test.ended("waiting", TaskState::Failed).exit_status, Some(5));
+    test.wait_until_clean();
+    assert_eq!(shell("docker ps -a --format '{{.Names}}'"), "meseta-foreign");
+}
+
+#[test]
+fn podman_runs_tasks_like_docker() {
+    let Some(test) = ImageCluster::start("podman runc", &[FLAGS[0], "--docker_socket=/run/podman.sock"])
+    else {
+        return;
+    };
+    write(
+        "/run/containers.conf",
+        "[containers]\ndefault_ulimits = ['nofile=1024:1024', 'nproc=30000:30000']\n[engine]\nlock_type = 'file'",
+    );
+    write(
+        "/run/registries.conf",
+        format!("[[registry]]\nlocation = '{}'\ninsecure = true", test.registry.address),
+    );
+    let _podman = Service::start(
+        "env CONTAINERS_CONF=/run/containers.conf CONTAINERS_REGISTRIES_CONF=/run/registries.conf podman --root /run/podman-data \
+        --storage-driver vfs --runtime runc --cgroup-manager cgroupfs --events-backend file system service --time 0 unix:///run/podman.sock",
+        "test -S /run/podman.sock",
+    );
+    check_basics(&test);
+    test.wait_until_clean();
+}

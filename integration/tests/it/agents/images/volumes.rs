@@ -1,0 +1,163 @@
+//! Volumes in images, and volumes of plugins.
+
+use std::io::Write;
+use std::os::unix::net::UnixListener;
+use std::sync::{Arc, Mutex};
+
+use super::*;
+
+fn volume(path: &str, field: &str, source: impl Into<Value>) -> Value {
+    json!({"mode": "RW", "container_path": path}).with(field, source)
+}
+
+#[test]
+fn volumes_of_all_kinds_appear_in_an_image() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let shared = test.cluster.shared_dir().display().to_string();
+    shell(&format!(
+        "cd {shared}; chmod 755 ..; echo host >file; echo fetched >uri; mkdir own; chown nobody: own; touch own/secret; chmod 600 own/secret"
+    ));
+    test.registry.push("model", &json!({}), &[TarLayer::new().file("weights", "image ").finish()]);
+    let model =
+        volume("model", "image", json!({"type": "DOCKER", "docker": {"name": "model"}})).with("mode", "RO");
+    let memory = |path| volume(path, "source", json!({"type": "TMPFS", "tmpfs": {"size_mb": 1}}));
+    let volumes = [
+        memory("/host/memory"),
+        volume("/host", "host_path", shared.as_str()),
+        volume("/etc/new/file", "host_path", format!("{shared}/file")).with("mode", "RO"),
+        volume("/scratch", "host_path", "scratch"),
+        volume(
+            "/run/secret",
+            "source",
+            json!({"type": "SECRET", "secret": {"type": "VALUE", "value": {"data": "c2VjcmV0"}}}),
+        ),
+        model.clone(),
+    ];
+    let script = "touch /host/new /scratch/a /host/memory/a uri; test -e scratch/a; not touch /etc/new/file; not touch model/a
+        not cp /bin/busybox /host/memory; cat /etc/new/file uri model/weights /run/secret";
+    let task = in_image("busybox", script).with("command.uris", json!([{"value": format!("{shared}/uri")}]));
+    assert_eq!(test.run("all", task.with("container.volumes", volumes)), "host fetched image secret");
+    let ordinary = |path: String| {
+        let task =
+            in_image("busybox", "touch /data/new; not cat /data/secret").with("command.user", "nobody");
+        task.with("container.volumes", [volume("/data", "host_path", path)])
+    };
+    test.run("ordinary", ordinary(format!("{shared}/own")));
+    test.fails("denied", ordinary(shared.clone()), "cannot write to it");
+    assert_eq!(shell(&format!("cd {shared}; stat -c %U new own/new")), "root\nnobody");
+    let on_host = in_image("", "touch memory/a; cat model/weights").with("container.mesos", json!({}));
+    assert_eq!(test.run("host", on_host.with("container.volumes", [model, memory("memory")])), "image");
+    test.wait_until_clean();
+}
+
+/// Names of the calls that a plugin has received.
+type PluginCalls = Arc<Mutex<Vec<String>>>;
+
+/// Runs two tasks with one volume through a crash of the agent. Returns the calls of the plugin.
+fn share_volume(mut test: ImageCluster, source: &Value, calls: &PluginCalls) -> String {
+    let task = |script| {
+        in_image("busybox", script).with("container.volumes", [volume("/data", "source", source.clone())])
+    };
+    test.launch("writer", task("echo shared >/data/file; sleep 600"));
+    test.running("writer", false);
+    test.crash_agent();
+    assert_eq!(
+        test.run("reader", task("until [ -s /data/file ]; do sleep 0.1; done; cat /data/file")),
+        "shared"
+    );
+    poll("the reader is released", || (test.entries("provisioner").len() == 1).then_some(()));
+    test.kill("writer");
+    test.wait_until_clean();
+    assert!(test.cluster.shared_dir().join("file").exists() && test.entries("csi").is_empty());
+    calls.lock().unwrap().join(" ")
+}
+
+#[test]
+fn docker_volume_plugins_mount_and_unmount_for_each_container() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    fs::create_dir_all("/run/docker/plugins").unwrap();
+    let (listener, calls) =
+        (UnixListener::bind("/run/docker/plugins/fake.sock").unwrap(), PluginCalls::default());
+    let (seen, data) = (calls.clone(), test.cluster.shared_dir());
+    std::thread::spawn(move || {
+        let mut exists = false;
+        for mut stream in listener.incoming().flatten() {
+            let (head, body) = registry::read_request(&stream).unwrap();
+            let name = head.split(['.', ' ']).nth(2).unwrap();
+            exists |= name == "create" && body.contains(r#""size":"1""#);
+            seen.lock().unwrap().push(name.into());
+            let reply = if exists || name == "activate" {
+                json!({"Mountpoint": data})
+            } else {
+                json!({"Err": "no such volume"})
+            };
+            write!(stream, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{reply}").unwrap();
+        }
+    });
+    let options = json!({"parameter": [{"key": "size", "value": "1"}]});
+    let source = json!({"type": "DOCKER_VOLUME", "docker_volume": {"driver": "fake", "name": "v", "driver_options": options}});
+    assert_eq!(
+        share_volume(test, &source, &calls),
+        "activate get create mount activate get mount unmount unmount"
+    );
+}
+
+/// Returns a field of a protobuf message that starts with short strings.
+fn string_field(mut message: &[u8], number: u8) -> &str {
+    loop {
+        let (value, rest) = message[2..].split_at(message[1].into());
+        if message[0] >> 3 == number {
+            return str::from_utf8(value).unwrap();
+        }
+        message = rest;
+    }
+}
+
+async fn serve_csi(listener: UnixListener, data: PathBuf, calls: PluginCalls) {
+    for stream in listener.incoming().flatten() {
+        stream.set_nonblocking(true).unwrap();
+        let mut connection =
+            h2::server::handshake(tokio::net::UnixStream::from_std(stream).unwrap()).await.unwrap();
+        let (mut request, mut respond) = connection.accept().await.unwrap().unwrap();
+        let closed = tokio::spawn(async move { connection.accept().await.map(drop) });
+        let body = request.body_mut().data().await.unwrap().unwrap();
+        let field = |number| string_field(&body[5..], number);
+        let name = request.uri().path().trim_start_matches("/csi.v1.Node/Node").trim_end_matches("Volume");
+        shell(&match name {
+            "Stage" => format!("mountpoint {0} || mount --bind {1} {0}", field(3), data.display()),
+            "Publish" => format!("mkdir {0}; mount --bind {1} {0}", field(4), field(3)),
+            "Unpublish" | "Unstage" => format!("umount {}", field(2)),
+            _ => String::new(),
+        });
+        calls.lock().unwrap().push(name.into());
+        let mut reply = respond.send_response(http::Response::new(()), false).unwrap();
+        // The capability STAGE_UNSTAGE_VOLUME, which is an unknown field in all other replies.
+        reply.send_data(b"\0\0\0\0\x06\x0a\x04\x0a\x02\x08\x01"[..].into(), false).unwrap();
+        reply
+            .send_trailers(http::HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]))
+            .unwrap();
+        closed.await.unwrap();
+    }
+}
+
+#[test]
+fn csi_volumes_are_unstaged_after_their_last_container() {
+    let Some(test) = ImageCluster::start("", &["--csi_plugin_config_dir=/run/csi"]) else { return };
+    write(
+        "/run/csi/fake",
+        json!({"type": "fake", "endpoints": [{"csi_service": "NODE_SERVICE", "endpoint": "unix:///run/csi.sock"}]}),
+    );
+    let calls = PluginCalls::default();
+    let plugin =
+        serve_csi(UnixListener::bind("/run/csi.sock").unwrap(), test.cluster.shared_dir(), calls.clone());
+    std::thread::spawn(|| {
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(plugin)
+    });
+    let details = json!({"volume_id": "v", "volume_capability": {"mount": {}, "access_mode": {"mode": "SINGLE_NODE_WRITER"}}});
+    let source =
+        json!({"type": "CSI_VOLUME", "csi_volume": {"plugin_name": "fake", "static_provisioning": details}});
+    assert_eq!(
+        share_volume(test, &source, &calls),
+        "GetCapabilities Stage Publish ".repeat(2) + "Unpublish Unpublish Unstage"
+    );
+}
