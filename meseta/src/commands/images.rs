@@ -1,74 +1,82 @@
-//! `meseta images`: lists and removes the images that agents have stored.
+//! `meseta image`: lists and removes the images that agents have stored.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use protocol::wire::v1::agent::{Call, call};
 use protocol::wire::{self, Format};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::leader::{CLUSTER_FLAGS, client, get};
-use super::shared_flags::CLIENT_LOGGING;
-use super::table::format_table;
-use super::{Command, CommandError, daemon, print, print_error};
-use crate::flags::{FlagGroup, FlagSources, Flags, Positional};
-use crate::master_client::BlockingClient;
+use super::leader::{CLUSTER_FLAGS, client, get, load_flags};
+use super::{Command, CommandError, print_error};
+use crate::exit::{not_found, usage};
+use crate::master_client::{BlockingClient, MasterClient};
+use crate::output::units::{cell, items};
+use crate::output::{self, LIST_FLAGS, Listing};
 use crate::runtime;
 
 pub const COMMAND: Command = Command {
-    name: "images",
+    name: "image",
     synopsis: "[ACTION] [flags]",
     actions: &[
         ("list [AGENT...]", "List the images of these agents, or of all; this is the default"),
         ("prune [AGENT...]", "Remove the images that no container uses, and list the others"),
     ],
     summary: "list or remove the images that agents have stored",
-    flags: FLAGS,
+    flags: &[LIST_FLAGS, CLUSTER_FLAGS],
     hidden: false,
     run,
 };
 
-const FLAGS: &[FlagGroup] = &[CLUSTER_FLAGS, CLIENT_LOGGING];
 /// Number of agents that are asked at once.
 const PARALLEL_REQUESTS: usize = 32;
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 const PRUNE_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = Flags::load("images", FLAGS, Positional::Anywhere, arguments, &FlagSources::of_process())?;
-    let (action, names) =
-        flags.arguments.split_first().map_or(("list", &[][..]), |(action, rest)| (action.as_str(), rest));
-    if !["list", "prune"].contains(&action) {
-        return Err(format!("unknown action 'meseta images {action}': expected list or prune").into());
+    let flags = load_flags(&COMMAND, arguments)?;
+    let words = flags.words();
+    let (action, names) = words.split_first().unwrap_or((&"list", &[]));
+    if !["list", "prune"].contains(action) {
+        return Err(usage(COMMAND.expected(&flags)));
     }
-    let mut masters = client(&flags)?;
-    daemon::start_log(&flags, "images", "ERROR")?;
-    let summary = runtime::block_on(get(&mut masters, "/state-summary", "cannot list the agents"))?;
-    let is_named = |agent: &Value, name: &String| agent["id"] == *name || agent["hostname"] == *name;
-    let all = summary["slaves"].as_array().into_iter().flatten();
-    let agents: Vec<_> =
-        all.filter(|agent| names.is_empty() || names.iter().any(|name| is_named(agent, name))).collect();
-    if let Some(name) = names.iter().find(|name| !agents.iter().any(|agent| is_named(agent, name))) {
-        return Err(format!("there is no agent '{name}'; 'meseta agents' lists their IDs and hosts").into());
+    let (mut masters, mut is_complete) = (client(&flags)?, true);
+    let fetch =
+        async || Ok(listing(&agents(&mut masters, names).await?, *action == "prune", &mut is_complete));
+    let status = runtime::block_on(output::show(&flags, fetch))?;
+    Ok(if is_complete { status } else { ExitCode::FAILURE })
+}
+
+/// Returns the agents with these IDs or hosts, or all.
+async fn agents(masters: &mut MasterClient, names: &[&str]) -> Result<Vec<Value>, CommandError> {
+    let mut all = items(&get(masters, "/state-summary", "cannot list the agents").await?["slaves"]).to_vec();
+    let is_named = |agent: &Value, name: &str| {
+        agent["id"] == name || agent["hostname"] == name || text(&agent["id"]).ends_with(&format!("-{name}"))
+    };
+    if let Some(name) = names.iter().find(|name| !all.iter().any(|agent| is_named(agent, name))) {
+        return Err(not_found(format!("unknown agent '{name}'; 'meseta agent list' shows all agents")));
     }
-    let (mut images, mut status) = (Vec::new(), ExitCode::SUCCESS);
+    all.retain(|agent| names.is_empty() || names.iter().any(|name| is_named(agent, name)));
+    Ok(all)
+}
+
+/// Lists the images of the agents that respond, and prints an error for each other one.
+fn listing(agents: &[Value], prune: bool, is_complete: &mut bool) -> Listing {
+    let mut listing = Listing::new(&["IMAGE", "ID", "SIZE", "USED", "HOST"], &["LAYERS", "AGENT"]);
     for batch in agents.chunks(PARALLEL_REQUESTS) {
-        std::thread::scope(|scope| {
-            let requests: Vec<_> =
-                batch.iter().map(|agent| (agent, scope.spawn(|| ask(agent, action == "prune")))).collect();
-            for (agent, request) in requests {
-                match request.join().expect("a request must not panic") {
-                    Ok(found) => images.extend(found),
-                    Err(error) => {
-                        print_error("images", &format!("agent {}: {error}", text(&agent["id"])));
-                        status = ExitCode::FAILURE;
-                    }
-                }
-            }
+        let answers: Vec<_> = std::thread::scope(|scope| {
+            let requests: Vec<_> = batch.iter().map(|agent| scope.spawn(move || ask(agent, prune))).collect();
+            requests.into_iter().map(|request| request.join().expect("a request must not panic")).collect()
         });
+        for (agent, answer) in batch.iter().zip(answers) {
+            if let Err(error) = &answer {
+                print_error(COMMAND.name, &format!("agent {}: {error}", text(&agent["id"])));
+                *is_complete = false;
+            }
+            answer.into_iter().flatten().for_each(|image| listing.push(cells(&image), image));
+        }
     }
-    print(&if flags.switch("json") { format!("{:#}\n", json!(images)) } else { table(&images) });
-    Ok(status)
+    listing
 }
 
 fn text(value: &Value) -> &str {
@@ -98,13 +106,10 @@ fn ask(agent: &Value, prune: bool) -> Result<Vec<Value>, String> {
     Ok(images.map(|image| image.into_iter().chain(place.clone()).collect()).collect())
 }
 
-fn table(images: &[Value]) -> String {
-    let mut rows = vec![["IMAGE", "ID", "SIZE", "IN USE", "HOST"].map(String::from).to_vec()];
-    rows.extend(images.iter().map(|image| {
-        let id = format!("{:.12}", text(&image["id"]).trim_start_matches("sha256:"));
-        let size = format!("{} MB", image["size_bytes"].as_u64().unwrap_or(0).div_ceil(1 << 20));
-        let in_use = if image["in_use"] == true { "yes" } else { "no" };
-        vec![text(&image["name"]).into(), id, size, in_use.into(), text(&image["host"]).into()]
-    }));
-    format_table(&rows)
+fn cells(image: &Value) -> [String; 7] {
+    let id = format!("{:.12}", text(&image["id"]).trim_start_matches("sha256:"));
+    let size = format!("{}MB", image["size_bytes"].as_u64().unwrap_or(0).div_ceil(1 << 20));
+    let in_use = if image["in_use"] == true { "yes" } else { "no" };
+    let [name, host, layers, agent] = ["name", "host", "layers", "agent_id"].map(|field| cell(&image[field]));
+    [name, id, size, in_use.into(), host, layers, agent]
 }

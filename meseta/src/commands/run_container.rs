@@ -38,12 +38,14 @@ pub(super) const FLAGS: FlagGroup = FlagGroup {
             "publish",
             FlagKind::Text("PORT:PORT[/udp],..."),
             "Map a port that the agent offers to one of the container",
-        ),
+        )
+        .repeatable(),
         Flag::new(
             "volume",
             FlagKind::Text("SOURCE:PATH[:ro],..."),
             "Mount a path of the agent's host or of the sandbox, or 'tmpfs'",
-        ),
+        )
+        .repeatable(),
     ],
 };
 
@@ -96,7 +98,7 @@ fn image(flags: &Flags) -> Result<Option<MesosInfo>, FlagError> {
     Ok(Some(MesosInfo {
         image: Some(image),
         read_only: flags.switch("read_only").then_some(true),
-        working_dir: None,
+        working_dir: flags.text("cwd").map(Into::into),
     }))
 }
 

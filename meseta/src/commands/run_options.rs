@@ -19,7 +19,7 @@ pub(super) const FLAGS: FlagGroup = FlagGroup {
         Flag::new("mem", FlagKind::Size, "Memory, such as 2GB; replaces that in --resources"),
         Flag::new("gpus", FlagKind::Number, "Number of GPUs; replaces that in --resources"),
         Flag::new("file", FlagKind::Text("FILE|URL,..."), "Files for the sandbox: local ones of up to 64KB, or URLs that the agent downloads; archives are extracted").repeatable(),
-        Flag::new("cwd", FlagKind::Text("PATH"), "Working directory of the task; needs /bin/sh (default: its sandbox)"),
+        Flag::new("cwd", FlagKind::Text("PATH"), "Working directory of the task; needs /bin/sh or --image (default: its sandbox, or that of the image)"),
         Flag::new("timeout", FlagKind::Duration, "Kill the task when it has run for this long"),
     ],
 };
@@ -48,7 +48,7 @@ pub(super) fn refine(flags: &Flags, command: &mut CommandInfo) -> Result<(), Fla
     for file in flags.list("file") {
         command.uris.push(uri(file).map_err(|problem| flags.invalid("file", format!("{file}: {problem}")))?);
     }
-    if let Some(directory) = flags.text("cwd") {
+    if let Some(directory) = flags.text("cwd").filter(|_| !flags.is_set("image")) {
         let words = match &command.command {
             Command::Shell(text) => vec!["/bin/sh", "-c", text],
             _ if flags.arguments.is_empty() => return Err(flags.invalid("cwd", "it needs a command")),

@@ -130,6 +130,14 @@ impl BlockingClient {
         self.read(request.send(body), MAX_PART_BYTES)
     }
 
+    /// Requests a page of an agent, and returns the status and the body.
+    ///
+    /// # Errors
+    /// The agent does not respond.
+    pub fn get(&self, address: &str, path: &str) -> Result<(u16, Vec<u8>), HttpError> {
+        self.read(self.connection(address, Server::Agent)?.get(path).call(), MAX_PART_BYTES)
+    }
+
     /// Requests a page of the server at `host:port`. Its body must be read within `timeout`.
     ///
     /// # Errors

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::ffi::{CString, OsStr};
+use std::ffi::{CString, OsStr, OsString};
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::AsFd;
@@ -139,7 +139,7 @@ struct NewLayer<'a> {
     first_id: u32,
     progress: &'a PullProgress,
     /// Paths that this layer contains, with their parents. Whiteouts only hide those of lower layers.
-    written: BTreeSet<PathBuf>,
+    written: BTreeSet<OsString>,
     name_bytes: usize,
     bytes: u64,
 }
@@ -181,7 +181,7 @@ impl NewLayer<'_> {
     }
 
     fn record(&mut self, path: &Path) -> io::Result<()> {
-        self.written.insert(path.to_owned());
+        self.written.insert(path.into());
         self.name_bytes += path.as_os_str().len() + NAME_OVERHEAD_BYTES;
         if self.name_bytes > MAX_NAME_BYTES {
             Err(io::Error::other("the layer has too many files"))
@@ -192,7 +192,7 @@ impl NewLayer<'_> {
 
     fn create_parents(&mut self, parent: &Path) -> io::Result<()> {
         let missing: Vec<&Path> =
-            parent.ancestors().take_while(|path| !self.written.contains(*path)).collect();
+            parent.ancestors().take_while(|path| !self.written.contains(path.as_os_str())).collect();
         for directory in missing.into_iter().rev() {
             self.record(directory)?;
             if !directory.is_dir() {
@@ -208,7 +208,7 @@ impl NewLayer<'_> {
     fn hide(&self, path: PathBuf) -> io::Result<()> {
         let mut pending = vec![path];
         while let Some(path) = pending.pop() {
-            if !self.written.contains(&path) {
+            if !self.written.contains(path.as_os_str()) {
                 files::remove(&path)?;
             } else if is_directory(&path) {
                 for entry in fs::read_dir(&path)? {

@@ -69,7 +69,6 @@ pub(super) fn check_flags(arguments: &[String]) -> Result<Flags, CommandError> {
     let flags = load_flags(arguments)?;
     daemon::listen_config(&flags)?;
     masters(&flags)?;
-    mesos_flags::check_containerizers(&flags)?;
     oversubscription::Settings::read(&flags)?;
     containers::settings(&flags, Path::new(flags.required("work_dir")?))?;
     cgroups::settings(&flags)?;

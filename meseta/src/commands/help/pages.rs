@@ -23,6 +23,7 @@ pub const SECTIONS: &[(&str, &[Examples])] = &[
         ("framework", ["framework list --sort-by=-running", "framework teardown spark-old"]),
         ("role", ["role list -o wide", "role weight web 2"]),
         ("quota", ["quota set batch --limit='cpus:40;gpus:2'", "quota rm batch"]),
+        ("image", ["image list --sort-by=-size", "image prune node7"]),
         ("offer", ["offer list", "offer list --filter framework=spark --watch"]),
         ("maintenance", ["maintenance schedule node7 --in=2h --duration=30m", "maintenance start node7"]),
     ]),

@@ -43,6 +43,8 @@ fn odd_layers_give_the_files_that_the_specification_demands() {
     layers.extend((0..120).map(|index| TarLayer::new().file("top", &(index % 7 + 1).to_string()).finish()));
     test.registry.push("odd", &json!({}), &layers);
     test.registry.push("many", &json!({}), &[TarLayer::busybox(), many.finish()]);
+    // The command has no timeout, which a busy host could exceed.
+    test.meseta("run", "--image=odd true");
     let script = format!(
         "cd /; test ! -e gone -a ! -e tree -a ! -e disk -a -p pipe -a -f to-file -a -f to-directory/a -a -f {long}
         test hard -ef original; find opaque -type f; ls usr/lib; stat -c %a:%u setuid tmp; cat absolute usr/relative top"
@@ -55,7 +57,7 @@ fn odd_layers_give_the_files_that_the_specification_demands() {
         )),
         "blue"
     );
-    assert_eq!(test.run("many", in_image("many", "find /many -type f | wc -l")), "20000");
+    assert_eq!(test.meseta("run", "--image=many --command='find /many -type f | wc -l'"), "20000");
 }
 
 #[test]
@@ -65,7 +67,7 @@ fn no_layer_reaches_files_of_the_host() {
     let (new, up) = (TarLayer::new, "../../../../../../../../run/host");
     let cases = [
         (vec![new().file(&format!("{up}/victim"), "x").file("/run/host/new", "x")], None),
-        (vec![new().link("a", "/run/host").file("a/victim", "x")], None),
+        (vec![new().file("run/host/own", "").link("a", "/run/host").file("a/victim", "x")], None),
         (vec![new().link("a", up), new().file("a/.wh.victim", "")], None),
         (vec![new().link("a", "/proc/1/root/run/host"), new().file("a/.wh..wh..opq", "")], None),
         (vec![new().link("a", "/run/host/victim"), new().file("a", "x")], None),

@@ -126,6 +126,12 @@ impl ImageCluster {
 
     fn start_agent_again(&mut self) {
         self.cluster.start_agent(&Vec::from_iter(self.flags.iter().map(String::as_str)), &[]);
+        // The first offers after a restart may be rescinded.
+        poll("the agent runs tasks", || {
+            let id = format!("probe{}", self.framework.histories().len());
+            self.framework.launch(&id, "true");
+            self.framework.wait_terminated(&id).states().contains(&TaskState::Finished).then_some(())
+        });
     }
 
     fn crash_agent(&mut self) {

@@ -20,6 +20,8 @@ impl TarLayer {
 
     pub(super) fn busybox() -> Vec<u8> {
         let base = Self::new()
+            .entry(EntryType::Directory, "bin", 0o755, b"")
+            .entry(EntryType::Directory, "etc", 0o755, b"")
             .entry(EntryType::Regular, "bin/busybox", 0o755, &std::fs::read("/bin/busybox").unwrap())
             .entry(EntryType::Directory, "tmp", 0o1777, b"")
             .file("etc/passwd", "root:x:0:0::/root:/bin/sh\napp:x:1000:1001::/home/app:/bin/sh\n");
@@ -179,7 +181,10 @@ impl FakeRegistry {
             stream,
             "HTTP/1.1 {status} -\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\nConnection: close\r\n"
         )?;
-        write!(stream, "WWW-Authenticate: Bearer realm=\"http://{own}/token\",service=\"fake\"\r\n\r\n")?;
+        if status == 401 {
+            write!(stream, "WWW-Authenticate: Bearer realm=\"http://{own}/token\",service=\"fake\"\r\n")?;
+        }
+        write!(stream, "\r\n")?;
         let stalls = self.contents().stalls && length > 100_000;
         stream.write_all(
             &body[..if head.starts_with("head ") {
