@@ -1,12 +1,15 @@
 //! Records the time of the build, and the commit from which the program is built, if the sources are in a git repository.
 //! `SOURCE_DATE_EPOCH` sets another time, for reproducible builds.
+//!
+//! Also lists the files of the web interface, which become a part of the program.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 #[expect(clippy::disallowed_methods, reason = "the time of the build is the real time")]
 fn main() {
+    list_web_files().expect("the directory web must be readable");
     let git = |arguments: &[&str]| {
         let output =
             Command::new("git").args(arguments).output().ok().filter(|output| output.status.success());
@@ -28,6 +31,32 @@ fn main() {
     }
     println!("cargo::rustc-env=MESETA_GIT_SHA={}", git(&["rev-parse", "HEAD"]));
     println!("cargo::rustc-env=MESETA_GIT_BRANCH={}", git(&["rev-parse", "--symbolic-full-name", "HEAD"]));
+}
+
+/// Writes `web_files.rs`, an expression with all files of `web/` that browsers load.
+fn list_web_files() -> std::io::Result<()> {
+    println!("cargo::rerun-if-changed=../web");
+    let mut entries = Vec::new();
+    let mut directories = vec![PathBuf::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(Path::new("../web").join(&directory))? {
+            let entry = entry?;
+            let path = directory.join(entry.file_name());
+            if entry.file_type()?.is_dir() {
+                directories.push(path);
+            } else if matches!(
+                path.extension().and_then(|end| end.to_str()),
+                Some("html" | "js" | "css" | "svg")
+            ) {
+                let content =
+                    format!(r#"include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../web/", {path:?}))"#);
+                entries.push(format!("WebFile {{ path: {path:?}, content: {content} }},\n"));
+            }
+        }
+    }
+    entries.sort();
+    let output = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo must set OUT_DIR"));
+    std::fs::write(output.join("web_files.rs"), format!("&[\n{}]", entries.concat()))
 }
 
 /// Formats seconds since 1970 as Mesos does: `2026-11-20 17:01:28 UTC`.

@@ -21,5 +21,6 @@ pub use edge::undelivered;
 
 pub use edge::mirror::SharedMap;
 pub use edge::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot, TaskView};
+pub use edge::web::{BrowserSessions, WebFile, WebSettings};
 pub use group::{GroupHandle, MasterStart, Start, TerminationReason, start};
 pub use shell::NAME;

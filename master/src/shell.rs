@@ -17,6 +17,8 @@ use crate::edge::measured_allocator::MeasuredAllocator;
 use crate::edge::metrics::MasterMetrics;
 use crate::edge::mirror::Mirror;
 use crate::edge::undelivered::Substitute;
+use crate::edge::web::history;
+use crate::edge::web::timeline::Timeline;
 use crate::edge::{Api, MasterContext, routes, whitelist};
 use crate::registry::{AgentNode, Operation, State};
 
@@ -79,6 +81,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
     let whitelist = config.whitelist.clone();
     let mut machine = Master::new(config, seed, now, Box::new(allocator));
     machine.recover(now, state);
+    *lock(&api.live.timeline) = Timeline::new(&machine, now);
     let edge = MasterEdge {
         give_up,
         registry,
@@ -144,6 +147,7 @@ impl MasterEdge {
 impl Edge<Master> for MasterEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.api.begin(shell);
+        tokio::spawn(history::sample(self.api.clone()));
         self.shell = Some(shell.clone());
         let (shell, clock) = (shell.clone(), shell.me().node().clock().clone());
         let report = async move |hosts| shell.feed(Input::Whitelist { hosts }).await.is_ok();
@@ -210,6 +214,7 @@ impl Edge<Master> for MasterEdge {
         self.registry.flush();
         lock(&self.metrics).update(machine, &mut self.mirror, now);
         self.api.hub.publish(machine, &self.changes);
+        lock(&self.api.live.timeline).record(machine, &self.changes, now);
         self.changes.clear();
         self.mirror.sync_if_many(machine);
         self.api.hub.admit(|| self.mirror.snapshot(machine, now));

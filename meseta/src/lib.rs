@@ -20,6 +20,7 @@ mod security;
 mod tasks;
 mod tui;
 mod version;
+mod web;
 mod work_dir;
 
 use std::process::ExitCode;

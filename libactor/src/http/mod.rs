@@ -9,7 +9,7 @@
 //! | `/version`, `/health` | version of the program; status 200 while it runs |
 //! | `/system/stats.json` | load and memory of the host |
 //! | `/logging/toggle?level=1&duration=10secs` | sets the log level temporarily; without a query, shows it |
-//! | `/` | a page with links to all of these |
+//! | `/` | the delegate's route `/index.html`, or else a page with links to all of these |
 //!
 //! Paths that do not start with the name of an actor are served by the delegate
 //! ([`NodeConfig::delegate`](crate::NodeConfig::delegate)). Responses are produced beside the actors, so a
@@ -59,7 +59,6 @@ pub use limits::HttpLimits;
 pub use message::{CallName, HttpBody, HttpRequest, HttpResponse};
 pub(crate) use path::{escape_invalid, unescape_invalid};
 pub use readers::Readers;
-#[cfg(any(test, feature = "sim"))]
 pub(crate) use route::serve_route;
 pub(crate) use serve::HttpServer;
 pub use shared::{SharedBody, WeakBody};

@@ -12,6 +12,9 @@ use super::{Handler, HttpRequest, HttpResponse, Method, StatusCode, builtin, lib
 use crate::Node;
 use crate::actor::ActorEntry;
 
+/// Route by which the delegate replaces the start page.
+const INDEX: &str = "/index.html";
+
 /// Supported request methods.
 const METHODS: [Method; 9] = [
     Method::GET,
@@ -53,6 +56,8 @@ pub(crate) async fn answer(server: &HttpServer, segments: &[String], request: Ht
 
 /// Calls the endpoint that serves a path, unless the node rejects the sender.
 pub(crate) async fn serve_route(node: &Node, segments: &[String], mut request: HttpRequest) -> HttpResponse {
+    let index = (segments.is_empty() && has_index(node)).then(|| [INDEX[1..].to_owned()]);
+    let segments = index.as_ref().map_or(segments, |index| index);
     if let Some(endpoint) = builtin::find(segments) {
         request.path = format!("/{}", segments.join("/"));
         return node.reject_http(&request).unwrap_or_else(|| endpoint(node, segments, &request));
@@ -62,6 +67,11 @@ pub(crate) async fn serve_route(node: &Node, segments: &[String], mut request: H
         Some(rejection) => rejection,
         None => handler(&actor, request).await,
     }
+}
+
+fn has_index(node: &Node) -> bool {
+    let delegate = node.delegate().and_then(|name| node.entry(&name));
+    delegate.is_some_and(|entry| entry.accepted.route(INDEX).is_some_and(|route| route.path == INDEX))
 }
 
 /// Returns the handler of a path: a route of the actor that the path starts with, or else a route of the

@@ -66,8 +66,7 @@ impl Node {
         authorize.and_then(|authorize| authorize(request))
     }
 
-    /// Handles a request that has not arrived over a connection, with the identity that it contains. For tests.
-    #[cfg(any(test, feature = "sim"))]
+    /// Handles a request that has not arrived over a connection, with the identity that it contains.
     pub async fn serve_http(&self, request: HttpRequest) -> HttpResponse {
         let path = request.target.split('?').next().unwrap_or_default().trim_matches('/').to_owned();
         let segments: Vec<String> =

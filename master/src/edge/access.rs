@@ -54,6 +54,8 @@ fn requirement(request: &HttpRequest, route: &str) -> Requirement {
 fn of_master(route: &str, reads: bool) -> Requirement {
     match route {
         "/health" | "/version" | "/redirect" => Requirement::Nothing,
+        "/index.html" | "/ui" => Requirement::Nothing,
+        route if route.starts_with("/ui/api/") => Requirement::Level(Level::Viewer),
         "/flags" => Requirement::all(ActionKind::ViewFlags),
         "/files/browse" | "/files/read" | "/files/download" => Requirement::all(ActionKind::AccessMesosLog),
         "/agents/usage" => Requirement::endpoint("/monitor/statistics"),

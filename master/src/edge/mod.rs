@@ -12,6 +12,7 @@
 //! | [`explain`] | answers why there are no offers |
 //! | [`task_search`], [`inspection`] | finds tasks, and reads their files and usage from agents |
 //! | [`changes`], [`weights`], [`quotas`] | older endpoints that change something |
+//! | [`web`] | the web interface |
 //! | [`routes`] | the routes of all endpoints |
 //! | [`access`], [`view_rights`], [`can_i`] | permissions of clients |
 //! | [`libprocess`] | replies to schedulers that use Mesos's older protocol |
@@ -58,6 +59,7 @@ mod usage;
 mod v0;
 pub(crate) mod view;
 pub(crate) mod view_rights;
+pub(crate) mod web;
 mod weights;
 pub(crate) mod whitelist;
 mod wire_json;
@@ -82,6 +84,8 @@ use process_info::ProcessInfo;
 use secret_values::SecretValues;
 use streams::SchedulerStreams;
 use view::{Feeder, MAX_SNAPSHOT_REQUESTS, View};
+use web::WebSettings;
+use web::live::LivePages;
 
 /// Virtual path of the log file.
 const LOG: &str = "/master/log";
@@ -98,6 +102,7 @@ pub(crate) struct MasterContext {
     /// The known leader.
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) files: Files,
+    pub(crate) web: WebSettings,
     pub(crate) acls: Arc<Acls>,
     pub(crate) replica: Arc<ReplicaRequests>,
     /// Fingerprint of the cluster's certificate authority, once it is known.
@@ -124,7 +129,17 @@ impl MasterContext {
             tracing::warn!(%error, "cannot serve the log file");
         }
         let (process_info, authority) = (Arc::new(process_info), Arc::default());
-        Self { node: node.clone(), process_info, leader, files, acls, replica, authority, secrets }
+        Self {
+            node: node.clone(),
+            process_info,
+            leader,
+            files,
+            web: WebSettings::default(),
+            acls,
+            replica,
+            authority,
+            secrets,
+        }
     }
 }
 
@@ -139,7 +154,9 @@ pub(crate) struct Api {
     pub(crate) requests: PendingRequests<Input, Response>,
     pub(crate) streams: Arc<SchedulerStreams>,
     pub(crate) hub: Arc<EventHub>,
+    pub(crate) live: LivePages,
     pub(crate) files: Files,
+    pub(crate) web: WebSettings,
     pub(crate) replica: Arc<ReplicaRequests>,
     pub(crate) authority: Arc<OnceLock<Fingerprint>>,
     pub(crate) acls: Arc<Acls>,
@@ -149,7 +166,7 @@ pub(crate) struct Api {
 impl Api {
     /// Creates the state of a leading actor or of a standby.
     pub(crate) fn new(site: &MasterContext, leads: bool, max_subscribers: usize) -> Arc<Self> {
-        let MasterContext { node, process_info, leader, files, acls, replica, authority, secrets } =
+        let MasterContext { node, process_info, leader, files, web, acls, replica, authority, secrets } =
             site.clone();
         let feeder = Arc::new(Feeder::default());
         let view = Arc::new(View::new(feeder.clone(), || Input::Inspect, MAX_SNAPSHOT_REQUESTS));
@@ -173,6 +190,8 @@ impl Api {
             requests: PendingRequests::new(feeder.clone(), MAX_PENDING_REQUESTS).with_gauge(open),
             streams: streams::streams(feeder.clone(), &node),
             hub: EventHub::new(feeder.clone(), &node, max_subscribers, subscribers),
+            live: LivePages::new(),
+            web,
             files,
             replica,
             authority,
@@ -204,6 +223,7 @@ impl Api {
         self.view.close();
         self.streams.close();
         self.hub.close();
+        self.live.close();
     }
 }
 

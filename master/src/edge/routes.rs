@@ -14,6 +14,7 @@ use super::pages::{Filter, Page};
 use super::process_info::FlagsPage;
 use super::task_search::TaskSearch;
 use super::view_rights::ViewRights;
+use super::web::{assets, live, login};
 use super::{
     Api, can_i, changes, explain, inspection, maintenance, operator, quotas, scheduler, secrets, tokens,
     weights,
@@ -59,6 +60,7 @@ where
     routes.apis();
     routes.pages();
     routes.tasks();
+    routes.web();
     routes.fixed();
     routes.changes();
     routes.access();
@@ -132,6 +134,19 @@ where
         for (path, kind, help) in inspection::ENDPOINTS {
             self.serve(Handler::Leader, path, help, move |api, request| {
                 inspection::respond(api, request, kind)
+            });
+        }
+    }
+
+    fn web(&mut self) {
+        if !self.api.web.files.is_empty() {
+            self.serve(Handler::Any, assets::INDEX, "the web interface", assets::index);
+            self.serve(Handler::Any, assets::FILES, "files of the web interface", assets::file);
+        }
+        self.serve(Handler::Leader, live::PATH, "results of queries and their changes", live::respond);
+        for (path, respond, help) in login::ROUTES {
+            self.serve(Handler::Any, path, help, move |api, request| {
+                std::future::ready(respond(&api, &request))
             });
         }
     }

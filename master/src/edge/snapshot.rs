@@ -89,6 +89,8 @@ pub struct FrameworkView {
     /// Whether the framework is known only from the registry or from agents: its scheduler has not subscribed at this
     /// master.
     pub recovered: bool,
+    /// Whether the framework has a role that it does not suppress.
+    pub wants_offers: bool,
     /// Time of the first subscription.
     pub registered_at: Option<Time>,
     /// Time of the last resubscription.

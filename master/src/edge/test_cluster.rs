@@ -12,6 +12,7 @@ use protocol::{
 };
 
 use super::mirror::Mirror;
+use super::web::timeline::Timeline;
 use crate::core::allocator::{AllocatorConfig, Hierarchical};
 use crate::core::{Input, Master, MasterConfig, Output};
 use crate::registry::State;
@@ -22,6 +23,7 @@ pub(crate) struct TestCluster {
     /// The registry, which survives a failover.
     registry: State,
     pub(crate) mirror: Mirror,
+    pub(crate) timeline: Timeline,
     pub(crate) now: Time,
     pub(crate) agents: Vec<FakeAgent>,
     pub(crate) frameworks: Vec<FakeFramework>,
@@ -59,7 +61,8 @@ impl TestCluster {
         let mirror = Mirror::new(&master, now);
         let (agents, frameworks) = (Vec::new(), Vec::new());
         let registry = State::default();
-        Self { master, registry, mirror, now, agents, frameworks, peers: 0, uuids: 0, tasks: 0 }
+        let timeline = Timeline::new(&master, now);
+        Self { master, registry, mirror, timeline, now, agents, frameworks, peers: 0, uuids: 0, tasks: 0 }
     }
 
     /// Starts another master with the same registry.
@@ -89,7 +92,10 @@ impl TestCluster {
     fn execute(&mut self, out: Vec<Output>) {
         for output in out {
             match output {
-                Output::Changed(change) => self.mirror.record(&change),
+                Output::Changed(change) => {
+                    self.mirror.record(&change);
+                    self.timeline.record(&self.master, &[change], self.now);
+                }
                 Output::Apply { ticket, operation } => {
                     self.registry.apply(&operation);
                     self.input(Input::Applied { ticket, operation });

@@ -174,4 +174,4 @@ fn without_roles(view: &AgentView, hidden: &BTreeSet<Role>) -> AgentView {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

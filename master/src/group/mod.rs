@@ -70,7 +70,7 @@ pub fn start(node: &Node, start: Start) -> Result<GroupHandle, SpawnError> {
 /// See [`start`].
 pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<GroupHandle, SpawnError> {
     let Start { replica, recovered, storage, events, master, seed } = start;
-    let MasterStart { config, flags, version, log_file, max_event_subscribers } = master;
+    let MasterStart { config, flags, version, log_file, web, max_event_subscribers } = master;
     let (leader, known) = watch::channel(Leader::Nobody);
     let (standing, stands) = watch::channel(Leadership::Leaderless);
     let (lead, leading) = watch::channel(None);
@@ -85,7 +85,8 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
     let secrets = SecretValues::new(secrets);
     let (acls, asked) = (config.acls.clone(), requests.clone());
-    let site = MasterContext::new(node, process_info, known, acls, asked, secrets.clone());
+    let site =
+        MasterContext { web, ..MasterContext::new(node, process_info, known, acls, asked, secrets.clone()) };
     let authority = site.authority.clone();
     let store = RegistryMetrics::new(node.metrics());
     let master_actor = MasterActor::new(site, config, max_event_subscribers, seed, store, lead, end.clone())?;

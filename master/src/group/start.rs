@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use crate::core::MasterConfig;
 use crate::disk::{DiskEvent, Memory, Storage};
 use crate::edge::events::MAX_SUBSCRIBERS;
+use crate::edge::web::WebSettings;
 use crate::registry::{DiskId, MemberId};
 use crate::replication::{self, Recovered, ReplicaConfig};
 use crate::shell::NAME;
@@ -30,6 +31,8 @@ pub struct MasterStart {
     pub version: VersionInfo,
     /// Path of the log file, if there is one, for `/master/log`.
     pub log_file: Option<PathBuf>,
+    /// Settings of the web interface.
+    pub web: WebSettings,
     /// Maximum number of subscribers to events of the operator API: `--max_operator_event_stream_subscribers`.
     pub max_event_subscribers: usize,
 }
@@ -42,6 +45,7 @@ impl MasterStart {
             flags: BTreeMap::new(),
             version: VersionInfo::new(env!("CARGO_PKG_VERSION")),
             log_file: None,
+            web: WebSettings::default(),
             max_event_subscribers: MAX_SUBSCRIBERS,
         }
     }

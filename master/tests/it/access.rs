@@ -46,6 +46,10 @@ async fn post(node: &Node, identity: &Identity, path: &str, body: &Value) -> (u1
     node.serve_http(request(identity, Method::POST, path, "application/json", body)).await.status_and_text()
 }
 
+/// Endpoints that concern only the login of their client.
+const OWN_LOGIN: [&str; 4] =
+    ["/master/ui/api/session", "/master/ui/api/login", "/master/ui/api/logout", "/master/ui/api/link"];
+
 /// Endpoints without a login, as in Mesos.
 const OPEN: [&str; 8] = [
     "/help",
@@ -100,7 +104,10 @@ fn every_endpoint_rejects_clients_without_permission() {
                     let exists = status != 404;
                     assert!(!exists || status == 403, "{method} {path}: {status} {body}");
                 }
-                if FILTERED.contains(route) || *route == "/master/api/v1/scheduler" {
+                if FILTERED.contains(route)
+                    || *route == "/master/api/v1/scheduler"
+                    || OWN_LOGIN.contains(route)
+                {
                     continue;
                 }
                 let (status, body) = send(&viewer, (*route).to_owned()).await.status_and_text();

@@ -79,6 +79,11 @@ pub const BENCHMARKS: &[Benchmark] = &[
         run: state_reads::run,
     },
     Benchmark {
+        name: "B8c",
+        summary: "Pages of the web interface, and the effect of 200 browsers",
+        run: state_reads::browsers::run,
+    },
+    Benchmark {
         name: "B10",
         summary: "Durable commits to the registry of three masters",
         run: masters::commit,

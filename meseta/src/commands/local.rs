@@ -202,7 +202,9 @@ impl LocalCluster {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             ..MasterConfig::default()
         };
-        let handle = super::master::start_in_memory(&master, daemon::master_start(flags, "local", config))?;
+        let mut start = daemon::master_start(flags, "local", config);
+        start.web = crate::web::settings(flags, listen.policy.as_deref(), None);
+        let handle = super::master::start_in_memory(&master, start)?;
         // The registry is in memory only, so its key need not outlive it.
         let random = libactor::entropy().map(u128::to_ne_bytes);
         if let Some(key) = random.and_then(|random| SealingKey::derive(&random, "local secrets")) {
@@ -210,6 +212,7 @@ impl LocalCluster {
         }
         handle.leads().await;
         tracing::info!(directory = %directory.display(), "listening on {}", handle.pid());
+        tracing::info!("web interface at http://{}/", master.address());
         let mut cluster = Self { master, agents: Vec::new() };
         for index in 0..agents {
             cluster.add_agent(flags, listen.clone(), index, agents, &directory).await?;

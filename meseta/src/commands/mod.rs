@@ -42,6 +42,7 @@ mod task;
 mod token;
 mod top;
 mod tui;
+mod ui;
 mod version;
 mod why;
 mod zookeeper;
@@ -105,6 +106,7 @@ pub const COMMANDS: &[&Command] = &[
     &secret::COMMAND,
     &quota::COMMAND,
     &why::COMMAND,
+    &ui::COMMAND,
     &auth::COMMAND,
     &bench::COMMAND,
     &version::COMMAND,

@@ -7,6 +7,7 @@ use libactor::http::{HttpResponse, StatusCode};
 use libactor::login::{Accounts, JwtKey, LoginError, PasswordAccount};
 use libactor::security::{Exchange, HttpHead, Policy, RemoteClient};
 use libactor::{Clock, Identity};
+use master::BrowserSessions;
 use protocol::access::Level;
 use protocol::access::messages::{self, EXECUTOR, LOCAL_USER};
 
@@ -37,6 +38,8 @@ pub struct DaemonPolicy {
     requires_https: bool,
     /// Passwords and tokens.
     pub accounts: Accounts,
+    /// Sessions of the web interface. Only a master creates any.
+    pub sessions: Arc<BrowserSessions>,
     /// Verifies the tokens of executors.
     executors: Option<JwtKey>,
     clock: Clock,
@@ -84,6 +87,7 @@ impl DaemonPolicy {
             protected,
             requires_https: flags.switch("require_https"),
             accounts,
+            sessions: Arc::default(),
             executors,
             clock: Clock::real(),
             audit: OnceLock::new(),
@@ -94,6 +98,41 @@ impl DaemonPolicy {
     pub fn set_audit_log(&self, log: Arc<AuditLog>) {
         // An error means that there is one already.
         let _ = self.audit.set(log);
+    }
+
+    /// Returns the identity of an HTTP client, or the response that rejects it.
+    #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
+    fn identify(&self, request: &HttpHead<'_>, client: &RemoteClient) -> Result<Identity, HttpResponse> {
+        if self.requires_https && !client.is_encrypted && !client.is_trusted() {
+            let text = "This process only accepts encrypted connections: use https:// with the same port\n";
+            return Err(HttpResponse::text(StatusCode::FORBIDDEN, text));
+        }
+        let Some(login) = request.headers.get("authorization") else {
+            return self.without_login(request, client);
+        };
+        let login = login.to_str().unwrap_or_default();
+        if let Some(identity) = login.strip_prefix("Bearer ").and_then(|token| self.executor(token)) {
+            return Ok(identity);
+        }
+        if BrowserSessions::is_used_by(login) {
+            let reason = "The session or link has expired, or the link was used before: log in again.\n";
+            let identity = self.sessions.log_in(login, self.clock.now());
+            return identity.ok_or_else(|| HttpResponse::text(StatusCode::UNAUTHORIZED, reason));
+        }
+        let error = match self.accounts.log_in(login, client.address.ip(), self.clock.now()) {
+            Ok(identity) => return Ok(identity),
+            Err(error) => error,
+        };
+        let realm = Realm::of(request.method, request.path).unwrap_or(Realm::ReadOnly);
+        tracing::warn!(client = %client.address, %error, "login rejected");
+        Err(match &error {
+            LoginError::TooManyFailures { retry_after } => {
+                let seconds = retry_after.as_secs() + 1;
+                self.unauthorized(realm, StatusCode::TOO_MANY_REQUESTS, &error.to_string())
+                    .with_header("retry-after", &seconds.to_string())
+            }
+            _ => self.unauthorized(realm, StatusCode::UNAUTHORIZED, &error.to_string()),
+        })
     }
 
     /// Returns the identity of a client without login, or the response that requests one.
@@ -180,30 +219,13 @@ impl Policy for DaemonPolicy {
     }
 
     fn authenticate(&self, request: &HttpHead<'_>, client: &RemoteClient) -> Result<Identity, HttpResponse> {
-        if self.requires_https && !client.is_encrypted && !client.is_trusted() {
-            let text = "This process only accepts encrypted connections: use https:// with the same port\n";
-            return Err(HttpResponse::text(StatusCode::FORBIDDEN, text));
+        let mut identity = self.identify(request, client);
+        // The web interface has a login page, which the browser's own dialog would cover.
+        if let Err(response) = &mut identity
+            && request.headers.contains_key("x-requested-with")
+        {
+            response.headers.remove("www-authenticate");
         }
-        let Some(login) = request.headers.get("authorization") else {
-            return self.without_login(request, client);
-        };
-        let login = login.to_str().unwrap_or_default();
-        if let Some(identity) = login.strip_prefix("Bearer ").and_then(|token| self.executor(token)) {
-            return Ok(identity);
-        }
-        let error = match self.accounts.log_in(login, client.address.ip(), self.clock.now()) {
-            Ok(identity) => return Ok(identity),
-            Err(error) => error,
-        };
-        let realm = Realm::of(request.method, request.path).unwrap_or(Realm::ReadOnly);
-        tracing::warn!(client = %client.address, %error, "login rejected");
-        Err(match &error {
-            LoginError::TooManyFailures { retry_after } => {
-                let seconds = retry_after.as_secs() + 1;
-                self.unauthorized(realm, StatusCode::TOO_MANY_REQUESTS, &error.to_string())
-                    .with_header("retry-after", &seconds.to_string())
-            }
-            _ => self.unauthorized(realm, StatusCode::UNAUTHORIZED, &error.to_string()),
-        })
+        identity
     }
 }

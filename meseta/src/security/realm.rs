@@ -41,6 +41,10 @@ impl Realm {
                 | "favicon.ico",
                 ..,
             ] => None,
+            // These endpoints reject anonymous clients themselves. An open realm must not grant sessions for the others.
+            ["ui", "api", "login" | "link", ..] => None,
+            ["ui", "api", ..] => Some(Self::ReadOnly),
+            ["ui" | "index.html", ..] => None,
             ["api", "v1", "scheduler", ..] => Some(Self::Scheduler),
             ["api", "v1", "executor", ..] => Some(Self::Executor),
             [
@@ -79,6 +83,8 @@ mod tests {
                 "/api/v1 /master/api/v1 /teardown /weights /master/machine/down /logging/toggle /tokens",
                 "readwrite",
             ),
+            ("/index.html /ui/main.js /ui/api/login /master/ui/api/link", ""),
+            ("/ui/api/watch /ui/api/session", "readonly"),
             ("/api/v1/scheduler /master/api/v1/scheduler", "scheduler"),
             ("/api/v1/executor /slave(1)/api/v1/executor", "executor"),
         ] {

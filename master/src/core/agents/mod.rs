@@ -293,6 +293,11 @@ impl Master {
         self.agents.unreachable(&self.registry)
     }
 
+    /// Reports whether an agent has stopped responding.
+    pub fn is_unreachable(&self, id: &AgentId) -> bool {
+        self.agents.unreachable_since(&self.registry, id).is_some()
+    }
+
     /// Returns the number of agents that stopped responding.
     pub fn unreachable_agent_count(&self) -> usize {
         self.agents.unreachable_len(&self.registry)

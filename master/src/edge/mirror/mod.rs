@@ -281,6 +281,7 @@ pub(crate) fn brief_view(framework: &Framework) -> FrameworkView {
         constraints: framework.constraints.clone(),
         pid: framework.pid.clone(),
         recovered: framework.recovered,
+        wants_offers: !framework.info.roles.is_subset(&framework.suppressed),
         registered_at: framework.registered_at,
         reregistered_at: framework.reregistered_at,
         unregistered_at: framework.unregistered_at,
@@ -300,6 +301,7 @@ fn update_own_data(view: &mut FrameworkView, framework: &Framework) {
     view.constraints = framework.constraints.clone();
     view.pid = framework.pid.clone();
     view.recovered = framework.recovered;
+    view.wants_offers = !framework.info.roles.is_subset(&framework.suppressed);
     view.registered_at = framework.registered_at;
     view.reregistered_at = framework.reregistered_at;
     view.unregistered_at = framework.unregistered_at;

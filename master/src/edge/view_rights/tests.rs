@@ -10,7 +10,7 @@ use crate::edge::process_info::ProcessInfo;
 use crate::edge::test_cluster::TestCluster;
 
 /// Returns a cluster in which everything of one of two frameworks is named `hidden`.
-fn cluster() -> TestCluster {
+pub(crate) fn cluster() -> TestCluster {
     let mut cluster = TestCluster::new(1);
     for _ in 0..2 {
         cluster.add_agent("cpus:8;mem:8192;cpus(hidden-role):2;cpus(shown-role):2");
@@ -39,12 +39,12 @@ fn cluster() -> TestCluster {
     cluster
 }
 
-fn rights(json: &str) -> ViewRights {
+pub(crate) fn rights(json: &str) -> ViewRights {
     let acls: Arc<Acls> = Arc::new(json.parse().unwrap());
     ViewRights::of(&acls, &Subject::new("viewer", Some("alice"))).expect("the ACLs restrict the view")
 }
 
-const SHOWN_ONLY: &str = r#"{"permissive": false,
+pub(crate) const SHOWN_ONLY: &str = r#"{"permissive": false,
     "view_frameworks": [{"principals": {"values": ["alice"]}, "users": {"values": ["shown-user"]}}],
     "view_tasks": [{"principals": {"values": ["alice"]}, "users": {"values": ["shown-user"]}}],
     "view_executors": [{"principals": {"values": ["alice"]}, "users": {"values": ["shown-user"]}}],

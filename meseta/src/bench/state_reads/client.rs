@@ -65,6 +65,24 @@ impl BenchConnection {
         Ok(BenchResponse { first_byte, last_byte: self.clock.now().since(start), size })
     }
 
+    /// Opens the stream of the web interface, and returns it when each query has a result.
+    pub(super) fn watch(mut self, queries: &[serde_json::Value]) -> io::Result<TcpStream> {
+        let escaped: String =
+            serde_json::to_vec(queries)?.iter().map(|byte| format!("%{byte:02x}")).collect();
+        let head = format!("GET /ui/api/watch?queries={escaped} HTTP/1.1\r\nHost: bench\r\n\r\n");
+        self.stream.get_mut().write_all(head.as_bytes())?;
+        self.read_head()?;
+        let mut missing: Vec<_> = queries.iter().map(ToString::to_string).collect();
+        while !missing.is_empty() {
+            let line = self.read_line()?;
+            if line.contains(r#""value":{"error""#) {
+                return Err(io::Error::new(ErrorKind::InvalidData, line));
+            }
+            missing.retain(|query| !line.contains(query));
+        }
+        Ok(self.stream.into_inner())
+    }
+
     /// Reads the headers and returns the length of the body, or `None` if it is chunked.
     fn read_head(&mut self) -> io::Result<Option<usize>> {
         let status = self.read_line()?;

@@ -40,7 +40,8 @@ impl SimulatedCluster {
     pub(super) async fn start(size: Size) -> Result<Self, Box<dyn Error>> {
         let node =
             Node::bind(NodeConfig { delegate: Some(master::NAME.into()), ..NodeConfig::default() }).await?;
-        let start = master::Start::alone(&node, master::core::MasterConfig::default(), 1);
+        let mut start = master::Start::alone(&node, master::core::MasterConfig::default(), 1);
+        start.master.web.files = crate::web::FILES;
         let master = master::start(&node, start)?;
         master.leads().await;
         let master = master.pid();

@@ -1,6 +1,7 @@
 //! B8 and B8b: reads of a large cluster's state over HTTP, and their effect on others. The real master runs in this process
 //! with simulated agents that already have tasks. Readers run on threads of their own, over loopback.
 
+pub(super) mod browsers;
 mod client;
 mod cluster;
 

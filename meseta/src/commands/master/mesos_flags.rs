@@ -14,7 +14,6 @@ pub const MESOS: FlagGroup = FlagGroup {
         Flag::ineffective("registry_store_timeout", "A leader that loses the majority steps down by itself"),
         Flag::fixed_switch("registry_strict", false, "It must be false, as in Mesos; remove it"),
         Flag::ineffective_switch("log_auto_initialize", "An empty work directory is always initialized"),
-        Flag::ineffective("webui_dir", "There are no web pages in a directory"),
         Flag::ineffective("authentication_v0_timeout", "Clients are not authenticated"),
         Flag::ineffective_switch("publish_per_framework_metrics", "The metrics have a fixed set of names"),
         Flag::unsupported("master_contender", &[], NO_MODULES),

@@ -90,13 +90,14 @@ async fn run(
     let membership = Membership::from_flags(&flags, listen.advertise_port.unwrap_or(listen.port))?;
     mesos_flags::reject_unsupported(&flags, &membership)?;
     let tick = config::raft_tick(&flags)?;
-    let master = daemon::master_start(&flags, "master", config::master_config(&flags)?);
+    let mut master = daemon::master_start(&flags, "master", config::master_config(&flags)?);
     let work_dir = WorkDir::lock(Path::new(flags.required("work_dir")?), "master")?;
     let log = daemon::start_log(&flags, "master", "INFO")?;
     survived.handle(&log);
     runtime::raise_open_file_limit();
     membership.choose_advertised_ip(&mut listen).await?;
     let (policy, join_token) = (listen.policy.clone(), listen.join_token.take());
+    master.web = crate::web::settings(&flags, policy.as_deref(), Some(work_dir.path()));
     let node = listen.bind(master::NAME).await?;
     daemon::adjust_log_over_http(&node, log);
     let admission = tokio::select! {

@@ -1,0 +1,237 @@
+//! `GET /ui/api/watch?queries=[...]`: the results of queries and their changes, as one line of JSON each.
+//!
+//! ```json
+//! {"query":{"view":"summary"},"value":{"tasks":{"running":7}}}
+//! {"query":{"view":"summary"},"patch":[[["tasks","running"],8]]}
+//! ```
+//!
+//! Readers with the same query and permissions share a topic, whose task computes and encodes each result once. Updates of all
+//! topics take turns, with pauses in proportion to their work: many different queries slow down pages, not the master.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use libactor::http::{self, HttpRequest, HttpResponse, StatusCode, StreamSender};
+use libactor::sync::lock;
+use protocol::access::Subject;
+use serde_json::Value;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use super::history::CapacityHistory;
+use super::query::failure;
+use super::sessions::GrantKind;
+use super::source::ResultSource;
+use super::timeline::Timeline;
+use super::{on_other_thread, patch};
+use crate::edge::Api;
+use crate::edge::masters::only_get;
+
+/// Path of the endpoint.
+pub(crate) const PATH: &str = "/ui/api/watch";
+
+const MAX_STREAMS: usize = 2048;
+const MAX_TOPICS: usize = 2048;
+/// Maximum number of queries in a stream, and their size in bytes.
+const MAX_QUERIES: usize = 24;
+const MAX_QUERIES_BYTES: usize = 16 << 10;
+/// Time between empty lines, by which a browser detects a lost connection. Sessions are checked as often.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// Pause after an update, as a multiple of its duration: updates use a tenth of one CPU.
+const PAUSE_FACTOR: u32 = 9;
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+/// State of the web interface during a term.
+#[derive(Debug)]
+pub(crate) struct LivePages {
+    pub(crate) timeline: Mutex<Timeline>,
+    pub(super) history: Mutex<CapacityHistory>,
+    topics: Mutex<BTreeMap<TopicKey, Topic>>,
+    streams: Arc<Semaphore>,
+    /// Held during an update and the pause after it.
+    turn: tokio::sync::Mutex<()>,
+    closed: watch::Sender<bool>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TopicKey {
+    /// The query as JSON.
+    query: String,
+    audience: Option<Subject>,
+}
+
+#[derive(Debug)]
+struct Topic {
+    readers: Vec<Arc<StreamSender>>,
+    /// Line with the last result, for new readers.
+    current: Option<Bytes>,
+}
+
+impl LivePages {
+    pub(crate) fn new() -> Self {
+        Self {
+            timeline: Mutex::default(),
+            history: Mutex::default(),
+            topics: Mutex::default(),
+            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
+            turn: tokio::sync::Mutex::default(),
+            closed: watch::Sender::new(false),
+        }
+    }
+
+    /// Ends all streams and tasks at the end of the term.
+    pub(crate) fn close(&self) {
+        self.closed.send_replace(true);
+    }
+
+    /// Waits for some time. Returns false as soon as the term has ended.
+    pub(super) async fn pause(&self, api: &Api, duration: Duration) -> bool {
+        let mut closed = self.closed.subscribe();
+        tokio::select! {
+            biased;
+            _ = closed.wait_for(|closed| *closed) => false,
+            () = api.node.clock().sleep(duration) => true,
+        }
+    }
+
+    /// Reports whether a topic has readers, and removes it otherwise.
+    fn retain(&self, key: &TopicKey) -> bool {
+        let mut topics = lock(&self.topics);
+        let Some(topic) = topics.get_mut(key) else { return false };
+        topic.readers.retain(|reader| !reader.is_closed());
+        let is_read = !topic.readers.is_empty();
+        if !is_read {
+            topics.remove(key);
+        }
+        is_read
+    }
+
+    /// Sends a result, or its difference from the previous one if that is shorter.
+    fn publish(&self, key: &TopicKey, previous: Option<&Value>, result: &Value) {
+        if previous == Some(result) {
+            return;
+        }
+        let whole = line(&key.query, "value", result);
+        let patch =
+            previous.map(|previous| line(&key.query, "patch", &patch::between(previous, result).into()));
+        let sent = patch.filter(|patch| patch.len() < whole.len()).unwrap_or_else(|| whole.clone());
+        if let Some(topic) = lock(&self.topics).get_mut(key) {
+            topic.readers.retain(|reader| reader.send(sent.clone()).is_ok());
+            topic.current = Some(whole);
+        }
+    }
+}
+
+fn line(query: &str, field: &str, value: &Value) -> Bytes {
+    format!("{{\"query\":{query},\"{field}\":{value}}}\n").into()
+}
+
+/// Handles requests to [`PATH`].
+pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
+    if let Some(rejection) = only_get(&request) {
+        return rejection;
+    }
+    let queries = request.query.get("queries").filter(|text| text.len() <= MAX_QUERIES_BYTES);
+    let queries = queries.and_then(|text| serde_json::from_str::<Vec<Value>>(text).ok());
+    let Some(queries) = queries.filter(|queries| queries.len() <= MAX_QUERIES) else {
+        return HttpResponse::bad_request(format!(
+            "Expecting 'queries': a JSON array with at most {MAX_QUERIES} objects and {MAX_QUERIES_BYTES} bytes"
+        ));
+    };
+    let Ok(permit) = api.live.streams.clone().try_acquire_owned() else {
+        return HttpResponse::text(StatusCode::SERVICE_UNAVAILABLE, "Too many browsers are connected");
+    };
+    let (sender, body) = http::stream(api.node.http_limits().stream());
+    let sender = Arc::new(sender);
+    for query in &queries {
+        let subscribed = ResultSource::new(&api, &request, query)
+            .and_then(|source| subscribe(&api, query.to_string(), source, &sender));
+        if let Err(failure) = subscribed
+            && sender.send(line(&query.to_string(), "value", &failure)).is_err()
+        {
+            break;
+        }
+    }
+    let session = request.header("authorization").filter(|login| GrantKind::of(login).is_some());
+    tokio::spawn(supervise(api, sender, session.map(str::to_owned), permit));
+    HttpResponse::of(StatusCode::OK, "application/x-ndjson", body)
+        .with_header("cache-control", "no-store")
+        // Otherwise nginx collects the lines.
+        .with_header("x-accel-buffering", "no")
+}
+
+fn subscribe(
+    api: &Arc<Api>,
+    query: String,
+    source: ResultSource,
+    reader: &Arc<StreamSender>,
+) -> Result<(), Value> {
+    let mut topics = lock(&api.live.topics);
+    let is_full = topics.len() >= MAX_TOPICS;
+    match topics.entry(TopicKey { query, audience: source.audience() }) {
+        Entry::Occupied(entry) => {
+            let topic = entry.into_mut();
+            if topic.current.clone().is_none_or(|current| reader.send(current).is_ok()) {
+                topic.readers.push(reader.clone());
+            }
+        }
+        Entry::Vacant(_) if is_full => return Err(failure(503, "Too many pages are open; try again later")),
+        Entry::Vacant(entry) => {
+            tokio::spawn(update(api.clone(), entry.key().clone(), source));
+            entry.insert(Topic { readers: vec![reader.clone()], current: None });
+        }
+    }
+    Ok(())
+}
+
+/// Sends heartbeats, and ends a stream with its term or session.
+async fn supervise(
+    api: Arc<Api>,
+    stream: Arc<StreamSender>,
+    session: Option<String>,
+    _permit: OwnedSemaphorePermit,
+) {
+    let is_logged_in = || match (&api.web.sessions, &session) {
+        (Some(sessions), Some(session)) => sessions.log_in(session, api.node.clock().now()).is_some(),
+        _ => true,
+    };
+    loop {
+        let leads = tokio::select! {
+            leads = api.live.pause(&api, HEARTBEAT) => leads,
+            () = stream.closed() => return,
+        };
+        if !leads || !is_logged_in() || stream.send(Bytes::from_static(b"\n")).is_err() {
+            return stream.finish(None);
+        }
+    }
+}
+
+/// Updates a topic while it has readers.
+async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
+    let (live, clock) = (&api.live, api.node.clock());
+    let (mut previous, mut published) = (None, None);
+    while live.retain(&key) {
+        if published.is_none() || published != source.version(&api) {
+            // A person waits for the first result, and a slow agent must not delay other pages.
+            let takes_turn = previous.is_some() && !source.is_relayed();
+            let turn = if takes_turn { Some(live.turn.lock().await) } else { None };
+            let (start, version) = (clock.now(), source.version(&api));
+            if let Some(result) = source.read(&api).await {
+                let (api, key) = (api.clone(), key.clone());
+                let publish = move || {
+                    api.live.publish(&key, previous.as_ref(), &result);
+                    result
+                };
+                (previous, published) = (on_other_thread(publish).await, version);
+            }
+            if turn.is_some() {
+                live.pause(&api, (clock.now().since(start) * PAUSE_FACTOR).min(MAX_PAUSE)).await;
+            }
+        }
+        if !live.pause(&api, source.interval).await {
+            return;
+        }
+    }
+}

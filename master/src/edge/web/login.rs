@@ -1,0 +1,92 @@
+//! Endpoints for the login of browsers. The policy of the node has checked the header `Authorization` before.
+
+use libactor::http::{HttpRequest, HttpResponse, StatusCode};
+use protocol::access::{Action, ActionKind, decide};
+use serde_json::json;
+
+use super::seconds;
+use super::sessions::{GrantKind, TICKET_LIFETIME};
+use crate::edge::Api;
+use crate::edge::access::subject;
+use crate::edge::masters::{only_get, only_post};
+
+type LoginHandler = fn(&Api, &HttpRequest) -> HttpResponse;
+
+/// Paths with their handlers and help texts.
+pub(crate) const ROUTES: [(&str, LoginHandler, &str); 4] = [
+    ("/ui/api/session", session, "the login of the client, and its permissions"),
+    ("/ui/api/login", log_in, "exchanges a login for the session of a browser"),
+    ("/ui/api/logout", log_out, "ends the session of a browser"),
+    ("/ui/api/link", link, "creates a link to the web interface that logs in once"),
+];
+
+/// Maximum size of a request body, in bytes. The endpoints have no parameters.
+const MAX_BODY_BYTES: usize = 16;
+
+fn session(api: &Api, request: &HttpRequest) -> HttpResponse {
+    let subject = subject(request);
+    // ACLs can permit an action for some objects only. The page offers it then, and the master decides about each request.
+    let may_try = |kind: &&ActionKind| match kind.objects() {
+        Some("agents" | "machines") => decide(&api.acls, &subject, &Action::all(**kind)).allowed,
+        _ => subject.level >= kind.level(),
+    };
+    let actions: Vec<_> = ActionKind::ALL.iter().filter(may_try).map(|kind| kind.name()).collect();
+    only_get(request).unwrap_or_else(|| {
+        HttpResponse::json(&json!({
+            "principal": request.identity.principal(),
+            "role": request.identity.role(),
+            "actions": actions,
+            "insecure": api.web.sessions.is_none(),
+            "version": api.process_info.version.meseta_version,
+            "now": seconds(api.node.clock().now().as_nanos()),
+        }))
+    })
+}
+
+fn log_in(api: &Api, request: &HttpRequest) -> HttpResponse {
+    grant(api, request, GrantKind::Session, |secret| json!({ "session": secret }))
+}
+
+fn link(api: &Api, request: &HttpRequest) -> HttpResponse {
+    api.gate.redirect(request).unwrap_or_else(|| {
+        grant(api, request, GrantKind::Ticket, |secret| {
+            let needs_tls = api.process_info.flags.get("require_https").is_some_and(|value| value == "true");
+            let scheme = if needs_tls { "https" } else { "http" };
+            let host = request.header("host").map_or_else(|| api.node.address().to_string(), str::to_owned);
+            let lifetime = secret.is_some().then_some(TICKET_LIFETIME.as_secs());
+            let page = secret.map(|secret| format!("#/?ticket={secret}")).unwrap_or_default();
+            json!({ "url": format!("{scheme}://{host}/{page}"), "lifetime_secs": lifetime })
+        })
+    })
+}
+
+/// Responds with a new secret. An open cluster needs none.
+fn grant(
+    api: &Api,
+    request: &HttpRequest,
+    kind: GrantKind,
+    body: impl FnOnce(Option<String>) -> serde_json::Value,
+) -> HttpResponse {
+    if let Some(rejection) = only_post(request, MAX_BODY_BYTES) {
+        return rejection;
+    }
+    let used = request.header("authorization").and_then(GrantKind::of);
+    if used == Some(GrantKind::Session) || used == Some(kind) {
+        let reason = "A session or link cannot be extended: log in with a token or a password";
+        return HttpResponse::text(StatusCode::FORBIDDEN, reason);
+    }
+    let Some(sessions) = &api.web.sessions else { return HttpResponse::json(&body(None)) };
+    match sessions.grant(kind, &request.identity, api.node.clock().now()) {
+        Some(secret) => HttpResponse::json(&body(Some(secret))).with_header("cache-control", "no-store"),
+        None => HttpResponse::text(StatusCode::SERVICE_UNAVAILABLE, "Too many sessions; try again later"),
+    }
+}
+
+fn log_out(api: &Api, request: &HttpRequest) -> HttpResponse {
+    only_post(request, MAX_BODY_BYTES).unwrap_or_else(|| {
+        if let (Some(sessions), Some(authorization)) = (&api.web.sessions, request.header("authorization")) {
+            sessions.log_out(authorization);
+        }
+        HttpResponse::empty(StatusCode::OK)
+    })
+}

@@ -1,0 +1,59 @@
+//! The web interface: its files, the logins of browsers, and the stream that keeps its pages current. Not in Mesos.
+//!
+//! A browser never loads the state of the cluster. It names what it shows, such as '50 failed tasks, the newest first', and
+//! receives the result and then its changes. The cost of a page is therefore independent of the number of its readers.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`assets`] | serves the files of `web/` |
+//! | [`sessions`], [`login`] | sessions of browsers and links that work once, and their endpoints |
+//! | [`query`], [`views`] | queries, and their results for a snapshot |
+//! | [`source`], [`audit`] | obtain the result of a query |
+//! | [`live`], [`patch`] | send results and their changes |
+//! | [`timeline`], [`history`] | recent events, and the main figures of the last hour |
+
+pub(super) mod assets;
+mod audit;
+pub(crate) mod history;
+pub(super) mod live;
+pub(super) mod login;
+mod patch;
+mod query;
+mod sessions;
+mod source;
+#[cfg(test)]
+mod tests;
+pub(crate) mod timeline;
+mod views;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+pub use assets::WebFile;
+pub use sessions::BrowserSessions;
+
+/// Settings of the web interface. The default has no files, so that only the endpoints are served.
+#[derive(Clone, Debug, Default)]
+pub struct WebSettings {
+    /// Files that are a part of the program.
+    pub files: &'static [WebFile],
+    /// Directory that replaces these files: `--webui_dir`.
+    pub directory: Option<PathBuf>,
+    /// Path of the audit log, if there is one.
+    pub audit_log: Option<PathBuf>,
+    /// Sessions of browsers, which the policy of the node must accept. Absent if the cluster is open to everyone.
+    pub sessions: Option<Arc<BrowserSessions>>,
+}
+
+/// Threads that compute results for which a browser waits.
+static READERS: libactor::http::Readers = libactor::http::Readers::new(3);
+
+/// Runs a function on one of [`READERS`]. Returns `None` if the runtime shuts down.
+async fn on_other_thread<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    READERS.read(usize::MAX, read).await
+}
+
+/// Returns seconds since 1970, with milliseconds.
+fn seconds(nanos: u64) -> f64 {
+    (nanos / 1_000_000) as f64 / 1000.0
+}

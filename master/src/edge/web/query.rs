@@ -1,0 +1,169 @@
+//! Queries of browsers, and the search, order and paging that all lists share.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use protocol::{AgentId, FrameworkId, Role};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+const DEFAULT_ROWS: usize = 50;
+/// Maximum number of rows in a result.
+const MAX_ROWS: usize = 1000;
+/// Maximum number of words in a search. Each is compared with all rows.
+const MAX_WORDS: usize = 8;
+
+/// A request for a part of the state. Filters that are absent match everything.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WebQuery {
+    pub(super) view: ViewName,
+    /// ID of a task.
+    pub(super) task: Option<String>,
+    pub(super) agent: Option<AgentId>,
+    pub(super) framework: Option<FrameworkId>,
+    /// A role with its descendants.
+    pub(super) role: Option<Role>,
+    /// Name of a job.
+    pub(super) job: Option<String>,
+    /// A name of the `counts` in the result.
+    pub(super) state: Option<String>,
+    /// Words that a row must all contain, in any case.
+    #[serde(default)]
+    pub(super) search: String,
+    /// Name of a column, after `-` for descending order.
+    #[serde(default)]
+    sort: String,
+    #[serde(default)]
+    offset: usize,
+    limit: Option<usize>,
+    /// Path and parameters for [`ViewName::Endpoint`].
+    #[serde(default)]
+    pub(super) path: String,
+    #[serde(default)]
+    pub(super) parameters: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ViewName {
+    History,
+    Audit,
+    /// The response of another endpoint of the master.
+    Endpoint,
+    #[serde(untagged)]
+    State(StateView),
+}
+
+/// Views that are computed from a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum StateView {
+    Summary,
+    Tasks,
+    Task,
+    /// Resources of the selected tasks over the last hour.
+    Allocation,
+    Agents,
+    AgentMap,
+    Agent,
+    Frameworks,
+    Framework,
+    Roles,
+    Offers,
+    Events,
+}
+
+/// Value of the column by which a list is sorted.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SortKey<'a> {
+    Number(u64),
+    Text(&'a str),
+}
+
+impl WebQuery {
+    /// Returns the reason why the query exceeds a limit.
+    pub(super) fn exceeded_limit(&self) -> Option<String> {
+        if self.search.split_whitespace().count() > MAX_WORDS {
+            return Some(format!("A search can have at most {MAX_WORDS} words"));
+        }
+        let is_valid = self.limit.is_none_or(|limit| (1..=MAX_ROWS).contains(&limit));
+        (!is_valid).then(|| format!("A page can have 1 to {MAX_ROWS} rows"))
+    }
+
+    pub(super) fn column(&self) -> &str {
+        self.sort.trim_start_matches('-')
+    }
+
+    /// Reports whether each word of the search is in one of the texts.
+    pub(super) fn finds<'a>(&self, texts: impl IntoIterator<Item = &'a str> + Clone) -> bool {
+        self.search.split_whitespace().all(|word| {
+            let is_word = |part: &[u8]| part.eq_ignore_ascii_case(word.as_bytes());
+            texts.clone().into_iter().any(|text| text.as_bytes().windows(word.len()).any(is_word))
+        })
+    }
+
+    /// Returns the requested page of rows, each given with its state and key, and the number of rows in each state. Only
+    /// the page itself is sorted, so that the time is linear in the number of rows.
+    pub(super) fn page<'a, T>(
+        &self,
+        rows: impl Iterator<Item = (&'static str, SortKey<'a>, T)>,
+        json: impl Fn(&T) -> Value,
+    ) -> Value {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut selected = Vec::new();
+        for (state, key, row) in rows {
+            *counts.entry(state).or_default() += 1;
+            if self.state.as_ref().is_none_or(|wanted| wanted == state) {
+                selected.push((key, selected.len(), row));
+            }
+        }
+        let descends = self.sort.starts_with('-');
+        let order = |one: &(SortKey<'_>, usize, T), other: &(SortKey<'_>, usize, T)| {
+            let order = compare(one.0, other.0).then(one.1.cmp(&other.1));
+            if descends { order.reverse() } else { order }
+        };
+        let (total, limit) = (selected.len(), self.limit.unwrap_or(DEFAULT_ROWS));
+        // A list can shrink while its last page is shown.
+        let offset = self.offset.min(total.saturating_sub(1) / limit * limit);
+        if offset + limit < total {
+            selected.select_nth_unstable_by(offset + limit, order);
+            selected.truncate(offset + limit);
+        }
+        if offset > 0 {
+            selected.select_nth_unstable_by(offset, order);
+        }
+        selected[offset..].sort_unstable_by(order);
+        let rows: Vec<_> = selected[offset..].iter().map(|(_, _, row)| json(row)).collect();
+        json!({ "total": total, "offset": offset, "counts": counts, "rows": Value::from(rows) })
+    }
+}
+
+/// Reports whether a value passes an optional filter.
+pub(super) fn passes<T: PartialEq>(filter: &Option<T>, value: &T) -> bool {
+    filter.as_ref().is_none_or(|wanted| wanted == value)
+}
+
+fn compare(one: SortKey<'_>, other: SortKey<'_>) -> Ordering {
+    /// Splits a text into numbers and other bytes, so that `node9` comes before `node10`.
+    fn parts(text: &str) -> impl Iterator<Item = (u8, usize, &[u8])> {
+        text.as_bytes().chunk_by(|one, next| one.is_ascii_digit() && next.is_ascii_digit()).map(|part| {
+            match part[0].is_ascii_digit() {
+                true => (b'0', part.len(), part),
+                false => (part[0].to_ascii_lowercase(), 0, &part[..0]),
+            }
+        })
+    }
+    match (one, other) {
+        (SortKey::Number(one), SortKey::Number(other)) => one.cmp(&other),
+        (SortKey::Text(one), SortKey::Text(other)) if one == other => Ordering::Equal,
+        (SortKey::Text(one), SortKey::Text(other)) => parts(one).cmp(parts(other)),
+        (SortKey::Number(_), SortKey::Text(_)) => Ordering::Less,
+        (SortKey::Text(_), SortKey::Number(_)) => Ordering::Greater,
+    }
+}
+
+/// Returns the result of a query that has failed.
+pub(super) fn failure(status: u16, reason: &str) -> Value {
+    json!({ "error": reason, "status": status })
+}

@@ -1,0 +1,135 @@
+//! Obtains the result of a query, with the permissions of its reader.
+
+use std::time::Duration;
+
+use libactor::http::{HeaderMap, HttpBody, HttpRequest};
+use libactor::sync::lock;
+use protocol::access::{Level, Requirement, Subject};
+use serde_json::{Value, json};
+
+use super::query::{ViewName, WebQuery, failure};
+use super::{audit, history, on_other_thread, views};
+use crate::edge::Api;
+use crate::edge::access::subject;
+use crate::edge::view_rights::ViewRights;
+
+/// Minimum time between two results of a query.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Endpoints that browsers can watch, with the seconds between two requests. None of them changes anything.
+const ENDPOINTS: [(&str, u64); 7] = [
+    ("/flags", 10),
+    ("/masters/status", 2),
+    ("/maintenance/schedule", 1),
+    ("/maintenance/status", 1),
+    ("/jobs/list", 1),
+    ("/jobs/status", 1),
+    // The machine itself answers this one.
+    ("/explain", 5),
+];
+
+/// Further endpoints, which an agent answers. The result for a file is its size, so that a browser reads only new output.
+const RELAYED_ENDPOINTS: [(&str, u64); 3] =
+    [("/agents/usage", 2), ("/sandbox/browse", 3), ("/sandbox/read", 1)];
+
+/// A query with the request of a reader.
+#[derive(Debug)]
+pub(super) struct ResultSource {
+    query: WebQuery,
+    request: HttpRequest,
+    rights: Option<ViewRights>,
+    pub(super) interval: Duration,
+}
+
+impl ResultSource {
+    /// Checks a query.
+    ///
+    /// # Errors
+    /// The result that reports why the query is invalid or not permitted.
+    pub(super) fn new(api: &Api, request: &HttpRequest, query: &Value) -> Result<Self, Value> {
+        let query: WebQuery = serde_json::from_value(query.clone())
+            .map_err(|error| failure(400, &format!("Invalid query: {error}")))?;
+        if let Some(reason) = query.exceeded_limit() {
+            return Err(failure(400, &reason));
+        }
+        let (requirement, interval) = match query.view {
+            ViewName::State(_) => (Requirement::Nothing, INTERVAL),
+            ViewName::History => (Requirement::endpoint("/metrics/snapshot"), history::INTERVAL / 2),
+            ViewName::Audit => (Requirement::Level(Level::Admin), 2 * INTERVAL),
+            ViewName::Endpoint => {
+                match ENDPOINTS.iter().chain(&RELAYED_ENDPOINTS).find(|(path, _)| *path == query.path) {
+                    Some((_, seconds)) => (Requirement::Nothing, Duration::from_secs(*seconds)),
+                    None => return Err(failure(400, "This endpoint cannot be watched")),
+                }
+            }
+        };
+        let subject = subject(request);
+        requirement.check(&api.acls, &subject).map_err(|reason| failure(403, &reason))?;
+        let request = HttpRequest {
+            target: query.path.clone(),
+            query: query.parameters.clone(),
+            headers: HeaderMap::new(),
+            body: bytes::Bytes::new(),
+            ..request.clone()
+        };
+        Ok(Self { query, request, rights: ViewRights::of(&api.acls, &subject), interval })
+    }
+
+    /// Returns the reader, unless all readers get the same result.
+    pub(super) fn audience(&self) -> Option<Subject> {
+        (self.rights.is_some() || self.query.view == ViewName::Endpoint).then(|| subject(&self.request))
+    }
+
+    /// Reports whether the time for a result is that of the network, and no work of this master.
+    pub(super) fn is_relayed(&self) -> bool {
+        self.query.view == ViewName::Endpoint
+            && RELAYED_ENDPOINTS.iter().any(|(path, _)| *path == self.query.path)
+    }
+
+    /// Returns a number that changes whenever the result does, if there is one.
+    pub(super) fn version(&self, api: &Api) -> Option<u64> {
+        matches!(self.query.view, ViewName::State(_)).then(|| lock(&api.live.timeline).version)
+    }
+
+    /// Returns the current result, or `None` if the master is stopping or overloaded.
+    pub(super) async fn read(&self, api: &Api) -> Option<Value> {
+        let query = self.query.clone();
+        match query.view {
+            ViewName::State(view) => {
+                let (snapshot, rights) = (api.view.snapshot().await?, self.rights.clone());
+                let timeline = lock(&api.live.timeline).clone();
+                on_other_thread(move || views::result(view, &query, snapshot, &timeline, rights.as_ref()))
+                    .await
+            }
+            ViewName::History => Some(lock(&api.live.history).json()),
+            ViewName::Audit => {
+                let Some(path) = api.web.audit_log.clone() else {
+                    return Some(failure(
+                        404,
+                        "Clusters with --insecure and 'meseta local' have no audit log.",
+                    ));
+                };
+                let page = on_other_thread(move || audit::read(&path, &query)).await?;
+                Some(
+                    page.unwrap_or_else(|error| failure(500, &format!("Cannot read the audit log: {error}"))),
+                )
+            }
+            ViewName::Endpoint => {
+                let response = api.node.serve_http(self.request.clone()).await;
+                let HttpBody::Full(body) = response.body else {
+                    return Some(failure(500, "The response of this endpoint is a stream"));
+                };
+                if !response.status.is_success() {
+                    return Some(failure(response.status.as_u16(), String::from_utf8_lossy(&body).trim()));
+                }
+                if let Some(size) = response.headers.get("x-file-size") {
+                    return Some(
+                        json!({ "size": size.to_str().ok().and_then(|size| size.parse::<u64>().ok()) }),
+                    );
+                }
+                let value = super::READERS.read(body.len(), move || serde_json::from_slice(&body)).await?;
+                Some(value.unwrap_or_else(|error| failure(500, &format!("Invalid response: {error}"))))
+            }
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Views of agents.
+
+use std::collections::HashMap;
+
+use protocol::{AgentId, AgentInfo};
+use serde_json::{Value, json};
+
+use super::Selection;
+use super::amounts::{Capacity, MainAmounts};
+use crate::edge::snapshot::AgentView;
+use crate::edge::web::query::{SortKey, passes};
+use crate::edge::web::seconds;
+use crate::edge::web::timeline::agent_state;
+
+/// An agent in any state.
+pub(super) struct ListedAgent<'a> {
+    id: &'a AgentId,
+    pub(super) state: &'static str,
+    info: Option<&'a AgentInfo>,
+    /// Present if the agent is registered.
+    view: Option<&'a AgentView>,
+}
+
+impl<'a> ListedAgent<'a> {
+    fn host(&self) -> &'a str {
+        self.info.map_or(self.id.as_str(), |info| &info.hostname)
+    }
+
+    fn capacity(&self) -> Capacity {
+        self.view.map(Capacity::of_agent).unwrap_or_default()
+    }
+
+    fn attributes(&self) -> String {
+        self.info.map(|info| info.attributes.to_string()).unwrap_or_default()
+    }
+
+    fn row(&self, tasks: &HashMap<&AgentId, u64>) -> Value {
+        json!({
+            "id": self.id,
+            "host": self.host(),
+            "state": self.state,
+            "deactivated": self.view.is_some_and(|view| view.deactivated),
+            "capacity": self.capacity(),
+            "attributes": self.attributes(),
+            "tasks": tasks.get(self.id).unwrap_or(&0),
+        })
+    }
+}
+
+impl Selection<'_> {
+    /// Returns the registered, recovered and unreachable agents that pass the filters.
+    pub(super) fn agents(&self) -> impl Iterator<Item = ListedAgent<'_>> {
+        let Self { query, snapshot, timeline } = *self;
+        let registered = snapshot.agents.values().map(|view| {
+            let state = agent_state(view.connected, view.deactivated, view.draining.as_ref());
+            ListedAgent { id: &view.id, state, info: Some(&view.info), view: Some(view) }
+        });
+        let recovered = snapshot.recovered_agents.iter().filter_map(|info| {
+            Some(ListedAgent { id: info.id.as_ref()?, state: "recovered", info: Some(info), view: None })
+        });
+        let unreachable = timeline.agents.iter().filter_map(|(id, known)| {
+            let agent = ListedAgent { id, state: known.state, info: known.info.as_deref(), view: None };
+            (known.state == "unreachable" && snapshot.agents.get(id).is_none()).then_some(agent)
+        });
+        registered.chain(recovered).chain(unreachable).filter(|agent| {
+            passes(&query.agent, agent.id)
+                && (query.search.is_empty()
+                    || query.finds([agent.host(), agent.id.as_str(), &agent.attributes()]))
+        })
+    }
+
+    fn tasks_by_agent(&self) -> HashMap<&AgentId, u64> {
+        let mut counts = HashMap::new();
+        for (_, view) in self.tasks().filter(|(_, view)| view.holds()) {
+            *counts.entry(&view.task.agent_id).or_default() += 1;
+        }
+        counts
+    }
+
+    fn agent_page(&self, tasks: &HashMap<&AgentId, u64>, json: impl Fn(&ListedAgent<'_>) -> Value) -> Value {
+        let column = self.query.column();
+        let rows = self.agents().map(|agent| {
+            let key = match (column, MainAmounts::index(column)) {
+                (_, Some(index)) => {
+                    SortKey::Number(agent.capacity().percent(index).map_or(0, |used| used.saturating_add(1)))
+                }
+                ("state", _) => SortKey::Text(agent.state),
+                ("tasks", _) => SortKey::Number(tasks.get(agent.id).copied().unwrap_or(0)),
+                _ => SortKey::Text(agent.host()),
+            };
+            (agent.state, key, agent)
+        });
+        self.query.page(rows, json)
+    }
+
+    pub(super) fn agent_list(&self) -> Value {
+        let tasks = self.tasks_by_agent();
+        self.agent_page(&tasks, |agent| agent.row(&tasks))
+    }
+
+    /// Returns short rows, of which a page shows many: ID, host, state, and the used percentages.
+    pub(super) fn agent_map(&self) -> Value {
+        self.agent_page(&HashMap::new(), |agent| {
+            let capacity = agent.capacity();
+            let used = [0, 1, 2, 3].map(|index| capacity.percent(index));
+            json!([agent.id, agent.host(), agent.state, used])
+        })
+    }
+
+    pub(super) fn agent(&self) -> Option<Value> {
+        let agent = self.agents().next()?;
+        let mut row = agent.row(&self.tasks_by_agent());
+        if let Some(view) = agent.view {
+            row["address"] = view.pid.address().to_string().into();
+            row["ip"] = view.pid.address().ip().to_string().into();
+            row["version"] = view.version.as_str().into();
+            row["domain"] = json!(view.info.domain);
+            row["registered_at"] = seconds(view.registered_at.as_nanos()).into();
+            row["resources"] = view.info.resources.iter().map(ToString::to_string).collect();
+        }
+        Some(row)
+    }
+}

@@ -1,0 +1,147 @@
+//! Views of tasks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::{Task, TaskState, TaskStatus};
+use serde_json::{Value, json};
+
+use super::amounts::MainAmounts;
+use super::{Selection, labels};
+use crate::edge::snapshot::{FrameworkView, TaskView};
+use crate::edge::v0;
+use crate::edge::web::history::{INTERVAL, PERIOD};
+use crate::edge::web::query::{SortKey, passes};
+use crate::edge::web::seconds;
+use crate::edge::web::timeline::shorten;
+
+/// Label with the name of a task's job.
+const JOB_LABEL: &str = "meseta.job";
+
+/// Returns the filter that selects a state.
+pub(super) fn group(state: TaskState) -> &'static str {
+    match state {
+        TaskState::Staging | TaskState::Starting => "starting",
+        TaskState::Running | TaskState::Killing => "running",
+        TaskState::Finished => "finished",
+        TaskState::Killed => "killed",
+        TaskState::Unreachable => "unreachable",
+        _ => "failed",
+    }
+}
+
+fn job(task: &Task) -> Option<&str> {
+    task.labels.iter().find(|label| label.key == JOB_LABEL)?.value.as_deref()
+}
+
+fn nanos(status: Option<&TaskStatus>) -> Option<u64> {
+    Some(status?.timestamp?.0)
+}
+
+impl Selection<'_> {
+    /// Returns the tasks that pass the filters.
+    pub(super) fn tasks(&self) -> impl Iterator<Item = (&FrameworkView, &TaskView)> {
+        let query = self.query;
+        let frameworks = self.snapshot.all_frameworks().filter(|view| passes(&query.framework, &view.id));
+        let all = frameworks.flat_map(|owner| v0::tasks::all_tasks(owner).map(move |view| (&**owner, view)));
+        all.filter(|(_, TaskView { task, role })| {
+            passes(&query.agent, &task.agent_id)
+                && passes(&query.task.as_deref(), &task.task_id.as_str())
+                && query.role.as_ref().is_none_or(|wanted| role.is_in(wanted))
+                && (query.job.is_none() || query.job.as_deref() == job(task))
+        })
+    }
+
+    pub(super) fn task_list(&self) -> Value {
+        let (query, column) = (self.query, self.query.column());
+        let found = self.tasks().filter(|(framework, TaskView { task, role })| {
+            query.search.is_empty() || {
+                let (id, host) = (task.task_id.as_str(), self.host(&task.agent_id));
+                let texts = [id, &task.name, host, &framework.info.name, role.as_str(), task.state.name()];
+                query.finds(
+                    texts.into_iter().chain(task.labels.iter().filter_map(|label| label.value.as_deref())),
+                )
+            }
+        });
+        let rows = found.map(|(framework, view)| {
+            let task = &view.task;
+            let key = match column {
+                "name" => SortKey::Text(&task.name),
+                "state" => SortKey::Text(task.state.name()),
+                "host" => SortKey::Text(self.host(&task.agent_id)),
+                "framework" => SortKey::Text(&framework.info.name),
+                "cpus" | "mem" | "disk" | "gpus" => SortKey::Number(task.resources.scalar(column).millis()),
+                // A task without a status has just been launched.
+                "started_at" => SortKey::Number(nanos(task.statuses.first()).unwrap_or(u64::MAX)),
+                _ => SortKey::Number(nanos(task.statuses.last()).unwrap_or(u64::MAX)),
+            };
+            (group(task.state), key, (framework, view))
+        });
+        query.page(rows, |(framework, view)| self.task_row(framework, view))
+    }
+
+    fn task_row(&self, framework: &FrameworkView, view: &TaskView) -> Value {
+        let (task, last) = (&view.task, view.task.statuses.last());
+        json!({
+            "id": task.task_id,
+            "name": shorten(&task.name),
+            "state": task.state.name(),
+            "ended": task.state.is_terminal(),
+            "healthy": last.and_then(|status| status.healthy),
+            "message": last.and_then(|status| status.message.as_deref()).map(shorten),
+            "framework_id": framework.id,
+            "framework": shorten(&framework.info.name),
+            "job": job(task).map(shorten),
+            "agent_id": task.agent_id,
+            "host": self.host(&task.agent_id),
+            "amounts": MainAmounts::of(&task.resources),
+            "started_at": nanos(task.statuses.first()).map(seconds),
+            "updated_at": nanos(last).map(seconds),
+        })
+    }
+
+    pub(super) fn task(&self) -> Option<Value> {
+        let (framework, view) = self.tasks().next()?;
+        let task = &view.task;
+        let status = |status: &TaskStatus| {
+            json!({
+                "at": nanos(Some(status)).map(seconds),
+                "state": status.state.name(),
+                "message": status.message,
+                "reason": status.reason.map(|reason| reason.as_str()),
+                "exit_status": status.exit_status,
+            })
+        };
+        let mut row = self.task_row(framework, view);
+        row["statuses"] = task.statuses.iter().map(status).collect();
+        row["executor_id"] = task.executor_id.as_str().into();
+        row["user"] = task.user.as_deref().unwrap_or(&framework.info.user).into();
+        row["labels"] = labels(&task.labels).into();
+        row["definition"] = json!(v0::tasks::Task(view));
+        Some(row)
+    }
+
+    /// Returns the resources of the selected tasks by second, from their starts and ends. This needs no samples for each agent,
+    /// framework and role, but misses the completed tasks that the master has dropped.
+    pub(super) fn allocation(&self) -> Value {
+        let step = |nanos| Duration::from_nanos(nanos).as_secs() / INTERVAL.as_secs() * INTERVAL.as_secs();
+        let now = step(self.snapshot.taken_at.as_nanos());
+        let first = now.saturating_sub(PERIOD.as_secs());
+        let mut changes: BTreeMap<u64, [MainAmounts; 2]> = BTreeMap::new();
+        for (_, view) in self.tasks() {
+            let (statuses, amounts) = (&view.task.statuses, MainAmounts::of(&view.task.resources));
+            let start = nanos(statuses.first()).map_or(now, step).clamp(first, now);
+            let end = (!view.holds()).then(|| nanos(statuses.last()).map_or(start, step).clamp(start, now));
+            for (side, at) in [start].into_iter().chain(end).enumerate() {
+                let sum = &mut changes.entry(at).or_default()[side];
+                *sum = sum.plus(amounts);
+            }
+        }
+        let mut used = MainAmounts::default();
+        let sample = |(at, [started, ended]): (u64, [MainAmounts; 2])| {
+            used = used.plus(started).minus(ended);
+            (at.to_string(), json!(used))
+        };
+        changes.into_iter().map(sample).collect()
+    }
+}

@@ -1,0 +1,70 @@
+// Requests to the master, and the session of this browser. Paths are relative, so that a proxy can add a prefix.
+
+const SESSION_KEY = 'meseta.session';
+
+/** The response of /ui/api/session. */
+export const user = { actions: [] };
+let clockOffset = 0;
+
+/** Returns the time of the master, in seconds since 1970. */
+export const now = () => Date.now() / 1000 + clockOffset;
+export const may = (action) => user.actions.includes(action);
+export const hasSession = () => localStorage.getItem(SESSION_KEY) !== null;
+export const toBase64 = (text) => btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(''));
+
+const failure = (status, message) => Object.assign(new Error(message), { status });
+
+/** Returns a query string with the parameters that have a value. */
+export function queryString(parameters = {}) {
+  const pairs = Object.entries(parameters).filter(([, value]) => value != null && value !== '');
+  return pairs.length ? `?${pairs.map((pair) => pair.map(encodeURIComponent).join('=')).join('&')}` : '';
+}
+
+/** Sends a request. Throws an error with the reason and the `status` unless it succeeds. */
+export async function request(path, parameters, options = {}) {
+  const headers = { 'X-Requested-With': 'meseta', ...options.headers };
+  if (hasSession()) headers.Authorization ??= `Session ${localStorage.getItem(SESSION_KEY)}`;
+  const response = await fetch(path + queryString(parameters), { redirect: 'manual', cache: 'no-store', ...options, headers }).catch(() => {
+    throw failure(0, 'The master does not respond.');
+  });
+  if (response.type === 'opaqueredirect') throw failure(307, 'Another master leads now.');
+  if (!response.ok) throw failure(response.status, (await response.text()).trim() || response.statusText);
+  return response;
+}
+
+export const get = async (path, parameters) => (await request(path, parameters)).json();
+
+export function post(path, body, parameters, signal) {
+  const headers = { 'Content-Type': 'application/json', Accept: 'application/json' };
+  return request(path, parameters, { method: 'POST', headers, body: JSON.stringify(body), signal });
+}
+
+/** Returns a call of the operator API. */
+export const call = (type, fields) => ({ type, [type.toLowerCase()]: fields });
+
+export async function loadUser() {
+  try {
+    Object.assign(user, await get('ui/api/session'));
+    clockOffset = user.now - Date.now() / 1000;
+  } catch (error) {
+    if (error.status !== 401 || !hasSession()) throw error;
+    localStorage.removeItem(SESSION_KEY);
+    await loadUser();
+  }
+}
+
+/** Exchanges the value of an Authorization header for a session. */
+export async function logIn(authorization) {
+  const response = await request('ui/api/login', {}, { method: 'POST', headers: { Authorization: authorization } });
+  const { session } = await response.json();
+  if (session) localStorage.setItem(SESSION_KEY, session);
+}
+
+export async function logOut() {
+  try {
+    await post('ui/api/logout', {});
+  } finally {
+    localStorage.removeItem(SESSION_KEY);
+    location.reload();
+  }
+}

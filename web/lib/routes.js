@@ -1,0 +1,50 @@
+// Addresses of pages: #/SECTION/ID...?PARAMETERS. Everything that a page shows follows from its address.
+
+import { queryString } from './api.js';
+
+/** Sections in the order of the menu, with the key that follows 'g'. Each has a module in pages/. */
+export const SECTIONS = [
+  { name: 'overview', title: 'Overview', key: 'o' },
+  { name: 'jobs', title: 'Jobs', key: 'j', group: 'Work' },
+  { name: 'tasks', title: 'Tasks', key: 't' },
+  { name: 'frameworks', title: 'Frameworks', key: 'f' },
+  { name: 'agents', title: 'Agents', key: 'a', group: 'Resources' },
+  { name: 'roles', title: 'Roles', key: 'r' },
+  { name: 'offers', title: 'Offers', key: 's' },
+  { name: 'maintenance', title: 'Maintenance', key: 'w', group: 'Cluster' },
+  { name: 'masters', title: 'Masters', key: 'm' },
+  { name: 'events', title: 'Events', key: 'e' },
+  { name: 'audit', title: 'Audit', key: 'u' },
+];
+
+export const address = (path, parameters) => `#/${path.map(encodeURIComponent).join('/')}${queryString(parameters)}`;
+export const taskAddress = (task, parameters) => address(['tasks', task.framework_id, task.id], parameters);
+
+function decode(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}
+
+/** Returns the path and the parameters of an address. */
+export function parse(hash) {
+  const [, path, query] = hash.match(/^#?!?([^?]*)(.*)$/s);
+  return fromMesos(path.split('/').filter(Boolean).map(decode), Object.fromEntries(new URLSearchParams(query)));
+}
+
+/** Translates the addresses of Mesos's interface, which frameworks put in their links. */
+function fromMesos(path, parameters) {
+  if (path[0] === 'home') return [[], parameters];
+  if (!['agents', 'slaves'].includes(path[0])) return [path, parameters];
+  // agents/A/browse?path=SANDBOX, or agents/A/frameworks/F[/executors/E[/tasks/T][/browse]]
+  const sandbox = parameters.path?.match(/\/frameworks\/([^/]+)\/executors\/([^/]+)(?:\/runs\/[^/]+(?:\/tasks\/([^/]+))?\/?(.*))?/);
+  const [, framework, executor, task, directory] = sandbox ?? [null, path[3], path[5], path[7]];
+  const agent = path[1];
+  if (!framework) return [['agents', ...path.slice(1, 2)], parameters];
+  if (!executor) return [['tasks'], { agent, framework }];
+  // The executor of a command has the ID of its task. For other executors, the page lists the tasks on the agent.
+  const tab = path.at(-1) === 'browse' ? 'files' : undefined;
+  return [['tasks', framework, task ?? executor], { tab, directory, agent }];
+}

@@ -1,0 +1,137 @@
+// The list and the map of agents, and the page of an agent.
+
+import { call, may, post } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { RESOURCES, count, number } from '../lib/format.js';
+import { address } from '../lib/routes.js';
+import { badge, card, code, columns, eventCard, facts, heading, link, live, load, notice, quiet, tabs, tags, time, tone } from '../parts/basics.js';
+import { capacityFigures, meter } from '../parts/charts.js';
+import { action, field } from '../parts/dialog.js';
+import { column, list, twoLines } from '../parts/list.js';
+import { taskList } from '../parts/task-list.js';
+import { logsOfTasks } from '../parts/task-logs.js';
+import { usageFigures } from '../parts/usage.js';
+import { scheduleAction } from './maintenance.js';
+import { offerList } from './offers.js';
+
+/** Up to this number of agents, the map has room for their names. */
+const MAX_NAMED_CELLS = 96;
+
+const STATES = {
+  draining: 'The tasks of this agent are being killed, and it gets no new ones.',
+  drained: 'This agent is empty and ready for maintenance. Reactivate it afterwards.',
+  deactivated: 'This agent gets no new tasks. Its running tasks continue.',
+  disconnected: 'The connection to this agent has ended. It becomes unreachable unless it returns soon.',
+  unreachable: 'This agent has stopped responding. Its tasks may still run.',
+  recovered: 'This agent has not registered with the new leading master yet.',
+};
+
+const change = (type, agent, fields) => post('api/v1', call(type, { agent_id: { value: agent.id }, ...fields }));
+
+function drainAction(agent) {
+  if (!may('drain_agents') || !['active', 'deactivated', 'disconnected'].includes(agent.state)) return null;
+  return action('Drain', {
+    title: `Drain ${agent.host}?`,
+    text: `This kills ${count(agent.tasks, 'task')}, which jobs and frameworks can start elsewhere. The agent gets no tasks until you reactivate it.`,
+    fields: () => field('Longest grace period, in seconds', { name: 'grace', type: 'number', min: 0 }, 'Leave it empty to give each task its own.'),
+    danger: true,
+    done: `${agent.host} is being drained.`,
+    run: ({ grace }) => change('DRAIN_AGENT', agent, grace && { max_grace_period: { seconds: Number(grace) } }),
+  });
+}
+
+function simpleAction(agent, label, type, text, state, danger) {
+  return action(label, { title: `${label} ${agent.host}?`, text, danger, done: `${agent.host} is ${state}.`, run: () => change(type, agent) });
+}
+
+function reactivateAction(agent) {
+  const isPossible = may('reactivate_agents') && agent.deactivated && agent.state !== 'draining';
+  return isPossible && simpleAction(agent, 'Reactivate', 'REACTIVATE_AGENT', 'The agent gets tasks again.', 'active');
+}
+
+function actions(agent) {
+  const deactivate = simpleAction(agent, 'Deactivate', 'DEACTIVATE_AGENT', STATES.deactivated, 'deactivated');
+  const remove = simpleAction(agent, 'Remove', 'MARK_AGENT_GONE', 'The agent can never return with this ID, and its tasks and volumes are lost.', 'gone', true);
+  return [
+    agent.ip && scheduleAction(agent),
+    agent.state === 'active' && may('deactivate_agents') && deactivate,
+    reactivateAction(agent),
+    drainAction(agent),
+    ['drained', 'unreachable'].includes(agent.state) && may('mark_agents_gone') && remove,
+  ];
+}
+
+function gaugeColumn({ name, title, format }, index) {
+  const cell = ({ capacity }) => {
+    const [total, used, reserved] = [capacity.total[index], capacity.used[index], capacity.reserved[index]];
+    return total ? h('div.gauge', h('div', format(used), quiet(` / ${format(total)}`)), meter(used, total, reserved)) : quiet('–');
+  };
+  return column(title, `-${name}`, cell, index < 2 ? 'minor' : 'extra');
+}
+
+function map(rows) {
+  const isDense = rows.length > MAX_NAMED_CELLS;
+  const cell = ([id, host, state, used]) => {
+    const present = RESOURCES.map((resource, index) => ({ ...resource, share: used[index] })).filter(({ share }) => share !== null);
+    const title = [`${host}: ${state}`, ...present.map(({ title, share }) => `${title} ${share}%`)].join(', ');
+    const bar = ({ name, share }) => h(`i.${name}`, { style: { '--share': `${share}%` } });
+    const named = () => [h('div', h('b', host), state !== 'active' && badge(state)), present.map((one) => [quiet(one.title), bar(one), quiet(`${one.share}%`)])];
+    return h('a', { key: id, href: address(['agents', id]), class: tone(state), title }, isDense ? present.map(bar) : named());
+  };
+  const keys = [...RESOURCES.map(({ name, title }) => h(`span.key.${name}`, title)), badge('deactivated'), badge('unreachable')];
+  return [isDense && h('div.toolbar', keys), h('div.map', { class: isDense ? 'dense' : 'named' }, rows.map(cell))];
+}
+
+export async function index(page) {
+  const common = { label: 'Agents', sort: 'host', states: ['active'], none: 'No agent has registered yet.' };
+  const columns = [
+    column('Agent', 'host', ({ id, host, attributes }) => twoLines(link(['agents', id], host), attributes.replaceAll(';', ' · ') || id)),
+    column('State', 'state', ({ state }) => badge(state)),
+    ...RESOURCES.map(gaugeColumn),
+    column('Tasks', '-tasks', ({ tasks }) => number(tasks), 'numeric minor'),
+    column('Actions', null, (agent) => reactivateAction(agent) || drainAction(agent), 'numeric minor'),
+  ];
+  return [
+    heading('Agents', { text: 'The hosts that run tasks, with their allocated resources.' }),
+    await tabs(page, {
+      list: () => list(page, { ...common, query: { view: 'agents' }, columns }),
+      map: () => list(page, { ...common, query: { view: 'agent_map' }, limit: 1000, body: map }),
+    }),
+  ];
+}
+
+function details(agent) {
+  return facts({
+    ID: code(agent.id),
+    Address: agent.address,
+    Version: agent.version,
+    Registered: agent.registered_at && time(agent.registered_at),
+    Region: agent.domain && `${agent.domain.region}, zone ${agent.domain.zone}`,
+    Attributes: tags(agent.attributes.split(';').filter(Boolean)),
+    Resources: tags(agent.resources ?? []),
+  });
+}
+
+export async function detail(page, id) {
+  const filter = { agent: id };
+  const query = { view: 'agent', ...filter };
+  const { capacity } = await load(page, query);
+  const title = (agent) => [
+    heading(agent.host, { state: badge(agent.state), text: `Agent with ${count(agent.tasks, 'task')}`, actions: actions(agent) }),
+    STATES[agent.state] && notice(tone(agent.state), STATES[agent.state]),
+  ];
+  const figures = (agent, history) => agent.address && capacityFigures(agent.capacity, history, (used, index) => ({ used: used[index] }));
+  return [
+    live(page, [query], title),
+    await tabs(page, {
+      overview: () => [
+        live(page, [query, { view: 'allocation', ...filter }], figures),
+        taskList(page, filter),
+        columns(card('Details', live(page, [query], details)), eventCard(page, 'Timeline', filter)),
+      ],
+      usage: () => usageFigures(page, id, capacity.total),
+      logs: () => logsOfTasks(page, filter),
+      offers: () => offerList(page, filter),
+    }),
+  ];
+}

@@ -1,0 +1,102 @@
+// Services, batch jobs and scheduled jobs.
+
+import { may, post } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { number, words } from '../lib/format.js';
+import { endpoint, first } from '../lib/live.js';
+import { badge, card, code, columns, empty, facts, heading, link, live, load, notice, quiet, tabs, time, timeline } from '../parts/basics.js';
+import { allocationFigures, meter } from '../parts/charts.js';
+import { action, field } from '../parts/dialog.js';
+import { column, list, twoLines } from '../parts/list.js';
+import { taskList } from '../parts/task-list.js';
+import { logsOfTasks } from '../parts/task-logs.js';
+
+const hasEnded = ({ state }) => ['succeeded', 'failed', 'stopped'].includes(state);
+
+function progress({ kind, desired, running, succeeded }) {
+  const [done, word] = kind === 'batch' ? [succeeded, 'done'] : [running, 'running'];
+  return h('div.gauge', h('div', number(done), quiet(` / ${number(desired)} ${word}`)), meter(done, desired));
+}
+
+function scaleAction(job) {
+  if (job.kind !== 'service' || hasEnded(job) || !may('run_tasks')) return null;
+  return action('Scale', {
+    title: `Scale ${job.name}`,
+    text: 'Missing instances are started, and surplus ones are stopped.',
+    fields: () => field('Instances', { name: 'instances', type: 'number', min: 0, required: true, value: job.desired }),
+    done: `${job.name} is being scaled.`,
+    run: ({ instances }) => post('jobs/scale', { name: job.name, instances: Number(instances) }),
+  });
+}
+
+function actions(job) {
+  const { name } = job;
+  const change = (label, path, text, done, danger) =>
+    action(label, { title: `${label} ${name}?`, text, danger, done: `${name} ${done}.`, run: () => post(path, { name }) });
+  return [
+    scaleAction(job),
+    change('Restart', 'jobs/restart', 'New tasks replace all tasks of the job.', 'is restarting'),
+    job.versions.length > 1 && change('Roll back', 'jobs/rollback', 'The job returns to its previous version.', 'is rolling back'),
+    !hasEnded(job) && change('Stop', 'jobs/stop', 'All tasks of the job are killed, and no others are started.', 'is stopping', true),
+  ];
+}
+
+export async function index(page) {
+  const query = endpoint('/jobs/list');
+  const title = heading('Jobs', { text: 'Services, batch jobs and scheduled jobs.' });
+  if ((await first(query, page.signal)).status === 404) return [title, h('div.card', empty('This master runs with ', code('--no-jobs')))];
+  const jobs = list(page, {
+    label: 'Jobs',
+    query,
+    rowsOf: ({ jobs }) => jobs,
+    sort: '-submitted_at',
+    states: ['running', 'pending', 'failed'],
+    none: ['No jobs yet. Start one with ', code('meseta submit FILE')],
+    columns: [
+      column('Job', 'name', ({ name, message }) => twoLines(link(['jobs', name], name), message)),
+      column('State', 'state', ({ state }) => badge(state)),
+      column('Kind', 'kind', ({ kind }) => words(kind), 'minor'),
+      column('Tasks', '-running', progress, 'minor'),
+      column('User', 'user', ({ user }) => user, 'extra'),
+      column('Submitted', '-submitted_at', (job) => time(job.submitted_at), 'numeric minor'),
+      column('Actions', null, scaleAction, 'numeric extra'),
+    ],
+  });
+  return [title, jobs];
+}
+
+function details(job) {
+  return facts({
+    Tasks: progress(job),
+    Healthy: job.kind === 'service' && job.healthy,
+    Pending: job.pending,
+    Failed: job.failed,
+    User: job.user,
+    Versions: job.versions.slice(-5).reverse().map(({ version, submitted_at }) => h('div', `${version} `, quiet('submitted ', time(submitted_at)))),
+    Ended: job.ended_at && time(job.ended_at),
+  });
+}
+
+export async function detail(page, ...path) {
+  const name = path.join('/');
+  const [query, filter] = [endpoint('/jobs/status', { name }), { job: name }];
+  await load(page, query);
+  const title = (job) =>
+    heading(name, { state: badge(job.state), text: `${words(job.kind)} job, version ${job.version}`, actions: may('run_tasks') && actions(job) });
+  const why = ({ state, message, pending }) =>
+    message && notice(state === 'failed' ? 'bad' : 'warn', (pending > 0 || state === 'failed') && h('b', 'Why is this not running?'), h('p', message));
+  const events = ({ events }) => timeline(events.slice(-12).reverse().map(({ at, message }) => ({ at, title: message })));
+  return [
+    live(page, [query], title),
+    await tabs(page, {
+      overview: () => [
+        live(page, [query], why),
+        allocationFigures(page, filter),
+        taskList(page, filter),
+        columns(card('Details', live(page, [query], details)), card('Timeline', live(page, [query], events))),
+      ],
+      logs: () => logsOfTasks(page, filter),
+      definition: () => live(page, [query], ({ spec }) => h('pre.card', JSON.stringify(spec, null, 2))),
+    }),
+  ];
+}

@@ -1,0 +1,89 @@
+// The first page: resources, and everything that needs attention.
+
+import { h, replace } from '../lib/dom.js';
+import { count, number, sum } from '../lib/format.js';
+import { endpoint, successiveSignals, watch } from '../lib/live.js';
+import { address, taskAddress } from '../lib/routes.js';
+import { badge, card, code, columns, empty, eventCard, heading, link, live, notice, quiet, time, tone } from '../parts/basics.js';
+import { capacityFigures } from '../parts/charts.js';
+import { icon } from '../parts/icons.js';
+import { explain } from '../parts/why.js';
+
+const SUMMARY = { view: 'summary' };
+const JOBS = endpoint('/jobs/list');
+const WAITING = { view: 'frameworks', state: 'waiting', limit: 3 };
+const STARTING = { view: 'tasks', state: 'starting', sort: 'started_at', limit: 3 };
+
+const row = (title, text, end) => h('li', h('div', h('div', title), quiet(text)), end);
+const taskLink = (task) => [h('a', { href: taskAddress(task) }, task.name || task.id), task.host && quiet(` on ${task.host}`)];
+
+/** Shows the number of objects in their usual state, and those in states that need attention. */
+function tile(section, title, usual, counts) {
+  const unusual = Object.entries(counts).filter(([state]) => state !== usual && tone(state) !== 'plain');
+  const other = ([state, amount]) => h('a.badge', { class: tone(state), href: address([section], { state }) }, `${number(amount)} ${state}`);
+  const value = h('p', h('b', number(counts[usual] ?? 0)), ' ', quiet(usual));
+  return h('section.card.figure.tile', h('h2', link([section], title), icon(section)), value, h('div.tags', unusual.map(other)));
+}
+
+function tiles({ tasks, agents, frameworks }, { jobs }) {
+  const jobCounts = {};
+  for (const { state } of jobs ?? []) jobCounts[state] = (jobCounts[state] ?? 0) + 1;
+  return h(
+    'div.figures',
+    jobs && tile('jobs', 'Jobs', 'running', jobCounts),
+    tile('tasks', 'Tasks', 'running', tasks),
+    tile('agents', 'Agents', 'active', agents),
+    tile('frameworks', 'Frameworks', 'active', frameworks),
+  );
+}
+
+function waitingRows(frameworks, tasks, jobs, answers) {
+  const reason = (answer) => {
+    const cause = answer.explanations?.[0]?.causes[0];
+    return cause ? `${cause.agents ? `${count(cause.agents, 'agent')}: ` : ''}${cause.text}` : answer.error;
+  };
+  const waiting = jobs.filter((job) => job.state === 'pending' || (job.pending > 0 && job.message));
+  const rows = [
+    ...waiting.slice(0, 5).map((job) => row([link(['jobs', job.name], job.name), quiet(' job')], job.message, badge('pending'))),
+    ...frameworks.map(({ id, name }, index) => row([link(['frameworks', id], name), quiet(' framework')], reason(answers[index]), badge('waiting'))),
+    ...tasks.map((task) => row(taskLink(task), task.message || 'The agent prepares the container.', badge(task.state))),
+  ];
+  return rows.length ? h('ul.rows', rows) : empty('Nothing waits for resources.');
+}
+
+function waiting(page) {
+  const element = h('div', { 'aria-busy': 'true' });
+  const nextSignal = successiveSignals(page.signal);
+  let shown;
+  // Requested at once, so that the page needs a second stream only if frameworks wait.
+  watch(STARTING, page.signal, () => {});
+  watch(WAITING, page.signal, ({ rows = [] }) => {
+    const frameworks = rows.map(({ id, name }) => ({ id, name }));
+    if (shown === JSON.stringify(frameworks)) return;
+    shown = JSON.stringify(frameworks);
+    const queries = [STARTING, JOBS, ...frameworks.map(({ id }) => explain(id))];
+    replace(element, live({ signal: nextSignal() }, queries, (tasks, { jobs = [] }, ...answers) => waitingRows(frameworks, tasks.rows, jobs, answers)));
+    element.removeAttribute('aria-busy');
+  });
+  return element;
+}
+
+export function index(page) {
+  const failures = live(page, [{ view: 'tasks', state: 'failed', sort: '-updated_at', limit: 4 }], ({ rows }) =>
+    rows.length ? h('ul.rows', rows.map((task) => row(taskLink(task), task.message, time(task.updated_at)))) : empty('No task has failed.'),
+  );
+  const pointOf = ([total, used, reserved], index) => ({ total: total[index], used: used[index], reserved: reserved[index] });
+  return [
+    live(page, [SUMMARY], ({ cluster, leader, elected_at, agents }) => [
+      heading(cluster || 'Overview', { text: ['Led by ', link(['masters'], leader), ' since ', time(elected_at)] }),
+      !sum(Object.values(agents)) && notice('info', 'No agent has registered yet. Start one with ', code(`meseta agent --master=${location.host} --work_dir=DIR`)),
+    ]),
+    live(page, [SUMMARY, JOBS], tiles),
+    live(page, [SUMMARY, { view: 'history' }], ({ capacity }, history) => capacityFigures(capacity, history, pointOf)),
+    columns(
+      card('What waits, and why', waiting(page)),
+      card('Recent failures', failures, link(['tasks'], 'All failures', { state: 'failed' })),
+      eventCard(page, 'Recent events'),
+    ),
+  ];
+}
