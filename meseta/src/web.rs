@@ -31,3 +31,16 @@ fn is_usable(directory: &Path) -> bool {
     }
     is_usable
 }
+
+#[cfg(test)]
+mod tests {
+    use super::FILES;
+
+    #[test]
+    fn web_interface_is_small() {
+        assert!(FILES.iter().map(|file| file.content.len()).sum::<usize>() <= 300_000);
+        for file in FILES {
+            assert!(file.content.lines().count() <= 500, "split web/{}", file.path);
+        }
+    }
+}

@@ -95,6 +95,8 @@ function receive({ query, value, patch = [[[], value]] }) {
   const topic = topics.get(keyOf(query));
   // A new stream repeats the results of the queries that remain.
   if (!topic || (value && JSON.stringify(value) === JSON.stringify(topic.result))) return;
+  // Results never change: an open dialog refers to its row, whose place another task may take.
+  if (!value) topic.result = structuredClone(topic.result);
   for (const [path, ...part] of patch) {
     const names = ['result', ...path];
     // Frameworks choose the names of resources.

@@ -2,12 +2,12 @@
 
 import { h } from '../lib/dom.js';
 import { words } from '../lib/format.js';
-import { heading, time } from '../parts/basics.js';
+import { heading, quiet, time } from '../parts/basics.js';
 import { column, list, twoLines } from '../parts/list.js';
 
 function outcome({ status }) {
   const [tone, text] = [401, 403, 429].includes(status) ? ['bad', 'Denied'] : status >= 400 ? ['warn', 'Failed'] : ['good', 'Accepted'];
-  return h('span.badge', { class: tone }, `${text} ${status}`);
+  return h('span.badge', { class: tone }, text, h('span.minor', ` ${status}`));
 }
 
 export function index(page) {
@@ -20,7 +20,7 @@ export function index(page) {
     none: 'The audit log is empty.',
     columns: [
       column('Time', '-time', (entry) => time(entry.time)),
-      column('Principal', 'principal', ({ principal, role }) => twoLines(principal ?? (role ? 'Unnamed' : 'Anonymous'), role)),
+      column('Principal', 'principal', ({ principal, role }) => (principal ? twoLines(principal, role) : quiet(role || 'anonymous'))),
       column('Request', 'path', request),
       column('Result', '-status', outcome),
       column('Client', 'client', ({ client }) => client, 'minor'),

@@ -64,7 +64,7 @@ function machines({ windows = [] }, { down_machines = [], draining_machines = []
   return windows.flatMap(({ machine_ids, unavailability }) =>
     machine_ids.map((machine) => ({
       id: keyOf(machine),
-      machine: { ...machine },
+      machine,
       host: machine.hostname || machine.ip,
       state: down.has(keyOf(machine)) ? 'down' : 'scheduled',
       start: unavailability.start.nanoseconds / 1e9,

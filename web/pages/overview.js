@@ -58,10 +58,10 @@ function waiting(page) {
   // Requested at once, so that the page needs a second stream only if frameworks wait.
   watch(STARTING, page.signal, () => {});
   watch(WAITING, page.signal, ({ rows = [] }) => {
-    const frameworks = rows.map(({ id, name }) => ({ id, name }));
+    const frameworks = rows.map(({ id, name, needs }) => ({ id, name, needs }));
     if (shown === JSON.stringify(frameworks)) return;
     shown = JSON.stringify(frameworks);
-    const queries = [STARTING, JOBS, ...frameworks.map(({ id }) => explain(id))];
+    const queries = [STARTING, JOBS, ...frameworks.map(({ id, needs }) => explain(id, needs))];
     replace(element, live({ signal: nextSignal() }, queries, (tasks, { jobs = [] }, ...answers) => waitingRows(frameworks, tasks.rows, jobs, answers)));
     element.removeAttribute('aria-busy');
   });

@@ -2,7 +2,7 @@
 
 import { call, may, post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { RESOURCES, count, number } from '../lib/format.js';
+import { RESOURCES, number } from '../lib/format.js';
 import { card, columns, eventCard, heading, link, live, load, quiet, tabs } from '../parts/basics.js';
 import { allocationFigures, meter } from '../parts/charts.js';
 import { action, field } from '../parts/dialog.js';
@@ -102,7 +102,7 @@ export async function detail(page, ...path) {
   const { frameworks } = own(await load(page, ROLES));
   const title = (role) =>
     heading(name, {
-      text: `Role with the weight ${number(role.weight)} and ${count(role.frameworks.length, 'framework')}`,
+      text: `Role with the weight ${number(role.weight)}`,
       actions: [quotaAction('Set the quota', role), weightAction('Set the weight', role)],
     });
   return [

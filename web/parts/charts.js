@@ -5,7 +5,7 @@ import { h } from '../lib/dom.js';
 import { RESOURCES, duration, localTime } from '../lib/format.js';
 import { live, quiet } from './basics.js';
 
-const [SHORTEST_SECONDS, LONGEST_SECONDS] = [60, 3600];
+const [SHORTEST_SECONDS, LONGEST_SECONDS] = [10, 3600];
 
 export const percent = (part, whole) => (whole > 0 ? Math.min(100, (100 * part) / whole) : 0);
 
@@ -22,7 +22,7 @@ export function chart(title, points, format) {
   const end = now();
   const span = Math.min(LONGEST_SECONDS, Math.max(SHORTEST_SECONDS, end - (points[0]?.at ?? end)));
   const highest = Math.max(0, ...points.map(({ used }) => used));
-  const top = Math.max(highest, ...points.map(({ total = 0 }) => total));
+  const top = Math.max(highest, ...points.map(({ total = 1.25 * highest }) => total));
   const x = (at) => Math.max(0, percent(at - end + span, span)).toFixed(2);
   const y = (value) => (100 - percent(value, top)).toFixed(2);
   const line = (value) => `${points.map((point, index) => `${index ? `H${x(point.at)}V` : `M${x(point.at)} `}${y(value(point))}`).join('')}H100`;

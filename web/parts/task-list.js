@@ -21,7 +21,8 @@ export function killAction(task) {
 }
 
 export function taskList(page, filter) {
-  const name = (task) => twoLines(h('a', { href: taskAddress(task) }, task.name || task.id), (tone(task.state) === 'bad' && task.message) || task.id);
+  const note = (task) => (tone(task.state) === 'bad' && task.message) || (task.id !== task.name && task.id);
+  const name = (task) => twoLines(h('a', { href: taskAddress(task) }, task.name || task.id), note(task));
   const logs = (task) => h('a.button', { href: taskAddress(task, { tab: 'logs' }) }, 'Logs');
   const columns = [
     column('Task', 'name', name),

@@ -8,7 +8,7 @@ import { logViewer } from './logs.js';
 
 export async function logsOfTasks(page, filter) {
   const query = { view: 'tasks', sort: '-updated_at', limit: 100, ...filter };
-  const tasks = structuredClone((await load(page, query)).rows);
+  const { rows: tasks } = await load(page, query);
   const task = tasks.find(({ id }) => id === page.parameters.task) ?? tasks.find(({ ended }) => !ended) ?? tasks[0];
   if (!task) return h('div.card', empty('No task has started yet.'));
   const option = ({ id, name, host, state }) => h('option', { value: id, selected: id === task.id }, `${name} on ${host} (${words(state).toLowerCase()})`);

@@ -3,20 +3,21 @@
 import { h, replace } from '../lib/dom.js';
 import { count } from '../lib/format.js';
 import { endpoint, successiveSignals } from '../lib/live.js';
+import { address } from '../lib/routes.js';
 import { card, empty, link, live, quiet } from './basics.js';
 
 export const explain = (about, resources) => endpoint('/explain', { about, resources });
 
 function explanation({ framework_id, framework_name, role, causes }) {
   const cause = ({ text, agents, examples }) =>
-    h('li', h('div', text), agents > 0 && h('a.nowrap', { href: `#/agents/${encodeURIComponent(examples[0])}`, title: 'Show one of them' }, count(agents, 'agent')));
+    h('li', h('div', text), agents > 0 && h('a.nowrap', { href: address(['agents', examples[0]]), title: 'Show one of them' }, count(agents, 'agent')));
   return h('ul.rows', h('li', h('div', link(['frameworks', framework_id], framework_name), quiet(` in the role ${role}`))), causes.map(cause));
 }
 
 /** Shows what prevents offers to a framework or role, for the resources that the reader enters. */
-export function whyCard(page, about) {
+export function whyCard(page, about, needs) {
   const nextSignal = successiveSignals(page.signal);
-  const input = h('input', { value: page.parameters.needs, placeholder: 'cpus:4;mem:8192' });
+  const input = h('input', { value: page.parameters.needs ?? needs, placeholder: 'cpus:4;mem:8192' });
   const answer = h('div');
   const ask = (event) => {
     event?.preventDefault();

@@ -247,6 +247,8 @@ fn framework_info(flags: &Flags, spec: &JobSpec) -> Result<FrameworkInfo, Comman
     framework.failover_timeout = flags.duration("failover_timeout").unwrap_or_default();
     framework.capabilities = CAPABILITIES.into();
     framework.roles = [spec.role.clone()].into();
+    let needs = Some(spec.resources.to_string());
+    framework.labels.push(protocol::Label { key: "meseta.task_resources".to_owned(), value: needs });
     framework.hostname = agent::edge::probe::hostname().ok();
     Ok(framework)
 }

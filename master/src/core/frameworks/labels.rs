@@ -36,6 +36,8 @@ impl SchedulingLabels {
                 "priority" => parsed.priority = value.parse().map_err(|_| expected("a whole number"))?,
                 "preemptible" => parsed.preemptible = switch()?,
                 "gangs" => parsed.gangs = switch()?,
+                // Only the web interface uses this label, to explain why the framework waits.
+                "task_resources" => {}
                 "gang_topology" if value.is_empty() => return Err(expected("the name of an attribute")),
                 "gang_topology" => parsed.topology = Some(value.to_owned()),
                 "gang_placement" => {
@@ -43,7 +45,8 @@ impl SchedulingLabels {
                         Some(PlacementPolicy::named(value).ok_or_else(|| expected("pack or spread"))?)
                 }
                 _ => {
-                    let known = "priority, preemptible, gangs, gang_topology or gang_placement";
+                    let known =
+                        "priority, preemptible, gangs, gang_topology, gang_placement or task_resources";
                     return Err(format!(
                         "The label '{}' is unknown: expected {known} after '{PREFIX}'",
                         label.key

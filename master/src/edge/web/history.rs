@@ -14,6 +14,8 @@ use crate::edge::Api;
 
 pub(super) const PERIOD: Duration = Duration::from_secs(3600);
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
+/// Time for the agents to register with a new leader.
+const FIRST_SAMPLE: Duration = Duration::from_secs(2);
 /// Work for an agent, as the size of a request body that takes as long. Small clusters are summed without a thread.
 const BYTES_PER_AGENT: usize = 256;
 
@@ -44,7 +46,7 @@ impl CapacityHistory {
 /// Takes samples until the end of the term.
 pub(crate) async fn sample(api: Arc<Api>) {
     let mut sampled = None;
-    while api.live.pause(&api, INTERVAL).await {
+    while api.live.pause(&api, if sampled.is_some() { INTERVAL } else { FIRST_SAMPLE }).await {
         let version = Some(lock(&api.live.timeline).version);
         if version == sampled {
             continue;

@@ -39,9 +39,10 @@ const MAX_QUERIES: usize = 24;
 const MAX_QUERIES_BYTES: usize = 16 << 10;
 /// Time between empty lines, by which a browser detects a lost connection. Sessions are checked as often.
 const HEARTBEAT: Duration = Duration::from_secs(5);
-/// Pause after an update, as a multiple of its duration: updates use a tenth of one CPU.
+/// Pause after an update, as a multiple of its duration: a queue of updates uses a tenth of one CPU.
 const PAUSE_FACTOR: u32 = 9;
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+const QUICK_UPDATE: Duration = Duration::from_millis(20);
 
 /// State of the web interface during a term.
 #[derive(Debug)]
@@ -50,8 +51,8 @@ pub(crate) struct LivePages {
     pub(super) history: Mutex<CapacityHistory>,
     topics: Mutex<BTreeMap<TopicKey, Topic>>,
     streams: Arc<Semaphore>,
-    /// Held during an update and the pause after it.
-    turn: tokio::sync::Mutex<()>,
+    /// Held during an update and the pause after it. Quick updates have their own queue, and do not wait for slow ones.
+    turns: [tokio::sync::Mutex<()>; 2],
     closed: watch::Sender<bool>,
 }
 
@@ -76,7 +77,7 @@ impl LivePages {
             history: Mutex::default(),
             topics: Mutex::default(),
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
-            turn: tokio::sync::Mutex::default(),
+            turns: Default::default(),
             closed: watch::Sender::new(false),
         }
     }
@@ -211,12 +212,16 @@ async fn supervise(
 /// Updates a topic while it has readers.
 async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
     let (live, clock) = (&api.live, api.node.clock());
-    let (mut previous, mut published) = (None, None);
+    let (mut previous, mut published, mut work) = (None, None, Duration::ZERO);
     while live.retain(&key) {
         if published.is_none() || published != source.version(&api) {
             // A person waits for the first result, and a slow agent must not delay other pages.
             let takes_turn = previous.is_some() && !source.is_relayed();
-            let turn = if takes_turn { Some(live.turn.lock().await) } else { None };
+            let turn = if takes_turn {
+                Some(live.turns[usize::from(work > QUICK_UPDATE)].lock().await)
+            } else {
+                None
+            };
             let (start, version) = (clock.now(), source.version(&api));
             if let Some(result) = source.read(&api).await {
                 let (api, key) = (api.clone(), key.clone());
@@ -226,8 +231,9 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
                 };
                 (previous, published) = (on_other_thread(publish).await, version);
             }
+            work = clock.now().since(start);
             if turn.is_some() {
-                live.pause(&api, (clock.now().since(start) * PAUSE_FACTOR).min(MAX_PAUSE)).await;
+                live.pause(&api, (work * PAUSE_FACTOR).min(MAX_PAUSE)).await;
             }
         }
         if !live.pause(&api, source.interval).await {

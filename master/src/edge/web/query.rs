@@ -8,8 +8,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 const DEFAULT_ROWS: usize = 50;
-/// Maximum number of rows in a result.
-const MAX_ROWS: usize = 1000;
+/// Maximum number of rows in a result, and in the map of agents, whose rows are short.
+const MAX_ROWS: usize = 200;
+const MAX_MAP_ROWS: usize = 1000;
 /// Maximum number of words in a search. Each is compared with all rows.
 const MAX_WORDS: usize = 8;
 
@@ -87,8 +88,9 @@ impl WebQuery {
         if self.search.split_whitespace().count() > MAX_WORDS {
             return Some(format!("A search can have at most {MAX_WORDS} words"));
         }
-        let is_valid = self.limit.is_none_or(|limit| (1..=MAX_ROWS).contains(&limit));
-        (!is_valid).then(|| format!("A page can have 1 to {MAX_ROWS} rows"))
+        let most = if self.view == ViewName::State(StateView::AgentMap) { MAX_MAP_ROWS } else { MAX_ROWS };
+        let is_valid = self.limit.is_none_or(|limit| (1..=most).contains(&limit));
+        (!is_valid).then(|| format!("A page can have 1 to {most} rows"))
     }
 
     pub(super) fn column(&self) -> &str {

@@ -12,6 +12,9 @@ use crate::edge::web::query::{SortKey, passes};
 use crate::edge::web::seconds;
 use crate::edge::web::timeline::agent_state;
 
+/// Minimum length of a search that includes IDs. They contain all digits, so `node 7` would find every agent.
+const MIN_SEARCHED_ID: usize = 8;
+
 /// An agent in any state.
 pub(super) struct ListedAgent<'a> {
     id: &'a AgentId,
@@ -63,9 +66,9 @@ impl Selection<'_> {
             (known.state == "unreachable" && snapshot.agents.get(id).is_none()).then_some(agent)
         });
         registered.chain(recovered).chain(unreachable).filter(|agent| {
+            let id = if query.search.len() >= MIN_SEARCHED_ID { agent.id.as_str() } else { "" };
             passes(&query.agent, agent.id)
-                && (query.search.is_empty()
-                    || query.finds([agent.host(), agent.id.as_str(), &agent.attributes()]))
+                && (query.search.is_empty() || query.finds([agent.host(), id, &agent.attributes()]))
         })
     }
 

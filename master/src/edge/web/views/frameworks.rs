@@ -9,6 +9,9 @@ use crate::edge::web::query::{SortKey, passes};
 use crate::edge::web::seconds;
 use crate::edge::web::timeline::shorten;
 
+/// Label with the resources of the task that a framework wants to launch, so that pages can explain why it waits.
+const NEEDS_LABEL: &str = "meseta.task_resources";
+
 /// Returns the state of a framework. It waits if it wants offers and has no task.
 pub(super) fn state(view: &FrameworkView) -> &'static str {
     match view {
@@ -27,6 +30,7 @@ fn used(view: &FrameworkView) -> MainAmounts {
 }
 
 fn row(view: &FrameworkView) -> Value {
+    let needs = view.info.labels.iter().find(|label| label.key == NEEDS_LABEL);
     json!({
         "id": view.id,
         "name": shorten(&view.info.name),
@@ -34,6 +38,7 @@ fn row(view: &FrameworkView) -> Value {
         "user": shorten(&view.info.user),
         "roles": view.info.roles,
         "tasks": view.tasks.len(),
+        "needs": needs.and_then(|label| label.value.as_deref()).map(shorten),
         "offers": view.offers.len(),
         "amounts": used(view),
         "registered_at": view.registered_at.map(|at| seconds(at.as_nanos())),
@@ -59,7 +64,8 @@ impl Selection<'_> {
                 ("name", _) => SortKey::Text(&view.info.name),
                 ("state", _) => SortKey::Text(state(view)),
                 ("user", _) => SortKey::Text(&view.info.user),
-                ("tasks", _) => SortKey::Number(view.tasks.len() as u64),
+                // A framework that waits for its first task comes before those that have ended.
+                ("tasks", _) => SortKey::Number(view.tasks.len() as u64 + u64::from(view.connected())),
                 ("offers", _) => SortKey::Number(view.offers.len() as u64),
                 _ => SortKey::Number(view.registered_at.unwrap_or_default().as_nanos()),
             };

@@ -66,6 +66,8 @@ impl Selection<'_> {
         let rows = found.map(|(framework, view)| {
             let task = &view.task;
             let key = match column {
+                // These rows are only counted, and reading their statuses would miss the cache.
+                _ if !passes(&query.state.as_deref(), &group(task.state)) => SortKey::Number(0),
                 "name" => SortKey::Text(&task.name),
                 "state" => SortKey::Text(task.state.name()),
                 "host" => SortKey::Text(self.host(&task.agent_id)),

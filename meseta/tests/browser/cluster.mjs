@@ -1,0 +1,181 @@
+// The daily work of an operator, with a master and two agents.
+
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { after, before, describe, it } from 'node:test';
+import { Cluster, REMOTE, accessibilityProblems, act, click, complete, launchBrowser, openPage, shows, visit } from './support.mjs';
+
+const MARKUP = '<img src=x onerror=alert(1)>';
+
+describe('the web interface', () => {
+  const cluster = new Cluster();
+  const input = `${cluster.directory}/input`;
+  let browser, server;
+  const open = (test, hash = '', options) => openPage(test, browser, `http://${cluster.address}/${hash}`, options);
+  const row = (page, hasText) => page.locator('tbody tr', { hasText });
+  const serverPage = (tab = 'overview') => `#/tasks/${server.framework_id}/${server.id}?tab=${tab}`;
+
+  before(async () => {
+    await cluster.master('master');
+    await cluster.agent('node-10', '--resources=cpus:8;mem:4096;disk:1024');
+    writeFileSync(input, `\x1b[31mred\x1b[0m ${MARKUP}\n10%\r100%\n`);
+    await cluster.run('server', `mkdir conf; echo a=1 > 'conf/my app.ini'; tail -f ${input}`, '--role=shop/web').prints(/100%/);
+    await cluster.run('report', 'seq 50000; echo no database >&2; exit 3').exited;
+    await cluster.agent('node-7', '--resources=cpus:1;mem:512;disk:1024');
+    cluster.run('huge', 'true', '--resources=cpus:64;mem:64');
+    server = (await cluster.get('/tasks')).tasks.find(({ name }) => name === 'server');
+    browser = await launchBrowser();
+  });
+  after(() => Promise.all([browser?.close(), cluster.stop()]));
+
+  it('explains what waits, and shows changes without further requests', async (test) => {
+    const page = await open(test);
+    await shows(page, '.rows li', /huge.*never has enough cpus/);
+    await visit(page, '#/frameworks?state=completed');
+    const requests = [];
+    page.on('request', (request) => requests.push(request.url()));
+    cluster.run('short', 'true');
+    await shows(page, 'tbody', 'short');
+    assert.deepEqual(requests, []);
+  });
+
+  it('shows the reason and the last output of a failed task after one click', async (test) => {
+    const page = await open(test, '', { timezoneId: 'Asia/Tokyo' });
+    await click(page, 'link', 'report');
+    await shows(page, '.notice', 'status 3');
+    await shows(page, '[role=log]', 'no database');
+    await shows(page, '[role=log]', '50000');
+    const [local, utc] = await page.locator('time').first().evaluate((time) => [time.textContent, time.title]);
+    assert.equal(Number(local.match(/(\d+):/)[1]), (Number(utc.match(/(\d+):/)[1]) + 9) % 24);
+    await click(page, 'link', 'All of stdout');
+    await page.getByRole('searchbox').fill('12345');
+    await shows(page, '[role=log]', 'No line matches');
+    await click(page, 'button', 'Load earlier lines');
+    await shows(page, 'mark', '12345');
+  });
+
+  it('follows a log with colors, and shows markup as text', async (test) => {
+    const page = await open(test, serverPage('logs'));
+    await shows(page, '[role=log]', `red ${MARKUP}100%`);
+    assert.equal(await page.getByText('red', { exact: true }).evaluate((span) => getComputedStyle(span).color), 'rgb(255, 128, 128)');
+    writeFileSync(input, 'später\n', { flag: 'a' });
+    await shows(page, '[role=log]', '100%später');
+    await click(page.locator('.tabs'), 'link', 'Overview');
+    await shows(page, '.figure', /Memory use[\d.,]+ [KM]iB of/);
+  });
+
+  it('shows and downloads files with a session', async (test) => {
+    const page = await openPage(test, browser, await cluster.command('ui'), REMOTE);
+    for (const name of ['Tasks', 'server', 'Files', 'conf', 'my app.ini']) await click(page, 'link', name);
+    await shows(page, '[role=log]', 'a=1');
+    const [download] = await Promise.all([page.waitForEvent('download'), click(page, 'button', 'Download')]);
+    assert.equal(readFileSync(await download.path(), 'utf8'), 'a=1\n');
+  });
+
+  it('kills the confirmed task, even if its row has moved meanwhile', async (test) => {
+    const page = await open(test, '#/tasks?search=sleeper');
+    const first = cluster.run('sleeper-a', 'sleep 1000');
+    await click(row(page, /sleeper-a.*Running/), 'button', 'Kill');
+    cluster.run('sleeper-b', 'sleep 1000');
+    await shows(page, 'tbody tr:first-child', /sleeper-b.*Running/);
+    await page.locator('dialog .primary').click();
+    await shows(page, 'tr', /sleeper-a.*Killed/);
+    await first.exited;
+    await act(page, 'Kill', {}, row(page, /sleeper-b.*Running/));
+  });
+
+  it('emulates a terminal whose output arrives in any pieces', async (test) => {
+    const cases = [
+      ['abcdef\r\n1\r\n2', 'ef|1|2'],
+      ['abcd\r\nx', 'abcd|x|'],
+      ['abcd\x1b[1;2H\x1b[P\x1b[2@', 'a  c||'],
+      ['ab\x1b[?1049h\x1b[2Jvi\x1b[?1049lc', 'abc||'],
+      ['1\r\n2\r\n3\x1b[1;2r\x1bM', '|1|3'],
+      ['\x1b]0;title\x07\x1b[38;5;9m日本語', '日本|語|'],
+      ['a\x1b[99999999999;0r\x1b[99999999999L\x1b[99;99Hb', 'a||   b'],
+    ];
+    const screens = await (await open(test, '#/offers')).evaluate(async (cases) => {
+      const { Screen } = await import('/ui/lib/screen.js');
+      return cases.map(([output]) => {
+        const screen = new Screen(3, 4);
+        for (const character of output) screen.write(character);
+        return [output, screen.lines.map((cells) => cells.map(([text]) => text).join('').trimEnd()).join('|')];
+      });
+    }, cases);
+    assert.deepEqual(screens, cases);
+  });
+
+  it('sets quotas and weights, and shows why the master rejects one', async (test) => {
+    const page = await open(test, '#/roles');
+    await act(page, 'Quota', { 'CPUs limit': '6' }, row(page, 'shop/web'));
+    await act(page, 'Weight', { Weight: '2.5' }, row(page, 'shop/web'));
+    await shows(page, 'tr', /shop\/web2\.5.* \/ 6/);
+    await assert.rejects(act(page, 'Set a quota', { Role: 'data', 'CPUs guarantee': '2', 'CPUs limit': '1' }), /limit/);
+  });
+
+  it('is used with the keyboard, and has its filters in the address', async (test) => {
+    const page = await open(test);
+    await complete(page);
+    await page.keyboard.type('ga');
+    await shows(page, 'tbody', /node-7.*node-10/);
+    await page.getByRole('button', { name: 'Agent', exact: true }).press('Enter');
+    await page.reload();
+    await shows(page, 'tbody', /node-10.*node-7/);
+    await page.keyboard.type('/node 7');
+    await shows(page, 'footer', '1–1 of 1');
+    for (const key of ['Tab', 'j', 'Enter']) await page.keyboard.press(key);
+    await shows(page, 'h1', 'node-7');
+    await page.keyboard.press('Control+k');
+    await page.getByRole('combobox').pressSequentially('report\n');
+    await shows(page, 'h1', 'report');
+  });
+
+  it("understands the addresses of Mesos's interface", async (test) => {
+    const page = await open(test, `#/slaves/${server.slave_id}`);
+    await shows(page, 'h1', 'node-10');
+    const executors = `${server.slave_id}/frameworks/${server.framework_id}/executors`;
+    const sandbox = encodeURIComponent(`/var/lib/mesos/slaves/${executors}/${server.id}/runs/latest/conf`);
+    for (const [hash, selector, text] of [
+      [`#!/frameworks/${server.framework_id}`, 'h1', 'run server'],
+      [`#/agents/${executors}/${server.id}/browse`, 'table', 'stderr'],
+      [`#/agents/${server.slave_id}/browse?path=${sandbox}`, 'table', 'my app.ini'],
+      [`#/agents/${executors}/custom`, 'table', 'server'],
+      ['#/agents/%', '[role=alert]', 'no agent with this ID'],
+      ['#/nowhere', 'h1', 'Page not found'],
+    ]) {
+      await visit(page, hash);
+      await shows(page, selector, text);
+    }
+  });
+
+  it('is accessible in both themes, and fits on a phone', async (test) => {
+    const lists = ['', 'jobs', 'tasks', 'frameworks', 'agents', 'agents?tab=map', 'roles', 'offers', 'maintenance', 'masters', 'events', 'audit'];
+    const objects = [`agents/${server.slave_id}`, `frameworks/${server.framework_id}`, 'roles/shop%2Fweb'];
+    const hashes = [...[...lists, ...objects].map((path) => `#/${path}`), ...['overview', 'logs', 'files', 'terminal'].map(serverPage)];
+    for (const [options, rules] of [[{}], [{ colorScheme: 'dark', viewport: { width: 360, height: 740 } }, ['color-contrast', 'button-name']]]) {
+      const page = await open(test, '', options);
+      await complete(page);
+      for (const hash of hashes) {
+        await visit(page, hash);
+        assert.deepEqual([hash, ...(await page.locator('main [role=alert]').allTextContents()), ...(await accessibilityProblems(page, rules))], [hash]);
+        assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${hash} is too wide`);
+      }
+    }
+  });
+
+  it('takes an agent through a drain and a maintenance', async (test) => {
+    const page = await open(test, '#/agents');
+    await click(page, 'link', 'node-7');
+    for (const [action, state, fields] of [['Deactivate', 'Deactivated'], ['Drain', 'Drained', { grace: '1' }], ['Reactivate', 'Active']]) {
+      await act(page, action, fields);
+      await shows(page, '.title', state);
+    }
+    await visit(page, '#/maintenance');
+    await act(page, 'Schedule maintenance', { 'Host name': 'node-7' });
+    await act(page, 'Start', {}, row(page, /node-7.*Scheduled.*1 h/));
+    await act(page, 'End', {}, row(page, 'Down'));
+    await shows(page, '.empty', 'No maintenance');
+    await click(page, 'link', 'Events');
+    await shows(page, 'tr', 'node-7Removed');
+  });
+});

@@ -1,0 +1,92 @@
+//! The web interface in Chromium. The scripts in `tests/browser/` start clusters of real processes.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, PoisonError};
+
+use crate::support::{get, get_with, start_master, wait_until};
+
+/// Packages that drive the browser and check the accessibility.
+const PACKAGES: [&str; 2] = ["playwright-core@1.66.1", "axe-core@4.14.1"];
+
+fn find_program(name: &str) -> Result<PathBuf, String> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found =
+        std::env::split_paths(&path).map(|directory| directory.join(name)).find(|path| path.is_file());
+    found.ok_or_else(|| format!("{name} is not installed"))
+}
+
+/// Returns the directory with [`PACKAGES`].
+fn install_packages() -> Result<PathBuf, String> {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(PACKAGES.join("-"));
+    if !directory.join("complete").exists() {
+        std::fs::create_dir_all(&directory).unwrap();
+        let mut npm = Command::new(find_program("npm")?);
+        npm.args(["install", "--no-save", "--ignore-scripts", "--engine-strict", "--prefix"])
+            .arg(&directory)
+            .args(PACKAGES);
+        let output = npm.output().unwrap();
+        if !output.status.success() {
+            return Err(format!("npm has failed: {}", String::from_utf8_lossy(&output.stderr)));
+        }
+        std::fs::write(directory.join("complete"), "").unwrap();
+    }
+    Ok(directory.join("node_modules"))
+}
+
+#[allow(clippy::print_stdout, reason = "a skipped test reports the reason")]
+fn run(script: &str) {
+    // A browser uses all processors of a small machine.
+    static BROWSER: Mutex<()> = Mutex::new(());
+    let _only = BROWSER.lock().unwrap_or_else(PoisonError::into_inner);
+    let (chromium, packages) = match find_program("chromium").and_then(|path| Ok((path, install_packages()?)))
+    {
+        Ok(tools) => tools,
+        Err(reason) => return println!("SKIPPED: {script}: {reason}"),
+    };
+    let mut node = Command::new("node");
+    node.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(script));
+    node.env("MESETA", env!("CARGO_BIN_EXE_meseta")).env("CHROMIUM", chromium).env("NODE_PATH", packages);
+    let output = node.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+}
+
+#[test]
+fn operators_see_and_steer_a_cluster_in_a_browser() {
+    run("cluster.mjs");
+}
+
+#[test]
+fn browsers_log_in_to_a_closed_cluster() {
+    run("login.mjs");
+}
+
+#[test]
+fn browsers_follow_the_leader() {
+    run("masters.mjs");
+}
+
+#[test]
+fn files_need_no_login_and_are_cached() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    wait_until("the master must lead", || get(&address, "/state").starts_with("HTTP/1.1 200"));
+    let page = get_with(&address, "/", "Via: proxy\r\n");
+    assert!(
+        page.contains("Content-Security-Policy: default-src 'none'") && page.contains("ui/main.js"),
+        "{page}"
+    );
+    let tag = page.lines().find_map(|line| line.strip_prefix("Etag: ")).unwrap();
+    for (path, header, status) in [
+        ("/", format!("If-None-Match: {tag}").as_str(), "304"),
+        ("/ui/main.js", "Via: proxy", "200"),
+        ("/ui/missing.js", "Via: proxy", "404"),
+        ("/ui/api/watch?queries=[]", "Via: proxy", "401"),
+        ("/ui/api%2fwatch?queries=[]", "Via: proxy", "40"),
+        ("/ui/api/link", "Via: proxy", "403"),
+        ("/ui/api/watch?queries=7", "Accept: */*", "400"),
+    ] {
+        let response = get_with(&address, path, &format!("{header}\r\n"));
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {response}");
+    }
+}
