@@ -148,8 +148,8 @@ pub(super) fn passes<T: PartialEq>(filter: &Option<T>, value: &T) -> bool {
 
 fn compare(one: SortKey<'_>, other: SortKey<'_>) -> Ordering {
     /// Splits a text into numbers and other bytes, so that `node9` comes before `node10`.
-    fn parts(text: &str) -> impl Iterator<Item = (u8, usize, &[u8])> {
-        text.as_bytes().chunk_by(|one, next| one.is_ascii_digit() && next.is_ascii_digit()).map(|part| {
+    fn parts(text: &[u8]) -> impl Iterator<Item = (u8, usize, &[u8])> {
+        text.chunk_by(|one, next| one.is_ascii_digit() && next.is_ascii_digit()).map(|part| {
             match part[0].is_ascii_digit() {
                 true => (b'0', part.len(), part),
                 false => (part[0].to_ascii_lowercase(), 0, &part[..0]),
@@ -159,7 +159,14 @@ fn compare(one: SortKey<'_>, other: SortKey<'_>) -> Ordering {
     match (one, other) {
         (SortKey::Number(one), SortKey::Number(other)) => one.cmp(&other),
         (SortKey::Text(one), SortKey::Text(other)) if one == other => Ordering::Equal,
-        (SortKey::Text(one), SortKey::Text(other)) => parts(one).cmp(parts(other)),
+        (SortKey::Text(one), SortKey::Text(other)) => {
+            // Names mostly have a long common start, which needs no splitting.
+            let (one, other) = (one.as_bytes(), other.as_bytes());
+            let common = one.iter().zip(other).take_while(|(one, other)| one == other).count();
+            let start =
+                one[..common].iter().rposition(|byte| !byte.is_ascii_digit()).map_or(0, |last| last + 1);
+            parts(&one[start..]).cmp(parts(&other[start..]))
+        }
         (SortKey::Number(_), SortKey::Text(_)) => Ordering::Less,
         (SortKey::Text(_), SortKey::Number(_)) => Ordering::Greater,
     }

@@ -1,6 +1,7 @@
 //! Views of tasks.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use protocol::{Task, TaskState, TaskStatus};
@@ -54,9 +55,11 @@ impl Selection<'_> {
 
     pub(super) fn task_list(&self) -> Value {
         let (query, column) = (self.query, self.query.column());
+        let hosts = RefCell::new(HashMap::new());
+        let host = |id| *hosts.borrow_mut().entry(id).or_insert_with(|| self.host(id));
         let found = self.tasks().filter(|(framework, TaskView { task, role })| {
             query.search.is_empty() || {
-                let (id, host) = (task.task_id.as_str(), self.host(&task.agent_id));
+                let (id, host) = (task.task_id.as_str(), host(&task.agent_id));
                 let texts = [id, &task.name, host, &framework.info.name, role.as_str(), task.state.name()];
                 query.finds(
                     texts.into_iter().chain(task.labels.iter().filter_map(|label| label.value.as_deref())),
@@ -70,7 +73,7 @@ impl Selection<'_> {
                 _ if !passes(&query.state.as_deref(), &group(task.state)) => SortKey::Number(0),
                 "name" => SortKey::Text(&task.name),
                 "state" => SortKey::Text(task.state.name()),
-                "host" => SortKey::Text(self.host(&task.agent_id)),
+                "host" => SortKey::Text(host(&task.agent_id)),
                 "framework" => SortKey::Text(&framework.info.name),
                 "cpus" | "mem" | "disk" | "gpus" => SortKey::Number(task.resources.scalar(column).millis()),
                 // A task without a status has just been launched.
