@@ -25,7 +25,11 @@ export function tail(file, length, signal, { restart, append, report }) {
   let [size, offset, decoder, isReading] = [0];
   async function read() {
     do {
-      if (offset === undefined || size < offset || size - offset > Math.max(2 * length, 2 ** 20)) {
+      if (size < offset) {
+        offset = 0;
+        append('\n\x1b[0;2;3mThe file was rotated or truncated. Rotated lines are under Files.\x1b[0m\n');
+      }
+      if (offset === undefined || size - offset > Math.max(2 * length, 2 ** 20)) {
         [offset, decoder] = [Math.max(0, size - length), new TextDecoder()];
         restart(offset);
       }

@@ -90,6 +90,7 @@ export class Screen {
 
   /** Moves the lines from `top` to the end of the scrolling region up, or down if `count` is negative. */
   scroll(top, count) {
+    if (top < this.top) return;
     const length = clamp(this.bottom + 1 - top, 0, Math.abs(count));
     const [from, to] = count > 0 ? [top, this.bottom + 1 - length] : [this.bottom + 1 - length, top];
     this.lines.splice(from, length);
@@ -125,6 +126,7 @@ export class Screen {
   }
 
   escape(name) {
+    // prettier-ignore
     switch (name) {
       case '7': this.saved = [this.x, this.y]; break;
       case '8': this.move(...(this.saved ?? [0, 0])); break;
@@ -150,6 +152,7 @@ export class Screen {
     if (parameters.startsWith('?') && 'hl'.includes(name)) numbers.forEach((mode) => this.setMode(mode, name === 'h'));
     if (/^[<=>?]/.test(parameters)) return;
     const [{ x, y }, count] = [this, clamp(numbers[0], 1, 1000)];
+    // prettier-ignore
     switch (name) {
       case 'A': this.move(x, y - count); break;
       case 'B': this.move(x, y + count); break;

@@ -94,7 +94,7 @@ async function run(page, task, element, status) {
 }
 
 export function terminal(page, task) {
-  const status = h('footer', { role: 'status' });
+  const status = h('footer', { 'aria-live': 'polite' });
   const element = h('div.console.terminal', { role: 'group', 'aria-label': 'Terminal', tabindex: 0 });
   const offer = (text) => replace(status, quiet(text), button('Start a shell', start, 'primary'));
   async function start() {

@@ -50,7 +50,9 @@ fn log_in(api: &Api, request: &HttpRequest) -> HttpResponse {
 fn link(api: &Api, request: &HttpRequest) -> HttpResponse {
     api.gate.redirect(request).unwrap_or_else(|| {
         grant(api, request, GrantKind::Ticket, |secret| {
-            let needs_tls = api.process_info.flags.get("require_https").is_some_and(|value| value == "true");
+            // The ticket must not cross a network in clear.
+            let is_remote = !request.peer.ip().to_canonical().is_loopback();
+            let needs_tls = is_remote && api.node.security().certificate().is_some();
             let scheme = if needs_tls { "https" } else { "http" };
             let host = request.header("host").map_or_else(|| api.node.address().to_string(), str::to_owned);
             let lifetime = secret.is_some().then_some(TICKET_LIFETIME.as_secs());

@@ -15,6 +15,7 @@ pub const SECTIONS: &[(&str, &[Examples])] = &[
         ("why", ["why nightly", "why marathon --resources='cpus:4;gpus:1'"]),
         ("top", ["top", "top tasks --sort-by=-rss"]),
         ("tui", ["tui", "tui --context=prod"]),
+        ("ui", ["ui", "ui --context=prod"]),
         ("task", ["task show nightly", "task files nightly out"]),
     ]),
     ("Manage a cluster", &[
