@@ -1,7 +1,10 @@
 // Colors and other styles of terminals. Source: ECMA-48, and xterm for the colors.
 
 /** The 16 named colors, readable on the background of logs and terminals. */
-const NAMED = '#8b919c #ff8080 #6fd68f #ebc75f #7fb2ff #dc9bf2 #5fd0dc #dfe2e7 #9aa1ad #ffa3a3 #98e8b0 #f7de8f #a8cbff #ebbffa #94e6ee #ffffff'.split(' ');
+const NAMED =
+  '#8b919c #ff8080 #6fd68f #ebc75f #7fb2ff #dc9bf2 #5fd0dc #dfe2e7 #9aa1ad #ffa3a3 #98e8b0 #f7de8f #a8cbff #ebbffa #94e6ee #ffffff'.split(
+    ' ',
+  );
 /** The same colors as backgrounds. */
 const BACKGROUNDS = '#14161a #a12a2a #1c6b38 #75590a #24509e #73349a #136670 #5a606b'.split(' ');
 
@@ -27,7 +30,8 @@ export function restyle(before, parameters) {
     if (code === 0) style = {};
     else if (code === 22) style.bold = style.faint = false;
     else if ((tens === 0 || tens === 2) && FLAGS[digit]) style[FLAGS[digit]] = tens === 0;
-    else if (layer && digit === 8) style[layer] = codes.shift() === 5 ? paletteColor(codes.shift(), layer) : `rgb(${codes.splice(0, 3)})`;
+    else if (layer && digit === 8)
+      style[layer] = codes.shift() === 5 ? paletteColor(codes.shift(), layer) : `rgb(${codes.splice(0, 3)})`;
     else if (layer) style[layer] = digit === 9 ? undefined : paletteColor(digit + (tens > 4 ? 8 : 0), layer);
   }
   return style;

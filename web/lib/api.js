@@ -24,7 +24,12 @@ export function queryString(parameters = {}) {
 export async function request(path, parameters, options = {}) {
   const headers = { 'X-Requested-With': 'meseta', ...options.headers };
   if (hasSession()) headers.Authorization ??= `Session ${localStorage.getItem(SESSION_KEY)}`;
-  const response = await fetch(path + queryString(parameters), { redirect: 'manual', cache: 'no-store', ...options, headers }).catch(() => {
+  const response = await fetch(path + queryString(parameters), {
+    redirect: 'manual',
+    cache: 'no-store',
+    ...options,
+    headers,
+  }).catch(() => {
     throw failure(0, 'The master does not respond.');
   });
   if (response.type === 'opaqueredirect') throw failure(307, 'Another master leads now.');

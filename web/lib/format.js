@@ -22,7 +22,8 @@ export const RESOURCES = [
 
 export function duration(seconds) {
   const whole = Math.max(0, Math.round(seconds));
-  const two = (large, unit, small, smallUnit) => `${Math.floor(large)} ${unit}${small >= 1 ? ` ${Math.floor(small)} ${smallUnit}` : ''}`;
+  const two = (large, unit, small, smallUnit) =>
+    `${Math.floor(large)} ${unit}${small >= 1 ? ` ${Math.floor(small)} ${smallUnit}` : ''}`;
   if (whole < 60) return `${whole} s`;
   if (whole < 3600) return `${Math.floor(whole / 60)} min`;
   return whole < 86400 ? two(whole / 3600, 'h', (whole / 60) % 60, 'min') : two(whole / 86400, 'd', (whole / 3600) % 24, 'h');
@@ -30,7 +31,10 @@ export function duration(seconds) {
 
 /** Turns a name for programs into words: TASK_GONE_BY_OPERATOR becomes 'Gone by operator'. */
 export function words(name) {
-  const text = name.replace(/^(TASK|REASON)_/, '').replaceAll('_', ' ').toLowerCase();
+  const text = name
+    .replace(/^(TASK|REASON)_/, '')
+    .replaceAll('_', ' ')
+    .toLowerCase();
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 

@@ -16,7 +16,12 @@ let failures = 0;
 export const connection = new EventTarget();
 
 function keyOf(query) {
-  const sorted = (object) => Object.fromEntries(Object.entries(object).filter(([, value]) => value != null && value !== '').sort());
+  const sorted = (object) =>
+    Object.fromEntries(
+      Object.entries(object)
+        .filter(([, value]) => value != null && value !== '')
+        .sort(),
+    );
   return JSON.stringify(query, (_, value) => (value?.constructor === Object ? sorted(value) : value));
 }
 
@@ -82,7 +87,7 @@ async function read({ queries, controller }) {
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   connection.dispatchEvent(new CustomEvent('change'));
   failures = 0;
-  for (let rest = ''; ; ) {
+  for (let rest = ''; ;) {
     const { done, value } = await inTime(reader.read());
     if (done || controller.signal.aborted) return;
     const lines = (rest + value).split('\n');

@@ -39,7 +39,9 @@ function fromMesos(path, parameters) {
   if (path[0] === 'home') return [[], parameters];
   if (!['agents', 'slaves'].includes(path[0])) return [path, parameters];
   // agents/A/browse?path=SANDBOX, or agents/A/frameworks/F[/executors/E[/tasks/T][/browse]]
-  const sandbox = parameters.path?.match(/\/frameworks\/([^/]+)\/executors\/([^/]+)(?:\/runs\/[^/]+(?:\/tasks\/([^/]+))?\/?(.*))?/);
+  const sandbox = parameters.path?.match(
+    /\/frameworks\/([^/]+)\/executors\/([^/]+)(?:\/runs\/[^/]+(?:\/tasks\/([^/]+))?\/?(.*))?/,
+  );
   const [, framework, executor, task, directory] = sandbox ?? [null, path[3], path[5], path[7]];
   const agent = path[1];
   if (!framework) return [['agents', ...path.slice(1, 2)], parameters];

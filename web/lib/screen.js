@@ -26,7 +26,16 @@ export class Screen {
   }
 
   reset() {
-    Object.assign(this, { x: 0, y: 0, style: {}, top: 0, bottom: this.rows - 1, saved: null, mainLines: null, drawsLines: false });
+    Object.assign(this, {
+      x: 0,
+      y: 0,
+      style: {},
+      top: 0,
+      bottom: this.rows - 1,
+      saved: null,
+      mainLines: null,
+      drawsLines: false,
+    });
     this.modes = new Set([MODES.wrap, MODES.cursor]);
     /** Rows of cells [character, style]. */
     this.lines = this.blankLines(this.rows);
@@ -42,15 +51,23 @@ export class Screen {
 
   resize(rows, columns) {
     this.scrolled.push(...this.lines.splice(0, Math.max(0, this.y + 1 - rows)));
-    const fit = (lines) => Array.from({ length: rows }, (_, y) => Array.from({ length: columns }, (_, x) => lines[y]?.[x] ?? BLANK));
-    Object.assign(this, { rows, columns, top: 0, bottom: rows - 1, lines: fit(this.lines), mainLines: this.mainLines && fit(this.mainLines) });
+    const fit = (lines) =>
+      Array.from({ length: rows }, (_, y) => Array.from({ length: columns }, (_, x) => lines[y]?.[x] ?? BLANK));
+    Object.assign(this, {
+      rows,
+      columns,
+      top: 0,
+      bottom: rows - 1,
+      lines: fit(this.lines),
+      mainLines: this.mainLines && fit(this.mainLines),
+    });
     this.move(this.x, this.y);
   }
 
   write(output) {
     const text = this.pending + output;
     this.pending = '';
-    for (let position = 0; position < text.length; ) {
+    for (let position = 0; position < text.length;) {
       const character = String.fromCodePoint(text.codePointAt(position));
       NEXT_SEQUENCE.lastIndex = position;
       const match = character === '\x1b' ? NEXT_SEQUENCE.exec(text) : null;
@@ -148,7 +165,10 @@ export class Screen {
   }
 
   controlSequence(parameters, name) {
-    const numbers = parameters.replace('?', '').split(';').map((text) => Number(text) || 0);
+    const numbers = parameters
+      .replace('?', '')
+      .split(';')
+      .map((text) => Number(text) || 0);
     if (parameters.startsWith('?') && 'hl'.includes(name)) numbers.forEach((mode) => this.setMode(mode, name === 'h'));
     if (/^[<=>?]/.test(parameters)) return;
     const [{ x, y }, count] = [this, clamp(numbers[0], 1, 1000)];

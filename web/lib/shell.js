@@ -15,7 +15,7 @@ const record = (message) => {
 /** Returns the messages of a stream in RecordIO format. They are ASCII, so that lengths in bytes are those of texts. */
 async function* records(response) {
   const reader = response.body.pipeThrough(new TextDecoderStream('latin1')).getReader();
-  for (let text = ''; ; ) {
+  for (let text = ''; ;) {
     const start = text.indexOf('\n') + 1;
     const end = start + Number(text.slice(0, start));
     if (start > 0 && end <= text.length) {
@@ -36,7 +36,8 @@ export class Shell {
 
   /** The shell is killed when the signal aborts. */
   constructor(task, signal, onError) {
-    const parent = task.definition.statuses.findLast((status) => status.container_status?.container_id)?.container_status.container_id;
+    const parent = task.definition.statuses.findLast((status) => status.container_status?.container_id)?.container_status
+      .container_id;
     this.container_id = { value: `web-${crypto.getRandomValues(new Uint32Array(2)).join('-')}`, parent };
     Object.assign(this, { agent: { agent_id: task.agent_id }, signal, onError });
   }
@@ -53,7 +54,13 @@ export class Shell {
     this.flush();
     const decoder = new TextDecoder();
     for await (const { data } of records(response)) {
-      if (data) print(decoder.decode(Uint8Array.from(atob(data.data), (byte) => byte.charCodeAt(0)), { stream: true }));
+      if (data)
+        print(
+          decoder.decode(
+            Uint8Array.from(atob(data.data), (byte) => byte.charCodeAt(0)),
+            { stream: true },
+          ),
+        );
     }
   }
 
@@ -72,7 +79,11 @@ export class Shell {
 
   async flush() {
     this.isBusy = true;
-    const headers = { 'Content-Type': 'application/recordio', 'Message-Content-Type': 'application/json', Accept: 'application/json' };
+    const headers = {
+      'Content-Type': 'application/recordio',
+      'Message-Content-Type': 'application/json',
+      Accept: 'application/json',
+    };
     while (this.queue.length) {
       let body = record({ type: 'CONTAINER_ID', container_id: this.container_id });
       while (this.queue.length && body.length < BODY_LENGTH) body += this.queue.shift();

@@ -4,7 +4,24 @@ import { call, may, post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { RESOURCES, count, number } from '../lib/format.js';
 import { address } from '../lib/routes.js';
-import { badge, card, code, columns, eventCard, facts, heading, link, live, load, notice, quiet, tabs, tags, time, tone } from '../parts/basics.js';
+import {
+  badge,
+  card,
+  code,
+  columns,
+  eventCard,
+  facts,
+  heading,
+  link,
+  live,
+  load,
+  notice,
+  quiet,
+  tabs,
+  tags,
+  time,
+  tone,
+} from '../parts/basics.js';
 import { capacityFigures, meter } from '../parts/charts.js';
 import { action, field } from '../parts/dialog.js';
 import { column, list, twoLines } from '../parts/list.js';
@@ -33,7 +50,12 @@ function drainAction(agent) {
   return action('Drain', {
     title: `Drain ${agent.host}?`,
     text: `This kills ${count(agent.tasks, 'task')}, which jobs and frameworks can start elsewhere. The agent gets no tasks until you reactivate it.`,
-    fields: () => field('Longest grace period, in seconds', { name: 'grace', type: 'number', min: 0 }, 'Leave it empty to give each task its own.'),
+    fields: () =>
+      field(
+        'Longest grace period, in seconds',
+        { name: 'grace', type: 'number', min: 0 },
+        'Leave it empty to give each task its own.',
+      ),
     danger: true,
     done: `${agent.host} is being drained.`,
     run: ({ grace }) => change('DRAIN_AGENT', agent, grace && { max_grace_period: { seconds: Number(grace) } }),
@@ -41,7 +63,13 @@ function drainAction(agent) {
 }
 
 function simpleAction(agent, label, type, text, state, danger) {
-  return action(label, { title: `${label} ${agent.host}?`, text, danger, done: `${agent.host} is ${state}.`, run: () => change(type, agent) });
+  return action(label, {
+    title: `${label} ${agent.host}?`,
+    text,
+    danger,
+    done: `${agent.host} is ${state}.`,
+    run: () => change(type, agent),
+  });
 }
 
 function reactivateAction(agent) {
@@ -51,7 +79,14 @@ function reactivateAction(agent) {
 
 function actions(agent) {
   const deactivate = simpleAction(agent, 'Deactivate', 'DEACTIVATE_AGENT', STATES.deactivated, 'deactivated');
-  const remove = simpleAction(agent, 'Remove', 'MARK_AGENT_GONE', 'The agent can never return with this ID, and its tasks and volumes are lost.', 'gone', true);
+  const remove = simpleAction(
+    agent,
+    'Remove',
+    'MARK_AGENT_GONE',
+    'The agent can never return with this ID, and its tasks and volumes are lost.',
+    'gone',
+    true,
+  );
   return [
     agent.ip && scheduleAction(agent),
     agent.state === 'active' && may('deactivate_agents') && deactivate,
@@ -64,7 +99,9 @@ function actions(agent) {
 function gaugeColumn({ name, title, format }, index) {
   const cell = ({ capacity }) => {
     const [total, used, reserved] = [capacity.total[index], capacity.used[index], capacity.reserved[index]];
-    return total ? h('div.gauge', h('div', format(used), quiet(` / ${format(total)}`)), meter(used, total, reserved)) : quiet('–');
+    return total
+      ? h('div.gauge', h('div', format(used), quiet(` / ${format(total)}`)), meter(used, total, reserved))
+      : quiet('–');
   };
   return column(title, `-${name}`, cell, index < 2 ? 'minor' : 'extra');
 }
@@ -72,10 +109,15 @@ function gaugeColumn({ name, title, format }, index) {
 function map(rows) {
   const isDense = rows.length > MAX_NAMED_CELLS;
   const cell = ([id, host, state, used]) => {
-    const present = RESOURCES.map((resource, index) => ({ ...resource, share: used[index] })).filter(({ share }) => share !== null);
+    const present = RESOURCES.map((resource, index) => ({ ...resource, share: used[index] })).filter(
+      ({ share }) => share !== null,
+    );
     const title = [`${host}: ${state}`, ...present.map(({ title, share }) => `${title} ${share}%`)].join(', ');
     const bar = ({ name, share }) => h(`i.${name}`, { style: { '--share': `${share}%` } });
-    const named = () => [h('div', h('b', host), state !== 'active' && badge(state)), present.map((one) => [quiet(one.title), bar(one), quiet(`${one.share}%`)])];
+    const named = () => [
+      h('div', h('b', host), state !== 'active' && badge(state)),
+      present.map((one) => [quiet(one.title), bar(one), quiet(`${one.share}%`)]),
+    ];
     return h('a', { key: id, href: address(['agents', id]), class: tone(state), title }, isDense ? present.map(bar) : named());
   };
   const keys = [...RESOURCES.map(({ name, title }) => h(`span.key.${name}`, title)), badge('deactivated'), badge('unreachable')];
@@ -85,7 +127,9 @@ function map(rows) {
 export async function index(page) {
   const common = { label: 'Agents', sort: 'host', states: ['active'], none: 'No agent has registered yet.' };
   const columns = [
-    column('Agent', 'host', ({ id, host, attributes }) => twoLines(link(['agents', id], host), attributes.replaceAll(';', ' · ') || id)),
+    column('Agent', 'host', ({ id, host, attributes }) =>
+      twoLines(link(['agents', id], host), attributes.replaceAll(';', ' · ') || id),
+    ),
     column('State', 'state', ({ state }) => badge(state)),
     ...RESOURCES.map(gaugeColumn),
     column('Tasks', '-tasks', ({ tasks }) => number(tasks), 'numeric minor'),
@@ -120,7 +164,8 @@ export async function detail(page, id) {
     heading(agent.host, { state: badge(agent.state), text: `Agent with ${count(agent.tasks, 'task')}`, actions: actions(agent) }),
     STATES[agent.state] && notice(tone(agent.state), STATES[agent.state]),
   ];
-  const figures = (agent, history) => agent.address && capacityFigures(agent.capacity, history, (used, index) => ({ used: used[index] }));
+  const figures = (agent, history) =>
+    agent.address && capacityFigures(agent.capacity, history, (used, index) => ({ used: used[index] }));
   return [
     live(page, [query], title),
     await tabs(page, {

@@ -6,12 +6,17 @@ import { heading, quiet, time } from '../parts/basics.js';
 import { column, list, twoLines } from '../parts/list.js';
 
 function outcome({ status }) {
-  const [tone, text] = [401, 403, 429].includes(status) ? ['bad', 'Denied'] : status >= 400 ? ['warn', 'Failed'] : ['good', 'Accepted'];
+  const [tone, text] = [401, 403, 429].includes(status)
+    ? ['bad', 'Denied']
+    : status >= 400
+      ? ['warn', 'Failed']
+      : ['good', 'Accepted'];
   return h('span.badge', { class: tone }, text, h('span.minor', ` ${status}`));
 }
 
 export function index(page) {
-  const request = ({ call, method, path }) => (call ? twoLines(words(call), path && `${method} ${path}`) : twoLines(`${method} ${path}`));
+  const request = ({ call, method, path }) =>
+    call ? twoLines(words(call), path && `${method} ${path}`) : twoLines(`${method} ${path}`);
   const entries = list(page, {
     label: 'Requests',
     query: { view: 'audit' },
@@ -20,7 +25,9 @@ export function index(page) {
     none: 'The audit log is empty.',
     columns: [
       column('Time', '-time', (entry) => time(entry.time)),
-      column('Principal', 'principal', ({ principal, role }) => (principal ? twoLines(principal, role) : quiet(role || 'anonymous'))),
+      column('Principal', 'principal', ({ principal, role }) =>
+        principal ? twoLines(principal, role) : quiet(role || 'anonymous'),
+      ),
       column('Request', 'path', request),
       column('Result', '-status', outcome),
       column('Client', 'client', ({ client }) => client, 'minor'),

@@ -33,7 +33,10 @@ export function frameworkList(page, filter) {
   });
 }
 
-export const index = (page) => [heading('Frameworks', { text: 'Schedulers that receive offers and launch tasks.' }), frameworkList(page)];
+export const index = (page) => [
+  heading('Frameworks', { text: 'Schedulers that receive offers and launch tasks.' }),
+  frameworkList(page),
+];
 
 function title(framework) {
   const { id, name, state, tasks, webui_url } = framework;

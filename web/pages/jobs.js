@@ -4,7 +4,23 @@ import { may, post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { number, words } from '../lib/format.js';
 import { endpoint, first } from '../lib/live.js';
-import { badge, card, code, columns, empty, facts, heading, link, live, load, notice, quiet, tabs, time, timeline } from '../parts/basics.js';
+import {
+  badge,
+  card,
+  code,
+  columns,
+  empty,
+  facts,
+  heading,
+  link,
+  live,
+  load,
+  notice,
+  quiet,
+  tabs,
+  time,
+  timeline,
+} from '../parts/basics.js';
 import { allocationFigures, meter } from '../parts/charts.js';
 import { action, field } from '../parts/dialog.js';
 import { column, list, twoLines } from '../parts/list.js';
@@ -36,15 +52,18 @@ function actions(job) {
   return [
     scaleAction(job),
     change('Restart', 'jobs/restart', 'New tasks replace all tasks of the job.', 'is restarting'),
-    job.versions.length > 1 && change('Roll back', 'jobs/rollback', 'The job returns to its previous version.', 'is rolling back'),
-    !hasEnded(job) && change('Stop', 'jobs/stop', 'All tasks of the job are killed, and no others are started.', 'is stopping', true),
+    job.versions.length > 1 &&
+      change('Roll back', 'jobs/rollback', 'The job returns to its previous version.', 'is rolling back'),
+    !hasEnded(job) &&
+      change('Stop', 'jobs/stop', 'All tasks of the job are killed, and no others are started.', 'is stopping', true),
   ];
 }
 
 export async function index(page) {
   const query = endpoint('/jobs/list');
   const title = heading('Jobs', { text: 'Services, batch jobs and scheduled jobs.' });
-  if ((await first(query, page.signal)).status === 404) return [title, h('div.card', empty('This master runs with ', code('--no-jobs')))];
+  if ((await first(query, page.signal)).status === 404)
+    return [title, h('div.card', empty('This master runs with ', code('--no-jobs')))];
   const jobs = list(page, {
     label: 'Jobs',
     query,
@@ -72,7 +91,10 @@ function details(job) {
     Pending: job.pending,
     Failed: job.failed,
     User: job.user,
-    Versions: job.versions.slice(-5).reverse().map(({ version, submitted_at }) => h('div', `${version} `, quiet('submitted ', time(submitted_at)))),
+    Versions: job.versions
+      .slice(-5)
+      .reverse()
+      .map(({ version, submitted_at }) => h('div', `${version} `, quiet('submitted ', time(submitted_at)))),
     Ended: job.ended_at && time(job.ended_at),
   });
 }
@@ -82,10 +104,25 @@ export async function detail(page, ...path) {
   const [query, filter] = [endpoint('/jobs/status', { name }), { job: name }];
   await load(page, query);
   const title = (job) =>
-    heading(name, { state: badge(job.state), text: `${words(job.kind)} job, version ${job.version}`, actions: may('run_tasks') && actions(job) });
+    heading(name, {
+      state: badge(job.state),
+      text: `${words(job.kind)} job, version ${job.version}`,
+      actions: may('run_tasks') && actions(job),
+    });
   const why = ({ state, message, pending }) =>
-    message && notice(state === 'failed' ? 'bad' : 'warn', (pending > 0 || state === 'failed') && h('b', 'Why is this not running?'), h('p', message));
-  const events = ({ events }) => timeline(events.slice(-12).reverse().map(({ at, message }) => ({ at, title: message })));
+    message &&
+    notice(
+      state === 'failed' ? 'bad' : 'warn',
+      (pending > 0 || state === 'failed') && h('b', 'Why is this not running?'),
+      h('p', message),
+    );
+  const events = ({ events }) =>
+    timeline(
+      events
+        .slice(-12)
+        .reverse()
+        .map(({ at, message }) => ({ at, title: message })),
+    );
   return [
     live(page, [query], title),
     await tabs(page, {

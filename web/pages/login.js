@@ -13,16 +13,29 @@ export function askForLogin(reason) {
     reason && notice('warn', reason),
     field('Token or password', { name: 'secret', type: 'password', required: true, autocomplete: 'current-password' }),
     field('Principal', { name: 'principal', autocomplete: 'username', autocapitalize: 'off' }, 'Needed only with a password.'),
-    !isSecureContext && notice('warn', 'This connection is not encrypted. ', h('a', { href: location.href.replace('http:', 'https:') }, 'Use HTTPS')),
+    !isSecureContext &&
+      notice(
+        'warn',
+        'This connection is not encrypted. ',
+        h('a', { href: location.href.replace('http:', 'https:') }, 'Use HTTPS'),
+      ),
   ];
-  const advice = h('p.quiet', 'No token? Run ', code('meseta ui'), ' on the host of a master. It prints a link that logs you in.');
+  const advice = h(
+    'p.quiet',
+    'No token? Run ',
+    code('meseta ui'),
+    ' on the host of a master. It prints a link that logs you in.',
+  );
   // A link with a ticket differs from this page only after '#', so the browser does not load it by itself.
   addEventListener('hashchange', () => location.hash.includes('ticket=') && location.reload());
   document.title = 'Log in · Meseta';
   return new Promise((resolve) => {
     const login = form(content, h('button.primary', 'Log in'), async ({ principal, secret }) => {
       await logIn(`Basic ${toBase64(`${principal}:${principal ? secret : secret.trim()}`)}`).catch((error) => {
-        const reasons = { 401: 'The token or password is wrong, or has expired.', 429: 'Too many logins have failed. Try again later.' };
+        const reasons = {
+          401: 'The token or password is wrong, or has expired.',
+          429: 'Too many logins have failed. Try again later.',
+        };
         throw new Error(reasons[error.status] ?? error.message);
       });
       await loadUser();

@@ -36,13 +36,20 @@ export function scheduleAction(agent) {
     fields: () => [
       !agent && field('Host name', { name: 'host', required: true }),
       field('Start, in local time', { name: 'start', type: 'datetime-local', required: true, value: inOneHour() }),
-      field('Duration, in minutes', { name: 'minutes', type: 'number', min: 1, value: 60 }, 'Leave it empty if the end is unknown.'),
+      field(
+        'Duration, in minutes',
+        { name: 'minutes', type: 'number', min: 1, value: 60 },
+        'Leave it empty if the end is unknown.',
+      ),
     ],
     verb: 'Schedule',
     done: 'The maintenance is scheduled.',
     async run({ host, start, minutes }, signal) {
       const { host: hostname, ip } = agent ?? (await findAgent(host.trim(), signal));
-      const window = { start: { nanoseconds: new Date(start) * 1e6 }, duration: minutes ? { nanoseconds: minutes * 60e9 } : undefined };
+      const window = {
+        start: { nanoseconds: new Date(start) * 1e6 },
+        duration: minutes ? { nanoseconds: minutes * 60e9 } : undefined,
+      };
       await reschedule({ hostname, ip }, window);
     },
   });
@@ -51,10 +58,22 @@ export function scheduleAction(agent) {
 function actions({ machine, host, state }) {
   const change = (permission, label, text, done, run, danger) =>
     may(permission) && action(label, { title: `${label} the maintenance of ${host}?`, text, done, run, danger });
-  if (state === 'down') return change('stop_maintenances', 'End', 'Agents can register from this machine again.', `${host} is up.`, () => post('machine/up', [machine]));
+  if (state === 'down')
+    return change('stop_maintenances', 'End', 'Agents can register from this machine again.', `${host} is up.`, () =>
+      post('machine/up', [machine]),
+    );
   return [
-    change('update_maintenance_schedules', 'Remove', 'The machine leaves the schedule.', 'The window is removed.', () => reschedule(machine)),
-    change('start_maintenances', 'Start', 'Its agents shut down, and their tasks are killed.', `${host} is down.`, () => post('machine/down', [machine]), true),
+    change('update_maintenance_schedules', 'Remove', 'The machine leaves the schedule.', 'The window is removed.', () =>
+      reschedule(machine),
+    ),
+    change(
+      'start_maintenances',
+      'Start',
+      'Its agents shut down, and their tasks are killed.',
+      `${host} is down.`,
+      () => post('machine/down', [machine]),
+      true,
+    ),
   ];
 }
 

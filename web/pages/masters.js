@@ -30,7 +30,9 @@ function replication(status) {
   const members = [
     column('Master', null, ({ id, address }) => twoLines(h('b', `Master ${id}`), address)),
     column('Role', null, ({ role }) => badge(role)),
-    column('Connection', null, (master) => (responds(master) ? badge('reachable') : leads ? badge('unreachable') : quiet('Unknown'))),
+    column('Connection', null, (master) =>
+      responds(master) ? badge('reachable') : leads ? badge('unreachable') : quiet('Unknown'),
+    ),
     column('Log', null, (master) => (leads ? lag(master) : quiet('Unknown')), 'minor'),
     column('Actions', null, transferAction, 'numeric minor'),
   ];

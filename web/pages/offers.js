@@ -10,7 +10,9 @@ export function offerList(page, filter) {
     sort: 'made_at',
     none: 'No offer is outstanding. Most frameworks answer within milliseconds.',
     columns: [
-      column('Framework', 'framework', (offer) => twoLines(frameworkLink(offer), offer.state === 'held' ? 'Held for a gang' : offer.id)),
+      column('Framework', 'framework', (offer) =>
+        twoLines(frameworkLink(offer), offer.state === 'held' ? 'Held for a gang' : offer.id),
+      ),
       column('Agent', 'host', agentLink),
       column('Role', 'role', ({ role }) => link(['roles', role], role), 'extra'),
       ...amountColumns('cpus', 'mem', 'disk', 'gpus'),
@@ -19,4 +21,7 @@ export function offerList(page, filter) {
   });
 }
 
-export const index = (page) => [heading('Offers', { text: 'No other framework can use these resources until the offer is answered.' }), offerList(page)];
+export const index = (page) => [
+  heading('Offers', { text: 'No other framework can use these resources until the offer is answered.' }),
+  offerList(page),
+];

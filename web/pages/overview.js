@@ -20,7 +20,8 @@ const taskLink = (task) => [h('a', { href: taskAddress(task) }, task.name || tas
 /** Shows the number of objects in their usual state, and those in states that need attention. */
 function tile(section, title, usual, counts) {
   const unusual = Object.entries(counts).filter(([state]) => state !== usual && tone(state) !== 'plain');
-  const other = ([state, amount]) => h('a.badge', { class: tone(state), href: address([section], { state }) }, `${number(amount)} ${state}`);
+  const other = ([state, amount]) =>
+    h('a.badge', { class: tone(state), href: address([section], { state }) }, `${number(amount)} ${state}`);
   const value = h('p', h('b', number(counts[usual] ?? 0)), ' ', quiet(usual));
   return h('section.card.figure.tile', h('h2', link([section], title), icon(section)), value, h('div.tags', unusual.map(other)));
 }
@@ -45,7 +46,9 @@ function waitingRows(frameworks, tasks, jobs, answers) {
   const waiting = jobs.filter((job) => job.state === 'pending' || (job.pending > 0 && job.message));
   const rows = [
     ...waiting.slice(0, 5).map((job) => row([link(['jobs', job.name], job.name), quiet(' job')], job.message, badge('pending'))),
-    ...frameworks.map(({ id, name }, index) => row([link(['frameworks', id], name), quiet(' framework')], reason(answers[index]), badge('waiting'))),
+    ...frameworks.map(({ id, name }, index) =>
+      row([link(['frameworks', id], name), quiet(' framework')], reason(answers[index]), badge('waiting')),
+    ),
     ...tasks.map((task) => row(taskLink(task), task.message || 'The agent prepares the container.', badge(task.state))),
   ];
   return rows.length ? h('ul.rows', rows) : empty('Nothing waits for resources.');
@@ -62,7 +65,12 @@ function waiting(page) {
     if (shown === JSON.stringify(frameworks)) return;
     shown = JSON.stringify(frameworks);
     const queries = [STARTING, JOBS, ...frameworks.map(({ id, needs }) => explain(id, needs))];
-    replace(element, live({ signal: nextSignal() }, queries, (tasks, { jobs = [] }, ...answers) => waitingRows(frameworks, tasks.rows, jobs, answers)));
+    replace(
+      element,
+      live({ signal: nextSignal() }, queries, (tasks, { jobs = [] }, ...answers) =>
+        waitingRows(frameworks, tasks.rows, jobs, answers),
+      ),
+    );
     element.removeAttribute('aria-busy');
   });
   return element;
@@ -70,13 +78,23 @@ function waiting(page) {
 
 export function index(page) {
   const failures = live(page, [{ view: 'tasks', state: 'failed', sort: '-updated_at', limit: 4 }], ({ rows }) =>
-    rows.length ? h('ul.rows', rows.map((task) => row(taskLink(task), task.message, time(task.updated_at)))) : empty('No task has failed.'),
+    rows.length
+      ? h(
+          'ul.rows',
+          rows.map((task) => row(taskLink(task), task.message, time(task.updated_at))),
+        )
+      : empty('No task has failed.'),
   );
   const pointOf = ([total, used, reserved], index) => ({ total: total[index], used: used[index], reserved: reserved[index] });
   return [
     live(page, [SUMMARY], ({ cluster, leader, elected_at, agents }) => [
       heading(cluster || 'Overview', { text: ['Led by ', link(['masters'], leader), ' since ', time(elected_at)] }),
-      !sum(Object.values(agents)) && notice('info', 'No agent has registered yet. Start one with ', code(`meseta agent --master=${location.host} --work_dir=DIR`)),
+      !sum(Object.values(agents)) &&
+        notice(
+          'info',
+          'No agent has registered yet. Start one with ',
+          code(`meseta agent --master=${location.host} --work_dir=DIR`),
+        ),
     ]),
     live(page, [SUMMARY, JOBS], tiles),
     live(page, [SUMMARY, { view: 'history' }], ({ capacity }, history) => capacityFigures(capacity, history, pointOf)),

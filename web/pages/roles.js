@@ -15,7 +15,13 @@ import { frameworkList } from './frameworks.js';
 const ROLES = { view: 'roles' };
 
 /** Every valid name is a role, even if the master does not list it. */
-const unusedRole = (name) => ({ name, weight: 1, frameworks: [], reserved: {}, quota: { guarantee: {}, limit: {}, consumed: {} } });
+const unusedRole = (name) => ({
+  name,
+  weight: 1,
+  frameworks: [],
+  reserved: {},
+  quota: { guarantee: {}, limit: {}, consumed: {} },
+});
 
 function quotaAction(label, { name: role, quota }) {
   if (!may('update_quotas') || role === '*') return null;
@@ -23,17 +29,31 @@ function quotaAction(label, { name: role, quota }) {
   const names = [...new Set([...RESOURCES.map(({ name }) => name), ...Object.keys({ ...quota.guarantee, ...quota.limit })])];
   const input = (name, kind) => {
     const { title = name, unit } = RESOURCES.find((resource) => resource.name === name) ?? {};
-    return field(`${title} ${kind}${unit ? ` (${unit})` : ''}`, { name: `${kind}.${name}`, type: 'number', min: 0, step: 'any', value: quota[kind][name] });
+    return field(`${title} ${kind}${unit ? ` (${unit})` : ''}`, {
+      name: `${kind}.${name}`,
+      type: 'number',
+      min: 0,
+      step: 'any',
+      value: quota[kind][name],
+    });
   };
   return action(label, {
     title: role ? `Set the quota of ${role}` : 'Set a quota',
     text: 'A guarantee is kept free for the role, and a limit is never exceeded. Empty fields mean none.',
-    fields: () => [!role && field('Role', { name: 'role', required: true }), h('div.pairs', names.map((name) => [input(name, 'guarantee'), input(name, 'limit')]))],
+    fields: () => [
+      !role && field('Role', { name: 'role', required: true }),
+      h(
+        'div.pairs',
+        names.map((name) => [input(name, 'guarantee'), input(name, 'limit')]),
+      ),
+    ],
     verb: 'Save',
     done: 'The quota is set.',
     run(values) {
       const amounts = (kind) =>
-        Object.fromEntries(names.filter((name) => values[`${kind}.${name}`]).map((name) => [name, { value: Number(values[`${kind}.${name}`]) }]));
+        Object.fromEntries(
+          names.filter((name) => values[`${kind}.${name}`]).map((name) => [name, { value: Number(values[`${kind}.${name}`]) }]),
+        );
       const config = { role: role ?? values.role.trim(), guarantees: amounts('guarantee'), limits: amounts('limit') };
       return post('api/v1', call('UPDATE_QUOTA', { quota_configs: [config] }));
     },
@@ -57,7 +77,12 @@ function quotaColumn({ name, title, format }, index) {
     const [used = 0, guarantee, limit] = [quota.consumed[name], quota.guarantee[name], quota.limit[name]];
     if (guarantee === undefined && limit === undefined) return used ? format(used) : quiet('–');
     const bar = meter(used, limit ?? guarantee, (guarantee ?? 0) - used);
-    return h('div.gauge', h('div', format(used), limit !== undefined && quiet(` / ${format(limit)}`)), bar, guarantee > 0 && quiet(`${format(guarantee)} guaranteed`));
+    return h(
+      'div.gauge',
+      h('div', format(used), limit !== undefined && quiet(` / ${format(limit)}`)),
+      bar,
+      guarantee > 0 && quiet(`${format(guarantee)} guaranteed`),
+    );
   };
   return column(title, `-${name}`, cell, [null, 'minor', 'extra', 'extra'][index]);
 }
@@ -67,7 +92,11 @@ export function index(page) {
     const isTree = !page.parameters.search && (page.parameters.sort ?? 'path') === 'path';
     const path = isTree ? name.split('/') : [name];
     const text = name === '*' ? '* (default)' : [h('span.unseen', name.slice(0, -path.at(-1).length)), path.at(-1)];
-    return h('div.lines', { class: path.length > 1 && 'branch', style: { '--depth': path.length - 2 } }, link(['roles', name], text));
+    return h(
+      'div.lines',
+      { class: path.length > 1 && 'branch', style: { '--depth': path.length - 2 } },
+      link(['roles', name], text),
+    );
   };
   const roles = list(page, {
     label: 'Roles',
@@ -81,7 +110,12 @@ export function index(page) {
       column('Role', 'path', name),
       column('Weight', '-weight', ({ weight }) => number(weight), 'minor'),
       ...RESOURCES.map(quotaColumn),
-      column('Actions', null, (role) => h('div.actions', quotaAction('Quota', role), weightAction('Weight', role)), 'numeric minor'),
+      column(
+        'Actions',
+        null,
+        (role) => h('div.actions', quotaAction('Quota', role), weightAction('Weight', role)),
+        'numeric minor',
+      ),
     ],
   });
   const text = 'Used and reserved resources of each role with its children, and their limits.';
@@ -89,8 +123,14 @@ export function index(page) {
 }
 
 function quotaTable({ quota, reserved }) {
-  const amounts = (title, values) => column(title, null, ({ name, format }) => (name in values ? format(values[name]) : quiet('–')), 'numeric');
-  const parts = [amounts('Consumed', quota.consumed), amounts('Reserved', reserved), amounts('Guarantee', quota.guarantee), amounts('Limit', quota.limit)];
+  const amounts = (title, values) =>
+    column(title, null, ({ name, format }) => (name in values ? format(values[name]) : quiet('–')), 'numeric');
+  const parts = [
+    amounts('Consumed', quota.consumed),
+    amounts('Reserved', reserved),
+    amounts('Guarantee', quota.guarantee),
+    amounts('Limit', quota.limit),
+  ];
   return table('Quota', [column('Resource', null, ({ title }) => title), ...parts], RESOURCES);
 }
 

@@ -5,7 +5,24 @@ import { h } from '../lib/dom.js';
 import { RESOURCES, duration, words } from '../lib/format.js';
 import { first } from '../lib/live.js';
 import { address } from '../lib/routes.js';
-import { agentLink, card, code, columns, facts, frameworkLink, heading, link, live, notice, tabs, tags, taskBadge, time, timeline, tone } from '../parts/basics.js';
+import {
+  agentLink,
+  card,
+  code,
+  columns,
+  facts,
+  frameworkLink,
+  heading,
+  link,
+  live,
+  notice,
+  tabs,
+  tags,
+  taskBadge,
+  time,
+  timeline,
+  tone,
+} from '../parts/basics.js';
 import { fileBrowser } from '../parts/files.js';
 import { scopeOf } from '../parts/list.js';
 import { lastLines, logViewer } from '../parts/logs.js';
@@ -42,7 +59,9 @@ function details(task) {
     Role: link(['roles', role], role),
     User: task.user,
     Image: container?.docker?.image ?? container?.mesos?.image?.docker?.name,
-    ...Object.fromEntries(RESOURCES.map(({ title, format }, index) => [title, task.amounts[index] > 0 && format(task.amounts[index])])),
+    ...Object.fromEntries(
+      RESOURCES.map(({ title, format }, index) => [title, task.amounts[index] > 0 && format(task.amounts[index])]),
+    ),
     Ports: resources.ports,
     Health: task.healthy !== null && (task.healthy ? 'Healthy' : 'Unhealthy'),
     Started: time(task.started_at),
@@ -55,7 +74,8 @@ function details(task) {
 function overview(page, query, task) {
   const isOwn = ({ framework_id, executor_id }) => framework_id === task.framework_id && executor_id === task.executor_id;
   const output = (file) => card(file, lastLines(page, task, file), link(page.path, `All of ${file}`, { tab: 'logs', file }));
-  const states = ({ statuses }) => timeline(statuses.map((status) => ({ ...status, title: words(status.state), text: status.message })).reverse());
+  const states = ({ statuses }) =>
+    timeline(statuses.map((status) => ({ ...status, title: words(status.state), text: status.message })).reverse());
   return [
     live(page, [query], why),
     columns(output('stdout'), output('stderr')),

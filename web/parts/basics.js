@@ -16,7 +16,8 @@ const TONES = {
   bad: 'failed error lost dropped gone unreachable disconnected denied down',
 };
 
-export const tone = (state) => Object.keys(TONES).find((name) => TONES[name].split(' ').includes(words(state).toLowerCase())) ?? 'plain';
+export const tone = (state) =>
+  Object.keys(TONES).find((name) => TONES[name].split(' ').includes(words(state).toLowerCase())) ?? 'plain';
 export const badge = (state) => h('span.badge', { class: tone(state) }, words(state));
 export const taskBadge = (task) => badge(task.state === 'TASK_RUNNING' && task.healthy === false ? 'unhealthy' : task.state);
 export const link = (path, text, parameters) => h('a', { href: address(path, parameters) }, text);
@@ -45,12 +46,16 @@ export function heading(title, { state, text, actions } = {}) {
 
 /** Shows names with their values, and omits those without one. */
 export function facts(values) {
-  return h('dl.facts', Object.entries(values).map(([name, value]) => (value || value === 0) && [h('dt', name), h('dd', value)]));
+  return h(
+    'dl.facts',
+    Object.entries(values).map(([name, value]) => (value || value === 0) && [h('dt', name), h('dd', value)]),
+  );
 }
 
 /** Shows events, each with { at, state, title, text }. */
 export function timeline(events) {
-  const item = ({ at, state = '', title, text }) => h('li', { class: tone(state) }, h('div', h('div', title), text && quiet(text)), time(at));
+  const item = ({ at, state = '', title, text }) =>
+    h('li', { class: tone(state) }, h('div', h('div', title), text && quiet(text)), time(at));
   return events.length ? h('ol.timeline', events.map(item)) : empty('No events yet.');
 }
 
@@ -100,6 +105,7 @@ export async function load(page, query) {
 export async function tabs(page, views) {
   const names = Object.keys(views).filter((name) => views[name]);
   const selected = names.includes(page.parameters.tab) ? page.parameters.tab : names[0];
-  const tab = (name) => h('a', { href: address(page.path, { tab: name }), 'aria-current': name === selected && 'page' }, words(name));
+  const tab = (name) =>
+    h('a', { href: address(page.path, { tab: name }), 'aria-current': name === selected && 'page' }, words(name));
   return [h('nav.tabs', { 'aria-label': 'Tabs' }, names.map(tab)), await views[selected]()];
 }

@@ -15,7 +15,12 @@ export function meter(used, total, reserved = 0) {
 }
 
 /** Returns the samples in a result of the master, sorted by time. */
-const samplesOf = (result) => (result.error ? [] : Object.entries(result).map(([at, value]) => [Number(at), value]).sort(([a], [b]) => a - b));
+const samplesOf = (result) =>
+  result.error
+    ? []
+    : Object.entries(result)
+        .map(([at, value]) => [Number(at), value])
+        .sort(([a], [b]) => a - b);
 
 /** Draws points { at, used, reserved, total }. Each is valid until the next one. */
 export function chart(title, points, format) {
@@ -25,7 +30,8 @@ export function chart(title, points, format) {
   const top = Math.max(highest, ...points.map(({ total = 1.25 * highest }) => total));
   const x = (at) => Math.max(0, percent(at - end + span, span)).toFixed(2);
   const y = (value) => (100 - percent(value, top)).toFixed(2);
-  const line = (value) => `${points.map((point, index) => `${index ? `H${x(point.at)}V` : `M${x(point.at)} `}${y(value(point))}`).join('')}H100`;
+  const line = (value) =>
+    `${points.map((point, index) => `${index ? `H${x(point.at)}V` : `M${x(point.at)} `}${y(value(point))}`).join('')}H100`;
   const area = (value) => `${line(value)}V100H${x(points[0].at)}z`;
   const paths = points.length > 0 && [
     h('path.area.free', { d: area(({ total = 0 }) => total) }),
@@ -43,12 +49,23 @@ export function chart(title, points, format) {
   const label = `${title} in the last ${duration(span)}: at most ${format(highest)}`;
   return h(
     'div.chart',
-    h('div.plot', { role: 'img', 'aria-label': label, onpointermove }, h('svg', { viewBox: '0 0 100 100', preserveAspectRatio: 'none' }, paths)),
-    h('div.axis', { 'aria-hidden': 'true' }, h('span', `${duration(span)} ago`), h('span', `peak ${format(highest)}`), h('span', 'now')),
+    h(
+      'div.plot',
+      { role: 'img', 'aria-label': label, onpointermove },
+      h('svg', { viewBox: '0 0 100 100', preserveAspectRatio: 'none' }, paths),
+    ),
+    h(
+      'div.axis',
+      { 'aria-hidden': 'true' },
+      h('span', `${duration(span)} ago`),
+      h('span', `peak ${format(highest)}`),
+      h('span', 'now'),
+    ),
   );
 }
 
-export const figure = (title, value, note, ...content) => h('section.card.figure', h('h2', title), h('p', h('b', value), ' ', quiet(note)), content);
+export const figure = (title, value, note, ...content) =>
+  h('section.card.figure', h('h2', title), h('p', h('b', value), ' ', quiet(note)), content);
 
 /** Shows the used, reserved and free resources. `pointOf` returns the amounts of one resource in a sample of `history`. */
 export function capacityFigures(capacity, history, pointOf) {
@@ -56,11 +73,24 @@ export function capacityFigures(capacity, history, pointOf) {
   const one = ({ name, title, format }, index) => {
     const [total, used, reserved] = [capacity.total[index], capacity.used[index], capacity.reserved[index]];
     if (name === 'gpus' && !total) return null;
-    const points = [...samples.map(([at, sample]) => ({ at, total, ...pointOf(sample, index) })), { at: now(), total, used, reserved }];
+    const points = [
+      ...samples.map(([at, sample]) => ({ at, total, ...pointOf(sample, index) })),
+      { at: now(), total, used, reserved },
+    ];
     const parts = Object.entries({ Used: used, Reserved: reserved, Free: Math.max(0, total - used - reserved) });
-    const legend = h('dl.legend', parts.map(([part, amount]) => h('div', h('dt', { class: part.toLowerCase() }, part), h('dd', format(amount)))));
+    const legend = h(
+      'dl.legend',
+      parts.map(([part, amount]) => h('div', h('dt', { class: part.toLowerCase() }, part), h('dd', format(amount)))),
+    );
     const share = `${Math.round(percent(used, total))}%`;
-    return figure(title, share, `of ${format(total)}`, meter(used, total, reserved), legend, !history.error && chart(title, points, format));
+    return figure(
+      title,
+      share,
+      `of ${format(total)}`,
+      meter(used, total, reserved),
+      legend,
+      !history.error && chart(title, points, format),
+    );
   };
   return h('div.figures', RESOURCES.map(one));
 }

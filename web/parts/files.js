@@ -18,11 +18,16 @@ export function fileBrowser(page, task) {
   if (file) return [trail, logViewer(page, task, [file])];
 
   const name = ({ name, path, isDirectory }) =>
-    h('span.check', icon(isDirectory ? 'folder' : 'file'), to(name, isDirectory ? { directory: path } : { directory, file: path }));
+    h(
+      'span.check',
+      icon(isDirectory ? 'folder' : 'file'),
+      to(name, isDirectory ? { directory: path } : { directory, file: path }),
+    );
   const files = list(page, {
     label: 'Files',
     query: endpoint('/sandbox/browse', fileOf(task, directory)),
-    rowsOf: (entries) => entries.map((entry) => ({ ...entry, path: [...names, entry.name].join('/'), isDirectory: entry.mode.startsWith('d') })),
+    rowsOf: (entries) =>
+      entries.map((entry) => ({ ...entry, path: [...names, entry.name].join('/'), isDirectory: entry.mode.startsWith('d') })),
     sort: 'name',
     none: 'This directory is empty.',
     columns: [

@@ -32,7 +32,12 @@ function switchTheme() {
 export function showSection(current) {
   const item = ({ name, title, group }) => [
     group && h('div.group', group),
-    h('a', { href: address([name]), 'aria-current': name === current?.name && 'page', onclick: () => setMenu(false) }, icon(name), title),
+    h(
+      'a',
+      { href: address([name]), 'aria-current': name === current?.name && 'page', onclick: () => setMenu(false) },
+      icon(name),
+      title,
+    ),
   ];
   update(menu, SECTIONS.filter(({ name }) => name !== 'audit' || user.role === 'admin').map(item));
   setMenu(false);
@@ -46,14 +51,24 @@ export function showFrame(main) {
     button('Skip to the content', () => main.focus(), 'skip'),
     menuButton,
     h('a.brand', { href: '#/' }, h('img', { src: 'ui/icon.svg', alt: '', width: 26, height: 26 }), 'Meseta'),
-    h('button.find', { type: 'button', onclick: openSearch }, icon('search'), h('span', 'Search the cluster'), h('kbd', 'Ctrl K')),
+    h(
+      'button.find',
+      { type: 'button', onclick: openSearch },
+      icon('search'),
+      h('span', 'Search the cluster'),
+      h('kbd', 'Ctrl K'),
+    ),
     state,
     iconButton('theme', 'Switch between light and dark', switchTheme),
   );
   const account = h(
     'div.account',
     user.insecure && notice('warn', 'Open to everyone: ', code('--insecure')),
-    h('div', h('span', user.principal && [h('b', user.principal), ' '], quiet(user.role)), hasSession() ? button('Log out', logOut, 'bare') : user.role !== 'admin' && button('Log in', logIn, 'bare')),
+    h(
+      'div',
+      h('span', user.principal && [h('b', user.principal), ' '], quiet(user.role)),
+      hasSession() ? button('Log out', logOut, 'bare') : user.role !== 'admin' && button('Log in', logIn, 'bare'),
+    ),
     h('div', quiet(`Version ${user.version}`), button('Keys', showKeys, 'bare')),
   );
   replace(document.body, h('div.frame', top, h('aside', menu, account), h('div.content', banner, main)));
@@ -72,7 +87,9 @@ function followConnection(state, banner) {
     update(state, h('span.badge', { class: error ? 'bad' : 'good' }, error ? 'Offline' : 'Live'));
     if (!error) return update(banner);
     const samePage = ({ address }) => [' ', h('a', { href: `//${address}/${location.hash}` }, address)];
-    const advice = error.status ? [' ', link(['masters'], 'Show the masters')] : others.length > 0 && [' Other masters:', others.map(samePage)];
+    const advice = error.status
+      ? [' ', link(['masters'], 'Show the masters')]
+      : others.length > 0 && [' Other masters:', others.map(samePage)];
     const reason = error.status ? error.message.replace(/\.?$/, '.') : 'The master does not respond.';
     update(banner, notice('bad', h('b', reason), ' This page is out of date until it has reconnected.', advice));
   });
@@ -92,7 +109,12 @@ function listenToKeys(main) {
     links[Math.max(0, links.indexOf(document.activeElement) + step)]?.focus();
   };
   const filter = () => main.querySelector('[type=search]');
-  const keys = { '/': () => (filter() ? filter().focus() : openSearch()), '?': showKeys, j: () => moveInList(1), k: () => moveInList(-1) };
+  const keys = {
+    '/': () => (filter() ? filter().focus() : openSearch()),
+    '?': showKeys,
+    j: () => moveInList(1),
+    k: () => moveInList(-1),
+  };
   const actionOf = ({ key, ctrlKey, metaKey, altKey, target }) => {
     if (ctrlKey || metaKey) return key === 'k' && openSearch;
     if (altKey || target.closest('input, textarea, select') || localStorage.getItem('meseta.keys') === 'off') return null;

@@ -27,17 +27,35 @@ export function table(label, columns, rows, order, onSort) {
     const name = sort?.replace('-', '');
     const direction = name && { [name]: 'ascending', [`-${name}`]: 'descending' }[order];
     const next = { ascending: `-${name}`, descending: name }[direction] ?? sort;
-    return h('th', { scope: 'col', class: kind, 'aria-sort': direction }, sort && onSort ? button(title, () => onSort(next)) : title);
+    return h(
+      'th',
+      { scope: 'col', class: kind, 'aria-sort': direction },
+      sort && onSort ? button(title, () => onSort(next)) : title,
+    );
   };
-  const line = (row) => h('tr', { key: row.id ?? row.name }, columns.map(({ cell, kind }) => h('td', { class: kind }, cell(row))));
+  const line = (row) =>
+    h(
+      'tr',
+      { key: row.id ?? row.name },
+      columns.map(({ cell, kind }) => h('td', { class: kind }, cell(row))),
+    );
   const content = h('table', { 'aria-label': label }, h('thead', h('tr', columns.map(header))), h('tbody', rows.map(line)));
   return h('div.scroll', { tabindex: 0, role: 'group', 'aria-label': label }, content);
 }
 
 /** Does for rows in the browser what the master does for its lists. */
 function select(all, { search = '', state, sort, offset, limit }) {
-  const text = (row) => Object.values(row).filter((value) => typeof value === 'string').join(' ').toLowerCase();
-  const found = all.filter((row) => search.toLowerCase().split(/\s+/).every((word) => text(row).includes(word)));
+  const text = (row) =>
+    Object.values(row)
+      .filter((value) => typeof value === 'string')
+      .join(' ')
+      .toLowerCase();
+  const found = all.filter((row) =>
+    search
+      .toLowerCase()
+      .split(/\s+/)
+      .every((word) => text(row).includes(word)),
+  );
   const counts = {};
   for (const row of found) if (row.state) counts[row.state] = (counts[row.state] ?? 0) + 1;
   const [name, sign] = sort.startsWith('-') ? [sort.slice(1), -1] : [sort, 1];
@@ -48,9 +66,14 @@ function select(all, { search = '', state, sort, offset, limit }) {
 }
 
 function pager({ total, offset, rows }, limit, change) {
-  const step = (text, to) => h('button', { type: 'button', disabled: to < 0 || to >= total, onclick: () => change({ offset: to || null }) }, text);
+  const step = (text, to) =>
+    h('button', { type: 'button', disabled: to < 0 || to >= total, onclick: () => change({ offset: to || null }) }, text);
   const buttons = total > limit && [step('Previous', offset ? Math.max(0, offset - limit) : -1), step('Next', offset + limit)];
-  return h('footer', quiet(`${number(offset + 1)}–${number(offset + rows.length)} of ${number(total)}`), h('div.actions', buttons));
+  return h(
+    'footer',
+    quiet(`${number(offset + 1)}–${number(offset + rows.length)} of ${number(total)}`),
+    h('div.actions', buttons),
+  );
 }
 
 /**
@@ -61,7 +84,13 @@ export function list(page, { label, query, columns, sort, states = [], limit = 5
   const nextSignal = successiveSignals(page.signal);
   const [filters, content] = [h('div.choices', { role: 'group', 'aria-label': 'Show only' }), h('div.live')];
   const prompt = `Filter ${label.toLowerCase()}`;
-  const input = h('input', { type: 'search', value: page.parameters.search, placeholder: prompt, 'aria-label': prompt, maxlength: 200 });
+  const input = h('input', {
+    type: 'search',
+    value: page.parameters.search,
+    placeholder: prompt,
+    'aria-label': prompt,
+    maxlength: 200,
+  });
   input.oninput = debounce(() => change({ search: input.value.trim() }));
 
   function draw(result, settings) {
@@ -69,10 +98,18 @@ export function list(page, { label, query, columns, sort, states = [], limit = 5
     if (result.error) return update(content, result.status === 404 ? empty(result.error) : problem(result.error));
     const { counts, rows } = result;
     const names = [...new Set([...states, ...Object.keys(counts), settings.state])].filter(Boolean);
-    const filter = (state, amount = 0) => toggle([words(state ?? 'all'), ' ', quiet(number(amount))], settings.state === state, () => change({ state }));
-    update(filters, names.length > 0 && [filter(undefined, sum(Object.values(counts))), names.map((name) => filter(name, counts[name]))]);
+    const filter = (state, amount = 0) =>
+      toggle([words(state ?? 'all'), ' ', quiet(number(amount))], settings.state === state, () => change({ state }));
+    update(
+      filters,
+      names.length > 0 && [filter(undefined, sum(Object.values(counts))), names.map((name) => filter(name, counts[name]))],
+    );
     if (!rows.length) return update(content, empty(settings.search || settings.state ? 'Nothing matches these filters.' : none));
-    update(content, body?.(rows) ?? table(label, columns, rows, settings.sort, (sort) => change({ sort })), pager(result, limit, change));
+    update(
+      content,
+      body?.(rows) ?? table(label, columns, rows, settings.sort, (sort) => change({ sort })),
+      pager(result, limit, change),
+    );
   }
   function request() {
     const { search, state, offset } = page.parameters;

@@ -51,12 +51,22 @@ class Lines {
 
 function lineElement({ runs }, pattern) {
   const marked = (text) => (pattern ? text.split(pattern).map((part, index) => (index % 2 ? h('mark', part) : part)) : text);
-  return h('div', runs.map(([text, style]) => h('span', { style: css(style) }, marked(text))));
+  return h(
+    'div',
+    runs.map(([text, style]) => h('span', { style: css(style) }, marked(text))),
+  );
 }
 
 /** Returns the element of a log. It stays at its end, unless the reader has scrolled up. */
 function screen(label, kind) {
-  const element = h('div.console', { class: kind, tabindex: 0, role: 'log', 'aria-live': 'off', 'aria-label': label, 'aria-busy': 'true' });
+  const element = h('div.console', {
+    class: kind,
+    tabindex: 0,
+    role: 'log',
+    'aria-live': 'off',
+    'aria-label': label,
+    'aria-busy': 'true',
+  });
   let [shown, shownPattern] = [new Map()];
   function show(lines, pattern, note) {
     const follows = element.scrollHeight - element.scrollTop - element.clientHeight < 30;
@@ -90,7 +100,12 @@ export function logViewer(page, task, paths, extra) {
   const nextSignal = successiveSignals(page.signal);
   const { element, show } = screen('Output', 'wrap');
   const [choices, footer] = [h('div.choices'), h('footer')];
-  const input = h('input', { type: 'search', value: page.parameters.find, placeholder: 'Search the output', 'aria-label': 'Search the output' });
+  const input = h('input', {
+    type: 'search',
+    value: page.parameters.find,
+    placeholder: 'Search the output',
+    'aria-label': 'Search the output',
+  });
   let [lines, path, length, pattern, failure, drawnAt] = [new Lines(0, 0)];
 
   function draw() {
@@ -105,13 +120,20 @@ export function logViewer(page, task, paths, extra) {
       button('Go to the end', () => (element.scrollTop = element.scrollHeight)),
       downloadButton(fileOf(task, path)),
     ];
-    update(footer, quiet(`Showing ${shown.length < all.length ? `${number(shown.length)} of ` : ''}${scope}`), h('div.actions', buttons));
+    update(
+      footer,
+      quiet(`Showing ${shown.length < all.length ? `${number(shown.length)} of ` : ''}${scope}`),
+      h('div.actions', buttons),
+    );
     drawnAt = Date.now();
   }
   function open(name, bytes = FIRST_BYTES) {
     [path, length, lines, drawnAt] = [name, bytes, new Lines(0, 0), Date.now()];
     page.set({ file: path });
-    update(choices, paths.map((name) => toggle(name, name === path, () => open(name))));
+    update(
+      choices,
+      paths.map((name) => toggle(name, name === path, () => open(name))),
+    );
     tail(fileOf(task, path), length, nextSignal(), {
       restart: (offset) => (lines = new Lines(Math.max(length, 2 ** 20), offset)),
       append(text) {

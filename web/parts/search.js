@@ -11,10 +11,20 @@ const PER_KIND = 5;
 
 async function find(search, signal) {
   const named = (name) => name.toLowerCase().includes(search.toLowerCase());
-  const pages = SECTIONS.filter(({ title }) => named(title)).map(({ name, title }) => ({ kind: name, name: title, href: address([name]) }));
+  const pages = SECTIONS.filter(({ title }) => named(title)).map(({ name, title }) => ({
+    kind: name,
+    name: title,
+    href: address([name]),
+  }));
   if (!search) return pages;
   const list = (view, sort) => ({ view, sort, search, limit: PER_KIND });
-  const queries = [endpoint('/jobs/list'), list('agents'), list('tasks', '-updated_at'), list('frameworks', '-tasks'), { view: 'roles' }];
+  const queries = [
+    endpoint('/jobs/list'),
+    list('agents'),
+    list('tasks', '-updated_at'),
+    list('frameworks', '-tasks'),
+    { view: 'roles' },
+  ];
   const [jobs, agents, tasks, frameworks, roles] = await Promise.all(queries.map((query) => first(query, signal)));
   const hits = (kind, rows = []) =>
     rows.slice(0, PER_KIND).map((row) => ({
@@ -25,7 +35,13 @@ async function find(search, signal) {
       href: kind === 'tasks' ? taskAddress(row) : address([kind, row.id ?? row.name]),
     }));
   const matching = (rows) => rows?.filter(({ name }) => named(name));
-  const objects = { jobs: matching(jobs.jobs), agents: agents.rows, roles: matching(roles.roles), tasks: tasks.rows, frameworks: frameworks.rows };
+  const objects = {
+    jobs: matching(jobs.jobs),
+    agents: agents.rows,
+    roles: matching(roles.roles),
+    tasks: tasks.rows,
+    frameworks: frameworks.rows,
+  };
   return [...pages, ...Object.entries(objects).flatMap((entry) => hits(...entry))];
 }
 
@@ -33,7 +49,13 @@ export function openSearch() {
   const list = h('div.hits', { id: 'hits', role: 'listbox', 'aria-label': 'Results' });
   const status = h('p.empty', { role: 'status' });
   const label = 'Search for a job, task, agent, framework or role';
-  const input = h('input', { role: 'combobox', 'aria-controls': 'hits', 'aria-expanded': 'true', 'aria-label': label, placeholder: label });
+  const input = h('input', {
+    role: 'combobox',
+    'aria-controls': 'hits',
+    'aria-expanded': 'true',
+    'aria-label': label,
+    placeholder: label,
+  });
   const { dialog, signal } = openDialog('Search', 'search', input, list, status);
   const nextSignal = successiveSignals(signal);
   let [selected, searched, pending] = [0];
@@ -46,7 +68,14 @@ export function openSearch() {
   }
   function show(hits) {
     const option = ({ kind, name, text, state, href }, index) =>
-      h('a', { href, id: `hit-${index}`, role: 'option', onclick: () => dialog.close() }, icon(kind), h('b', name), quiet(text), state && badge(state));
+      h(
+        'a',
+        { href, id: `hit-${index}`, role: 'option', onclick: () => dialog.close() },
+        icon(kind),
+        h('b', name),
+        quiet(text),
+        state && badge(state),
+      );
     replace(list, hits.map(option));
     replace(status, !hits.length && 'Nothing matches.');
     select(0);
@@ -67,13 +96,20 @@ export function openSearch() {
 }
 
 export function showKeys() {
-  const keys = (...names) => h('span.tags', names.map((name) => h('kbd', name)));
+  const keys = (...names) =>
+    h(
+      'span.tags',
+      names.map((name) => h('kbd', name)),
+    );
   const general = { Search: keys('Ctrl K'), 'Filter the list': keys('/'), 'Next, previous row': keys('j', 'k') };
   const sections = Object.fromEntries(SECTIONS.map(({ title, key }) => [title, keys('g', key)]));
   const enabled = checkbox('Use the keys without Ctrl', {
     checked: localStorage.getItem('meseta.keys') !== 'off',
     onchange: ({ target }) => localStorage.setItem('meseta.keys', target.checked ? 'on' : 'off'),
   });
-  const close = h('div.actions', button('Close', () => dialog.close()));
+  const close = h(
+    'div.actions',
+    button('Close', () => dialog.close()),
+  );
   const { dialog } = openDialog('Keys', null, h('div.form', h('h2', 'Keys'), facts({ ...general, ...sections }), enabled, close));
 }

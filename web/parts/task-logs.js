@@ -11,7 +11,13 @@ export async function logsOfTasks(page, filter) {
   const { rows: tasks } = await load(page, query);
   const task = tasks.find(({ id }) => id === page.parameters.task) ?? tasks.find(({ ended }) => !ended) ?? tasks[0];
   if (!task) return h('div.card', empty('No task has started yet.'));
-  const option = ({ id, name, host, state }) => h('option', { value: id, selected: id === task.id }, `${name} on ${host} (${words(state).toLowerCase()})`);
+  const option = ({ id, name, host, state }) =>
+    h('option', { value: id, selected: id === task.id }, `${name} on ${host} (${words(state).toLowerCase()})`);
   const onchange = ({ target }) => location.replace(address(page.path, { ...page.parameters, task: target.value }));
-  return logViewer(page, task, ['stdout', 'stderr'], h('select', { 'aria-label': 'Task', autofocus: 'task' in page.parameters, onchange }, tasks.map(option)));
+  return logViewer(
+    page,
+    task,
+    ['stdout', 'stderr'],
+    h('select', { 'aria-label': 'Task', autofocus: 'task' in page.parameters, onchange }, tasks.map(option)),
+  );
 }

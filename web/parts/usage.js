@@ -19,8 +19,14 @@ export function usageFigures(page, agentId, [cpus, mem], filter = () => true) {
   let previous = new Map();
   watch(endpoint('/agents/usage', { agent_id: agentId }), page.signal, (result) => {
     if (result.error) return update(element, notice('plain', `The use of resources is unknown. ${result.error}`));
-    const sample = ({ timestamp, cpus_user_time_secs: user = 0, cpus_system_time_secs: system = 0, mem_rss_bytes: rss = 0 }) => ({ timestamp, seconds: user + system, rss });
-    const current = new Map(result.filter(filter).map((one) => [`${one.framework_id}/${one.executor_id}`, sample(one.statistics)]));
+    const sample = ({ timestamp, cpus_user_time_secs: user = 0, cpus_system_time_secs: system = 0, mem_rss_bytes: rss = 0 }) => ({
+      timestamp,
+      seconds: user + system,
+      rss,
+    });
+    const current = new Map(
+      result.filter(filter).map((one) => [`${one.framework_id}/${one.executor_id}`, sample(one.statistics)]),
+    );
     const rates = [...current].flatMap(([id, { timestamp, seconds }]) => {
       const before = previous.get(id);
       return timestamp > before?.timestamp ? Math.max(0, seconds - before.seconds) / (timestamp - before.timestamp) : [];

@@ -10,8 +10,16 @@ export const explain = (about, resources) => endpoint('/explain', { about, resou
 
 function explanation({ framework_id, framework_name, role, causes }) {
   const cause = ({ text, agents, examples }) =>
-    h('li', h('div', text), agents > 0 && h('a.nowrap', { href: address(['agents', examples[0]]), title: 'Show one of them' }, count(agents, 'agent')));
-  return h('ul.rows', h('li', h('div', link(['frameworks', framework_id], framework_name), quiet(` in the role ${role}`))), causes.map(cause));
+    h(
+      'li',
+      h('div', text),
+      agents > 0 && h('a.nowrap', { href: address(['agents', examples[0]]), title: 'Show one of them' }, count(agents, 'agent')),
+    );
+  return h(
+    'ul.rows',
+    h('li', h('div', link(['frameworks', framework_id], framework_name), quiet(` in the role ${role}`))),
+    causes.map(cause),
+  );
 }
 
 /** Shows what prevents offers to a framework or role, for the resources that the reader enters. */
@@ -22,7 +30,8 @@ export function whyCard(page, about, needs) {
   const ask = (event) => {
     event?.preventDefault();
     page.set({ needs: input.value.trim() });
-    const render = ({ explanations }) => (explanations.length ? explanations.map(explanation) : empty('Nothing prevents offers.'));
+    const render = ({ explanations }) =>
+      explanations.length ? explanations.map(explanation) : empty('Nothing prevents offers.');
     replace(answer, live({ signal: nextSignal() }, [explain(about, page.parameters.needs)], render));
   };
   ask();

@@ -3,7 +3,18 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
-import { Cluster, REMOTE, accessibilityProblems, act, click, complete, launchBrowser, openPage, shows, visit } from './support.mjs';
+import {
+  Cluster,
+  REMOTE,
+  accessibilityProblems,
+  act,
+  click,
+  complete,
+  launchBrowser,
+  openPage,
+  shows,
+  visit,
+} from './support.mjs';
 
 const MARKUP = '<img src=x onerror=alert(1)>';
 
@@ -45,7 +56,10 @@ describe('the web interface', () => {
     await shows(page, '.notice', 'status 3');
     await shows(page, '[role=log]', 'no database');
     await shows(page, '[role=log]', '50000');
-    const [local, utc] = await page.locator('time').first().evaluate((time) => [time.textContent, time.title]);
+    const [local, utc] = await page
+      .locator('time')
+      .first()
+      .evaluate((time) => [time.textContent, time.title]);
     assert.equal(Number(local.match(/(\d+):/)[1]), (Number(utc.match(/(\d+):/)[1]) + 9) % 24);
     await click(page, 'link', 'All of stdout');
     await page.getByRole('searchbox').fill('12345');
@@ -57,7 +71,10 @@ describe('the web interface', () => {
   it('follows a log with colors, and shows markup as text', async (test) => {
     const page = await open(test, serverPage('logs'));
     await shows(page, '[role=log]', `red ${MARKUP}100%`);
-    assert.equal(await page.getByText('red', { exact: true }).evaluate((span) => getComputedStyle(span).color), 'rgb(255, 128, 128)');
+    assert.equal(
+      await page.getByText('red', { exact: true }).evaluate((span) => getComputedStyle(span).color),
+      'rgb(255, 128, 128)',
+    );
     writeFileSync(input, 'später\n', { flag: 'a' });
     await shows(page, '[role=log]', '100%später');
     await click(page.locator('.tabs'), 'link', 'Overview');
@@ -94,12 +111,24 @@ describe('the web interface', () => {
       ['\x1b]0;title\x07\x1b[38;5;9m日本語', '日本|語|'],
       ['a\x1b[99999999999;0r\x1b[99999999999L\x1b[99;99Hb', 'a||   b'],
     ];
-    const screens = await (await open(test, '#/offers')).evaluate(async (cases) => {
+    const screens = await (
+      await open(test, '#/offers')
+    ).evaluate(async (cases) => {
       const { Screen } = await import('/ui/lib/screen.js');
       return cases.map(([output]) => {
         const screen = new Screen(3, 4);
         for (const character of output) screen.write(character);
-        return [output, screen.lines.map((cells) => cells.map(([text]) => text).join('').trimEnd()).join('|')];
+        return [
+          output,
+          screen.lines
+            .map((cells) =>
+              cells
+                .map(([text]) => text)
+                .join('')
+                .trimEnd(),
+            )
+            .join('|'),
+        ];
       });
     }, cases);
     assert.deepEqual(screens, cases);
@@ -149,15 +178,37 @@ describe('the web interface', () => {
   });
 
   it('is accessible in both themes, and fits on a phone', async (test) => {
-    const lists = ['', 'jobs', 'tasks', 'frameworks', 'agents', 'agents?tab=map', 'roles', 'offers', 'maintenance', 'masters', 'events', 'audit'];
+    const lists = [
+      '',
+      'jobs',
+      'tasks',
+      'frameworks',
+      'agents',
+      'agents?tab=map',
+      'roles',
+      'offers',
+      'maintenance',
+      'masters',
+      'events',
+      'audit',
+    ];
     const objects = [`agents/${server.slave_id}`, `frameworks/${server.framework_id}`, 'roles/shop%2Fweb'];
-    const hashes = [...[...lists, ...objects].map((path) => `#/${path}`), ...['overview', 'logs', 'files', 'terminal'].map(serverPage)];
-    for (const [options, rules] of [[{}], [{ colorScheme: 'dark', viewport: { width: 360, height: 740 } }, ['color-contrast', 'button-name']]]) {
+    const hashes = [
+      ...[...lists, ...objects].map((path) => `#/${path}`),
+      ...['overview', 'logs', 'files', 'terminal'].map(serverPage),
+    ];
+    for (const [options, rules] of [
+      [{}],
+      [{ colorScheme: 'dark', viewport: { width: 360, height: 740 } }, ['color-contrast', 'button-name']],
+    ]) {
       const page = await open(test, '', options);
       await complete(page);
       for (const hash of hashes) {
         await visit(page, hash);
-        assert.deepEqual([hash, ...(await page.locator('main [role=alert]').allTextContents()), ...(await accessibilityProblems(page, rules))], [hash]);
+        assert.deepEqual(
+          [hash, ...(await page.locator('main [role=alert]').allTextContents()), ...(await accessibilityProblems(page, rules))],
+          [hash],
+        );
         assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${hash} is too wide`);
       }
     }
@@ -166,7 +217,11 @@ describe('the web interface', () => {
   it('takes an agent through a drain and a maintenance', async (test) => {
     const page = await open(test, '#/agents');
     await click(page, 'link', 'node-7');
-    for (const [action, state, fields] of [['Deactivate', 'Deactivated'], ['Drain', 'Drained', { grace: '1' }], ['Reactivate', 'Active']]) {
+    for (const [action, state, fields] of [
+      ['Deactivate', 'Deactivated'],
+      ['Drain', 'Drained', { grace: '1' }],
+      ['Reactivate', 'Active'],
+    ]) {
       await act(page, action, fields);
       await shows(page, '.title', state);
     }

@@ -8,7 +8,8 @@ test('pages move to the leader, and report when there is none', async (test) => 
   const [cluster, browser, ports] = [new Cluster(), await launchBrowser(), await freePorts(3)];
   test.after(() => Promise.all([browser.close(), cluster.stop()]));
   const peers = `--peers=${ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`)}`;
-  const start = (index) => cluster.master(`master-${index + 1}`, `--id=${index + 1}`, `--port=${ports[index]}`, peers, '--election_timeout=2secs');
+  const start = (index) =>
+    cluster.master(`master-${index + 1}`, `--id=${index + 1}`, `--port=${ports[index]}`, peers, '--election_timeout=2secs');
   const masters = await Promise.all([0, 1, 2].map(start));
   await Promise.all(masters.map((master) => master.prints(/connected to the cluster/)));
   const { leader } = await cluster.get('/masters/status');

@@ -29,13 +29,15 @@ class Process {
     this.args = args;
     this.child = spawn(process.env.MESETA, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     this.exited = once(this.child, 'exit');
-    for (const stream of [this.child.stdout, this.child.stderr]) stream.on('data', (data) => this.child.emit('output', (this.output += data)));
+    for (const stream of [this.child.stdout, this.child.stderr])
+      stream.on('data', (data) => this.child.emit('output', (this.output += data)));
   }
 
   /** Waits for output, and returns the first group of the pattern. */
   async prints(pattern) {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
-    while (!pattern.test(this.output)) await once(this.child, 'output', { signal }).catch(() => assert.fail(`no ${pattern} in: ${this.output}`));
+    while (!pattern.test(this.output))
+      await once(this.child, 'output', { signal }).catch(() => assert.fail(`no ${pattern} in: ${this.output}`));
     return this.output.match(pattern)[1];
   }
 
@@ -65,7 +67,17 @@ export class Cluster {
   }
 
   async agent(host, ...flags) {
-    const agent = this.start('agent', `--master=${this.address}`, `--work_dir=${this.directory}/${host}`, `--hostname=${host}`, '--ip=127.0.0.1', '--port=0', ...flags);
+    // Otherwise an almost full disk removes the sandboxes of ended tasks at once.
+    flags.push('--gc_disk_headroom=0');
+    const agent = this.start(
+      'agent',
+      `--master=${this.address}`,
+      `--work_dir=${this.directory}/${host}`,
+      `--hostname=${host}`,
+      '--ip=127.0.0.1',
+      '--port=0',
+      ...flags,
+    );
     agent.id = await agent.prints(/registered agent_id=(\S+)\s/);
     return agent;
   }
@@ -75,7 +87,9 @@ export class Cluster {
   }
 
   async command(...args) {
-    return (await promisify(execFile)(process.env.MESETA, [...args, `--master=${this.address}`], { timeout: TIMEOUT_MS })).stdout.trim();
+    return (
+      await promisify(execFile)(process.env.MESETA, [...args, `--master=${this.address}`], { timeout: TIMEOUT_MS })
+    ).stdout.trim();
   }
 
   async get(path) {
@@ -90,7 +104,8 @@ export class Cluster {
   }
 }
 
-export const launchBrowser = () => require('playwright-core').chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu'] });
+export const launchBrowser = () =>
+  require('playwright-core').chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu'] });
 
 /** Options of a browser on another host: requests through a proxy need a login, even from the user of the master. */
 export const REMOTE = { extraHTTPHeaders: { 'X-Forwarded-For': '192.0.2.1' } };
@@ -120,7 +135,8 @@ export const complete = (page) => page.locator('body:has(h1):not(:has([aria-busy
 
 /** Goes to another page without loading the interface again. */
 export async function visit(page, hash) {
-  const change = (hash) => new Promise((resolve) => (location.hash === hash ? resolve() : ((onhashchange = () => resolve()), location.assign(hash))));
+  const change = (hash) =>
+    new Promise((resolve) => (location.hash === hash ? resolve() : ((onhashchange = () => resolve()), location.assign(hash))));
   await page.evaluate(change, hash);
   await complete(page);
 }
