@@ -139,7 +139,7 @@ pub use identity::{Identity, VerifiedIdentity, VerifiedNode};
 pub use libactor_macros::{actor, main, message, test};
 pub use log::log_to_stderr;
 pub use machine::{Machine, Random};
-pub use message::{Message, Rejection, Request, message_name};
+pub use message::{Message, Rejection, Request, RequestOf, message_name};
 pub use metrics::{Counter, Gauge, Metrics};
 pub use node::{EnvironmentError, LogLevelError, Node, NodeConfig};
 pub use pending::{PendingRequests, RequestError, RequestId};

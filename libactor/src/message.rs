@@ -28,6 +28,27 @@ pub trait Request: Message {
     type Reply: Serialize + DeserializeOwned + Send + 'static;
 }
 
+/// A request with the message `M` and the response `R`, for types of a crate that cannot implement [`Request`] because it does not
+/// depend on libactor. Its name and encoding are those of `M`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct RequestOf<M, R> {
+    /// The content of the request.
+    pub message: M,
+    #[serde(skip)]
+    response: std::marker::PhantomData<fn() -> R>,
+}
+
+impl<M, R> From<M> for RequestOf<M, R> {
+    fn from(message: M) -> Self {
+        Self { message, response: std::marker::PhantomData }
+    }
+}
+
+impl<M: Message, R: Message> Request for RequestOf<M, R> {
+    type Reply = R;
+}
+
 /// Returns the name of a message on the wire, or `None` for types whose container has no name (tuples, lists,
 /// strings, numbers) or a name longer than [`MAX_NAME_BYTES`](crate::MAX_NAME_BYTES).
 pub fn message_name<T: DeserializeOwned>() -> Option<&'static str> {

@@ -228,6 +228,27 @@ where
     spawn_as(node, name, Naming::InPlace, machine, edge, install)
 }
 
+/// Starts a machine as [`spawn`] does, on the thread of the actor `neighbor` if that exists. Use it to keep a machine with long turns
+/// away from the actors on other threads.
+///
+/// # Errors
+/// As [`spawn`].
+pub fn spawn_beside<M, E>(
+    node: &Node,
+    name: &str,
+    neighbor: &str,
+    machine: M,
+    edge: E,
+) -> Result<(Pid, ShellHandle<M::Input>), SpawnError>
+where
+    M: Machine + Send + 'static,
+    M::Input: Send,
+    E: Edge<M> + Send,
+{
+    let naming = node.entry(neighbor).map_or(Naming::New, |neighbor| Naming::NewOn(neighbor.worker()));
+    spawn_as(node, name, naming, machine, edge, |_| {})
+}
+
 fn spawn_as<M, E>(
     node: &Node,
     name: &str,

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 /// A point in time, in nanoseconds since the Unix epoch. Within a node it never decreases: it is the wall
 /// clock time at the node's start plus the time measured by the monotonic clock since, or virtual time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
 pub struct Time(u64);
 
 impl Time {

@@ -156,7 +156,11 @@ impl<A: Actor<Context = Context<A>>> Install<A> {
         })
     }
 
-    fn request_with<M: Request>(
+    /// Accepts a request whose handler needs the sender and its verified identity.
+    ///
+    /// # Panics
+    /// If the request is installed twice, or has no name on the wire.
+    pub fn request_with<M: Request>(
         &mut self,
         handle: impl Fn(&mut A, M, (Option<Pid>, Identity), Reply<M::Reply>, &mut Context<A>)
         + Send

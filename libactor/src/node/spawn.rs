@@ -20,6 +20,8 @@ pub(crate) enum Naming {
     New,
     /// The actor replaces the one that has the name, without a gap.
     InPlace,
+    /// As `New`, and the actor runs on the worker thread with this number.
+    NewOn(usize),
 }
 
 /// An actor that has its name and gets messages, but does not run yet. Dropping it releases the name.
@@ -168,7 +170,11 @@ impl Node {
         }
         let entry = ActorEntry::new((name, self.address()), self.next_number(), capacity, accepted);
         let replaced = self.give_name(&entry, naming)?;
-        let worker = replaced.map_or_else(|| self.0.workers.next(), |replaced| replaced.worker());
+        let worker = match (naming, replaced) {
+            (Naming::NewOn(worker), _) => worker,
+            (_, Some(replaced)) => replaced.worker(),
+            (_, None) => self.0.workers.next(),
+        };
         entry.set_worker(worker);
         Ok((Unstarted { me: Some(Me { node: self.clone(), entry }), worker }, handlers))
     }
@@ -209,7 +215,7 @@ impl Node {
         }
         let name = entry.pid.name();
         let Some(taken) = actors.add(entry) else { return Ok(None) };
-        if naming == Naming::New {
+        if naming != Naming::InPlace {
             return Err(SpawnError::NameTaken(name.to_owned()));
         }
         let before = std::mem::replace(taken, entry.clone());
