@@ -15,6 +15,7 @@
 //! | [`change`] | reservations and persistent volumes |
 //! | [`validate`] | validation of single values, which does not depend on the state of the cluster |
 //! | [`messages`] | messages between components, such as [`messages::SchedulerCall`] and [`messages::Event`] |
+//! | [`store`] | the key-value store that masters offer to frameworks |
 //! | [`access`] | who may do what |
 //! | [`wire`] | Mesos's protobuf and JSON messages, and their conversion |
 //!
@@ -53,6 +54,7 @@ mod resource_limits;
 pub mod resources;
 pub mod secret;
 pub mod status;
+pub mod store;
 pub mod task;
 mod task_state;
 #[cfg(test)]

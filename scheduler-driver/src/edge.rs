@@ -89,7 +89,10 @@ pub(crate) fn start(driver: SchedulerDriver, mut startup: Startup) {
 }
 
 /// Returns the addresses of the driver's node. By default, it listens on the one that this host uses to reach the masters.
-async fn addresses(listen: Option<SocketAddr>, masters: &[Address]) -> Result<NodeConfig, EnvironmentError> {
+pub(crate) async fn addresses(
+    listen: Option<SocketAddr>,
+    masters: &[Address],
+) -> Result<NodeConfig, EnvironmentError> {
     if let Some(listen) = listen {
         return Ok(NodeConfig { listen, ..NodeConfig::default() });
     }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`Scheduler`] | the callbacks of a framework |
 //! | [`SchedulerDriver`] | the framework's calls to the master |
+//! | [`StateStore`] | replicated keys for the state of a framework |
 //! | [`core`] | the session with the leading master, as plain data |
 //! | [`limits`] | bounds and timeouts |
 //!
@@ -45,6 +46,7 @@ mod edge;
 pub mod limits;
 mod scheduler;
 mod security;
+mod store;
 
 pub use protocol;
 
@@ -54,3 +56,4 @@ pub use libactor::driver::Status;
 pub use libactor::login::{ParseTokenError, Token};
 pub use scheduler::Scheduler;
 pub use security::{TOKEN_VARIABLE, find_token};
+pub use store::StateStore;

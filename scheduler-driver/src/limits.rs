@@ -19,3 +19,5 @@ pub const MIN_SUBSCRIBE_TIMEOUT: Duration = Duration::from_millis(500);
 pub const MAX_SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time without a leading master after which the driver logs a warning.
 pub const NO_LEADER_WARNING_DELAY: Duration = Duration::from_secs(1);
+/// Time that a request to the store waits for a leader, and then for its response.
+pub const STORE_TIMEOUT: Duration = Duration::from_secs(10);

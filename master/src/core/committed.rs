@@ -57,7 +57,8 @@ impl Master {
             | Operation::RemoveMaster { .. }
             | Operation::ReplaceMaster { .. }
             | Operation::IdentifyMaster { .. }
-            | Operation::ChangeAccess(_) => {}
+            | Operation::ChangeAccess(_)
+            | Operation::WriteStore(_) => {}
         }
         Response::Done
     }

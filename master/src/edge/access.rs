@@ -6,6 +6,7 @@
 
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use protocol::access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
+use protocol::store::STORE;
 
 use super::masters::REGISTRAR;
 use super::{can_i, explain};
@@ -47,6 +48,9 @@ fn requirement(request: &HttpRequest, route: &str) -> Requirement {
         "" => Requirement::of_node(route, !request.query.is_empty()),
         NAME => of_master(route.strip_suffix(".json").unwrap_or(route), reads),
         replication::NAME if route == "/status" => Requirement::Level(Level::Viewer),
+        STORE => Requirement::Level(Level::Framework),
+        // The built-in scheduler decides about each job.
+        "jobs" | "v1" | "v2" | "ping" => Requirement::Level(Level::Viewer),
         _ => Requirement::all(ActionKind::ManageMasters),
     }
 }

@@ -9,6 +9,7 @@
 //! | [`administration`] | requests of administrators, for the next two |
 //! | [`tokens`] | tokens and revoked nodes |
 //! | [`secrets`], [`secret_values`] | secrets for tasks, and their encryption |
+//! | [`store`] | the key-value store of frameworks |
 //! | [`explain`] | answers why there are no offers |
 //! | [`task_search`], [`inspection`] | finds tasks, and reads their files and usage from agents |
 //! | [`changes`], [`weights`], [`quotas`] | older endpoints that change something |
@@ -49,6 +50,7 @@ mod scheduler;
 pub(crate) mod secret_values;
 mod secrets;
 pub(crate) mod snapshot;
+pub(crate) mod store;
 pub(crate) mod streams;
 mod task_search;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Publishes tokens and revoked nodes to this process and to agents, and secrets to this process.
+//! Publishes tokens and revoked nodes to this process and to agents, and secrets and revisions of the store to this process.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use libactor::{Node, SpawnError};
 use protocol::access::{ACCESS, AccessState, WatchAccess};
 use tokio::sync::watch;
 
+use crate::edge::store::Revisions;
 use crate::registry::{Secrets, State};
 
 /// The published state. The actor [`ACCESS`] sends it to agents.
@@ -14,6 +15,7 @@ pub(super) struct AccessPublisher {
     own: watch::Sender<Arc<AccessState>>,
     agents: watch::Sender<Arc<AccessState>>,
     secrets: watch::Sender<Arc<Secrets>>,
+    revisions: watch::Sender<Revisions>,
 }
 
 impl AccessPublisher {
@@ -25,17 +27,23 @@ impl AccessPublisher {
         node: &Node,
         state: &State,
         secrets: watch::Sender<Arc<Secrets>>,
+        revisions: watch::Sender<Revisions>,
     ) -> Result<(Self, watch::Receiver<Arc<AccessState>>), SpawnError> {
         let (own, published) = watch::channel(state.access.clone());
         let (agents, sent) = watch::channel(Arc::new(state.access.for_agents()));
         spawn_publisher::<WatchAccess, AccessState>(node, ACCESS, sent)?;
-        Ok((Self { own, agents, secrets }, published))
+        Ok((Self { own, agents, secrets, revisions }, published))
     }
 
     /// Publishes what has changed since the last call.
     pub(super) fn publish(&self, state: &State) {
         if !Arc::ptr_eq(&state.secrets, &self.secrets.borrow()) {
             self.secrets.send_replace(state.secrets.clone());
+        }
+        // Owners are never removed, so the revisions alone show a change.
+        let current = state.store.values().map(|keys| keys.revision);
+        if !current.clone().eq(self.revisions.borrow().values().copied()) {
+            self.revisions.send_replace(state.store.keys().cloned().zip(current).collect());
         }
         self.publish_access(&state.access);
     }

@@ -41,6 +41,7 @@ pub use start::{MasterStart, Start};
 use crate::edge::leader::Leader;
 use crate::edge::process_info::ProcessInfo;
 use crate::edge::secret_values::SecretValues;
+use crate::edge::store::{self, Revisions};
 use crate::edge::{MasterContext, libprocess, masters};
 use crate::replication::{self, Input, Leadership, Parcel, Replica};
 use crate::shell::NAME;
@@ -70,7 +71,7 @@ pub fn start(node: &Node, start: Start) -> Result<GroupHandle, SpawnError> {
 /// See [`start`].
 pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<GroupHandle, SpawnError> {
     let Start { replica, recovered, storage, events, master, seed } = start;
-    let MasterStart { config, flags, version, log_file, web, max_event_subscribers } = master;
+    let MasterStart { config, flags, version, log_file, web, max_event_subscribers, store_quota } = master;
     let (leader, known) = watch::channel(Leader::Nobody);
     let (standing, stands) = watch::channel(Leadership::Leaderless);
     let (lead, leading) = watch::channel(None);
@@ -87,10 +88,13 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let (acls, asked) = (config.acls.clone(), requests.clone());
     let site =
         MasterContext { web, ..MasterContext::new(node, process_info, known, acls, asked, secrets.clone()) };
+    let (publish_revisions, revisions) = watch::channel(Revisions::new());
+    store::start(&site, revisions, store_quota)?;
     let authority = site.authority.clone();
     let store = RegistryMetrics::new(node.metrics());
     let master_actor = MasterActor::new(site, config, max_event_subscribers, seed, store, lead, end.clone())?;
-    let (access, access_state) = AccessPublisher::start(node, &recovered.snapshot.state, publish_secrets)?;
+    let (access, access_state) =
+        AccessPublisher::start(node, &recovered.snapshot.state, publish_secrets, publish_revisions)?;
     let edge = GroupEdge {
         master_actor,
         access,

@@ -35,6 +35,8 @@ pub struct MasterStart {
     pub web: WebSettings,
     /// Maximum number of subscribers to events of the operator API: `--max_operator_event_stream_subscribers`.
     pub max_event_subscribers: usize,
+    /// Maximum size of a principal's keys in the store, in bytes: `--store_quota`.
+    pub store_quota: u64,
 }
 
 impl MasterStart {
@@ -47,6 +49,7 @@ impl MasterStart {
             log_file: None,
             web: WebSettings::default(),
             max_event_subscribers: MAX_SUBSCRIBERS,
+            store_quota: 8 << 20,
         }
     }
 }

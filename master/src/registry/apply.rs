@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol::store::StoreError;
 use protocol::{AgentId, AgentInfo, UnixTime};
 
 use super::access::AccessRejection;
@@ -12,7 +13,7 @@ use super::{
 };
 use crate::core::limits::{MAX_GONE_AGENTS, MAX_REMOVED_FRAMEWORKS, MAX_UNREACHABLE_AGENTS};
 
-/// Facts about an agent that the state no longer shows after an operation.
+/// Facts that the state no longer shows after an operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// State of the agent before the operation.
@@ -21,6 +22,8 @@ pub struct Outcome {
     pub dropped: Option<AgentId>,
     /// Reason why an [`AccessChange`](super::AccessChange) had no effect.
     pub rejection: Option<AccessRejection>,
+    /// The revision of a transaction of the store, or why it had no effect.
+    pub written: Option<Result<u64, StoreError>>,
 }
 
 /// State of an agent before an operation.
@@ -89,6 +92,9 @@ impl State {
             | Operation::RemoveMaster { .. }
             | Operation::ReplaceMaster { .. }
             | Operation::IdentifyMaster { .. } => self.apply_to_masters(operation),
+            Operation::WriteStore(write) => {
+                return Outcome { written: Some(self.write_store(write)), ..Outcome::default() };
+            }
             Operation::ChangeAccess(change) => {
                 return Outcome { rejection: self.change_access(change).err(), ..Outcome::default() };
             }
@@ -120,14 +126,14 @@ impl State {
         let unreachable = Unreachable { since, settings: settings.clone(), host, node };
         self.unreachable.insert(agent_id.clone(), unreachable);
         let dropped = drop_oldest(&mut self.unreachable, MAX_UNREACHABLE_AGENTS, |agent| agent.since);
-        Outcome { previous: Previous::Admitted(settings), dropped, rejection: None }
+        Outcome { previous: Previous::Admitted(settings), dropped, ..Outcome::default() }
     }
 
     fn mark_gone(&mut self, agent_id: &AgentId, since: UnixTime) -> Outcome {
         let previous = self.remove_agent(agent_id);
         self.gone.insert(agent_id.clone(), since);
         let dropped = drop_oldest(&mut self.gone, MAX_GONE_AGENTS, |since| *since);
-        Outcome { previous, dropped, rejection: None }
+        Outcome { previous, dropped, ..Outcome::default() }
     }
 
     fn remove_agent(&mut self, agent_id: &AgentId) -> Previous {

@@ -14,6 +14,7 @@ mod operations;
 mod resources;
 mod secrets;
 mod state;
+mod store;
 #[cfg(test)]
 mod tests;
 

@@ -11,6 +11,7 @@
 //! | frameworks and their disconnection times | a framework keeps its ID, and its failover timeout continues |
 //! | weights, quotas, the maintenance schedule | operators set them |
 //! | tokens and revoked nodes | logins and revocations outlive every master |
+//! | the key-value store | frameworks keep their state in it |
 //! | the masters and the current leader | membership, and the address to send clients to |
 
 mod access;
@@ -22,6 +23,7 @@ mod maintenance;
 mod member;
 mod operation;
 mod secrets;
+mod store;
 #[cfg(test)]
 mod tests;
 
@@ -41,9 +43,10 @@ pub use maintenance::{MachineId, Maintenance, MaintenanceWindow};
 pub use member::{ClusterId, DiskId, LeaderInfo, Member, MemberId};
 pub use operation::Operation;
 pub use secrets::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, Secret, Secrets};
+pub use store::{ADMINISTRATORS, Keyspace, StoreWrite};
 
 /// Newest version of operations and states that this program understands.
-pub const VERSION: u32 = 2;
+pub const VERSION: u32 = 3;
 
 /// The replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,6 +80,8 @@ pub struct State {
     pub access: Arc<AccessState>,
     /// Shared for the same reason. Only masters have them.
     pub secrets: Arc<Secrets>,
+    /// Keys of frameworks by owner.
+    pub store: BTreeMap<String, Arc<Keyspace>>,
 }
 
 /// An admitted agent.

@@ -7,7 +7,7 @@ use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Role, UnixTime};
 
 use super::access::AccessChange;
 use super::member::{ClusterId, DiskId, LeaderInfo, MemberId};
-use super::{AgentNode, Drain, MachineId, MaintenanceWindow, Quota};
+use super::{AgentNode, Drain, MachineId, MaintenanceWindow, Quota, StoreWrite};
 
 /// A change of the registry, as a value that can be replicated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,6 +128,8 @@ pub enum Operation {
     },
     /// Changes tokens or revoked nodes.
     ChangeAccess(AccessChange),
+    /// Changes keys of the store, if they have the expected versions.
+    WriteStore(StoreWrite),
 }
 
 impl Operation {
@@ -136,6 +138,7 @@ impl Operation {
     pub fn version(&self) -> u32 {
         match self {
             Self::ChangeAccess(_) => 2,
+            Self::WriteStore(_) => 3,
             _ => 1,
         }
     }

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use libactor::Pid;
 pub use libactor::RequestId;
 use libactor::detect::LeaderAnnouncement;
+use protocol::store::StoreError;
 use serde::{Deserialize, Serialize};
 
 use super::message::Parcel;
-use crate::registry::{AccessChange, ClusterId, DiskId, MemberId, Operation, State};
+use crate::registry::{AccessChange, ClusterId, DiskId, MemberId, Operation, State, StoreWrite};
 
 /// Events and requests.
 #[derive(Clone, Debug)]
@@ -173,6 +174,8 @@ pub enum MembersRequest {
     },
     /// Change tokens or revoked nodes.
     ChangeAccess(AccessChange),
+    /// Commit a transaction of the key-value store.
+    WriteStore(StoreWrite),
 }
 
 /// Response of a replica to an operator's request.
@@ -184,6 +187,8 @@ pub enum ReplicaResponse {
     Status(Box<Status>),
     /// Response to [`MembersRequest::Registry`].
     Registry(Arc<State>),
+    /// Response to [`MembersRequest::WriteStore`]: the revision, or why nothing was changed.
+    Written(Result<u64, StoreError>),
     /// Only the leader can carry out the request.
     NotLeading {
         /// Pid of the leading replica, if known.

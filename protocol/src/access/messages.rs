@@ -38,6 +38,7 @@ const SENDERS: &[(&str, Senders)] = &[
     ("meseta.agent.Inspect", Senders::Role(MASTER)),
     ("meseta.scheduler.Event", Senders::Role(MASTER)),
     ("meseta.scheduler.Call", Senders::Schedulers),
+    ("meseta.store.Request", Senders::Schedulers),
     ("meseta.executor.Event", Senders::Role(AGENT)),
     ("meseta.executor.Call", Senders::Role(EXECUTOR)),
 ];
@@ -70,6 +71,7 @@ mod tests {
             ("meseta.agent.Inspect", "master"),
             ("meseta.agent.Call", "agent"),
             ("meseta.scheduler.Call", "admin operator framework"),
+            ("meseta.store.Request", "admin operator framework"),
             ("meseta.executor.Call", "executor"),
             ("libactor.detect.Watch", "master agent admin operator framework viewer"),
             ("unknown", ""),

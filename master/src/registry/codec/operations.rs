@@ -10,7 +10,7 @@ use super::access::{change_to_stored, created, revoked_node};
 use super::agents::{agent, agent_to_stored, drain, drain_to_stored};
 use super::frameworks::{framework, framework_to_stored};
 use super::resources::{amounts, amounts_to_stored, duration, duration_to_stored, uuid, uuid_to_stored};
-use super::{Decoded, secrets};
+use super::{Decoded, secrets, store};
 use crate::registry::{
     AccessChange, ClusterId, DiskId, LeaderInfo, MachineId, MaintenanceWindow, MemberId, Operation, Quota,
 };
@@ -84,6 +84,7 @@ fn kind_to_stored(operation: &Operation) -> Stored {
             Stored::IdentifyMaster(stored::IdentifyMaster { id: id.0, disk, version: *version })
         }
         Operation::ChangeAccess(change) => change_to_stored(change),
+        Operation::WriteStore(write) => Stored::WriteStore(store::write_to_stored(write)),
     }
 }
 
@@ -153,6 +154,7 @@ pub(super) fn from_stored(stored: Stored) -> Decoded<Operation> {
         }
         Stored::RevokeNode(stored) => Operation::ChangeAccess(revoked_node(stored)),
         Stored::RotateJoinTokens(_) => Operation::ChangeAccess(AccessChange::RotateJoinTokens),
+        Stored::WriteStore(stored) => Operation::WriteStore(store::write(stored)),
         Stored::SetSecret(stored) => Operation::ChangeAccess(secrets::set(stored)),
         Stored::RemoveSecret(stored::SecretRef { name }) => {
             Operation::ChangeAccess(AccessChange::RemoveSecret { name })

@@ -13,7 +13,7 @@ use super::operations::{
     quotas_to_stored, weights, weights_to_stored, windows, windows_to_stored,
 };
 use super::resources::{uuid, uuid_to_stored};
-use super::{Decoded, access, secrets};
+use super::{Decoded, access, secrets, store};
 use crate::registry::{
     Admitted, ClusterId, DiskId, Host, Maintenance, Member, MemberId, State, Subscribed, Unreachable,
 };
@@ -21,6 +21,9 @@ use crate::registry::{
 /// Returns the oldest version whose programs can read a state. The content decides, not the writer, so that
 /// masters of two versions can exchange snapshots until a newer feature is used.
 fn version_of(state: &State) -> u32 {
+    if !state.store.is_empty() {
+        return 3;
+    }
     let is_first = *state.access == AccessState::default() && state.secrets.0.is_empty();
     if is_first { 1 } else { 2 }
 }
@@ -71,6 +74,7 @@ pub(super) fn to_stored(state: &State) -> stored::State {
         maintenance: windows_to_stored(&state.maintenance.windows),
         machines_down: machines_to_stored(&state.maintenance.down),
         secrets: secrets::secrets_to_stored(&state.secrets),
+        keyspaces: state.store.iter().map(store::keyspace_to_stored).collect(),
         ..stored::State::default()
     };
     access::add_to_stored(&state.access, &mut stored);
@@ -106,6 +110,7 @@ pub(super) fn from_stored(mut stored: stored::State) -> Decoded<State> {
         },
         access,
         secrets: Arc::new(secrets::secrets(stored.secrets)),
+        store: stored.keyspaces.into_iter().map(store::keyspace).collect(),
     })
 }
 

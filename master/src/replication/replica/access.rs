@@ -1,21 +1,20 @@
-//! Changes of tokens, revoked nodes and secrets. The leader answers when a change is applied.
+//! Changes of tokens, revoked nodes, secrets and the store. The leader answers when a change is applied.
 
 use super::{Proposal, Replica};
-use crate::registry::{AccessChange, AccessRejection, Operation};
+use crate::registry::{AccessRejection, Operation, Outcome};
 use crate::replication::input::{Output, ReplicaResponse, RequestId};
 
 impl Replica {
-    pub(super) fn on_access_change(
+    pub(super) fn propose_request(
         &mut self,
         request_id: RequestId,
-        change: AccessChange,
+        operation: Operation,
         out: &mut Vec<Output>,
     ) {
-        let operation = Operation::ChangeAccess(change);
         let response = if self.leader_term.as_ref().is_none_or(|leader_term| !leader_term.announced) {
             ReplicaResponse::NotLeading { leader: self.leading_replica() }
         } else if operation.version() > self.common_version() {
-            let why = "a master runs an older version, which supports neither tokens nor secrets: upgrade all masters first";
+            let why = "a master runs an older version, which does not support this change: upgrade all masters first";
             ReplicaResponse::Rejected(why.to_owned())
         } else if self.propose_for(request_id, operation) {
             return;
@@ -39,9 +38,12 @@ impl Replica {
 }
 
 /// Returns the response to the request of an applied proposal.
-pub(super) fn applied(request_id: RequestId, rejection: Option<AccessRejection>) -> Output {
+pub(super) fn applied(request_id: RequestId, outcome: Outcome) -> Output {
+    if let Some(result) = outcome.written {
+        return Output::Respond { request_id, response: ReplicaResponse::Written(result) };
+    }
     let rejected = |rejection: AccessRejection| ReplicaResponse::Rejected(rejection.to_string());
-    Output::Respond { request_id, response: rejection.map_or(ReplicaResponse::Done, rejected) }
+    Output::Respond { request_id, response: outcome.rejection.map_or(ReplicaResponse::Done, rejected) }
 }
 
 /// Returns the responses to the requests of a former leader. Their changes may still be committed.

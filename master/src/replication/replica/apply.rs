@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raft::eraftpb::{Entry, EntryType};
 
 use super::{Proposal, Replica, access};
-use crate::registry::{AccessRejection, MemberId, Operation, codec};
+use crate::registry::{MemberId, Operation, Outcome, codec};
 use crate::replication::input::{Membership, Output, Snapshot, SnapshotPosition};
 use crate::replication::limits::PATIENCE_WITH_PULLERS;
 use crate::replication::{convert, view};
@@ -29,8 +29,8 @@ impl Replica {
 
     fn apply_operations(&mut self, entry: Entry, out: &mut Vec<Output>) {
         if let Some(own) = self.take_proposal(entry.index, entry.term) {
-            let rejection = self.apply_each(&own.operations, out);
-            out.extend(own.request.map(|request_id| access::applied(request_id, rejection)));
+            let outcome = self.apply_each(&own.operations, out);
+            out.extend(own.request.map(|request_id| access::applied(request_id, outcome)));
             if let Some(leader_term) =
                 self.leader_term.as_ref().filter(|leader_term| own.reported && leader_term.announced)
             {
@@ -60,12 +60,12 @@ impl Replica {
         Some(own)
     }
 
-    /// Applies operations. Returns why the last one had no effect, if it was rejected.
-    fn apply_each(&mut self, operations: &[Operation], out: &mut Vec<Output>) -> Option<AccessRejection> {
+    /// Applies operations. Returns the outcome of the last one.
+    fn apply_each(&mut self, operations: &[Operation], out: &mut Vec<Output>) -> Outcome {
         let state = Arc::make_mut(&mut self.state);
-        let mut rejection = None;
+        let mut outcome = Outcome::default();
         for operation in operations {
-            rejection = state.apply(operation).rejection;
+            outcome = state.apply(operation);
         }
         for operation in operations {
             match operation {
@@ -82,7 +82,7 @@ impl Replica {
                 _ => {}
             }
         }
-        rejection
+        outcome
     }
 
     fn learn_cluster(&mut self, out: &mut Vec<Output>) {

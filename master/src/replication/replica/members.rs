@@ -130,9 +130,10 @@ impl Replica {
                 }
                 if *to == Some(me) { Ok(VecDeque::new()) } else { self.transfer_leadership(*to, true) }
             }
-            MembersRequest::Status | MembersRequest::Registry | MembersRequest::ChangeAccess(_) => {
-                Ok(VecDeque::new())
-            }
+            MembersRequest::Status
+            | MembersRequest::Registry
+            | MembersRequest::ChangeAccess(_)
+            | MembersRequest::WriteStore(_) => Ok(VecDeque::new()),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Operator requests. Reads of the registry wait until this replica has applied the index that the leader reports.
 
 use super::Replica;
-use crate::registry::{Member, MemberId};
+use crate::registry::{Member, MemberId, Operation};
 use crate::replication::input::{
     MasterRole, MasterStatus, MembersRequest, Output, ReplicaResponse, RequestId, Status,
 };
@@ -60,7 +60,12 @@ impl Replica {
                 self.reads.waiting.push((request_id, self.ticks));
                 self.begin_barrier(out);
             }
-            MembersRequest::ChangeAccess(change) => self.on_access_change(request_id, change, out),
+            MembersRequest::ChangeAccess(change) => {
+                self.propose_request(request_id, Operation::ChangeAccess(change), out)
+            }
+            MembersRequest::WriteStore(write) => {
+                self.propose_request(request_id, Operation::WriteStore(write), out)
+            }
             change => self.on_change(request_id, change, out),
         }
     }

@@ -34,7 +34,7 @@ pub struct Operation {
     /// A program that does not understand this version cannot apply the operation.
     #[prost(uint32, required, tag = "1")]
     pub version: u32,
-    #[prost(oneof = "operation::Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33")]
+    #[prost(oneof = "operation::Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34")]
     pub operation: ::core::option::Option<operation::Operation>,
 }
 /// Nested message and enum types in `Operation`.
@@ -106,6 +106,8 @@ pub mod operation {
         SetSecret(super::SetSecret),
         #[prost(message, tag = "33")]
         RemoveSecret(super::SecretRef),
+        #[prost(message, tag = "34")]
+        WriteStore(super::StoreWrite),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -309,6 +311,39 @@ pub struct State {
     pub join_generation: ::core::option::Option<u64>,
     #[prost(message, repeated, tag = "18")]
     pub secrets: ::prost::alloc::vec::Vec<Secret>,
+    #[prost(message, repeated, tag = "19")]
+    pub keyspaces: ::prost::alloc::vec::Vec<Keyspace>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Keyspace {
+    #[prost(string, required, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(uint64, required, tag = "2")]
+    pub revision: u64,
+    #[prost(uint64, required, tag = "3")]
+    pub last_removal: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub entries: ::prost::alloc::vec::Vec<KeyValue>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyValue {
+    #[prost(string, required, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(uint64, optional, tag = "3")]
+    pub version: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoreWrite {
+    #[prost(string, required, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(uint64, required, tag = "2")]
+    pub quota: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub expected: ::prost::alloc::vec::Vec<KeyValue>,
+    #[prost(message, repeated, tag = "4")]
+    pub writes: ::prost::alloc::vec::Vec<KeyValue>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Secret {

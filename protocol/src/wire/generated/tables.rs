@@ -650,6 +650,19 @@ static MESETA__REGISTRY__IDENTIFYMASTER: Message = Message { name: "IdentifyMast
     field!("version", 3, Required, Kind::Uint32, None, false),
 ] };
 impl WireMessage for super::registry::IdentifyMaster { const NAME: &'static str = "meseta.registry.IdentifyMaster"; const TABLE: &'static Message = &MESETA__REGISTRY__IDENTIFYMASTER; }
+static MESETA__REGISTRY__KEYVALUE: Message = Message { name: "KeyValue", size: size_of::<super::registry::KeyValue>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2], fields: &[
+    field!("key", 1, Required, Kind::String, None, false),
+    field!("value", 2, Optional, Kind::Bytes, None, false),
+    field!("version", 3, Optional, Kind::Uint64, None, false),
+] };
+impl WireMessage for super::registry::KeyValue { const NAME: &'static str = "meseta.registry.KeyValue"; const TABLE: &'static Message = &MESETA__REGISTRY__KEYVALUE; }
+static MESETA__REGISTRY__KEYSPACE: Message = Message { name: "Keyspace", size: size_of::<super::registry::Keyspace>(), has_maps: false, required: 7, by_number: &[255, 0, 1, 2, 3], fields: &[
+    field!("owner", 1, Required, Kind::String, None, false),
+    field!("revision", 2, Required, Kind::Uint64, None, false),
+    field!("last_removal", 3, Required, Kind::Uint64, None, false),
+    field!("entries", 4, Repeated, Kind::Message(&MESETA__REGISTRY__KEYVALUE), None, false),
+] };
+impl WireMessage for super::registry::Keyspace { const NAME: &'static str = "meseta.registry.Keyspace"; const TABLE: &'static Message = &MESETA__REGISTRY__KEYSPACE; }
 static MESETA__REGISTRY__LABEL: Message = Message { name: "Label", size: size_of::<super::registry::Label>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
     field!("key", 1, Required, Kind::String, None, false),
     field!("value", 2, Optional, Kind::String, None, false),
@@ -705,7 +718,7 @@ static MESETA__REGISTRY__OFFERFILTER__ALTERNATIVE: Message = Message { name: "Al
     field!("amounts", 1, Repeated, Kind::Message(&MESETA__REGISTRY__RESOURCE), None, false),
 ] };
 impl WireMessage for super::registry::offer_filter::Alternative { const NAME: &'static str = "meseta.registry.OfferFilter.Alternative"; const TABLE: &'static Message = &MESETA__REGISTRY__OFFERFILTER__ALTERNATIVE; }
-static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size: size_of::<super::registry::Operation>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32], fields: &[
+static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size: size_of::<super::registry::Operation>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33], fields: &[
     field!("version", 1, Required, Kind::Uint32, None, false),
     field!("admit_agent", 2, Optional, Kind::Message(&MESETA__REGISTRY__AGENTINFO), None, false),
     field!("update_agent", 3, Optional, Kind::Message(&MESETA__REGISTRY__AGENTINFO), None, false),
@@ -739,6 +752,7 @@ static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size:
     field!("rotate_join_tokens", 31, Optional, Kind::Message(&MESETA__REGISTRY__ROTATEJOINTOKENS), None, false),
     field!("set_secret", 32, Optional, Kind::Message(&MESETA__REGISTRY__SETSECRET), None, false),
     field!("remove_secret", 33, Optional, Kind::Message(&MESETA__REGISTRY__SECRETREF), None, false),
+    field!("write_store", 34, Optional, Kind::Message(&MESETA__REGISTRY__STOREWRITE), None, false),
 ] };
 impl WireMessage for super::registry::Operation { const NAME: &'static str = "meseta.registry.Operation"; const TABLE: &'static Message = &MESETA__REGISTRY__OPERATION; }
 static MESETA__REGISTRY__OPERATORSETTINGS: Message = Message { name: "OperatorSettings", size: size_of::<super::registry::OperatorSettings>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
@@ -850,7 +864,7 @@ static MESETA__REGISTRY__SETSECRET: Message = Message { name: "SetSecret", size:
     field!("at", 4, Required, Kind::Uint64, None, false),
 ] };
 impl WireMessage for super::registry::SetSecret { const NAME: &'static str = "meseta.registry.SetSecret"; const TABLE: &'static Message = &MESETA__REGISTRY__SETSECRET; }
-static MESETA__REGISTRY__STATE: Message = Message { name: "State", size: size_of::<super::registry::State>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17], fields: &[
+static MESETA__REGISTRY__STATE: Message = Message { name: "State", size: size_of::<super::registry::State>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18], fields: &[
     field!("version", 1, Required, Kind::Uint32, None, false),
     field!("leader", 2, Optional, Kind::Message(&MESETA__REGISTRY__LEADERINFO), None, false),
     field!("cluster", 3, Optional, Kind::Bytes, None, false),
@@ -869,6 +883,7 @@ static MESETA__REGISTRY__STATE: Message = Message { name: "State", size: size_of
     field!("revoked_nodes", 16, Repeated, Kind::Message(&MESETA__REGISTRY__REVOKEDNODE), None, false),
     field!("join_generation", 17, Optional, Kind::Uint64, None, false),
     field!("secrets", 18, Repeated, Kind::Message(&MESETA__REGISTRY__SECRET), None, false),
+    field!("keyspaces", 19, Repeated, Kind::Message(&MESETA__REGISTRY__KEYSPACE), None, false),
 ] };
 impl WireMessage for super::registry::State { const NAME: &'static str = "meseta.registry.State"; const TABLE: &'static Message = &MESETA__REGISTRY__STATE; }
 static MESETA__REGISTRY__STATEHEAD: Message = Message { name: "StateHead", size: size_of::<super::registry::StateHead>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
@@ -880,6 +895,13 @@ static MESETA__REGISTRY__STATEHEAD__LEADER: Message = Message { name: "Leader", 
     field!("version", 5, Optional, Kind::String, None, false),
 ] };
 impl WireMessage for super::registry::state_head::Leader { const NAME: &'static str = "meseta.registry.StateHead.Leader"; const TABLE: &'static Message = &MESETA__REGISTRY__STATEHEAD__LEADER; }
+static MESETA__REGISTRY__STOREWRITE: Message = Message { name: "StoreWrite", size: size_of::<super::registry::StoreWrite>(), has_maps: false, required: 3, by_number: &[255, 0, 1, 2, 3], fields: &[
+    field!("owner", 1, Required, Kind::String, None, false),
+    field!("quota", 2, Required, Kind::Uint64, None, false),
+    field!("expected", 3, Repeated, Kind::Message(&MESETA__REGISTRY__KEYVALUE), None, false),
+    field!("writes", 4, Repeated, Kind::Message(&MESETA__REGISTRY__KEYVALUE), None, false),
+] };
+impl WireMessage for super::registry::StoreWrite { const NAME: &'static str = "meseta.registry.StoreWrite"; const TABLE: &'static Message = &MESETA__REGISTRY__STOREWRITE; }
 static MESETA__REGISTRY__SUBSCRIBEFRAMEWORK: Message = Message { name: "SubscribeFramework", size: size_of::<super::registry::SubscribeFramework>(), has_maps: false, required: 3, by_number: &[255, 0, 1], fields: &[
     field!("framework", 1, Required, Kind::Message(&MESETA__REGISTRY__FRAMEWORKINFO), None, false),
     field!("at", 2, Required, Kind::Uint64, None, false),
@@ -3302,6 +3324,8 @@ pub(crate) static CODECS: &[super::tests::Codec] = &[
     super::tests::Codec::of::<super::registry::FrameworkInfo>(),
     super::tests::Codec::of::<super::registry::Host>(),
     super::tests::Codec::of::<super::registry::IdentifyMaster>(),
+    super::tests::Codec::of::<super::registry::KeyValue>(),
+    super::tests::Codec::of::<super::registry::Keyspace>(),
     super::tests::Codec::of::<super::registry::Label>(),
     super::tests::Codec::of::<super::registry::LeaderInfo>(),
     super::tests::Codec::of::<super::registry::MachineId>(),
@@ -3336,6 +3360,7 @@ pub(crate) static CODECS: &[super::tests::Codec] = &[
     super::tests::Codec::of::<super::registry::State>(),
     super::tests::Codec::of::<super::registry::StateHead>(),
     super::tests::Codec::of::<super::registry::state_head::Leader>(),
+    super::tests::Codec::of::<super::registry::StoreWrite>(),
     super::tests::Codec::of::<super::registry::SubscribeFramework>(),
     super::tests::Codec::of::<super::registry::Subscribed>(),
     super::tests::Codec::of::<super::registry::Token>(),

@@ -1,0 +1,240 @@
+//! The actor `store`, which serves the key-value store to drivers and over HTTP. Requests go to the replica: the master machine is
+//! not involved. `docs/store.md` describes the endpoints.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
+use libactor::{Clock, Context, Identity, Install, RequestOf, SpawnError};
+use protocol::access::{Level, Subject};
+use protocol::store::{
+    MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
+};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::{Semaphore, watch};
+
+use super::leader::{Leader, redirect_to};
+use super::masters::ReplicaRequests;
+use super::{MasterContext, unavailable_reason};
+use crate::registry::{ADMINISTRATORS, Keyspace, StoreWrite};
+use crate::replication::{Input, MembersRequest, ReplicaResponse};
+
+/// Maximum size of the administrators' keys, which include the state of jobs, in bytes.
+const ADMINISTRATORS_QUOTA: u64 = 512 << 20;
+/// Maximum number of waiting watches.
+const MAX_WATCHES: usize = 512;
+
+/// The revision of each owner's keys, as this master has applied them.
+pub(crate) type Revisions = BTreeMap<String, u64>;
+
+struct StoreServer {
+    replica: Arc<ReplicaRequests>,
+    leader: watch::Receiver<Leader>,
+    revisions: watch::Receiver<Revisions>,
+    clock: Clock,
+    /// Maximum size of a principal's keys, in bytes.
+    quota: u64,
+    watches: Semaphore,
+}
+
+struct StoreActor;
+
+impl actix::Actor for StoreActor {
+    type Context = Context<Self>;
+}
+
+/// Starts the actor.
+pub(crate) fn start(
+    site: &MasterContext,
+    revisions: watch::Receiver<Revisions>,
+    quota: u64,
+) -> Result<(), SpawnError> {
+    let (replica, leader, clock) = (site.replica.clone(), site.leader.clone(), site.node.clock().clone());
+    let server = Arc::new(StoreServer {
+        replica,
+        leader,
+        revisions,
+        clock,
+        quota,
+        watches: Semaphore::new(MAX_WATCHES),
+    });
+    let install = |install: &mut Install<StoreActor>| {
+        for (path, help) in [
+            (
+                "/keys",
+                "keys of frameworks: GET, PUT, DELETE /keys/KEY. Parameters: version; prefix, after, watch",
+            ),
+            ("/transaction", "changes several keys at once. Body: expect, put, remove"),
+        ] {
+            let server = server.clone();
+            install.route(path, help, move |request| server.clone().respond(request));
+        }
+        install.request_with::<RequestOf<StoreRequest, StoreResult>>(
+            move |_, request, (_, identity), reply, _| {
+                let server = server.clone();
+                tokio::task::spawn_local(async move {
+                    reply.send(server.serve(&identity, request.message).await)
+                });
+            },
+        );
+    };
+    site.node.spawn_with(STORE, |_| StoreActor, install).map(drop)
+}
+
+impl StoreServer {
+    async fn serve(&self, identity: &Identity, request: StoreRequest) -> StoreResult {
+        let (owner, quota) = match Subject::new(identity.role(), identity.principal()) {
+            Subject { level: Some(Level::Admin), .. } => (ADMINISTRATORS.to_owned(), ADMINISTRATORS_QUOTA),
+            Subject { level, principal: Some(name) }
+                if level >= Some(Level::Framework) && name != ADMINISTRATORS =>
+            {
+                (name, self.quota)
+            }
+            _ => return Err(StoreError::Forbidden),
+        };
+        let revision = match request {
+            StoreRequest::Get(key) => return Ok(self.read(&owner).await?.get(&key)),
+            StoreRequest::List { prefix, after } => {
+                return Ok(self.read(&owner).await?.list(&prefix, &after));
+            }
+            StoreRequest::Watch { prefix, revision } => self.watch(&owner, &prefix, revision).await?,
+            StoreRequest::Write(transaction) => {
+                transaction.validate()?;
+                match self.ask(MembersRequest::WriteStore(StoreWrite { owner, quota, transaction })).await {
+                    ReplicaResponse::Written(result) => result?,
+                    other => return Err(unavailable(other)),
+                }
+            }
+        };
+        Ok(StorePage { revision, ..StorePage::default() })
+    }
+
+    async fn ask(&self, request: MembersRequest) -> ReplicaResponse {
+        let response = self.replica.try_request(|request_id| Input::Request { request_id, request }).await;
+        response.unwrap_or_else(|error| ReplicaResponse::Rejected(unavailable_reason(error).to_owned()))
+    }
+
+    /// Returns the keys of an owner, with every transaction that was committed before the call.
+    async fn read(&self, owner: &str) -> Result<Arc<Keyspace>, StoreError> {
+        match self.ask(MembersRequest::Registry).await {
+            ReplicaResponse::Registry(state) => Ok(state.store.get(owner).cloned().unwrap_or_default()),
+            other => Err(unavailable(other)),
+        }
+    }
+
+    /// Returns the current revision after a change, or `known` after the timeout.
+    async fn watch(&self, owner: &str, prefix: &str, known: u64) -> Result<u64, StoreError> {
+        if prefix.len() > MAX_KEY_BYTES {
+            return Err(StoreError::Invalid(format!("a prefix has at most {MAX_KEY_BYTES} bytes")));
+        }
+        let too_many = |_| StoreError::Unavailable(format!("{MAX_WATCHES} watches are waiting already"));
+        let _permit = self.watches.try_acquire().map_err(too_many)?;
+        let (mut revisions, mut seen) = (self.revisions.clone(), known);
+        let deadline = self.clock.now() + WATCH_TIMEOUT;
+        loop {
+            let is_newer =
+                |revisions: &Revisions| revisions.get(owner).is_some_and(|revision| *revision > seen);
+            let has_advanced = tokio::select! {
+                result = revisions.wait_for(is_newer) => result.is_ok(),
+                () = self.clock.sleep_until(deadline) => false,
+            };
+            if !has_advanced {
+                return Ok(known);
+            }
+            let keys = self.read(owner).await?;
+            seen = keys.revision;
+            if keys.has_changed(prefix, known) {
+                return Ok(seen);
+            }
+        }
+    }
+
+    async fn respond(self: Arc<Self>, request: HttpRequest) -> HttpResponse {
+        if let Leader::Elsewhere(address) = &*self.leader.borrow() {
+            return redirect_to(address, &request.target);
+        }
+        self.serve_http(&request).await.unwrap_or_else(|error| {
+            let status = match error {
+                StoreError::Conflict { .. } => StatusCode::CONFLICT,
+                StoreError::Full(_) => StatusCode::INSUFFICIENT_STORAGE,
+                StoreError::Invalid(_) => StatusCode::BAD_REQUEST,
+                StoreError::Forbidden => StatusCode::FORBIDDEN,
+                StoreError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            };
+            HttpResponse::text(status, error.to_string())
+        })
+    }
+
+    async fn serve_http(&self, request: &HttpRequest) -> Result<HttpResponse, StoreError> {
+        let key = request.rest.trim_start_matches('/');
+        let expected = number(request, "version")?.map(|version| (key.to_owned(), version));
+        let guarded = Transaction { expected: expected.into_iter().collect(), writes: Vec::new() };
+        let transaction = match (request.path.starts_with("/keys"), &request.method) {
+            (true, &Method::GET) if key.is_empty() => return self.list(request).await,
+            (true, &Method::GET) => {
+                let mut page = self.serve(&request.identity, StoreRequest::Get(key.to_owned())).await?;
+                return Ok(page.entries.pop().map_or_else(HttpResponse::not_found, |entry| {
+                    HttpResponse::new(StatusCode::OK, "application/octet-stream", entry.value)
+                        .with_header("meseta-version", &entry.version.to_string())
+                }));
+            }
+            (true, &Method::PUT) => guarded.put(key, request.body.clone()),
+            (true, &Method::DELETE) => guarded.remove(key),
+            (true, other) => {
+                return Ok(HttpResponse::method_not_allowed(
+                    &[Method::GET, Method::PUT, Method::DELETE],
+                    other,
+                ));
+            }
+            (false, &Method::POST) => request.json::<TransactionBody>().map_err(StoreError::Invalid)?.into(),
+            (false, other) => return Ok(HttpResponse::method_not_allowed(&[Method::POST], other)),
+        };
+        let page = self.serve(&request.identity, StoreRequest::Write(transaction)).await?;
+        Ok(HttpResponse::json(&json!({ "revision": page.revision })))
+    }
+
+    async fn list(&self, request: &HttpRequest) -> Result<HttpResponse, StoreError> {
+        let [prefix, after] =
+            ["prefix", "after"].map(|name| request.query.get(name).cloned().unwrap_or_default());
+        if let Some(revision) = number(request, "watch")? {
+            self.serve(&request.identity, StoreRequest::Watch { prefix: prefix.clone(), revision }).await?;
+        }
+        let StorePage { revision, entries, more } =
+            self.serve(&request.identity, StoreRequest::List { prefix, after }).await?;
+        let keys = entries
+            .iter()
+            .map(|entry| json!({ "key": entry.key, "version": entry.version, "bytes": entry.value.len() }));
+        Ok(HttpResponse::json(
+            &json!({ "revision": revision, "keys": keys.collect::<Vec<_>>(), "more": more }),
+        ))
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct TransactionBody {
+    expect: BTreeMap<String, u64>,
+    put: BTreeMap<String, String>,
+    remove: Vec<String>,
+}
+
+impl From<TransactionBody> for Transaction {
+    fn from(body: TransactionBody) -> Self {
+        let put = body.put.into_iter().map(|(key, value)| (key, Some(value.into())));
+        let writes = body.remove.into_iter().map(|key| (key, None)).chain(put).collect();
+        Self { expected: body.expect.into_iter().collect(), writes }
+    }
+}
+
+fn number(request: &HttpRequest, name: &str) -> Result<Option<u64>, StoreError> {
+    let invalid = |_| StoreError::Invalid(format!("the parameter '{name}' must be a whole number"));
+    request.query.get(name).map(|text| text.parse().map_err(invalid)).transpose()
+}
+
+fn unavailable(response: ReplicaResponse) -> StoreError {
+    StoreError::Unavailable(match response {
+        ReplicaResponse::Rejected(reason) => reason,
+        _ => "this master does not lead".to_owned(),
+    })
+}

@@ -1,0 +1,122 @@
+//! The client of the masters' key-value store.
+
+use std::time::Duration;
+
+use libactor::detect::{self, Address, Leader};
+use libactor::{Node, Pid, RequestOf};
+use protocol::messages::MASTERS;
+use protocol::store::{
+    STORE, StoreEntry, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
+};
+use tokio::sync::watch;
+
+use crate::limits::STORE_TIMEOUT;
+use crate::{Token, edge, security};
+
+/// The replicated keys of a principal, in which a framework can keep its ID and its state. Needs no subscription.
+///
+/// Reads see every transaction that was committed before them. All methods fail with [`StoreError::Unavailable`] if no leader answers
+/// within [`STORE_TIMEOUT`], or if the leader changes meanwhile.
+///
+/// ```no_run
+/// # use scheduler_driver::{StateStore, protocol::store::{StoreError, Transaction}};
+/// # async fn example() -> Result<(), StoreError> {
+/// let store = StateStore::connect("localhost:5050", None).await?;
+/// let version = store.get("owner").await?.map_or(0, |entry| entry.version);
+/// store.commit(Transaction::default().if_version("owner", version).put("owner", "me")).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct StateStore {
+    node: Node,
+    leader: watch::Receiver<Option<Leader>>,
+}
+
+fn unavailable(reason: impl ToString) -> StoreError {
+    StoreError::Unavailable(reason.to_string())
+}
+
+fn addresses(masters: &str) -> Result<Vec<Address>, StoreError> {
+    Address::list(masters).map_err(|error| StoreError::Invalid(error.to_string()))
+}
+
+impl StateStore {
+    /// Starts a node for the client. Call it within [`libactor::run`]. Addresses and token are as for a driver.
+    ///
+    /// # Errors
+    /// The addresses are invalid, or the node cannot listen.
+    pub async fn connect(masters: &str, token: Option<Token>) -> Result<Self, StoreError> {
+        let mut config = edge::addresses(None, &addresses(masters)?).await.map_err(unavailable)?;
+        config.security = security::of_scheduler(token, config.advertise.unwrap_or(config.listen).ip());
+        Self::on_node(&Node::bind(config).await.map_err(unavailable)?, masters)
+    }
+
+    /// Creates a client on an existing node. Call it on the node's thread.
+    ///
+    /// # Errors
+    /// The addresses are invalid, or the node is shut down.
+    pub fn on_node(node: &Node, masters: &str) -> Result<Self, StoreError> {
+        let name = format!("detector-of-store-{:x}", libactor::driver::seed());
+        let leader = detect::spawn(node, &name, MASTERS, addresses(masters)?).map_err(unavailable)?;
+        Ok(Self { node: node.clone(), leader })
+    }
+
+    /// Returns the node of the client, which drivers can share.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Returns the entry of a key, if it exists.
+    pub async fn get(&self, key: &str) -> Result<Option<StoreEntry>, StoreError> {
+        Ok(self.ask(StoreRequest::Get(key.to_owned()), STORE_TIMEOUT).await?.entries.pop())
+    }
+
+    /// Returns all entries whose keys start with a prefix. More than 2 MB are read in several steps: later entries can then be
+    /// newer than the revision of the result, and a watch from that revision reports them.
+    pub async fn list(&self, prefix: &str) -> StoreResult {
+        let page = |after| self.ask(StoreRequest::List { prefix: prefix.to_owned(), after }, STORE_TIMEOUT);
+        let mut all = page(String::new()).await?;
+        while let (true, Some(last)) = (all.more, all.entries.last()) {
+            let StorePage { entries, more, .. } = page(last.key.clone()).await?;
+            all.entries.extend(entries);
+            all.more = more;
+        }
+        Ok(all)
+    }
+
+    /// Waits until a key with this prefix has changed after a revision, or any key was removed. Returns the current revision.
+    pub async fn watch(&self, prefix: &str, revision: u64) -> Result<u64, StoreError> {
+        loop {
+            let request = StoreRequest::Watch { prefix: prefix.to_owned(), revision };
+            let current = self.ask(request, WATCH_TIMEOUT + STORE_TIMEOUT).await?.revision;
+            if current != revision {
+                return Ok(current);
+            }
+        }
+    }
+
+    /// Commits a transaction. Returns the new version of the keys that it has written.
+    ///
+    /// # Errors
+    /// After [`StoreError::Unavailable`], the transaction may still be committed. Other errors change nothing.
+    pub async fn commit(&self, transaction: Transaction) -> Result<u64, StoreError> {
+        transaction.validate()?;
+        Ok(self.ask(StoreRequest::Write(transaction), STORE_TIMEOUT).await?.revision)
+    }
+
+    async fn ask(&self, request: StoreRequest, timeout: Duration) -> StoreResult {
+        let mut leaders = self.leader.clone();
+        let leader = tokio::select! {
+            leader = leaders.wait_for(Option::is_some) => leader.ok().and_then(|leader| leader.clone()),
+            () = self.node.clock().sleep(STORE_TIMEOUT) => None,
+        };
+        let address = leader.as_ref().ok_or_else(|| unavailable("no master leads"))?.pid.address();
+        let store: Pid = format!("{STORE}@{address}").parse().map_err(unavailable)?;
+        let response = self.node.ask(&store, RequestOf::<_, StoreResult>::from(request), timeout);
+        tokio::select! {
+            response = response => response.map_err(unavailable)?,
+            _ = leaders.wait_for(|current| *current != leader) => Err(unavailable("the leader has changed")),
+        }
+    }
+}
