@@ -1,0 +1,233 @@
+//! Chronos's API. Its jobs are scheduled jobs whose origin has their JSON. Source: Chronos 3.0.
+
+use std::sync::LazyLock;
+
+use libactor::http::{HttpResponse, Method, StatusCode};
+use serde_json::{Value, json};
+
+use super::marathon::{constraint, docker_parameters, fetch, volume};
+use super::shape::{conform, template};
+use super::{ApiCall, document, spec_from};
+use crate::core::{JobOrigin, JobResult, Refusal, parent_of};
+use crate::json::{items, merged, text};
+use crate::spec::format_time;
+
+static JOB: LazyLock<Value> = LazyLock::new(|| template(include_str!("chronos.json")));
+
+/// Delay before a failed run is retried, in seconds.
+const RETRY_SECONDS: u32 = 60;
+const PERCENTILES: [(&str, usize); 5] = [
+    ("median", 50),
+    ("75thPercentile", 75),
+    ("95thPercentile", 95),
+    ("98thPercentile", 98),
+    ("99thPercentile", 99),
+];
+
+fn job_file(job: &Value, parents: &[String]) -> Value {
+    let container = &job["container"];
+    let words: Vec<&str> = [&job["command"]].into_iter().chain(items(&job["arguments"])).map(text).collect();
+    let uses_entrypoint = job["command"] == "";
+    let mut env = json!({ "CHRONOS_JOB_NAME": job["name"], "CHRONOS_JOB_OWNER": job["owner"] });
+    for (name, field) in [("CPU", "cpus"), ("MEM", "mem"), ("DISK", "disk")] {
+        env[format!("CHRONOS_RESOURCE_{name}")] = job[field].to_string().into();
+    }
+    items(&job["environmentVariables"])
+        .iter()
+        .for_each(|variable| env[text(&variable["name"])] = variable["value"].clone());
+    let mode = container["network"].as_str().filter(|mode| *mode != "HOST").map(str::to_lowercase);
+    json!({
+        "name": job["name"],
+        "type": "scheduled",
+        "command": (!uses_entrypoint).then(|| if job["shell"] == true { json!(words.join(" ")) } else { json!(words) }),
+        "args": uses_entrypoint.then_some(&job["arguments"]),
+        "user": job["runAsUser"],
+        "env": env,
+        "resources": { "cpus": job["cpus"], "mem": job["mem"], "disk": job["disk"] },
+        "priority": u8::from(job["highPriority"] == true),
+        "constraints": items(&job["constraints"]).iter().map(constraint).collect::<Value>(),
+        "fetch": items(&job["fetch"]).iter().map(fetch).chain(items(&job["uris"]).iter().map(|uri| json!({ "uri": uri }))).collect::<Value>(),
+        "image": container["image"],
+        "force_pull": container["forcePullImage"],
+        "docker": text(&container["type"]).eq_ignore_ascii_case("docker").then(|| json!({ "parameters": docker_parameters(container) })),
+        "network": container["networkName"].as_str().or(mode.as_deref()),
+        "volumes": items(&container["volumes"]).iter().map(volume).collect::<Value>(),
+        "retries": job["retries"],
+        "restart": { "delay": RETRY_SECONDS, "factor": 1 },
+        "schedule": {
+            "interval": job["schedule"],
+            "parents": parents,
+            "time_zone": job["scheduleTimeZone"].as_str().filter(|zone| !zone.is_empty()),
+            "overlap": if job["concurrent"] == true { "allow" } else { "queue" },
+            "paused": job["disabled"],
+        },
+    })
+}
+
+impl ApiCall<'_> {
+    pub(super) fn chronos(&mut self, path: &[&str]) -> HttpResponse {
+        let result = match (&self.request.method, path) {
+            (&Method::GET, ["leader"] | ["scheduler", "leader"]) => {
+                Ok(HttpResponse::json(&json!({ "leader": self.address })))
+            }
+            (&Method::GET, ["scheduler", "graph", format @ ("csv" | "dot")]) => {
+                Ok(HttpResponse::text(StatusCode::OK, self.graph(*format == "dot")))
+            }
+            (&Method::GET, ["scheduler", rest @ ..]) => {
+                self.read_chronos(rest).map(|body| HttpResponse::json(&body))
+            }
+            (_, ["scheduler", rest @ ..]) => {
+                self.change_chronos(rest).map(|()| HttpResponse::empty(StatusCode::NO_CONTENT))
+            }
+            _ => Ok(HttpResponse::not_found()),
+        };
+        result.unwrap_or_else(|refusal| {
+            let status = refusal.status();
+            HttpResponse {
+                status,
+                ..HttpResponse::json(&json!({ "message": refusal.to_string(), "status": status.as_u16() }))
+            }
+        })
+    }
+
+    fn scheduled<'n>(&self, name: &'n str) -> Result<&'n str, Refusal> {
+        let exists = parent_of(name).is_none()
+            && self.is_active(name)
+            && matches!(self.jobs.current(name).origin, JobOrigin::Chronos(_));
+        exists.then_some(name).ok_or_else(|| Refusal::Unknown(format!("Job '{name}' not found")))
+    }
+
+    fn all_scheduled(&self) -> impl Iterator<Item = &str> {
+        self.jobs.tables().jobs.keys().filter_map(|name| self.scheduled(name).ok())
+    }
+
+    fn read_chronos(&self, path: &[&str]) -> Result<Value, Refusal> {
+        let all = self.all_scheduled();
+        Ok(match path {
+            ["jobs"] => all.map(|name| self.chronos_job(name)).collect(),
+            ["jobs", "summary"] => json!({ "jobs": all.map(|name| self.chronos_summary(name)).collect::<Value>() }),
+            ["jobs", "search"] => {
+                let has = |parameter, field: &Value| self.parameter(parameter).is_none_or(|part| text(field).to_lowercase().contains(&part.to_lowercase()));
+                let is_wanted = |job: &Value| has("name", &job["name"]) && has("command", &job["command"]) && (has("any", &job["name"]) || has("any", &job["command"]));
+                let number = |name, default| self.parameter(name).and_then(|text| text.parse().ok()).unwrap_or(default);
+                all.map(|name| self.chronos_job(name)).filter(is_wanted).skip(number("offset", 0)).take(number("limit", 10)).collect()
+            }
+            ["job", name] => self.chronos_job(self.scheduled(name)?),
+            ["job", "stat", name] => json!({ "histogram": self.durations(self.scheduled(name)?), "taskStatHistory": [] }),
+            ["stats", kind] if *kind == "mean" || PERCENTILES.iter().any(|(name, _)| name == kind) => {
+                all.map(|name| json!({ "jobNameLabel": name, "time": self.durations(name)[kind].as_f64().map(|millis| millis / 1000.0) })).collect()
+            }
+            _ => return Err(Refusal::Unknown("URI not found".to_owned())),
+        })
+    }
+
+    fn change_chronos(&mut self, path: &[&str]) -> Result<(), Refusal> {
+        if let (&Method::POST | &Method::PUT, ["iso8601" | "dependency"]) = (&self.request.method, path) {
+            return self.put_scheduled();
+        }
+        let name = self.scheduled(path.last().copied().unwrap_or_default())?;
+        self.may_change(name)?;
+        match (&self.request.method, path) {
+            (&Method::DELETE, ["job", _]) => self.jobs.remove(name),
+            (&Method::DELETE, ["task", "kill", _]) => self.jobs.stop_runs(name),
+            (&Method::PUT, ["job", "success", _]) => self.jobs.count_run(name, true),
+            (&Method::PUT, ["job", _]) => {
+                let arguments = self.parameter("arguments").unwrap_or_default();
+                if !arguments.is_empty() {
+                    self.may_run(self.jobs.current(name))?;
+                }
+                self.jobs.start_run(name, self.jobs.now(), arguments)?;
+            }
+            _ => return Err(Refusal::Unknown("URI not found".to_owned())),
+        }
+        Ok(())
+    }
+
+    fn put_scheduled(&mut self) -> Result<(), Refusal> {
+        let mut body: Value = self.request.json().map_err(Refusal::Invalid)?;
+        // The examples in Chronos's manual have these numbers as strings.
+        for name in ["cpus", "mem", "disk"] {
+            if let Ok(number) = text(&body[name]).parse::<f64>() {
+                body[name] = number.into();
+            }
+        }
+        let job = conform(&body, &JOB, "", &mut self.ignored)
+            .map_err(|error| Refusal::Invalid(error.to_string()))?;
+        let is_soft = |name: &str| {
+            self.scheduled(name).is_ok() && document(&self.jobs.current(name).origin)["softError"] == true
+        };
+        let parents = items(&job["parents"])
+            .iter()
+            .map(text)
+            .map(|name| format!("{}:{name}", if is_soft(name) { "any" } else { "ok" }));
+        let spec = spec_from(job_file(&job, &parents.collect::<Vec<_>>()))?;
+        self.jobs.submit(vec![self.submission(spec, JobOrigin::Chronos(job.to_string()))?]).map(drop)
+    }
+
+    fn chronos_job(&self, name: &str) -> Value {
+        let (job, definition) = (&self.jobs.tables().jobs[name], document(&self.jobs.current(name).origin));
+        let state = json!({
+            "successCount": job.tally.succeeded,
+            "errorCount": job.tally.failed,
+            "lastSuccess": job.timetable.last_success.map(format_time).unwrap_or_default(),
+            "lastError": job.timetable.last_failure.map(format_time).unwrap_or_default(),
+            "errorsSinceLastSuccess": job.timetable.consecutive_failures,
+            "disabled": definition["disabled"] == true || (definition["schedule"].is_string() && job.timetable.next.is_none()),
+        });
+        merged(definition, state)
+    }
+
+    fn chronos_summary(&self, name: &str) -> Value {
+        let (job, timetable, runs) =
+            (self.chronos_job(name), &self.jobs.tables().jobs[name].timetable, self.jobs.active_runs(name));
+        let status = match (timetable.consecutive_failures, timetable.last_success) {
+            (0, None) => "fresh",
+            (0, Some(_)) => "success",
+            _ => "failure",
+        };
+        let state = match runs.iter().flat_map(|run| self.jobs.tasks(run)).count() {
+            0 if runs.is_empty() => "idle".to_owned(),
+            0 => "queued".to_owned(),
+            running => format!("{running} running"),
+        };
+        json!({ "name": name, "status": status, "state": state, "schedule": text(&job["schedule"]), "parents": items(&job["parents"]), "disabled": job["disabled"] })
+    }
+
+    /// Returns statistics of the durations of the retained successful runs, in milliseconds.
+    fn durations(&self, name: &str) -> Value {
+        let runs = self
+            .jobs
+            .runs(name)
+            .into_iter()
+            .filter(|(_, run)| matches!(run.result, Some((JobResult::Succeeded, _))));
+        let mut millis: Vec<f64> = runs
+            .filter_map(|(_, run)| Some(run.ended_at?.since(run.submitted_at).as_millis() as f64))
+            .collect();
+        millis.sort_by(f64::total_cmp);
+        let mut statistics = json!({ "count": millis.len(), "mean": millis.iter().fold(0.0, |sum, one| sum + one) / millis.len().max(1) as f64 });
+        for (name, percent) in PERCENTILES {
+            statistics[name] = millis.get(millis.len() * percent / 100).copied().unwrap_or(0.0).into();
+        }
+        statistics
+    }
+
+    fn graph(&self, dot: bool) -> String {
+        let (mut nodes, mut links) = (String::new(), String::new());
+        for name in self.all_scheduled() {
+            let job = self.chronos_summary(name);
+            nodes += &if dot {
+                format!("  {name:?};\n")
+            } else {
+                format!("node,{name},{},{}\n", text(&job["status"]), text(&job["state"]))
+            };
+            for parent in items(&job["parents"]).iter().map(text) {
+                links += &if dot {
+                    format!("  {parent:?} -> {name:?};\n")
+                } else {
+                    format!("link,{parent},{name}\n")
+                };
+            }
+        }
+        if dot { format!("digraph G {{\n{nodes}{links}}}\n") } else { nodes + &links }
+    }
+}

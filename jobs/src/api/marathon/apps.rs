@@ -1,0 +1,244 @@
+//! `/v2/apps` and `/v2/tasks`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use libactor::Time;
+use libactor::http::{Method, StatusCode};
+use protocol::{TaskId, TaskState};
+use serde_json::{Value, json};
+
+use super::app_file::modernize;
+use super::deployments::ChangeSet;
+use super::selector::LabelSelector;
+use super::{Answered, Fault, ok, render, resolve};
+use crate::api::{ApiCall, document};
+use crate::core::{JobVersion, Submission};
+use crate::json::{fields, items, merged, text};
+use crate::spec::{CommandLine, format_time, parse_time};
+
+pub(super) fn timestamp(text: &str) -> Result<Time, Fault> {
+    let message = || format!("Invalid timestamp provided '{text}'. Expecting ISO-8601 datetime string.");
+    parse_time(text).ok_or_else(|| Fault::new(StatusCode::UNPROCESSABLE_ENTITY, message()))
+}
+
+impl ApiCall<'_> {
+    pub(super) fn apps(&mut self, path: &[&str]) -> Answered {
+        match (&self.request.method, path) {
+            (&Method::GET, []) => ok(json!({ "apps": self.list_apps("")? })),
+            (&Method::POST, []) => self.create_app(),
+            (&Method::PUT | &Method::PATCH, []) => {
+                let Value::Array(apps) = self.body()? else {
+                    return Err(Fault::invalid("/", "error.expected.jsarray"));
+                };
+                let put = apps
+                    .into_iter()
+                    .map(|app| self.changed_app(&resolve("", text(&app["id"]))?, app))
+                    .collect::<Result<_, _>>()?;
+                self.update(ChangeSet { put, ..ChangeSet::default() }, false)
+            }
+            (&Method::GET, [group @ .., "*"]) => ok(json!({ "*": self.list_apps(&group.join("/"))? })),
+            (&Method::GET, [group @ .., "*", "tasks"]) => self.list_tasks(&group.join("/")),
+            (&Method::GET, [id @ .., "tasks"]) => self.list_tasks(&self.existing_app(id)?),
+            (&Method::GET, [id @ .., "versions"]) => {
+                ok(json!({ "versions": self.version_times(&self.existing_app(id)?) }))
+            }
+            (&Method::GET, [id @ .., "versions", time]) => {
+                ok(render::definition(self.version_at(&self.existing_app(id)?, time)?))
+            }
+            (&Method::GET, id) => ok(json!({ "app": self.app(&self.existing_app(id)?, true) })),
+            (&Method::POST, [id @ .., "restart"]) => {
+                let name = self.existing_app(id)?;
+                let before = self.lock(std::slice::from_ref(&name), false)?;
+                self.jobs.restart(&name)?;
+                self.track(before).respond(false)
+            }
+            (&Method::DELETE, [id @ .., "tasks"]) => {
+                let host = self.parameter("host").filter(|host| *host != "*");
+                let tasks = self
+                    .jobs
+                    .tasks(&self.existing_app(id)?)
+                    .filter(|task| host.is_none_or(|host| host == task.host));
+                self.kill(&tasks.map(|task| task.id.clone()).collect(), |tasks| json!({ "tasks": tasks }))
+            }
+            (&Method::DELETE, [id @ .., "tasks", task]) => {
+                if self.jobs.tasks(&self.existing_app(id)?).all(|own| own.id.as_str() != *task) {
+                    return Err(Fault::new(StatusCode::NOT_FOUND, format!("Task '{task}' does not exist")));
+                }
+                self.kill(&[TaskId::from(*task)].into(), |tasks| json!({ "task": tasks.first() }))
+            }
+            (&Method::DELETE, id) => self
+                .deploy(ChangeSet { delete: vec![self.existing_app(id)?], ..ChangeSet::default() }, true)?
+                .respond(false),
+            (&Method::PUT | &Method::PATCH, id) => {
+                let name = resolve("", &id.join("/"))?;
+                let submission = self.changed_app(&name, self.body()?)?;
+                self.update(submission.into(), !self.is_app(&name))
+            }
+            _ => Err(Fault::no_route()),
+        }
+    }
+
+    fn existing_app(&self, id: &[&str]) -> Result<String, Fault> {
+        let name = id.join("/");
+        if self.is_app(&name) { Ok(name) } else { Err(Fault::missing("App", &name)) }
+    }
+
+    fn list_apps(&self, group: &str) -> Result<Value, Fault> {
+        let selector = LabelSelector::parse(self.parameter("label").unwrap_or_default());
+        let selector = selector
+            .ok_or_else(|| Fault::invalid("label", "expected a selector such as a==b, c in (x,y)"))?;
+        let has = |parameter, text: &str| {
+            self.parameter(parameter).is_none_or(|part| text.to_lowercase().contains(&part.to_lowercase()))
+        };
+        let is_wanted = |name: &String| {
+            let spec = &self.jobs.current(name).spec;
+            let command = if let Some(CommandLine::Shell(text)) = &spec.command { text } else { "" };
+            self.is_app(name)
+                && has("id", &format!("/{name}"))
+                && has("cmd", command)
+                && selector.matches(&spec.labels)
+        };
+        Ok(self.services(group).into_iter().filter(is_wanted).map(|name| self.app(&name, false)).collect())
+    }
+
+    fn create_app(&mut self) -> Answered {
+        let submission = self.read_app(&modernize(self.body()?)?, "", "")?;
+        let name = submission.spec.name.clone();
+        if self.jobs.tables().jobs.get(&name).is_some_and(|job| job.result.is_none()) {
+            return Err(Fault::new(
+                StatusCode::CONFLICT,
+                format!("An app with id [/{name}] already exists."),
+            ));
+        }
+        let response = self
+            .deploy(submission.into(), false)?
+            .respond_with(StatusCode::CREATED, Some(self.app(&name, true)))?;
+        Ok(response.with_header("location", &format!("/v2/apps/{name}")))
+    }
+
+    /// Returns an app after a PUT or PATCH, which by default change only the given fields.
+    fn changed_app(&mut self, name: &str, body: Value) -> Result<Submission, Fault> {
+        let (body, is_patch) = (modernize(body)?, self.request.method == Method::PATCH);
+        if is_patch {
+            self.existing_app(&[name])?;
+        }
+        let has_only = |field: &str| {
+            body.get(field).is_some() && fields(&body).all(|(other, _)| other == field || other == "id")
+        };
+        if has_only("version") {
+            return Ok(self.version_at(&self.existing_app(&[name])?, text(&body["version"]))?.into());
+        }
+        let mut base = json!({});
+        if self.is_app(name) && (is_patch || self.switch("partialUpdate", true)) {
+            let current = self.jobs.current(name);
+            if let Some(instances) = body["instances"].as_u64().filter(|_| has_only("instances")) {
+                return Ok(self.scaled(name, instances));
+            }
+            base = merged(document(&current.origin), json!({ "instances": current.spec.size() }));
+            match (body.get("cmd"), body["args"].get(0)) {
+                (Some(_), None) => base["args"] = Value::Null,
+                (None, Some(_)) => base["cmd"] = Value::Null,
+                _ => {}
+            }
+        }
+        self.read_app(&merged(merged(base, body), json!({ "id": name })), "", "")
+    }
+
+    pub(super) fn scaled(&self, name: &str, instances: u64) -> Submission {
+        let mut submission = Submission::from(&**self.jobs.current(name));
+        submission.spec.instances = Some(instances.try_into().unwrap_or(u32::MAX));
+        submission
+    }
+
+    /// Returns the versions of a service that the client may see, the newest first.
+    pub(super) fn versions(&self, name: &str) -> impl Iterator<Item = &JobVersion> + use<'_> {
+        let (acls, subject) = (self.acls, &self.subject);
+        let all = self.jobs.tables().versions.of(name).rev().map(|(_, version)| &**version);
+        all.filter(move |version| {
+            version.origin.framework() == "marathon" && crate::api::may_view(acls, subject, &version.spec)
+        })
+    }
+
+    pub(super) fn version_times(&self, name: &str) -> Value {
+        // Earlier ones belong to a deleted service with the same name.
+        let created = self.jobs.tables().jobs[name].submitted_at - std::time::Duration::from_millis(1);
+        self.versions(name)
+            .filter(|version| version.at >= created)
+            .map(|version| format_time(version.at))
+            .collect()
+    }
+
+    pub(super) fn version_at(&self, name: &str, time: &str) -> Result<&JobVersion, Fault> {
+        let at = timestamp(time)?;
+        let missing =
+            || Fault::new(StatusCode::NOT_FOUND, format!("App '/{name}' does not exist in version {time}"));
+        self.versions(name).find(|version| version.at == at).ok_or_else(missing)
+    }
+
+    pub(super) fn list_tasks(&self, group: &str) -> Answered {
+        let wanted = self.repeated("status");
+        let is_wanted = |state: TaskState| {
+            wanted.is_empty()
+                || wanted.iter().any(|name| state.name()["TASK_".len()..].eq_ignore_ascii_case(name))
+        };
+        let mut tasks = Vec::new();
+        for name in self.services(group).iter().filter(|name| self.is_app(name)) {
+            tasks.extend(
+                self.jobs
+                    .tasks(name)
+                    .filter(|task| is_wanted(render::state(task)))
+                    .map(|task| self.task(name, task)),
+            );
+        }
+        ok(json!({ "tasks": tasks }))
+    }
+
+    pub(super) fn delete_tasks(&mut self) -> Answered {
+        self.kill(
+            &items(&self.body()?["ids"]).iter().map(|id| text(id).into()).collect(),
+            |tasks| json!({ "tasks": tasks }),
+        )
+    }
+
+    /// Kills tasks. Responds with the deployment if their services are scaled down too, and otherwise with `body` of the tasks.
+    pub(super) fn kill(
+        &mut self,
+        ids: &BTreeSet<TaskId>,
+        body: impl FnOnce(Vec<Value>) -> Value,
+    ) -> Answered {
+        let (scale, wipe) = (self.switch("scale", false), self.switch("wipe", false));
+        if scale && wipe {
+            return Err(Fault::new(
+                StatusCode::BAD_REQUEST,
+                "You cannot use scale and wipe at the same time.",
+            ));
+        }
+        let (mut killed, mut remaining) = (Vec::new(), BTreeMap::new());
+        for id in ids {
+            let task = self.jobs.task(id).filter(|(name, _)| self.is_app(name) || self.is_pod(name));
+            let (name, task) =
+                task.ok_or_else(|| Fault::new(StatusCode::BAD_REQUEST, format!("Invalid task id '{id}'.")))?;
+            let spec = &self.jobs.current(name).spec;
+            self.may_change(name)?;
+            if wipe {
+                self.may_wipe(name)?;
+            } else if scale && spec.has_data() {
+                return Err(Fault::invalid(
+                    "scale",
+                    "instances with volumes are removed from the last one on: set 'instances'",
+                ));
+            }
+            let instances = remaining.entry(name).or_insert(u64::from(spec.size()));
+            *instances = instances.saturating_sub(task.kill_at.is_none().into());
+            killed.push(self.task(name, task));
+        }
+        let put = remaining.into_iter().map(|(name, instances)| self.scaled(name, instances)).collect();
+        let response = if scale {
+            self.deploy(ChangeSet { put, ..ChangeSet::default() }, false)?.respond(false)
+        } else {
+            ok(body(killed))
+        };
+        ids.iter().for_each(|id| self.jobs.kill_task(id, wipe));
+        response
+    }
+}

@@ -1,0 +1,180 @@
+//! `/v2/events`: server-sent events. A stream ends when the scheduler fails over, so that its client connects again.
+
+use std::time::Duration;
+
+use libactor::Time;
+use libactor::http::{HttpResponse, StatusCode, StreamLimits, StreamSender, stream};
+use protocol::access::{Acls, Subject};
+use serde_json::{Value, json};
+
+use super::{Answered, Fault, deployments, render};
+use crate::api::{ApiCall, may_view};
+use crate::core::{Instance, JobEvent, JobOrigin, JobVersion, Jobs};
+use crate::json::{merged, without_nulls};
+use crate::limits::MAX_REQUESTS;
+use crate::spec::format_time;
+
+const CONTENT_TYPE: &str = "text/event-stream";
+/// Interval of the empty lines that show that a stream is alive.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+
+type Named = (&'static str, Value);
+
+struct EventClient {
+    stream: StreamSender,
+    subject: Subject,
+    /// The wanted types; empty for all.
+    types: Vec<String>,
+}
+
+impl EventClient {
+    /// Returns whether the stream is still open.
+    fn send(&self, events: &[Named], now: Time) -> bool {
+        let mut wanted = events
+            .iter()
+            .filter(|(kind, _)| self.types.is_empty() || self.types.iter().any(|wanted| wanted == kind));
+        wanted.all(|(kind, fields)| {
+            let data = merged(
+                without_nulls(fields.clone()),
+                json!({ "eventType": kind, "timestamp": format_time(now) }),
+            );
+            self.stream.send(format!("event: {kind}\ndata: {data}\n\n").into()).is_ok()
+        })
+    }
+}
+
+/// The open event streams.
+#[derive(Default)]
+pub(crate) struct EventBus {
+    clients: Vec<EventClient>,
+    next_heartbeat: Time,
+}
+
+impl EventBus {
+    pub(super) fn subscribe(&mut self, call: &ApiCall<'_>) -> Answered {
+        if !call.request.header("accept").is_some_and(|accept| accept.contains(CONTENT_TYPE)) {
+            return Err(Fault::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                format!("The request needs the header 'Accept: {CONTENT_TYPE}'"),
+            ));
+        }
+        if self.clients.len() >= MAX_REQUESTS {
+            return Err(Fault::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("{MAX_REQUESTS} event streams are open already"),
+            ));
+        }
+        let (stream, body) = stream(StreamLimits::default());
+        let client = EventClient {
+            stream,
+            subject: call.subject.clone(),
+            types: call.repeated("event_type").into_iter().map(Into::into).collect(),
+        };
+        if client.send(
+            &[("event_stream_attached", json!({ "remoteAddress": call.request.peer.ip() }))],
+            call.jobs.now(),
+        ) {
+            self.clients.push(client);
+        }
+        Ok(HttpResponse::of(StatusCode::OK, CONTENT_TYPE, body))
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.clients.first().map(|_| self.next_heartbeat)
+    }
+
+    pub(crate) fn tick(&mut self, now: Time) {
+        if self.next_heartbeat <= now {
+            self.next_heartbeat = now + HEARTBEAT;
+            self.clients.retain(|client| client.stream.send("\n".into()).is_ok());
+        }
+    }
+
+    pub(crate) fn publish(&mut self, jobs: &Jobs, acls: &Acls, event: &JobEvent) {
+        self.clients.retain(|client| {
+            let is_visible = |version: &JobVersion| {
+                version.origin.framework() == "marathon" && may_view(acls, &client.subject, &version.spec)
+            };
+            client.send(&translate(jobs, event, is_visible), jobs.now())
+        });
+    }
+}
+
+fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> bool) -> Vec<Named> {
+    let is_pod = |version: &JobVersion| matches!(version.origin, JobOrigin::Pod(_));
+    let request = |kind: &str, version: &JobVersion| json!({ "clientIp": "", "uri": format!("/v2/{kind}/{}", version.spec.name) });
+    match event {
+        JobEvent::Submitted(version)
+        | JobEvent::Ended(version)
+        | JobEvent::Task(version, _)
+        | JobEvent::Health(version, _)
+            if !is_visible(version) =>
+        {
+            Vec::new()
+        }
+        JobEvent::Submitted(version) if is_pod(version) => vec![(
+            if version.number == 1 { "pod_created_event" } else { "pod_updated_event" },
+            request("pods", version),
+        )],
+        JobEvent::Submitted(version) => vec![(
+            "api_post_event",
+            merged(request("apps", version), json!({ "appDefinition": render::definition(version) })),
+        )],
+        JobEvent::Ended(version) if is_pod(version) => vec![("pod_deleted_event", request("pods", version))],
+        JobEvent::Ended(version) => {
+            vec![("app_terminated_event", json!({ "appId": format!("/{}", version.spec.name) }))]
+        }
+        JobEvent::Task(version, task) => of_task(version, task),
+        JobEvent::Health(version, task) => {
+            let (id, at) = (format!("/{}", version.spec.name), format_time(version.at));
+            vec![
+                (
+                    "health_status_changed_event",
+                    json!({ "appId": id, "instanceId": task.id, "version": at, "alive": task.healthy }),
+                ),
+                (
+                    "instance_health_changed_event",
+                    json!({ "runSpecId": id, "instanceId": task.id, "runSpecVersion": at, "healthy": task.healthy }),
+                ),
+            ]
+        }
+        JobEvent::Deployment(id, deployment, success) => {
+            let step = json!({ "actions": deployments::actions(jobs, deployment, |name| is_visible(jobs.current(name))) });
+            let plan = json!({ "id": id, "version": format_time(deployment.at), "steps": [step] });
+            let (progress, end) =
+                (json!({ "plan": plan, "currentStep": step }), json!({ "id": id, "plan": plan }));
+            match success {
+                None => vec![
+                    ("group_change_success", json!({ "groupId": "/", "version": plan["version"] })),
+                    ("deployment_info", progress),
+                ],
+                Some(true) => vec![("deployment_step_success", progress), ("deployment_success", end)],
+                Some(false) => vec![("deployment_step_failure", progress), ("deployment_failed", end)],
+            }
+        }
+    }
+}
+
+fn of_task(version: &JobVersion, task: &Instance) -> Vec<Named> {
+    let (id, at, state) = (format!("/{}", version.spec.name), format_time(version.at), render::state(task));
+    let common =
+        json!({ "appId": id, "taskId": task.id, "slaveId": task.agent_id, "host": task.host, "version": at });
+    let status = json!({ "taskStatus": state.name(), "message": task.message, "ipAddresses": render::addresses(task), "ports": task.ports });
+    let instance = json!({
+        "instanceId": task.id,
+        "condition": format!("{state:?}"),
+        "runSpecId": id,
+        "agentId": task.agent_id,
+        "host": task.host,
+        "runSpecVersion": at,
+    });
+    let mut events =
+        vec![("status_update_event", merged(common.clone(), status)), ("instance_changed_event", instance)];
+    if task.failed && task.healthy == Some(false) {
+        events.push((
+            "unhealthy_instance_kill_event",
+            merged(common, json!({ "instanceId": task.id, "reason": task.message })),
+        ));
+    }
+    events
+}

@@ -1,0 +1,235 @@
+//! `/v2/groups`. A group exists if it was created, or if it contains a service.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use libactor::Time;
+use libactor::http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use super::app_file::modernize;
+use super::apps::timestamp;
+use super::deployments::ChangeSet;
+use super::{Answered, Fault, group_of, is_within, ok, render, resolve};
+use crate::api::ApiCall;
+use crate::api::shape::{conform, template};
+use crate::core::{AppGroup, JobOrigin, JobVersion};
+use crate::json::{items, text};
+use crate::limits::MAX_LIST_ITEMS;
+use crate::spec::format_time;
+
+static GROUP: LazyLock<Value> = LazyLock::new(|| {
+    template(
+        r##"{"?id": "", "?apps": [null], "?groups": [null], "?dependencies": [""], "?scaleBy": 0.0, "?version": "", "-pods": null, "#enforceRole": false}"##,
+    )
+});
+
+impl ApiCall<'_> {
+    pub(super) fn groups(&mut self, path: &[&str]) -> Answered {
+        match (&self.request.method, path) {
+            (&Method::GET, [id @ .., "versions"]) => {
+                let group = self.existing_group(id)?;
+                let mut times: BTreeSet<Time> =
+                    self.jobs.tables().groups.get(&group).map(|group| group.at).into_iter().collect();
+                times.extend(
+                    self.services(&group)
+                        .iter()
+                        .flat_map(|name| self.versions(name))
+                        .map(|version| version.at),
+                );
+                ok(times.into_iter().rev().map(format_time).collect())
+            }
+            (&Method::GET, [id @ .., "versions", time]) => {
+                let group = self.existing_group(id)?;
+                ok(self.tree(&group, &self.content_at(&group, timestamp(time)?)))
+            }
+            (&Method::GET, id) => {
+                let group = self.existing_group(id)?;
+                ok(self.tree(
+                    &group,
+                    &self.services(&group).iter().map(|name| &**self.jobs.current(name)).collect::<Vec<_>>(),
+                ))
+            }
+            (&Method::PUT, [id @ .., "versions", time]) => {
+                self.restore_group(&self.existing_group(id)?, time)
+            }
+            (&Method::PUT | &Method::POST, id) => self.put_group(&resolve("", &id.join("/"))?),
+            (&Method::DELETE, id) => {
+                let mut change = ChangeSet::default();
+                self.delete_group(&self.existing_group(id)?, &mut change);
+                self.deploy(change, false)?.respond(false)
+            }
+            _ => Err(Fault::no_route()),
+        }
+    }
+
+    fn existing_group(&self, id: &[&str]) -> Result<String, Fault> {
+        let group = id.join("/");
+        let is_created = self.jobs.tables().groups.keys().any(|other| is_within(other, &group));
+        let exists =
+            group.is_empty() || is_created || self.services(&group).iter().any(|name| *name != group);
+        if exists { Ok(group) } else { Err(Fault::missing("Group", &group)) }
+    }
+
+    /// Returns the direct subgroups of a group that contains these services.
+    fn subgroups<'n>(&'n self, group: &str, services: impl Iterator<Item = &'n String>) -> BTreeSet<String> {
+        let all =
+            services.map(|name| group_of(name)).chain(self.jobs.tables().groups.keys().map(String::as_str));
+        let depth = group.split_terminator('/').count() + 1;
+        all.filter(|other| *other != group && is_within(other, group))
+            .map(|other| other.split('/').take(depth).collect::<Vec<_>>().join("/"))
+            .collect()
+    }
+
+    /// Returns the services that a group had at a time, as far as they are in the history.
+    fn content_at(&self, group: &str, time: Time) -> Vec<&JobVersion> {
+        let jobs = self
+            .jobs
+            .tables()
+            .jobs
+            .iter()
+            .filter(|(name, job)| is_within(name, group) && job.ended_at.is_none_or(|end| end > time));
+        jobs.filter_map(|(name, _)| self.versions(name).find(|version| version.at <= time)).collect()
+    }
+
+    fn tree(&self, group: &str, content: &[&JobVersion]) -> Value {
+        let content: Vec<_> =
+            content.iter().copied().filter(|version| is_within(&version.spec.name, group)).collect();
+        let own = content.iter().copied().filter(|version| group_of(&version.spec.name) == group);
+        let (apps, pods): (Vec<_>, Vec<_>) =
+            own.partition(|version| matches!(version.origin, JobOrigin::App(_)));
+        let app = |version: &JobVersion| match self.jobs.current(&version.spec.name).number == version.number
+        {
+            true => self.app(&version.spec.name, false),
+            false => render::definition(version),
+        };
+        let record = self.jobs.tables().groups.get(group);
+        let subgroups = self.subgroups(group, content.iter().map(|version| &version.spec.name));
+        json!({
+            "id": format!("/{group}"),
+            "version": format_time(content.iter().map(|version| version.at).chain(record.map(|record| record.at)).max().unwrap_or_default()),
+            "apps": apps.into_iter().map(app).collect::<Value>(),
+            "pods": pods.into_iter().map(render::definition).collect::<Value>(),
+            "groups": subgroups.iter().map(|subgroup| self.tree(subgroup, &content)).collect::<Value>(),
+            "dependencies": record.iter().flat_map(|record| &record.dependencies).map(|name| format!("/{name}")).collect::<Value>(),
+        })
+    }
+
+    fn delete_group(&self, group: &str, change: &mut ChangeSet) {
+        change.delete.extend(self.services(group));
+        change.groups.extend(
+            self.jobs
+                .tables()
+                .groups
+                .keys()
+                .filter(|other| is_within(other, group))
+                .map(|other| (other.clone(), None)),
+        );
+    }
+
+    fn restore_group(&mut self, group: &str, time: &str) -> Answered {
+        let content = self.content_at(group, timestamp(time)?);
+        // A service whose early versions have left the history must not be taken for a later one, and be deleted.
+        let delete: Vec<_> = self
+            .services(group)
+            .into_iter()
+            .filter(|name| content.iter().all(|version| version.spec.name != *name))
+            .collect();
+        if content.is_empty()
+            || delete.iter().any(|name| self.versions(name).all(|version| version.number > 1))
+        {
+            return Err(Fault::new(
+                StatusCode::NOT_FOUND,
+                format!("Group '/{group}' does not exist in version {time}"),
+            ));
+        }
+        self.update(
+            ChangeSet { put: content.into_iter().map(Into::into).collect(), delete, ..ChangeSet::default() },
+            false,
+        )
+    }
+
+    fn put_group(&mut self, base: &str) -> Answered {
+        let (body, is_post) =
+            (conform(&self.body()?, &GROUP, "", &mut self.ignored)?, self.request.method == Method::POST);
+        let group =
+            if is_post || base.is_empty() { resolve(base, text(&body["id"]))? } else { base.to_owned() };
+        let exists = self.existing_group(&[&group]).is_ok();
+        if is_post && exists {
+            return Err(Fault::new(
+                StatusCode::CONFLICT,
+                format!("Group /{group} is already created. Use PUT to change this group."),
+            ));
+        }
+        if let Some(time) =
+            body["version"].as_str().filter(|_| body["apps"].is_null() && body["groups"].is_null())
+        {
+            return self.restore_group(&group, time);
+        }
+        let mut change = ChangeSet::default();
+        if let Some(factor) = body["scaleBy"].as_f64() {
+            if factor < 0.0 {
+                return Err(Fault::invalid("/scaleBy", "must not be negative"));
+            }
+            let scaled = |name: &String| {
+                self.scaled(name, (f64::from(self.jobs.current(name).spec.size()) * factor).ceil() as u64)
+            };
+            change.put = self.services(&group).iter().map(scaled).collect();
+        }
+        self.read_group(&body, &group, "", &mut change)?;
+        change.delete.retain(|name| change.put.iter().all(|submission| submission.spec.name != *name));
+        self.update(change, !exists)
+    }
+
+    /// Adds the changes for a group. Apps and subgroups that a given list omits are deleted.
+    fn read_group(
+        &mut self,
+        body: &Value,
+        group: &str,
+        path: &str,
+        change: &mut ChangeSet,
+    ) -> Result<(), Fault> {
+        let (old, services) = (self.jobs.tables().groups.get(group), self.services(group));
+        let dependencies: Vec<String> = match body.get("dependencies") {
+            Some(ids) => items(ids).iter().map(|id| resolve(group, text(id))).collect::<Result<_, _>>()?,
+            None => old.map(|old| old.dependencies.clone()).unwrap_or_default(),
+        };
+        if dependencies.len() > MAX_LIST_ITEMS {
+            return Err(Fault::invalid(
+                "/dependencies",
+                &format!("can have at most {MAX_LIST_ITEMS} entries"),
+            ));
+        }
+        let at = self.jobs.version_time();
+        let owner = old.map_or_else(|| self.principal(), |old| old.owner.clone());
+        change.groups.insert(group.to_owned(), Some(AppGroup { at, owner, dependencies }));
+        if body["apps"].is_array() {
+            change
+                .delete
+                .extend(services.iter().filter(|name| group_of(name) == group && self.is_app(name)).cloned());
+        }
+        let require_within = |name: &str, path: &str| {
+            let problem =
+                || Fault::invalid(&format!("{path}/id"), &format!("Identifier is not child of /{group}"));
+            (name != group && is_within(name, group)).then_some(()).ok_or_else(problem)
+        };
+        for (index, app) in items(&body["apps"]).iter().enumerate() {
+            let path = format!("{path}/apps({index})");
+            let submission = self.read_app(&modernize(app.clone())?, group, &path)?;
+            require_within(&submission.spec.name, &path)?;
+            change.put.push(submission);
+        }
+        let mut omitted =
+            if body["groups"].is_array() { self.subgroups(group, services.iter()) } else { BTreeSet::new() };
+        for (index, subgroup) in items(&body["groups"]).iter().enumerate() {
+            let path = format!("{path}/groups({index})");
+            let subgroup = conform(subgroup, &GROUP, &path, &mut self.ignored)?;
+            let name = resolve(group, text(&subgroup["id"]))?;
+            require_within(&name, &path)?;
+            omitted.retain(|other| !is_within(&name, other));
+            self.read_group(&subgroup, &name, &path, change)?;
+        }
+        omitted.iter().for_each(|other| self.delete_group(other, change));
+        Ok(())
+    }
+}

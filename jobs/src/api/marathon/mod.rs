@@ -1,0 +1,216 @@
+//! Marathon's REST API, version 2. Apps and pods are services whose origin has their JSON. Sentences and the order of keys in errors
+//! are those that clients compare. Source: Marathon 1.11.
+//!
+//! | module | content |
+//! |---|---|
+//! | `app_file`, `pod_file` | conversion into job files |
+//! | `apps`, `pods`, `groups`, `deployments` | the endpoints |
+//! | `render` | apps and tasks in responses |
+//! | `selector` | label selectors |
+//! | `events` | the event stream |
+
+mod app_file;
+mod apps;
+mod deployments;
+mod events;
+mod groups;
+mod pod_file;
+mod pods;
+mod render;
+mod selector;
+
+use libactor::http::{HttpResponse, Method, StatusCode};
+use serde_json::{Value, json};
+
+pub(super) use app_file::{constraint, docker_parameters, fetch, volume};
+pub(crate) use events::EventBus;
+
+use super::ApiCall;
+use super::shape::ShapeError;
+use crate::core::{JobOrigin, Refusal};
+use crate::json::without_nulls;
+use crate::limits::SERVICE_PORTS;
+
+/// The version of Marathon whose API this is. Clients parse it.
+const VERSION: &str = "1.11.24";
+
+/// An error response.
+#[derive(Debug)]
+pub(super) struct Fault {
+    status: StatusCode,
+    message: String,
+    /// Further fields as JSON text, each with a leading comma.
+    rest: String,
+}
+
+type Answered = Result<HttpResponse, Fault>;
+
+impl Fault {
+    fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into(), rest: String::new() }
+    }
+
+    fn missing(noun: &str, name: &str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, format!("{noun} '/{name}' does not exist"))
+    }
+
+    fn no_route() -> Self {
+        Self::new(StatusCode::NOT_FOUND, "URI not found")
+    }
+
+    fn invalid(path: &str, problem: &str) -> Self {
+        let rest = format!(r#","details":[{{"path":{},"errors":[{}]}}]"#, json!(path), json!(problem));
+        Self { rest, ..Self::new(StatusCode::UNPROCESSABLE_ENTITY, "Object is not valid") }
+    }
+}
+
+impl From<Refusal> for Fault {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Invalid(problem) => Self::invalid("/", &problem),
+            other => Self::new(other.status(), other.to_string()),
+        }
+    }
+}
+
+impl From<ShapeError> for Fault {
+    fn from(error: ShapeError) -> Self {
+        Self { message: "Invalid JSON".to_owned(), ..Self::invalid(&error.path, &error.problem) }
+    }
+}
+
+fn ok(body: Value) -> Answered {
+    Ok(HttpResponse::json(&without_nulls(body)))
+}
+
+/// Returns the name of the job or group with an ID that is absolute, or relative to a group.
+fn resolve(group: &str, id: &str) -> Result<String, Fault> {
+    let start = if id.starts_with('/') { "" } else { group };
+    let mut segments = Vec::new();
+    for segment in start.split('/').chain(id.split('/')) {
+        let is_plain = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
+        match segment {
+            "" | "." => {}
+            ".." => drop(segments.pop()),
+            _ if segment.starts_with(is_plain)
+                && segment.ends_with(is_plain)
+                && segment.chars().all(|letter| is_plain(letter) || "-.".contains(letter)) =>
+            {
+                segments.push(segment)
+            }
+            _ => {
+                return Err(Fault::invalid("/id", "must consist of lower-case letters, digits, '-' and '.'"));
+            }
+        }
+    }
+    let name = segments.join("/");
+    if name.len() > crate::limits::MAX_NAME_BYTES
+        || matches!(segments.last(), Some(&("restart" | "tasks" | "versions")))
+    {
+        return Err(Fault::invalid("/id", "must be short, and must not end with restart, tasks or versions"));
+    }
+    Ok(name)
+}
+
+fn group_of(name: &str) -> &str {
+    name.rsplit_once('/').map_or("", |(group, _)| group)
+}
+
+/// Reports whether a name is that of a group, or of something in it.
+fn is_within(name: &str, group: &str) -> bool {
+    group.is_empty() || name.strip_prefix(group).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+impl ApiCall<'_> {
+    pub(super) fn marathon(&mut self, path: &[&str], events: &mut EventBus) -> HttpResponse {
+        let answered = match (&self.request.method, path) {
+            (_, ["apps", rest @ ..]) => self.apps(rest),
+            (_, ["pods", rest @ ..]) => self.pods(&rest.join("/")),
+            (_, ["groups", rest @ ..]) => self.groups(rest),
+            (&Method::GET, ["tasks"]) => self.list_tasks(""),
+            (&Method::POST, ["tasks", "delete"]) => self.delete_tasks(),
+            (&Method::GET, ["deployments"]) => self.list_deployments(),
+            (&Method::DELETE, ["deployments", id]) => self.cancel_deployment(id),
+            (&Method::GET, ["queue"]) => self.queue(),
+            (&Method::DELETE, ["queue", id @ .., "delay"]) => self.reset_delay(&id.join("/")),
+            (&Method::GET, ["events"]) => events.subscribe(self),
+            (&Method::GET, ["info"]) => self.info(),
+            (&Method::GET, ["leader"]) => ok(json!({ "leader": self.address })),
+            (&Method::DELETE, ["leader"]) => Err(Fault::new(
+                StatusCode::FORBIDDEN,
+                "The scheduler leads together with its master: use 'meseta masters transfer'",
+            )),
+            (&Method::GET, ["plugins"]) => ok(json!({ "plugins": [] })),
+            _ => Err(Fault::no_route()),
+        };
+        let response = answered.unwrap_or_else(|Fault { status, message, rest }| {
+            HttpResponse::new(
+                status,
+                "application/json",
+                format!(r#"{{"message":{}{rest}}}"#, json!(message)),
+            )
+        });
+        response.with_header("x-marathon-leader", &format!("http://{}", self.address))
+    }
+
+    fn info(&self) -> Answered {
+        let framework = self.jobs.tables().frameworks.iter().find(|(_, tenant)| tenant.name == "marathon");
+        ok(json!({
+            "name": "marathon",
+            "version": VERSION,
+            "buildref": concat!("meseta-", env!("CARGO_PKG_VERSION")),
+            "elected": true,
+            "leader": self.address,
+            "frameworkId": framework.map_or("", |(id, _)| id),
+            "marathon_config": {
+                "checkpoint": true,
+                "framework_name": "marathon",
+                "ha": true,
+                "local_port_min": SERVICE_PORTS.start(),
+                "local_port_max": SERVICE_PORTS.end(),
+                "features": ["secrets", "gpu_resources", "task_killing"],
+            },
+            "zookeeper_config": {},
+            "http_config": { "http_port": self.address.port(), "https_port": self.address.port() },
+        }))
+    }
+
+    fn body(&self) -> Result<Value, Fault> {
+        serde_json::from_slice(&self.request.body).map(without_nulls).map_err(|error| Fault {
+            rest: format!(r#","details":{}"#, json!(error.to_string())),
+            ..Fault::new(StatusCode::BAD_REQUEST, "Invalid JSON")
+        })
+    }
+
+    fn switch(&self, name: &str, default: bool) -> bool {
+        self.parameter(name).map_or(default, |value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns all values of a parameter that may be repeated.
+    fn repeated(&self, name: &str) -> Vec<&str> {
+        let pairs = self.request.target.split(['?', '&']).skip(1).filter_map(|pair| pair.split_once('='));
+        pairs
+            .filter(|(key, _)| key.trim_end_matches("[]").trim_end_matches("%5B%5D") == name)
+            .map(|(_, value)| value)
+            .collect()
+    }
+
+    fn is_app(&self, name: &str) -> bool {
+        self.is_active(name) && matches!(self.jobs.current(name).origin, JobOrigin::App(_))
+    }
+
+    fn is_pod(&self, name: &str) -> bool {
+        self.is_active(name) && matches!(self.jobs.current(name).origin, JobOrigin::Pod(_))
+    }
+
+    /// Returns the apps and pods in a group and its subgroups.
+    fn services(&self, group: &str) -> Vec<String> {
+        let active = self
+            .jobs
+            .tables()
+            .jobs
+            .iter()
+            .filter(|(name, job)| job.result.is_none() && is_within(name, group));
+        active.map(|(name, _)| name).filter(|name| self.is_app(name) || self.is_pod(name)).cloned().collect()
+    }
+}

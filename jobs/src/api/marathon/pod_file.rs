@@ -1,0 +1,99 @@
+//! Conversion of Marathon's pods into job files. The first container becomes the main task, and the others its sidecars.
+
+use std::sync::LazyLock;
+
+use serde_json::{Value, json};
+
+use super::app_file::{
+    check_timing, constraint, environment, fetch, network, nonzero, secret, with_strategies,
+};
+use super::{Fault, resolve};
+use crate::api::shape::{conform, template};
+use crate::api::{ApiCall, spec_from};
+use crate::core::{JobOrigin, Submission};
+use crate::json::{items, merged, text};
+
+static POD: LazyLock<Value> = LazyLock::new(|| template(include_str!("pod.json")));
+
+fn volume(pod: &Value, mount: &Value) -> Result<Value, Fault> {
+    let volume = items(&pod["volumes"]).iter().find(|volume| volume["name"] == mount["name"]);
+    let volume =
+        volume.ok_or_else(|| Fault::invalid("/volumes", &format!("there is no volume {}", mount["name"])))?;
+    let is_scratch = ["host", "secret", "persistent"].iter().all(|source| volume[source].is_null());
+    Ok(json!({
+        "path": mount["mountPath"],
+        "read_only": mount["readOnly"],
+        "host_path": volume["host"],
+        "size": volume["persistent"]["size"],
+        "secret": secret(pod, volume)?,
+        "shared": is_scratch.then_some(&volume["name"]),
+    }))
+}
+
+fn container(pod: &Value, container: &Value) -> Result<Value, Fault> {
+    let health = container.get("healthCheck").map(|check| {
+        let scheme = if check["http"]["scheme"] == "HTTPS" { "https" } else { "http" };
+        let port = check["http"].get("endpoint").or(check["tcp"].get("endpoint"));
+        merged(check_timing(check), json!({ scheme: check["http"]["path"], "port": port, "command": check["exec"]["command"]["shell"] }))
+    });
+    let command = &container["exec"]["command"];
+    let fields = json!({
+        "name": container["name"],
+        "command": command.get("shell").or(command.get("argv")),
+        "image": container["image"]["id"],
+        "resources": container["resources"],
+        "fetch": items(&container["artifacts"]).iter().map(fetch).collect::<Value>(),
+        "volumes": items(&container["volumeMounts"]).iter().map(|mount| volume(pod, mount)).collect::<Result<Value, _>>()?,
+        "health": health,
+    });
+    Ok(merged(
+        fields,
+        environment(pod, &merged(pod["environment"].clone(), container["environment"].clone()))?,
+    ))
+}
+
+fn port(endpoint: &Value) -> Value {
+    let protocols: Vec<&str> = items(&endpoint["protocol"]).iter().map(text).collect();
+    json!({
+        "name": endpoint["name"],
+        "host_port": nonzero(&endpoint["hostPort"]),
+        "container_port": nonzero(&endpoint["containerPort"]),
+        "protocol": (!protocols.is_empty()).then(|| protocols.join(",")),
+        "labels": endpoint["labels"],
+    })
+}
+
+impl ApiCall<'_> {
+    pub(super) fn read_pod(&mut self, pod: &Value) -> Result<Submission, Fault> {
+        let mut pod = conform(pod, &POD, "", &mut self.ignored)?;
+        let (name, network) = (resolve("", text(&pod["id"]))?, network(&mut pod)?);
+        pod["id"] = format!("/{name}").into();
+        let (containers, scheduling) = (items(&pod["containers"]), &pod["scheduling"]);
+        let (first, others) =
+            containers.split_first().ok_or_else(|| Fault::invalid("/containers", "must not be empty"))?;
+        let constraints = items(&scheduling["placement"]["constraints"])
+            .iter()
+            .map(|one| constraint(&json!([one["fieldName"], one["operator"], one["value"]])));
+        let backoff = &scheduling["backoff"];
+        let file = json!({
+            "name": name,
+            "user": pod["user"],
+            "role": pod["role"].as_str().filter(|role| *role != "*"),
+            "labels": pod["labels"],
+            "network": network,
+            "instances": pod["scaling"]["instances"],
+            "constraints": constraints.collect::<Value>(),
+            "ports": containers.iter().flat_map(|container| items(&container["endpoints"])).map(port).collect::<Value>(),
+            "sidecars": others.iter().map(|other| container(&pod, other)).collect::<Result<Value, _>>()?,
+            "force_pull": containers.iter().any(|container| container["image"]["forcePull"] == true),
+            "kill_grace": containers.iter().filter_map(|container| container["lifecycle"]["killGracePeriodSeconds"].as_f64()).reduce(f64::max),
+            "restart": { "delay": backoff["backoff"], "factor": backoff["backoffFactor"], "max_delay": backoff["maxLaunchDelay"] },
+        });
+        let file = with_strategies(
+            merged(container(&pod, first)?, file),
+            &scheduling["upgrade"],
+            &scheduling["unreachableStrategy"],
+        )?;
+        Ok(self.submission(spec_from(file)?, JobOrigin::Pod(pod.to_string()))?)
+    }
+}

@@ -1,0 +1,130 @@
+//! Apps and tasks in responses. Strict clients fail on any key that Marathon does not have.
+
+use protocol::TaskState;
+use serde_json::{Value, json};
+
+use crate::api::{ApiCall, document};
+use crate::core::{Instance, JobOrigin, JobVersion, key};
+use crate::json::merged;
+use crate::spec::format_time;
+
+/// Returns the definition of an app or pod.
+pub(super) fn definition(version: &JobVersion) -> Value {
+    let (mut definition, at) = (document(&version.origin), format_time(version.at));
+    if matches!(version.origin, JobOrigin::Pod(_)) {
+        return merged(
+            definition,
+            json!({ "version": at, "scaling": { "kind": "fixed", "instances": version.spec.size() } }),
+        );
+    }
+    for (index, port) in version.service_ports.iter().enumerate() {
+        for path in
+            [format!("/portDefinitions/{index}/port"), format!("/container/portMappings/{index}/servicePort")]
+        {
+            definition.pointer_mut(&path).into_iter().for_each(|field| *field = (*port).into());
+        }
+    }
+    let state = json!({
+        "instances": version.spec.size(),
+        "killSelection": "YOUNGEST_FIRST",
+        "version": at,
+        "versionInfo": { "lastScalingAt": at, "lastConfigChangeAt": format_time(version.configured_at) },
+    });
+    merged(definition, state)
+}
+
+/// Returns the state of a task. It is TASK_KILLING during the shutdown delay, so that load balancers remove the task.
+pub(super) fn state(task: &Instance) -> TaskState {
+    if task.kill_at.is_some() && task.state == TaskState::Running { TaskState::Killing } else { task.state }
+}
+
+pub(super) fn addresses(task: &Instance) -> Value {
+    json!([{ "ipAddress": task.ip, "protocol": if task.ip.contains(':') { "IPv6" } else { "IPv4" } }])
+}
+
+fn counts<'a>(tasks: impl Iterator<Item = &'a Instance> + Clone) -> [usize; 4] {
+    let running = tasks.clone().filter(|task| state(task) == TaskState::Running);
+    let with_health = |healthy| running.clone().filter(|task| task.healthy == Some(healthy)).count();
+    [
+        tasks.filter(|task| task.started_at.is_none()).count(),
+        running.clone().count(),
+        with_health(true),
+        with_health(false),
+    ]
+}
+
+impl ApiCall<'_> {
+    fn embeds(&self, part: &str) -> bool {
+        self.repeated("embed").iter().any(|value| value.rsplit('.').next() == Some(part))
+    }
+
+    pub(super) fn task(&self, name: &str, task: &Instance) -> Value {
+        let health = task.healthy.map(|alive| {
+            json!([{ "alive": alive, "consecutiveFailures": u32::from(!alive), "firstSuccess": task.ready_since.map(format_time), "instanceId": task.id }])
+        });
+        json!({
+            "id": task.id,
+            "appId": format!("/{name}"),
+            "host": task.host,
+            "slaveId": task.agent_id,
+            "state": state(task).name(),
+            "ports": task.ports,
+            "servicePorts": self.jobs.current(name).service_ports,
+            "ipAddresses": addresses(task),
+            "stagedAt": format_time(task.launched_at),
+            "startedAt": task.started_at.map(format_time),
+            "version": format_time(self.jobs.version(name, task.version).at),
+            "healthCheckResults": health,
+        })
+    }
+
+    /// Returns an app with its state. Tasks and the last failure are included if `complete` or the request says so.
+    pub(super) fn app(&self, name: &str, complete: bool) -> Value {
+        let [staged, running, healthy, unhealthy] = counts(self.jobs.tasks(name));
+        let failure = self
+            .jobs
+            .last_failure(name)
+            .filter(|_| complete || self.embeds("lastTaskFailure") || self.embeds("failures"));
+        let state = json!({
+            "tasksStaged": staged,
+            "tasksRunning": running,
+            "tasksHealthy": healthy,
+            "tasksUnhealthy": unhealthy,
+            "deployments": self.deployments_of(name).map(|id| json!({ "id": id })).collect::<Value>(),
+            "tasks": (complete || self.embeds("tasks")).then(|| self.jobs.tasks(name).map(|task| self.task(name, task)).collect::<Value>()),
+            "taskStats": self.embeds("taskStats").then(|| self.task_statistics(name)),
+            "lastTaskFailure": failure.map(|task| json!({
+                "appId": format!("/{name}"),
+                "host": task.host,
+                "message": task.message,
+                "state": task.state.name(),
+                "taskId": task.id,
+                "slaveId": task.agent_id,
+                "timestamp": task.ended_at.map(format_time),
+                "version": self.jobs.tables().versions.get(&key(name, task.version)).map(|version| format_time(version.at)),
+            })),
+        });
+        merged(definition(self.jobs.current(name)), state)
+    }
+
+    fn task_statistics(&self, name: &str) -> Value {
+        let version = self.jobs.current(name);
+        let of = |is_member: &dyn Fn(&&Instance) -> bool| {
+            let tasks = self.jobs.tasks(name).filter(is_member);
+            let [staged, running, healthy, unhealthy] = counts(tasks.clone());
+            // The oldest task comes first.
+            let ages: Vec<f64> =
+                tasks.map(|task| self.jobs.now().since(task.launched_at).as_secs_f64()).collect();
+            Some(json!({ "stats": {
+                "counts": { "staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy },
+                "lifeTime": { "medianSeconds": ages.get(ages.len() / 2)?, "averageSeconds": ages.iter().sum::<f64>() / ages.len() as f64 },
+            } }))
+        };
+        json!({
+            "startedAfterLastScaling": of(&|task| task.version == version.number),
+            "withLatestConfig": of(&|task| task.template == version.template),
+            "withOutdatedConfig": of(&|task| task.template != version.template),
+            "totalSummary": of(&|_| true),
+        })
+    }
+}

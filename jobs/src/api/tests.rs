@@ -1,0 +1,290 @@
+use libactor::http::HttpRequest;
+use libactor::{Identity, Random};
+use protocol::access::Acls;
+use serde_json::{Value, json};
+
+use super::{ApiCall, EventBus};
+use crate::core::tests::{ModelCluster, variable};
+
+struct ApiClient {
+    cluster: ModelCluster,
+    acls: Acls,
+    identity: Identity,
+    /// The header with the ignored fields of the last request.
+    ignored: String,
+}
+
+impl ApiClient {
+    fn new() -> Self {
+        Self {
+            cluster: ModelCluster::new(3),
+            acls: Acls::default(),
+            identity: Identity::Trusted,
+            ignored: String::new(),
+        }
+    }
+
+    fn send(&mut self, line: &str, body: Value) -> (u16, String) {
+        let (method, target) = line.split_once(' ').unwrap();
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let (actor, path) = path[1..].split_once('/').unwrap();
+        let request = HttpRequest {
+            actor: actor.into(),
+            path: format!("/{path}"),
+            query: query
+                .split('&')
+                .filter_map(|pair| pair.split_once('='))
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect(),
+            body: body.to_string().into(),
+            identity: self.identity.clone(),
+            ..HttpRequest::for_test(method.parse().unwrap(), target)
+        };
+        let response =
+            ApiCall::new(self.cluster.jobs.at(self.cluster.now), &request, &self.acls, request.peer)
+                .respond(&mut EventBus::default());
+        self.ignored = response
+            .headers
+            .get("meseta-ignored-fields")
+            .map_or("", |fields| fields.to_str().unwrap())
+            .to_owned();
+        response.status_and_text()
+    }
+
+    #[track_caller]
+    fn expect(&mut self, status: u16, line: &str, body: Value) -> Value {
+        let (actual, text) = self.send(line, body);
+        assert_eq!(actual, status, "{line}: {text}");
+        serde_json::from_str(&text).unwrap_or(text.into())
+    }
+
+    #[track_caller]
+    fn get(&mut self, path: &str) -> Value {
+        self.expect(200, &format!("GET {path}"), Value::Null)
+    }
+}
+
+fn app() -> Value {
+    json!({
+        "id": "/shop/web", "cmd": "serve", "cpus": 0.1, "instances": 2, "ports": [0], "uris": ["file:///a.tgz"],
+        "constraints": [["rack", "GROUP_BY", 3]], "env": { "A": "1", "B": { "secret": "s" } }, "secrets": { "s": { "source": "db" } },
+        "healthChecks": [{ "protocol": "MESOS_HTTP" }], "labels": { "HAPROXY_GROUP": "external" }, "minimumHealthCapacity": 0.5,
+        "container": { "type": "MESOS", "volumes": [{ "containerPath": "x", "hostPath": "/x", "mode": "RO" }] },
+    })
+}
+
+fn pod() -> Value {
+    let container = |name| {
+        json!({ "name": name, "exec": { "command": { "shell": "x" } }, "resources": { "cpus": 0.1, "mem": 32 },
+        "endpoints": [{ "name": name }], "volumeMounts": [{ "name": "v", "mountPath": "v" }] })
+    };
+    json!({ "id": "pod", "containers": [container("a"), container("b")], "volumes": [{ "name": "v" }] })
+}
+
+#[test]
+fn app_that_is_sent_back_restarts_nothing() {
+    let mut client = ApiClient::new();
+    let id = client.expect(201, "POST /v2/apps", app())["deployments"][0]["id"].clone();
+    assert_eq!(client.ignored, "/minimumHealthCapacity");
+    assert_eq!(client.get("/v2/deployments")[0]["id"], id);
+    assert_eq!(client.expect(409, "PUT /v2/apps/shop/web", json!({ "mem": 64 }))["deployments"][0]["id"], id);
+    client.cluster.run(3);
+    let mut shown = client.get("/v2/apps/shop/web?embed=app.taskStats")["app"].take();
+    assert_eq!([&shown["tasksHealthy"], &shown["portDefinitions"][0]["port"]], [2, 10_000]);
+    shown["instances"] = 3.into();
+    client.expect(200, "PUT /v2/apps/shop/web?partialUpdate=False", shown);
+    assert_eq!(client.ignored, "");
+    client.cluster.run(3);
+    assert_eq!((client.cluster.launched.len(), client.get("/v2/deployments")), (3, json!([])));
+    let task = &client.cluster.launched[0];
+    assert_eq!([&task.name, variable(task, "MARATHON_APP_RESOURCE_MEM")], ["web.shop", "128.0"]);
+}
+
+#[test]
+fn errors_are_those_of_marathon() {
+    let mut client = ApiClient::new();
+    let expected =
+        r#"{"message":"Invalid JSON","details":[{"path":"/cpus","errors":["error.expected.jsnumber"]}]}"#;
+    assert_eq!(client.send("POST /v2/apps", json!({ "id": "a", "cpus": "1" })), (422, expected.to_owned()));
+    let error =
+        client.expect(422, "POST /v2/groups", json!({ "id": "g", "groups": [{ "id": "h", "apps": [{}] }] }));
+    assert_eq!(
+        error["details"],
+        json!([{ "path": "/groups(0)/apps(0)/id", "errors": ["'id' is undefined on object: {}"] }])
+    );
+    assert_eq!(client.expect(404, "PATCH /v2/apps/x", json!({}))["message"], "App '/x' does not exist");
+    client.expect(
+        422,
+        "POST /v2/apps",
+        json!({ "id": "a", "cmd": "x", "container": { "linuxInfo": { "seccomp": {} } } }),
+    );
+    client.expect(405, "GET /v2/events", Value::Null);
+}
+
+#[test]
+fn group_starts_apps_after_their_dependencies_and_can_be_restored() {
+    let mut client = ApiClient::new();
+    let apps = json!([{ "id": "web", "cmd": "x", "dependencies": ["db"] }, { "id": "db", "cmd": "x" }]);
+    let version =
+        client.expect(201, "POST /v2/groups", json!({ "id": "shop", "apps": apps }))["version"].take();
+    client.cluster.run(5);
+    client.expect(200, "PUT /v2/groups/shop", json!({ "apps": [apps[1]] }));
+    client.cluster.run(5);
+    client.expect(404, "GET /v2/apps/shop/web", Value::Null);
+    client.expect(200, "PUT /v2/groups/shop", json!({ "version": version }));
+    client.cluster.run(5);
+    assert_eq!(
+        client.cluster.launched.iter().map(|task| &task.name).collect::<Vec<_>>(),
+        ["db.shop", "web.shop", "web.shop"]
+    );
+    assert_eq!(client.get("/v2/groups")["groups"][0]["apps"][1]["tasksRunning"], 1);
+}
+
+#[test]
+fn pod_runs_as_one_group() {
+    let mut client = ApiClient::new();
+    client.expect(201, "POST /v2/pods", pod());
+    client.cluster.run(3);
+    let status = client.get("/v2/pods/pod::status");
+    let port = &status["instances"][0]["containers"][1]["endpoints"][0]["allocatedHostPort"];
+    assert_eq!(
+        (&status["status"], variable(&client.cluster.launched[1], "ENDPOINT_B")),
+        (&json!("STABLE"), &*port.to_string())
+    );
+    client.expect(202, "DELETE /v2/pods/pod", Value::Null);
+}
+
+#[test]
+fn jobs_need_the_permissions_of_a_framework() {
+    let mut client = ApiClient::new();
+    let rules = json!([
+        { "principals": { "values": ["alice"] }, "users": { "values": ["alice"] } },
+        { "principals": { "type": "ANY" }, "users": { "type": "NONE" } },
+    ]);
+    client.acls = json!({ "run_tasks": rules, "view_tasks": rules }).to_string().parse().unwrap();
+    let file = |user| json!({ "file": json!({ "name": "a", "type": "batch", "command": "x", "user": user }).to_string() });
+    for (role, user, status) in [
+        ("viewer", "alice", 403),
+        ("framework", "", 403),
+        ("framework", "root", 403),
+        ("framework", "alice", 200),
+    ] {
+        client.identity = Identity::verified(role, Some("alice".into()));
+        client.expect(status, "POST /jobs/submit", file(user));
+    }
+    assert_eq!(client.cluster.jobs.current("a").tenant().principal.as_deref(), Some("alice"));
+    client.expect(403, "POST /v2/apps", app());
+    client.expect(
+        403,
+        "POST /v1/scheduler/iso8601",
+        json!({ "name": "c", "command": "x", "schedule": "R//P1D" }),
+    );
+    client.identity = Identity::verified("framework", Some("bob".into()));
+    assert_eq!(client.get("/jobs/list"), json!({ "jobs": [] }));
+    client.expect(404, "GET /jobs/status?name=a", Value::Null);
+    client.acls = Acls::default();
+    client.expect(403, "POST /jobs/stop", json!({ "name": "a" }));
+    client.expect(403, "POST /jobs/submit", file("bob"));
+    client.identity = Identity::verified("viewer", Some("bob".into()));
+    client.expect(403, "POST /v2/groups", json!({ "id": "g" }));
+    client.identity = Identity::verified("operator", Some("bob".into()));
+    client.expect(200, "POST /jobs/stop", json!({ "name": "a" }));
+}
+
+#[test]
+fn repeated_request_takes_effect_once() {
+    let mut client = ApiClient::new();
+    for token in ["1", "1", "2"] {
+        client.expect(
+            200,
+            "POST /jobs/submit",
+            json!({ "file": "name='a'\ntype='batch'\ncommand='exit 0'", "token": token }),
+        );
+        client.cluster.run(3);
+    }
+    assert_eq!(client.cluster.launched.len(), 2);
+}
+
+/// Replaces a random part of a value.
+fn mutate(value: &mut Value, random: &mut Random) {
+    let odd = json!([
+        null,
+        true,
+        0,
+        -1,
+        1e300,
+        3,
+        70_000,
+        "",
+        "/",
+        "../é",
+        "x y",
+        "sick",
+        "exit 1",
+        [],
+        [[]],
+        {},
+        [{}]
+    ]);
+    let mut parts: Vec<&mut Value> = match value {
+        Value::Object(fields) => fields.values_mut().collect(),
+        Value::Array(items) => items.iter_mut().collect(),
+        _ => Vec::new(),
+    };
+    random.shuffle(&mut parts);
+    match parts.pop().filter(|_| random.chance(850)) {
+        Some(part) => mutate(part, random),
+        None => *value = odd[random.below(17) as usize].clone(),
+    }
+}
+
+#[test]
+fn no_sequence_of_requests_makes_the_scheduler_panic() {
+    let file = |kind, more| crate::json::merged(json!({ "name": "a", "type": kind, "command": "x" }), more);
+    let mut requests = vec![
+        ("PUT /v2/apps/a?force=true".to_owned(), app()),
+        (
+            "PUT /v2/groups/shop?force=true".into(),
+            json!({ "apps": [app()], "groups": [{ "id": "g" }], "dependencies": ["/a"] }),
+        ),
+        ("PUT /v2/pods/pod?force=true".into(), pod()),
+        (
+            "POST /v1/scheduler/iso8601".into(),
+            json!({ "name": "a", "command": "exit 0", "schedule": "R//PT2S", "cpus": "1" }),
+        ),
+        (
+            "POST /jobs/submit".into(),
+            file("service", json!({ "instances": 2, "volumes": [{ "path": "d", "size": 1 }] })),
+        ),
+        (
+            "POST /jobs/submit".into(),
+            file("service", json!({ "instances": 3, "update": { "canaries": 1, "deadline": 3 } })),
+        ),
+        (
+            "POST /jobs/submit".into(),
+            file("service", json!({ "single": true, "update": { "auto_rollback": false, "deadline": 3 } })),
+        ),
+        ("POST /jobs/submit".into(), file("batch", json!({ "array": "1-3", "retries": 1 }))),
+        ("POST /jobs/plan".into(), file("batch", json!({ "nodes": 2, "ports": [{}] }))),
+    ];
+    for verb in ["scale", "stop", "restart", "rollback", "promote", "remove", "trigger"] {
+        requests.extend(["a", "a:1"].map(|name| {
+            (format!("POST /jobs/{verb}"), json!({ "name": name, "instances": 1, "volumes": true }))
+        }));
+    }
+    let reads = "jobs/status?name=a jobs/list jobs/endpoints v2/groups v2/queue v2/deployments v2/pods/::status v1/scheduler/graph/csv";
+    requests.extend(reads.split(' ').map(|path| (format!("GET /{path}"), Value::Null)));
+    requests.extend(
+        ["v2/groups?force=true", "v2/apps/a/tasks?wipe=true"]
+            .map(|path| (format!("DELETE /{path}"), Value::Null)),
+    );
+    let (mut client, mut random) = (ApiClient::new(), Random::new(1));
+    for _ in 0..6000 {
+        let (line, mut body) = requests[random.below(requests.len() as u64) as usize].clone();
+        (0..random.below(2)).for_each(|_| mutate(&mut body, &mut random));
+        client
+            .send(&line, if body.get("type").is_some() { json!({ "file": body.to_string() }) } else { body });
+        client.cluster.run(random.below(2));
+    }
+    assert!(client.cluster.launched.len() > 300, "{}", client.cluster.launched.len());
+}

@@ -1,0 +1,227 @@
+//! The frameworks of the scheduler: subscriptions, reconciliation, and requests for offers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::messages::{Call, ReconcileTask};
+use protocol::{AgentId, Capability, FrameworkId, FrameworkInfo, Label, Offer, TaskState};
+use scheduler_driver::core::Callback;
+
+use super::gangs::GangRequest;
+use super::records::Tenant;
+use super::review::Rank;
+use super::{Alarm, Capacity, Instance, Jobs, Output, job_of};
+use crate::limits::{RETRY_INTERVAL, TASKS_PER_TURN};
+
+/// Time for which tasks continue without a scheduler.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
+/// The error for a framework that an operator has removed. Source: Mesos.
+const REMOVED: &str = "Framework has been removed";
+
+/// The state of a framework that a failover discards.
+#[derive(Debug, Default)]
+pub(super) struct Subscription {
+    pub(super) connected: bool,
+    /// The reason why the master has rejected the framework.
+    pub(super) error: Option<String>,
+    /// The jobs that wait for offers.
+    pub(super) queue: BTreeSet<Rank>,
+    /// Offers that the next tick uses or declines.
+    pub(super) offers: Vec<Offer>,
+    pub(super) gang: Option<GangRequest>,
+    /// An agent that only jobs of at least this priority may use, so that small ones cannot starve a large one.
+    pub(super) reserved: Option<(AgentId, i32)>,
+    pub(super) must_revive: bool,
+    is_revived: bool,
+    to_reconcile: Vec<ReconcileTask>,
+}
+
+impl Tenant {
+    /// Returns the description of the tenant's framework, without an ID.
+    pub(crate) fn framework(&self) -> FrameworkInfo {
+        use Capability::{GpuResources, MultiRole, PartitionAware, ReservationRefinement, TaskKillingState};
+        let gangs =
+            self.gangs.then(|| Label { key: "meseta.gangs".to_owned(), value: Some("true".to_owned()) });
+        FrameworkInfo {
+            user: self.user.clone(),
+            principal: self.principal.clone(),
+            roles: [self.role.clone()].into(),
+            failover_timeout: FAILOVER_TIMEOUT,
+            checkpoint: true,
+            capabilities: [GpuResources, MultiRole, PartitionAware, ReservationRefinement, TaskKillingState]
+                .into(),
+            labels: gangs.into_iter().collect(),
+            ..FrameworkInfo::new(&self.name)
+        }
+    }
+}
+
+impl Jobs {
+    pub(super) fn subscription(&mut self, id: &FrameworkId) -> &mut Subscription {
+        self.subscriptions.get_mut(id).expect("a recorded framework must have a subscription")
+    }
+
+    pub(super) fn framework_of(&self, tenant: &Tenant) -> Option<FrameworkId> {
+        self.tables.frameworks.iter().find(|(_, other)| *other == tenant).map(|(id, _)| id.as_str().into())
+    }
+
+    /// Returns the framework of a tenant. The scheduler chooses new IDs itself, so that it can store them before it subscribes.
+    pub(super) fn ensure_framework(&mut self, tenant: Tenant) -> FrameworkId {
+        self.framework_of(&tenant).unwrap_or_else(|| {
+            let id = FrameworkId::from(format!("{}-{:016x}", tenant.name, self.random.next_u64()));
+            self.tables.frameworks.insert(id.to_string(), tenant);
+            self.subscribe(&id);
+            id
+        })
+    }
+
+    pub(super) fn subscribe(&mut self, id: &FrameworkId) {
+        let Some(tenant) = self.tables.frameworks.get(id.as_str()) else { return };
+        self.subscriptions.entry(id.clone()).or_default().is_revived = false;
+        self.must_write = true;
+        self.held.push(Output::Subscribe(
+            id.clone(),
+            FrameworkInfo { id: Some(id.clone()), ..tenant.framework() },
+        ));
+    }
+
+    pub(super) fn callback(&mut self, id: &FrameworkId, callback: Callback, out: &mut Vec<Output>) {
+        let Some(subscription) = self.subscriptions.get_mut(id) else { return };
+        match callback {
+            Callback::Registered { .. } | Callback::Reregistered { .. } => {
+                (subscription.connected, subscription.error, subscription.must_revive) = (true, None, true);
+                self.reconcile_all(id);
+            }
+            Callback::Disconnected => self.disconnected(id),
+            Callback::Offers(offers) => subscription.offers.extend(offers),
+            Callback::Rescinded(offer_id) => {
+                subscription.offers.retain(|offer| offer.id != offer_id);
+                subscription.gang = None;
+            }
+            Callback::Update(status) => self.status_update(id, status, out),
+            Callback::Error(message) if message == REMOVED => self.remove_framework(id),
+            Callback::Error(message) => {
+                if subscription.error.replace(message.clone()).as_ref() != Some(&message) {
+                    tracing::warn!(framework_id = %id, reason = message, "framework of jobs rejected; retrying");
+                }
+                self.disconnected(id);
+                self.timers.set(Alarm::Subscribe(id.clone()), self.now + RETRY_INTERVAL);
+            }
+            // Status updates report the effects of these on tasks.
+            Callback::InverseOffers(_)
+            | Callback::InverseOfferRescinded(_)
+            | Callback::OperationUpdate(_)
+            | Callback::Message { .. }
+            | Callback::AgentLost(_)
+            | Callback::ExecutorLost { .. } => {}
+        }
+    }
+
+    fn task_keys_of(&self, id: &FrameworkId) -> Vec<String> {
+        self.tables
+            .tasks
+            .iter()
+            .filter(|(_, task)| task.framework_id == *id)
+            .map(|(key, _)| key.clone())
+            .collect()
+    }
+
+    fn disconnected(&mut self, id: &FrameworkId) {
+        let subscription = self.subscription(id);
+        (subscription.connected, subscription.gang) = (false, None);
+        subscription.offers.clear();
+        for key in self.task_keys_of(id) {
+            self.tables.tasks.edit_in_memory(&key).confirmed = false;
+        }
+    }
+
+    /// Removes a framework. Jobs that still need one get another.
+    pub(super) fn remove_framework(&mut self, id: &FrameworkId) {
+        for key in self.task_keys_of(id) {
+            let task = self.tables.tasks.edit(&key);
+            (task.state, task.message) = (TaskState::Gone, REMOVED.to_owned());
+            self.end_task(&key, None);
+        }
+        for (_, _, name) in self.subscription(id).queue.clone() {
+            self.set_demand(&name, None);
+            self.stale.insert(name);
+        }
+        self.subscriptions.remove(id);
+        self.tables.frameworks.remove(id.as_str());
+        self.held.push(Output::Teardown(id.clone()));
+    }
+
+    /// Asks for the state of all tasks, in case a message was lost.
+    pub(super) fn reconcile_all(&mut self, id: &FrameworkId) {
+        let tasks = self.tables.abandoned.values().chain(self.tables.tasks.values());
+        self.subscription(id).to_reconcile =
+            tasks.filter(|task| task.framework_id == *id).map(reference).collect();
+        let stopping = self.tables.tasks.iter().filter(|(_, task)| task.kill_at.is_some());
+        self.stale.extend(stopping.map(|(key, _)| job_of(key).to_owned()));
+        self.reconcile(id);
+    }
+
+    /// Asks for the state of the next tasks, until each one is confirmed. The master is silent about agents that are recovering.
+    pub(super) fn reconcile(&mut self, id: &FrameworkId) {
+        let Some(Subscription { connected: true, to_reconcile, .. }) = self.subscriptions.get_mut(id) else {
+            return;
+        };
+        if to_reconcile.is_empty() {
+            to_reconcile.extend(
+                self.tables
+                    .tasks
+                    .values()
+                    .filter(|task| task.framework_id == *id && !task.confirmed)
+                    .map(reference),
+            );
+        }
+        let tasks = to_reconcile.split_off(to_reconcile.len().saturating_sub(TASKS_PER_TURN));
+        if !tasks.is_empty() {
+            self.held.push(Output::Call(id.clone(), Call::Reconcile { tasks }));
+            self.timers.set(Alarm::Reconcile(id.clone()), self.now + RETRY_INTERVAL);
+        }
+    }
+
+    /// Revives the frameworks that need resources, and suppresses the others.
+    pub(super) fn request_offers(&mut self) {
+        let mut gangs = Vec::new();
+        for (id, subscription) in
+            self.subscriptions.iter_mut().filter(|(_, subscription)| subscription.connected)
+        {
+            let (tenant, must_revive) =
+                (&self.tables.frameworks[id.as_str()], std::mem::take(&mut subscription.must_revive));
+            if tenant.gangs {
+                gangs.push((id.clone(), must_revive));
+                continue;
+            }
+            let has_demand = !subscription.queue.is_empty()
+                || self.tables.released_volumes().any(|(_, claim)| claim.tenant == *tenant);
+            let call = match (std::mem::replace(&mut subscription.is_revived, has_demand), has_demand) {
+                (was_revived, true) if must_revive || !was_revived => Call::Revive { roles: BTreeSet::new() },
+                (true, false) => Call::Suppress { roles: BTreeSet::new() },
+                _ => continue,
+            };
+            self.held.push(Output::Call(id.clone(), call));
+        }
+        gangs.into_iter().for_each(|(id, has_news)| self.request_gang(&id, has_news));
+    }
+
+    pub(super) fn update_agents(&mut self, agents: BTreeMap<AgentId, Capacity>) {
+        let has_changed = !agents.keys().eq(self.agents.keys());
+        self.agents = agents;
+        self.stale.extend(
+            self.tables.jobs.iter().filter(|(_, job)| job.rollout.is_some()).map(|(name, _)| name.clone()),
+        );
+        self.forget_destroyed_volumes();
+        for id in self.subscriptions.keys().cloned().collect::<Vec<_>>() {
+            let (reserved, is_gang) = (self.agent_to_reserve(&id), self.tables.frameworks[id.as_str()].gangs);
+            let subscription = self.subscription(&id);
+            subscription.must_revive |= has_changed || is_gang || subscription.reserved != reserved;
+            subscription.reserved = reserved;
+        }
+    }
+}
+
+fn reference(task: &Instance) -> ReconcileTask {
+    ReconcileTask { task_id: task.id.clone(), agent_id: Some(task.agent_id.clone()) }
+}

@@ -1,0 +1,304 @@
+//! The scheduler as a machine: it compares what runs with what the job files ask for.
+//!
+//! ```text
+//!   a change, a status update, a timer ──► review of the job ──► kills, runs, results
+//!                                                 │
+//!                                              demand ──► revive ──► offers ──► placement ──► new task records
+//!
+//!   changed records ──► Output::Persist ──► Input::Persisted ──► launches, kills, acknowledgements, responses
+//! ```
+//!
+//! A review depends only on the records, so a new leader continues every update and schedule by reviewing all jobs. No effect leaves
+//! the machine before its records are durable: a task is recorded before it is launched, and its end before it is acknowledged.
+//!
+//! | module | content |
+//! |---|---|
+//! | `records`, `table` | the durable state |
+//! | `changes` | requests of users |
+//! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
+//! | `frameworks`, `updates` | subscriptions, reconciliation and status updates |
+//! | `offers`, `placement`, `gangs`, `volumes` | the choice of agents, and launches |
+//! | `explain` | reasons for waiting, and plans |
+//! | `history` | removal of old records |
+
+mod batch;
+mod changes;
+mod explain;
+mod frameworks;
+mod gangs;
+mod history;
+mod offers;
+mod placement;
+mod records;
+mod review;
+mod scheduled;
+mod service;
+mod table;
+#[cfg(test)]
+pub(crate) mod tests;
+mod updates;
+mod volumes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use libactor::{Machine, Random, RequestId, Time, Timers};
+use protocol::messages::Call;
+use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Resources, TaskId};
+use scheduler_driver::core::Callback;
+
+pub use changes::{Refusal, Submission};
+pub(crate) use placement::Obstacle;
+pub use records::{
+    AppGroup, Deployment, Instance, JobOrigin, JobRecord, JobResult, JobVersion, StoredRecord, Tables,
+};
+pub(crate) use scheduled::parent_of;
+pub(crate) use table::{job_of, key};
+
+use crate::limits::{MAX_EVENTS, MAX_MESSAGE_CHARS};
+use frameworks::Subscription;
+use review::Demand;
+
+/// Facts for the scheduler. Users change jobs with methods such as [`Jobs::submit`].
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// The driver of a framework reports an event.
+    Driver(FrameworkId, Callback),
+    /// All registered agents, as the master lists them. Repeated about once a second.
+    Agents(BTreeMap<AgentId, Capacity>),
+    /// The last [`Output::Persist`] is durable. If it fails instead, the machine must be recovered from the store.
+    Persisted {
+        /// Size of all stored records.
+        bytes: u64,
+    },
+    /// Requests [`Output::Durable`] for all changes so far.
+    Confirm(RequestId),
+}
+
+/// Instructions for the edge, to be executed in order.
+#[derive(Clone, Debug)]
+pub enum Output {
+    /// Write and remove records, unless another scheduler has written any. One such output is pending at a time.
+    Persist(Vec<(String, Option<StoredRecord>)>),
+    /// Start a driver with explicit acknowledgements and a suppressed role, in place of any earlier one for this ID.
+    Subscribe(FrameworkId, FrameworkInfo),
+    /// Stop a driver, and remove its framework.
+    Teardown(FrameworkId),
+    Call(FrameworkId, Call),
+    /// The response to [`Input::Confirm`].
+    Durable(RequestId),
+    /// Inform the subscribers of events.
+    Notify(JobEvent),
+}
+
+/// A change that clients can subscribe to.
+#[derive(Clone, Debug)]
+pub enum JobEvent {
+    Submitted(Arc<JobVersion>),
+    Ended(Arc<JobVersion>),
+    /// A task has another state, or is being stopped.
+    Task(Arc<JobVersion>, Instance),
+    Health(Arc<JobVersion>, Instance),
+    /// A deployment has started (`None`), succeeded or failed.
+    Deployment(String, Deployment, Option<bool>),
+}
+
+/// An agent with the resources that no task uses.
+#[derive(Clone, Debug)]
+pub struct Capacity {
+    pub info: Arc<AgentInfo>,
+    pub free: Resources,
+    pub connected: bool,
+    /// Whether an operator has deactivated or drained the agent.
+    pub deactivated: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Alarm {
+    Review(String),
+    Reconcile(FrameworkId),
+    Subscribe(FrameworkId),
+    Sweep,
+}
+
+/// The scheduler of all jobs.
+#[derive(Debug)]
+pub struct Jobs {
+    tables: Tables,
+    /// Time for which ended jobs and tasks are retained.
+    history: Duration,
+    now: Time,
+    random: Random,
+    timers: Timers<Alarm>,
+    agents: BTreeMap<AgentId, Capacity>,
+    subscriptions: BTreeMap<FrameworkId, Subscription>,
+    /// The key of each active task.
+    task_keys: BTreeMap<TaskId, String>,
+    /// Tasks that wait for resources, by job.
+    demands: BTreeMap<String, Demand>,
+    /// Jobs that need a review.
+    stale: BTreeSet<String>,
+    /// Jobs that wait for another job, by its name.
+    dependents: BTreeMap<String, BTreeSet<String>>,
+    /// Whether an input has arrived since the last tick.
+    is_due: bool,
+    stored_bytes: u64,
+    /// Outputs that wait for changes which are not being written yet.
+    held: Vec<Output>,
+    /// Outputs that wait for the pending write.
+    writing: Option<Vec<Output>>,
+    /// Write even without changes, to prove that no other scheduler has taken over.
+    must_write: bool,
+}
+
+impl Jobs {
+    /// Returns a scheduler that continues with stored records. `history` is the time for which ended jobs are retained.
+    pub fn recover(tables: Tables, history: Duration, seed: u64, now: Time) -> Self {
+        let mut timers = Timers::default();
+        tables.frameworks.keys().for_each(|id| timers.set(Alarm::Subscribe(id.as_str().into()), now));
+        let mut jobs = Self {
+            subscriptions: tables
+                .frameworks
+                .keys()
+                .map(|id| (id.as_str().into(), Subscription::default()))
+                .collect(),
+            task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
+            stale: tables.jobs.keys().cloned().collect(),
+            tables,
+            history,
+            now,
+            random: Random::new(seed),
+            timers,
+            agents: BTreeMap::new(),
+            demands: BTreeMap::new(),
+            dependents: BTreeMap::new(),
+            is_due: true,
+            stored_bytes: 0,
+            held: Vec::new(),
+            writing: None,
+            must_write: false,
+        };
+        jobs.extend_deadlines();
+        jobs.schedule_sweep();
+        jobs
+    }
+
+    /// Sets the time for the following changes and questions.
+    pub fn at(&mut self, now: Time) -> &mut Self {
+        self.now = self.now.max(now);
+        self.is_due = true;
+        self
+    }
+
+    /// Returns the time of the last input.
+    pub fn now(&self) -> Time {
+        self.now
+    }
+
+    /// Returns all records, including those that are not durable yet.
+    pub fn tables(&self) -> &Tables {
+        &self.tables
+    }
+
+    /// Returns the current version of an existing job.
+    pub fn current(&self, name: &str) -> &Arc<JobVersion> {
+        self.version(name, self.tables.jobs[name].version)
+    }
+
+    /// Returns a version that an existing job or one of its active tasks refers to.
+    pub fn version(&self, name: &str, number: u64) -> &Arc<JobVersion> {
+        &self.tables.versions[&key(name, number)]
+    }
+
+    /// Returns the active tasks of a job, the oldest first.
+    pub fn tasks(&self, name: &str) -> impl DoubleEndedIterator<Item = &Instance> + Clone + use<'_> {
+        self.tables.tasks.of(name).map(|(_, task)| task)
+    }
+
+    /// Returns an active task with the name of its job.
+    pub fn task(&self, id: &TaskId) -> Option<(&str, &Instance)> {
+        self.task_keys.get(id).map(|key| (job_of(key), &self.tables.tasks[key]))
+    }
+
+    /// Reports whether decisions depend on [`Input::Agents`] at present.
+    pub fn needs_agents(&self) -> bool {
+        !(self.tables.tasks.is_empty() && self.demands.is_empty() && self.tables.volumes.is_empty())
+    }
+
+    fn record_event(&mut self, name: &str, message: String) {
+        tracing::info!(job = name, "job {message}");
+        let events = &mut self.tables.jobs.edit(name).events;
+        if events.len() >= MAX_EVENTS {
+            events.pop_front();
+        }
+        events.push_back((self.now, message.chars().take(2 * MAX_MESSAGE_CHARS).collect()));
+    }
+
+    /// Starts the next write, or releases the held outputs if there is nothing to write.
+    fn flush(&mut self, out: &mut Vec<Output>) {
+        if self.must_write || self.tables.have_changed() {
+            if self.writing.is_none() {
+                self.must_write = false;
+                self.writing = Some(std::mem::take(&mut self.held));
+                out.push(Output::Persist(self.tables.take_changes()));
+            }
+        } else {
+            self.writing.as_mut().unwrap_or(out).append(&mut self.held);
+        }
+    }
+}
+
+impl Machine for Jobs {
+    type Input = Input;
+    type Output = Output;
+
+    fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
+        self.at(now);
+        match input {
+            Input::Driver(id, callback) => self.callback(&id, callback, out),
+            Input::Agents(agents) => self.update_agents(agents),
+            Input::Persisted { bytes } => {
+                self.stored_bytes = bytes;
+                out.extend(self.writing.take().into_iter().flatten());
+            }
+            Input::Confirm(request_id) => self.held.push(Output::Durable(request_id)),
+        }
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        if self.is_due { Some(Time::default()) } else { self.timers.next() }
+    }
+
+    fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
+        self.at(now).is_due = false;
+        while let Some(alarm) = self.timers.pop(self.now) {
+            match alarm {
+                Alarm::Review(name) => drop(self.stale.insert(name)),
+                Alarm::Reconcile(id) => self.reconcile(&id),
+                Alarm::Subscribe(id) => self.subscribe(&id),
+                Alarm::Sweep => self.sweep(),
+            }
+        }
+        self.review_stale();
+        self.use_offers();
+        self.review_stale();
+        self.request_offers();
+        self.finish_deployments();
+        self.flush(out);
+    }
+
+    fn check(&self) {
+        assert_eq!(self.task_keys.len(), self.tables.tasks.len(), "each task must have one key");
+        let queued: usize = self.subscriptions.values().map(|subscription| subscription.queue.len()).sum();
+        assert_eq!(queued, self.demands.len(), "each demand must be in one queue");
+        let mut positions = BTreeSet::new();
+        for (key, task) in self.tables.tasks.iter() {
+            let name = job_of(key);
+            assert!(self.tables.jobs[name].ended_at.is_none(), "an ended job has the task {key}");
+            assert!(self.subscriptions.contains_key(&task.framework_id), "{key} has no framework");
+            let is_exclusive = self.version(name, task.version).spec.is_exclusive();
+            assert!(!is_exclusive || positions.insert((name, task.position)), "{key} is a second copy");
+        }
+    }
+}

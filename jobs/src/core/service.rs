@@ -1,0 +1,292 @@
+//! Services: the number of instances, rolling updates, canaries and rollbacks.
+//!
+//! ```text
+//!   new version ──► canaries ── promoted ──► rolling ── all ready ──► stable
+//!                      └──────────┬─────────────┘
+//!                      no progress until the deadline ──► rollback, or paused with the stable version as a substitute
+//! ```
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::records::Rollout;
+use super::review::{Wanted, free_positions};
+use super::{Instance, JobVersion, Jobs};
+use crate::limits::ROOM_DELAY;
+use crate::spec::{JobSpec, Rule};
+
+type Keyed<'a> = (&'a String, &'a Instance);
+
+/// The instances of a service that are neither lost nor being stopped. The lists start with those that are stopped first.
+struct Census<'a> {
+    new: Vec<Keyed<'a>>,
+    old: Vec<Keyed<'a>>,
+    /// Number of new instances that have been ready for long enough.
+    settled: usize,
+    /// Number of stopping instances that count against the surge.
+    leaving: usize,
+}
+
+/// The next actions for a service.
+#[derive(Default)]
+struct Moves {
+    stop: Vec<String>,
+    start: Option<(Arc<JobVersion>, usize)>,
+}
+
+fn keys<'a>(tasks: impl IntoIterator<Item = &'a Keyed<'a>>) -> Vec<String> {
+    tasks.into_iter().map(|(key, _)| (*key).clone()).collect()
+}
+
+/// Returns the minimum of ready instances and the maximum of all instances during an update.
+fn bounds(spec: &JobSpec) -> (usize, usize) {
+    let size = spec.size() as usize;
+    let min = spec.update.min_healthy.as_ref().map_or(size, |min| min.at_least(size).min(size));
+    match spec.is_exclusive() {
+        true => (min.min(size.saturating_sub(1)), size),
+        false => (min, (size + spec.update.max_surge.at_most(size)).max(min + 1)),
+    }
+}
+
+impl Jobs {
+    /// Returns the last working version, if its tasks differ from those of the current one.
+    pub(crate) fn fallback(&self, name: &str) -> Option<&Arc<JobVersion>> {
+        let stable = self.version(name, self.tables.jobs[name].stable?);
+        (stable.template != self.current(name).template).then_some(stable)
+    }
+
+    /// Returns the number of canaries of an update that has not been promoted.
+    pub(crate) fn canaries(&self, name: &str) -> Option<usize> {
+        let (rollout, spec) = (self.tables.jobs[name].rollout.as_ref()?, &self.current(name).spec);
+        let count = spec.update.canaries.min(spec.size()) as usize;
+        (count > 0 && !rollout.promoted && self.fallback(name).is_some()).then_some(count)
+    }
+
+    /// Reports whether an update waits for a decision of the user.
+    pub(crate) fn is_paused(&self, name: &str) -> bool {
+        self.tables.jobs[name].rollout.as_ref().is_some_and(|rollout| {
+            (rollout.failure.is_some() && self.fallback(name).is_some())
+                || self.canaries(name).is_some_and(|count| rollout.ready >= count)
+        })
+    }
+
+    /// Restarts the deadlines of updates: the time without a scheduler says nothing about a version. Restarts shutdown delays too,
+    /// because load balancers could not ask for changes.
+    pub(super) fn extend_deadlines(&mut self) {
+        let stopping = self.tables.tasks.iter().filter(|(_, task)| task.kill_at.is_some());
+        for key in stopping.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.tables.tasks.edit_in_memory(&key).kill_at = None;
+            self.stop_task(&key);
+        }
+        for name in &self.stale {
+            self.tables
+                .jobs
+                .edit_in_memory(name)
+                .rollout
+                .iter_mut()
+                .for_each(|rollout| rollout.progress_at = self.now);
+        }
+    }
+
+    /// Reports whether a task is known to serve. Nothing is known while its agent is away, or after a failover.
+    fn is_available(&self, task: &Instance) -> bool {
+        task.is_serving()
+            && task.confirmed
+            && self.agents.get(&task.agent_id).is_some_and(|agent| agent.connected)
+    }
+
+    fn census(&self, name: &str) -> Census<'_> {
+        let JobVersion { spec, template, .. } = &**self.current(name);
+        let present = self.tables.tasks.of(name).filter(|(_, task)| !self.is_lost(name, task));
+        let (stopping, live): (Vec<_>, Vec<_>) = present.partition(|(_, task)| task.kill_at.is_some());
+        let (mut new, mut old): (Vec<_>, Vec<_>) =
+            live.into_iter().partition(|(_, task)| task.template == *template);
+        if !old.is_empty() || new.len() > spec.size() as usize {
+            self.sort_for_stopping(spec, &mut new);
+            self.sort_for_stopping(spec, &mut old);
+        }
+        let is_settled = |task: &Instance| {
+            self.is_available(task)
+                && task.ready_since.is_some_and(|since| since + spec.update.min_healthy_time.0 <= self.now)
+        };
+        Census {
+            settled: new.iter().filter(|(_, task)| is_settled(task)).count(),
+            leaving: stopping
+                .iter()
+                .filter(|(_, task)| spec.is_exclusive() || task.template != *template)
+                .count(),
+            new,
+            old,
+        }
+    }
+
+    /// Orders tasks: those with surplus volumes, those that do not serve, those of the largest group, the highest positions.
+    fn sort_for_stopping(&self, spec: &JobSpec, tasks: &mut [Keyed<'_>]) {
+        let spread = spec.constraints.iter().find(|constraint| matches!(constraint.rule, Rule::GroupBy(_)));
+        tasks.sort_by_key(|(_, task)| (!task.is_serving(), task.position));
+        let (mut sizes, mut ranks) = (BTreeMap::new(), BTreeMap::new());
+        for (key, task) in tasks.iter() {
+            let group =
+                spread.and_then(|constraint| constraint.value(&self.agents.get(&task.agent_id)?.info));
+            ranks.insert(*key, *sizes.entry(group).and_modify(|size| *size += 1).or_insert(0_usize));
+        }
+        let is_surplus = |task: &Instance| spec.has_data() && task.position >= spec.size();
+        tasks.sort_by_cached_key(|(key, task)| {
+            Reverse((
+                is_surplus(task),
+                !task.is_serving(),
+                !self.is_available(task),
+                ranks[key],
+                task.position,
+            ))
+        });
+    }
+
+    pub(super) fn review_service(&mut self, name: &str) -> Option<Wanted> {
+        self.track_rollout(name);
+        let (job, census) = (&self.tables.jobs[name], self.census(name));
+        let has_failed = job.rollout.as_ref().is_some_and(|rollout| rollout.failure.is_some());
+        let Moves { stop, start } = match (self.fallback(name), self.canaries(name)) {
+            (Some(stable), _) if has_failed || !job.released => self.hold(name, &census, stable),
+            (None, _) if !job.released => Moves::default(),
+            (Some(stable), Some(count)) => self.try_canaries(name, &census, stable, count),
+            _ => self.roll(name, &census),
+        };
+        stop.iter().for_each(|key| self.stop_task(key));
+        let (version, count) = start?;
+        if self.tables.jobs[name].retries.get(&version.template).is_some_and(|retry| retry.at > self.now) {
+            return None;
+        }
+        let holds_position = |task: &&Instance| {
+            version.spec.is_exclusive()
+                || (task.template == version.template && task.kill_at.is_none() && !self.is_lost(name, task))
+        };
+        let size = self.current(name).spec.size().min(if version.spec.single { 1 } else { u32::MAX });
+        let positions =
+            free_positions(size, self.tasks(name).filter(holds_position).map(|task| task.position));
+        Some(Wanted { count: count.min(positions.count() as usize), positions, version })
+    }
+
+    /// Replaces old instances within the bounds of the update, and corrects the number of new ones.
+    fn roll(&self, name: &str, census: &Census<'_>) -> Moves {
+        let (version, Census { new, old, settled, leaving }) = (self.current(name), census);
+        let (spec, size) = (&version.spec, version.spec.size() as usize);
+        let (min, max) = bounds(spec);
+        let misplaced =
+            new.iter().filter(|(_, task)| spec.has_data() && task.position >= spec.size()).count();
+        let mut stop = keys(&new[..new.len().saturating_sub(size).max(misplaced)]);
+        let mut available = settled + old.iter().filter(|(_, task)| self.is_available(task)).count();
+        for (key, task) in old {
+            let remaining = available - usize::from(self.is_available(task));
+            // An unreachable task may still serve.
+            if remaining >= min
+                || (task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none())
+            {
+                available = remaining;
+                stop.push((*key).clone());
+            }
+        }
+        let is_blocked = self.demands.get(name).is_some_and(|demand| demand.since + ROOM_DELAY <= self.now);
+        if is_blocked
+            && stop.is_empty()
+            && spec.update.min_healthy.is_none()
+            && *leaving == 0
+            && available == new.len() + old.len()
+            && available >= size
+        {
+            stop.extend(self.blocker(name, old.iter().map(|(key, _)| *key)));
+        }
+        let count = size.saturating_sub(new.len()).min(max.saturating_sub(new.len() + old.len() + leaving));
+        Moves { stop, start: Some((version.clone(), count)) }
+    }
+
+    /// Runs some new instances beside a full set of old ones.
+    fn try_canaries(&self, name: &str, census: &Census<'_>, stable: &Arc<JobVersion>, count: usize) -> Moves {
+        let (version, size) = (self.current(name), self.current(name).spec.size() as usize);
+        // Canaries of a version that was never promoted go first.
+        let mut old = census.old.clone();
+        old.sort_by_key(|(_, task)| task.template == stable.template);
+        let start = match old.len() < size {
+            true => (stable.clone(), size - old.len()),
+            false => (version.clone(), count.saturating_sub(census.new.len())),
+        };
+        Moves { stop: keys(&old[..old.len().saturating_sub(size)]), start: Some(start) }
+    }
+
+    /// Retains the new instances that serve, and fills up with the stable version.
+    fn hold(&self, name: &str, census: &Census<'_>, stable: &Arc<JobVersion>) -> Moves {
+        let size = self.current(name).spec.size() as usize;
+        let (mut kept, broken): (Vec<Keyed<'_>>, Vec<Keyed<'_>>) =
+            census.new.iter().partition(|(_, task)| task.is_serving());
+        kept.extend(&census.old);
+        kept.sort_by_key(|(_, task)| task.is_serving());
+        let stop = keys(broken.iter().chain(&kept[..kept.len().saturating_sub(size)]));
+        Moves { stop, start: Some((stable.clone(), size.saturating_sub(kept.len()))) }
+    }
+
+    /// Records the progress of an update, and detects its end.
+    fn track_rollout(&mut self, name: &str) {
+        let (job, version) = (&self.tables.jobs[name], self.current(name).clone());
+        let Some(mut rollout) = job.rollout.clone().filter(|_| job.released) else { return };
+        let (settled, size) = (self.census(name).settled, version.spec.size() as usize);
+        if settled == size && self.tasks(name).count() == size {
+            let job = self.tables.jobs.edit(name);
+            job.update_failure.take_if(|_| rollout.failure.is_some());
+            (job.rollout, job.stable) = (None, Some(version.number));
+            self.record_event(name, format!("version {} is ready", version.number));
+            return self.wake_dependents(name);
+        }
+        let canaries = self.canaries(name);
+        let goal = canaries.unwrap_or(size);
+        // The deadline also starts again when an instance fails after the goal was reached.
+        if settled > rollout.ready || (rollout.ready >= goal && settled < goal) {
+            rollout = Rollout { ready: settled, progress_at: self.now, ..rollout };
+        }
+        rollout.promoted |= settled >= goal && version.spec.update.auto_promote;
+        let fails = settled < goal
+            && rollout.failure.is_none()
+            && rollout.progress_at + version.spec.update.deadline.0 <= self.now;
+        if fails {
+            let (deadline, cause) = (&version.spec.update.deadline, self.cause_of_stall(name));
+            let failure = format!(
+                "version {} failed: no further instance became ready in {deadline} ({cause})",
+                version.number
+            );
+            self.record_event(name, failure.clone());
+            rollout.failure = Some(failure);
+        }
+        if self.tables.jobs[name].rollout.as_ref() != Some(&rollout) {
+            self.tables.jobs.edit(name).rollout = Some(rollout.clone());
+        }
+        if fails
+            && version.spec.update.auto_rollback
+            && self.fallback(name).is_some()
+            && let Err(refusal) = self.roll_back(name, None)
+        {
+            self.record_event(name, format!("cannot roll back: {refusal}"));
+        }
+        if fails {
+            self.tables.jobs.edit(name).update_failure = rollout.failure;
+        }
+    }
+
+    /// Delays the next launch after an instance has failed.
+    pub(super) fn back_off(&mut self, name: &str, task: &Instance) {
+        let policy = self.current(name).spec.restart.clone();
+        let ran = task.started_at.map_or(Duration::ZERO, |start| self.now.since(start));
+        let retries = &mut self.tables.jobs.edit(name).retries;
+        if ran >= policy.max_delay.0 {
+            retries.remove(&task.template);
+            return;
+        }
+        let retry = retries.entry(task.template).or_default();
+        // Instances that fail together count once.
+        if retry.at <= self.now {
+            let is_recent = self.now < retry.at + policy.max_delay.0;
+            retry.delay = policy.delay_after(if is_recent { retry.delay } else { Duration::ZERO });
+            retry.at = self.now + retry.delay;
+        }
+    }
+}

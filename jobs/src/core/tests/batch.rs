@@ -1,0 +1,112 @@
+use protocol::{Reason, TaskState};
+
+use super::JobResult::{Failed, Succeeded};
+use super::{ModelCluster, command, variable};
+
+fn launched(cluster: &ModelCluster, name: &str) -> String {
+    cluster.launched.iter().map(|task| variable(task, name)).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn array_runs_each_index_once_within_its_limit() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("sim", "batch", "command='exit 0';array='1,4-16:4,20-21%2'", 1);
+    cluster.assert_explains("sim", "at most 2 tasks");
+    for _ in 0..5 {
+        cluster.fail_over();
+        cluster.run(1);
+    }
+    assert_eq!((launched(cluster, "MESETA_INDEX").as_str(), cluster.extremes.1), ("1 4 8 12 16 20 21", 2));
+    assert_eq!(cluster.result("sim"), Some(Succeeded));
+    cluster.run(3700);
+    assert_eq!(cluster.store.len(), 1, "the history must expire");
+}
+
+#[test]
+fn waiting_array_tasks_have_no_records() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("sim", "batch", "command='x';array='1-5000000%2'", 2);
+    cluster.jobs.scale("sim", 3).unwrap();
+    cluster.run(1);
+    assert!(cluster.launched.len() == 3 && cluster.storage.bytes() < 10_000, "{}", cluster.storage.bytes());
+}
+
+#[test]
+fn only_listed_exit_statuses_are_retried() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("sim", "batch", "command='exit $MESETA_INDEX';array='0-3';retries=2;retry_on=[2]", 10);
+    assert_eq!(
+        [launched(cluster, "MESETA_INDEX"), launched(cluster, "MESETA_ATTEMPT")],
+        ["0 1 2 3 2 2", "0 0 0 0 1 2"]
+    );
+    cluster.assert_explains("sim", "3 of 4 tasks failed");
+    assert_eq!(cluster.jobs.tables.jobs["sim"].tally.exit_status, 3);
+}
+
+#[test]
+fn lost_task_runs_again_and_one_that_timed_out_does_not() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("sim", "batch", "command='x';time_limit='5s';retries=1", 1);
+    cluster.partition("a0", |cluster| cluster.run(1));
+    cluster.run(1);
+    cluster.report(&cluster.first_task(), TaskState::Failed, |status| {
+        status.reason = Some(Reason::MaxCompletionTimeReached)
+    });
+    cluster.run(5);
+    assert_eq!((launched(cluster, "MESETA_ATTEMPT").as_str(), cluster.result("sim")), ("0 0", Some(Failed)));
+    cluster.assert_explains("sim", "timed out after 5s");
+}
+
+#[test]
+fn dependencies_order_jobs_and_cancel_those_that_cannot_run() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("a", "batch", "command='exit $MESETA_INDEX';array='0-1%1'", 0);
+    for (name, after) in [("b", "'a'"), ("c", "'failed:a'"), ("d", "'any:b','c'")] {
+        cluster.submit(name, "batch", &format!("command='exit 0';after=[{after}]"), 0);
+    }
+    cluster.run(1);
+    cluster.assert_explains("d", "waits for the dependency 'any:b'");
+    cluster.fail_over();
+    cluster.run(5);
+    assert_eq!(launched(cluster, "MESETA_JOB"), "a a c d");
+    cluster.assert_explains("b", "the dependency 'a' can never be met");
+    for (after, problem) in [("d", "cycle"), ("z", "does not exist")] {
+        assert!(
+            cluster
+                .try_submit("a", "batch", &format!("command='x';after=['{after}']"))
+                .unwrap_err()
+                .to_string()
+                .contains(problem)
+        );
+    }
+}
+
+#[test]
+fn small_tasks_do_not_starve_a_large_one_with_priority() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("small", "batch", "command='small';array='1-100';resources.cpus=1", 1);
+    cluster.submit("large", "batch", "command='large';priority=1;resources.cpus=4", 2);
+    for _ in 0..4 {
+        cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
+        cluster.run(1);
+    }
+    assert_eq!(cluster.census(command), "large");
+}
+
+#[test]
+fn gang_starts_and_fails_as_a_whole() {
+    let cluster = &mut ModelCluster::new(4);
+    cluster.submit("huge", "batch", "command='x';nodes=5", 1);
+    cluster.assert_explains("huge", "can never fit here: the gang needs 5 agents");
+    cluster.submit("train", "batch", "command='x';nodes=2;retries=1;constraints=['rack CLUSTER']", 1);
+    assert_eq!(
+        [launched(cluster, "MESETA_HOSTS"), launched(cluster, "MASTER_ADDR")],
+        ["a0,a3 a0,a3", "10.0.0.0 10.0.0.0"]
+    );
+    for _ in 0..2 {
+        cluster.report(&cluster.first_task(), TaskState::Failed, |_| {});
+        cluster.run(3);
+    }
+    assert_eq!((launched(cluster, "RANK").as_str(), cluster.result("train")), ("0 1 0 1", Some(Failed)));
+    assert!(cluster.running.is_empty());
+}

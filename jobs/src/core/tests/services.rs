@@ -1,0 +1,209 @@
+use protocol::{Reason, TaskState};
+
+use super::{ModelCluster, command, submission, variable};
+
+fn web(cluster: &mut ModelCluster, command: &str, more: &str, seconds: u64) {
+    cluster.submit(
+        "web",
+        "service",
+        &format!("command='{command}';ports=[{{}}];readiness={{}};{more}"),
+        seconds,
+    );
+}
+
+#[test]
+fn updates_stay_within_their_bounds_through_failovers() {
+    for (policy, extremes) in [
+        ("instances=4", (4, 5)),
+        ("instances=4;update={min_healthy='50%',max_surge=0}", (2, 4)),
+        ("instances=5;update={min_healthy='90%',max_surge=0}", (5, 6)),
+        ("instances=4;update.max_surge='100%'", (4, 8)),
+        ("single=true", (0, 1)),
+        ("instances=3;constraints=['hostname UNIQUE']", (2, 3)),
+        ("instances=3;resources.cpus=4", (2, 3)),
+    ] {
+        let cluster = &mut ModelCluster::new(3);
+        web(cluster, "v1", policy, 5);
+        let size = cluster.running.len();
+        web(cluster, "v2", policy, 0);
+        for _ in 0..8 {
+            cluster.run(9);
+            cluster.fail_over();
+        }
+        assert_eq!(
+            (cluster.extremes, cluster.census(command)),
+            (extremes, vec!["v2"; size].join(" ")),
+            "{policy}"
+        );
+        assert_eq!(
+            (cluster.launched.len(), cluster.jobs.tables.jobs["web"].stable),
+            (2 * size, Some(2)),
+            "{policy}"
+        );
+    }
+}
+
+#[test]
+fn no_instance_makes_room_in_vain_or_below_an_explicit_minimum() {
+    for (more, reason) in [
+        ("resources.cpus=5", "can never fit here"),
+        ("resources.cpus=4;update.min_healthy=1", "which is busy"),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        web(cluster, "v1", "resources.cpus=4", 5);
+        web(cluster, "v2", more, 30);
+        assert_eq!(cluster.extremes, (1, 1));
+        cluster.assert_explains("web", reason);
+    }
+}
+
+#[test]
+fn failed_update_rolls_back_without_touching_healthy_tasks() {
+    for broken in ["sick", "exit 1"] {
+        let cluster = &mut ModelCluster::new(2);
+        web(cluster, "v1", "instances=3", 5);
+        let before = cluster.census(|task| task.task_id.as_str());
+        web(cluster, broken, "instances=3;update.deadline='20s'", 30);
+        assert_eq!(cluster.census(|task| task.task_id.as_str()), before);
+        let job = &cluster.jobs.tables.jobs["web"];
+        assert!(
+            job.stable == Some(3) && job.update_failure.as_ref().unwrap().starts_with("version 2 failed"),
+            "{job:?}"
+        );
+    }
+}
+
+#[test]
+fn paused_update_restores_the_capacity_with_the_stable_version() {
+    let cluster = &mut ModelCluster::new(2);
+    web(cluster, "v1", "instances=4", 5);
+    web(cluster, "sick", "instances=4;update={deadline='20s',auto_rollback=false,min_healthy=2}", 30);
+    assert_eq!((cluster.census(command).as_str(), cluster.extremes.0), ("v1 v1 v1 v1", 2));
+    cluster.assert_explains("web", "has not passed its readiness check");
+}
+
+#[test]
+fn canaries_wait_for_their_promotion() {
+    let cluster = &mut ModelCluster::new(2);
+    web(cluster, "v1", "instances=2", 5);
+    web(cluster, "v2", "instances=2;update={canaries=1,deadline='20s'}", 60);
+    cluster.assert_explains("web", "the canaries are ready");
+    cluster.running.clone().keys().for_each(|id| cluster.report(id, TaskState::Failed, |_| {}));
+    cluster.run(10);
+    assert_eq!(cluster.census(command), "v1 v1 v2");
+    cluster.jobs.promote("web").unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.census(command), "v2 v2");
+    web(cluster, "v3", "instances=2;update={canaries=1,auto_promote=true}", 20);
+    assert_eq!(cluster.census(command), "v3 v3");
+}
+
+#[test]
+fn groups_stay_even_and_scaling_restarts_nothing() {
+    let cluster = &mut ModelCluster::new(5);
+    for per_rack in [3, 4, 1] {
+        web(
+            cluster,
+            "v1",
+            &format!("instances={};constraints=['rack GROUP_BY'];priority={per_rack}", 3 * per_rack),
+            5,
+        );
+        let racks = cluster.hosts().replace('3', "0").replace('4', "1");
+        assert_eq!(['0', '1', '2'].map(|rack| racks.matches(rack).count()), [per_rack; 3]);
+    }
+    assert_eq!(cluster.launched.len(), 12);
+}
+
+#[test]
+fn backoff_grows_with_failures_but_not_with_drains() {
+    let cluster = &mut ModelCluster::new(1);
+    web(cluster, "exit 1", "", 60);
+    assert_eq!(cluster.launched.len(), 6);
+    cluster.assert_explains("web", "starts again in");
+    web(cluster, "v1", "", 1);
+    for _ in 0..5 {
+        cluster.report(&cluster.first_task(), TaskState::Killed, |status| {
+            status.reason = Some(Reason::AgentDraining)
+        });
+        cluster.run(1);
+    }
+    assert_eq!(cluster.launched.len(), 12);
+}
+
+#[test]
+fn unreachable_task_is_replaced_unless_it_is_single() {
+    for (more, meanwhile, after) in [("replace_after='10s'", "a0 a1", "a1"), ("single=true", "a0", "a0")] {
+        let cluster = &mut ModelCluster::new(2);
+        web(cluster, "v1", more, 5);
+        cluster.partition("a0", |cluster| {
+            cluster.run(10);
+            cluster.assert_explains("web", "waits for the unreachable agent a0");
+            cluster.run(1);
+            assert_eq!(cluster.hosts(), meanwhile);
+            cluster.fail_over();
+        });
+        cluster.run(5);
+        assert_eq!(cluster.hosts(), after);
+        assert!(cluster.jobs.tables.abandoned.is_empty());
+    }
+}
+
+#[test]
+fn instances_return_to_their_volumes_until_the_job_is_removed() {
+    let cluster = &mut ModelCluster::new(3);
+    let empty = cluster.agents.clone();
+    for (command, instances) in [("v1", 2), ("v1", 1), ("v2", 1), ("v2", 2)] {
+        web(cluster, command, &format!("instances={instances};volumes=[{{path='data',size=100}}]"), 10);
+        cluster.fail_over();
+    }
+    let places: Vec<_> = cluster
+        .launched
+        .iter()
+        .map(|task| (variable(task, "MESETA_INDEX"), &task.agent_id, task.resources.named("disk")))
+        .collect();
+    assert_eq!(places[..2], places[2..]);
+    assert!(
+        cluster
+            .try_submit("web", "service", "command='v3'")
+            .unwrap_err()
+            .to_string()
+            .contains("has persistent volumes")
+    );
+    cluster.jobs.remove("web");
+    cluster.run(70);
+    assert_eq!(cluster.agents, empty);
+    assert_eq!(cluster.store.keys().collect::<Vec<_>>(), ["jobs/0-fence"]);
+}
+
+#[test]
+fn service_ports_are_unique_and_stable() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("a", "service", "command='x';ports=[{name='http'}]", 1);
+    cluster.submit("b", "service", "command='x';ports=[{},{service_port=10001}]", 1);
+    cluster.submit("a", "service", "command='x';ports=[{name='admin'},{name='http'}]", 1);
+    assert_eq!(
+        ["a", "b"].map(|name| cluster.jobs.current(name).service_ports.clone()),
+        [[10003, 10000], [10002, 10001]]
+    );
+    let refusal = cluster.try_submit("c", "service", "command='x';ports=[{service_port=10000}]").unwrap_err();
+    assert!(refusal.to_string().contains("belongs to 'a'"));
+}
+
+#[test]
+fn plans_agree_with_the_scheduler_and_name_the_obstacle() {
+    for (lines, placed, reason) in [
+        ("instances=2;resources.cpus=3", 1, "which is busy (cpus: 3 needed, "),
+        ("resources.cpus=8", 0, "can never fit here: cpus: 8 needed, 4 available (2 agents)"),
+        ("constraints=['rack LIKE r[5-9]']", 0, "can never fit here: the constraint 'rack LIKE r[5-9]'"),
+        ("ports=[{host_port=80}]", 0, "can never fit here: the port 80"),
+        ("instances=3;constraints=['hostname UNIQUE']", 2, "does not fit beside its other tasks"),
+    ] {
+        let (cluster, lines) = (&mut ModelCluster::new(2), format!("command='x';{lines}"));
+        web(cluster, "v1", "resources.cpus=2", 2);
+        let plan = cluster.jobs.plan(submission("new", "service", &lines)).unwrap();
+        assert!(plan.message.contains(reason) && !plan.fits, "{plan:?}");
+        cluster.submit("new", "service", &lines, 3);
+        assert_eq!([plan.placements.values().sum(), cluster.jobs.tasks("new").count()], [placed; 2]);
+        cluster.assert_explains("new", reason);
+    }
+}

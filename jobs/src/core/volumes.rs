@@ -1,0 +1,147 @@
+//! Persistent volumes. Only their disk space is reserved, so that the other resources of a service can change.
+
+use std::collections::btree_map;
+use std::sync::Arc;
+
+use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
+use protocol::{Label, Operation, Resource, ResourceChange, Resources};
+
+use super::placement::Obstacle;
+use super::records::VolumeClaim;
+use super::{JobVersion, Jobs, Tables};
+use crate::limits::KILL_INTERVAL;
+
+/// The label of a reservation that names its claim.
+const CLAIM_LABEL: &str = "meseta.volume";
+
+/// The volumes for one launch.
+#[derive(Clone, Debug)]
+pub(super) struct VolumePlan {
+    pub(super) claim_id: String,
+    pub(super) volumes: Resources,
+    /// Operations that must precede the launch.
+    pub(super) operations: Vec<Operation>,
+}
+
+fn claim_of(resource: &Resource) -> Option<&str> {
+    resource.reservations.last()?.labels.iter().find(|label| label.key == CLAIM_LABEL)?.value.as_deref()
+}
+
+/// Reports whether any task may use a resource.
+pub(super) fn is_ordinary(resource: &Resource) -> bool {
+    resource.disk.is_none() && claim_of(resource).is_none()
+}
+
+fn operation(change: ResourceChange) -> Operation {
+    Operation::Change { change, allocated_to: None, operation_id: None }
+}
+
+/// Takes the volumes of an instance from free resources. Each step of their creation is repeated if it was lost.
+pub(super) fn plan(
+    version: &JobVersion,
+    claim: Option<&VolumeClaim>,
+    salt: u64,
+    free: &mut Resources,
+) -> Result<VolumePlan, Obstacle> {
+    let claim_id = claim.map_or_else(
+        || format!("{}-{salt:016x}", version.spec.name.replace('/', "_")),
+        |claim| claim.id.clone(),
+    );
+    let labels = vec![Label { key: CLAIM_LABEL.to_owned(), value: Some(claim_id.clone()) }];
+    let reservation = Reservation {
+        kind: ReservationKind::Dynamic,
+        role: version.spec.role(),
+        principal: version.principal.clone(),
+        labels,
+    };
+    let mut plan = VolumePlan { claim_id, volumes: Resources::new(), operations: Vec::new() };
+    for (number, (spec, size)) in version.spec.persistent_volumes().enumerate() {
+        let volume = PersistentVolume {
+            id: format!("{}-{number}", plan.claim_id),
+            shared: false,
+            extra_copies: 0,
+            principal: version.principal.clone(),
+            container_path: crate::launch::sandbox_path(spec, number),
+            read_only: false,
+        };
+        let existing = free.filtered(|resource| resource.volume() == Some(&volume));
+        if !existing.is_empty() {
+            *free -= &existing;
+            plan.volumes += existing;
+            continue;
+        }
+        if let Some(claim) = claim.filter(|claim| claim.created) {
+            return Err(Obstacle::Volume(claim.host.clone()));
+        }
+        let reserved = Resource { reservations: vec![reservation.clone()], ..Resource::scalar("disk", size) };
+        let mut space = Resources::from(reserved.clone());
+        if !free.contains(&space) {
+            plan.operations.push(operation(ResourceChange::Reserve { resources: space }));
+            space = Resource::scalar("disk", size).into();
+        }
+        if !free.contains(&space) {
+            return Err(Obstacle::Resource("disk".to_owned()));
+        }
+        *free -= &space;
+        let volumes = Resources::from(Resource {
+            disk: Some(Arc::new(Disk { source: None, volume: Some(volume) })),
+            ..reserved
+        });
+        plan.volumes += &volumes;
+        plan.operations.push(operation(ResourceChange::Create { volumes }));
+    }
+    Ok(plan)
+}
+
+impl Tables {
+    /// Returns the volumes that wait for their destruction. They belong to no job.
+    pub(super) fn released_volumes(&self) -> btree_map::Range<'_, String, VolumeClaim> {
+        self.volumes.of("")
+    }
+}
+
+impl Jobs {
+    /// Destroys the volumes of a job as soon as no task uses them.
+    pub(crate) fn release_volumes(&mut self, name: &str) {
+        self.tables.volumes.keys_of(name).iter().for_each(|key| self.release_volume(key));
+    }
+
+    pub(crate) fn release_volume(&mut self, key: &str) {
+        let Some(claim) = self.tables.volumes.remove(key) else { return };
+        let id = self.ensure_framework(claim.tenant.clone());
+        self.subscription(&id).must_revive = true;
+        self.tables
+            .volumes
+            .insert(format!("@{}", claim.id), VolumeClaim { released_at: Some(self.now), ..claim });
+    }
+
+    /// Returns the operations that destroy the released volumes among offered resources.
+    pub(super) fn destroy_volumes(&self, offered: &Resources) -> Vec<Operation> {
+        let released = offered.filtered(|resource| {
+            claim_of(resource).is_some_and(|id| self.tables.volumes.contains_key(&format!("@{id}")))
+        });
+        let mut operations = Vec::new();
+        for resource in released {
+            if resource.volume().is_some() {
+                operations.push(operation(ResourceChange::Destroy { volumes: resource.clone().into() }));
+            }
+            operations.push(operation(ResourceChange::Unreserve {
+                resources: Resource { disk: None, ..resource }.into(),
+            }));
+        }
+        operations
+    }
+
+    pub(super) fn forget_destroyed_volumes(&mut self) {
+        self.tables.volumes.retain(|claim| {
+            claim.released_at.is_none_or(|since| match self.agents.get(&claim.agent_id) {
+                // The creation may still be on its way.
+                Some(agent) => {
+                    self.now < since + KILL_INTERVAL
+                        || agent.info.resources.iter().any(|resource| claim_of(resource) == Some(&claim.id))
+                }
+                None => self.now < since + self.history,
+            })
+        });
+    }
+}

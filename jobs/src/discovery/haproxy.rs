@@ -1,0 +1,180 @@
+//! HAProxy's configuration for the ready tasks of services. Source of the labels: marathon-lb.
+//!
+//! Every user who submits jobs can set labels, so their values are validated, and none can add lines of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+
+use crate::report::{ServiceEndpoints, ServicePort};
+
+const SUPPORTED: [&str; 8] = ["GROUP", "VHOST", "PATH", "PORT", "MODE", "BALANCE", "STICKY", "ENABLED"];
+/// Labels that restrict access. A port with one of them is not served rather than served to everyone.
+const PROTECTIVE: [&str; 5] = ["AUTH", "ACL", "SSL", "HTTPS", "BIND"];
+const ALGORITHMS: [&str; 6] = ["roundrobin", "leastconn", "source", "first", "random", "static-rr"];
+const DEFAULTS: &str = "global
+  maxconn 4000
+  hard-stop-after 1h
+
+defaults
+  retries 3
+  option redispatch 1
+  timeout connect 2s
+  timeout client 5m
+  timeout server 5m
+  timeout tunnel 1h
+  timeout http-request 15s
+";
+/// The second option lets a previous process answer one more request on an idle connection, rather than race with it.
+const HTTP_FRONTEND: &str = "  mode http\n  option forwardfor\n  option idle-close-on-response\n";
+
+/// The ports that one load balancer serves.
+#[derive(Debug, Default)]
+pub struct Routing<'a> {
+    pools: BTreeMap<u16, BackendPool<'a>>,
+    /// Labels that have no effect, and ports that are not served.
+    pub warnings: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+struct BackendPool<'a> {
+    name: String,
+    port: &'a ServicePort,
+    is_http: bool,
+    is_sticky: bool,
+    balance: &'a str,
+    hosts: Vec<&'a str>,
+    path: &'a str,
+}
+
+fn is_plain(text: &str, signs: &str) -> bool {
+    text.len() <= 255
+        && !text.starts_with('-')
+        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || signs.contains(letter))
+}
+
+impl<'a> Routing<'a> {
+    /// Selects the ports with one of these groups. Without groups, it selects those with any group or with an explicit service port.
+    pub fn new(services: &'a [ServiceEndpoints], groups: &[&str]) -> Self {
+        let mut routing = Self::default();
+        for service in services {
+            for (index, port) in service.ports.iter().enumerate().filter(|(_, port)| port.tcp) {
+                let prefix = format!("HAPROXY_{index}_");
+                let labels: BTreeMap<_, _> = service
+                    .labels
+                    .iter()
+                    .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value.as_str())))
+                    .collect();
+                let own =
+                    labels.get("GROUP").copied().or(service.labels.get("HAPROXY_GROUP").map(String::as_str));
+                let is_selected = match own {
+                    Some(own) => {
+                        groups.is_empty()
+                            || own.split(',').any(|own| own == "*" || groups.contains(&own.trim()))
+                    }
+                    None => groups.is_empty() && (port.explicit || !labels.is_empty()),
+                };
+                if is_selected
+                    && !labels.get("ENABLED").is_some_and(|value| value.eq_ignore_ascii_case("false"))
+                {
+                    let unknown = labels.keys().filter(|name| !SUPPORTED.contains(name));
+                    routing.warnings.extend(unknown.map(|name| {
+                        format!(
+                            "{}: the label {prefix}{} is not supported",
+                            service.name,
+                            name.escape_debug()
+                        )
+                    }));
+                    if let Err(problem) = routing.add(service, port, &labels) {
+                        routing
+                            .warnings
+                            .insert(format!("{}: port {index} is not served: {problem}", service.name));
+                    }
+                }
+            }
+        }
+        routing
+    }
+
+    fn add(
+        &mut self,
+        service: &ServiceEndpoints,
+        port: &'a ServicePort,
+        labels: &BTreeMap<&str, &'a str>,
+    ) -> Result<(), &'static str> {
+        let label = |name, default| labels.get(name).copied().unwrap_or(default);
+        let require = |holds: bool, problem| if holds { Ok(()) } else { Err(problem) };
+        require(
+            !labels.keys().any(|name| PROTECTIVE.iter().any(|word| name.contains(word))),
+            "an unsupported label restricts its access",
+        )?;
+        let number = labels.get("PORT").map_or(Ok(port.service_port), |number| number.parse()).unwrap_or(0);
+        require(
+            number > 0 && !self.pools.contains_key(&number),
+            "PORT is invalid, or belongs to another service",
+        )?;
+        let hosts: Vec<_> = label("VHOST", "").split([',', ' ']).filter(|host| !host.is_empty()).collect();
+        let (path, balance, is_sticky) = (
+            label("PATH", "/"),
+            label("BALANCE", ALGORITHMS[0]),
+            label("STICKY", "").eq_ignore_ascii_case("true"),
+        );
+        require(hosts.iter().all(|host| is_plain(host, "-._")), "VHOST must list host names")?;
+        require(path.starts_with('/') && is_plain(path, "-._/~"), "PATH must be one path")?;
+        require(ALGORITHMS.contains(&balance), "BALANCE is not a supported algorithm")?;
+        let needs_http = !hosts.is_empty() || is_sticky;
+        let mode = label("MODE", if needs_http || port.http { "http" } else { "tcp" });
+        require(
+            mode == "http" || (mode == "tcp" && !needs_http),
+            "MODE must be http, or tcp without VHOST and STICKY",
+        )?;
+        let name =
+            format!("{}_{number}", service.name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_"));
+        self.pools.insert(
+            number,
+            BackendPool { name, port, is_http: mode == "http", is_sticky, balance, hosts, path },
+        );
+        Ok(())
+    }
+
+    /// Returns the configuration. `bind` returns HAProxy's notation for the socket of a port, unless that is not available. Virtual hosts
+    /// are served on `http_port`, and requests for other names go to the service with that port.
+    pub fn configuration(&self, http_port: u16, mut bind: impl FnMut(u16) -> Option<String>) -> String {
+        // Writing to a string cannot fail.
+        let mut text = DEFAULTS.to_owned();
+        let mut named: Vec<_> = self.pools.values().filter(|pool| !pool.hosts.is_empty()).collect();
+        named.sort_by_key(|pool| std::cmp::Reverse(pool.path.len()));
+        let shared_port = (!named.is_empty()).then_some(http_port);
+        for number in self.pools.keys().copied().chain(shared_port).collect::<BTreeSet<_>>() {
+            let (Some(socket), pool) = (bind(number), self.pools.get(&number)) else { continue };
+            let is_http = shared_port == Some(number) || pool.is_some_and(|pool| pool.is_http);
+            let _ = write!(
+                text,
+                "\nfrontend port_{number}\n  bind {socket}\n{}",
+                if is_http { HTTP_FRONTEND } else { "" }
+            );
+            for BackendPool { name, hosts, path, .. } in named.iter().filter(|_| number == http_port) {
+                for host in hosts {
+                    let _ = writeln!(
+                        text,
+                        "  use_backend {name} if {{ hdr(host),field(1,:) -i {host} }} {{ path_beg {path} }}"
+                    );
+                }
+            }
+            text.extend(pool.map(|pool| format!("  default_backend {}\n", pool.name)));
+        }
+        for (number, pool) in &self.pools {
+            let _ = write!(text, "\nbackend {}\n  balance {}\n", pool.name, pool.balance);
+            if pool.is_http || shared_port == Some(*number) {
+                text += "  mode http\n  retry-on conn-failure empty-response\n  http-request disable-l7-retry unless METH_GET\n";
+            }
+            if pool.is_sticky {
+                text +=
+                    "  cookie meseta_server insert indirect nocache dynamic\n  dynamic-cookie-key meseta\n";
+            }
+            for (index, address) in pool.port.addresses.iter().enumerate() {
+                let _ = writeln!(text, "  server task{index} {address} check inter 2s");
+            }
+        }
+        text
+    }
+}

@@ -1,0 +1,96 @@
+use libactor::Random;
+use serde_json::{Value, json};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
+
+use super::dns::DnsZone;
+use super::haproxy::Routing;
+use crate::report::{ServiceEndpoints, ServicePort};
+
+/// Returns the records for 502 tasks, of which one is unhealthy and one is being stopped.
+fn zone() -> DnsZone {
+    let tasks = (0..502).map(|number| {
+        json!({ "id": format!("t{number}"), "name": "web.shop", "state": "TASK_RUNNING", "slave_id": "m-S1", "statuses": [{ "healthy": number > 0 }],
+            "discovery": { "ports": { "ports": [{ "number": 31_000 + number, "name": "http", "protocol": "tcp" }] } } })
+    });
+    let state = json!({
+        "leader": "master@[fd00::1]:5050",
+        "slaves": [{ "id": "m-S1", "pid": "slave(1)@10.0.0.1:5051" }],
+        "frameworks": [{ "name": "marathon", "tasks": tasks.collect::<Value>() }, { "name": "Leader", "pid": "s@10.6.6.6:1" }],
+    });
+    DnsZone::new("mesos", 1, &state, &[], &[("t1".to_owned(), false)].into())
+}
+
+fn query(name: &str, kind: TYPE) -> Vec<u8> {
+    let mut query = Packet::new_query(7);
+    query.questions.push(Question::new(Name::new_unchecked(name), kind.into(), CLASS::IN.into(), false));
+    query.build_bytes_vec().unwrap()
+}
+
+#[test]
+fn names_lead_to_serving_tasks() {
+    let (zone, random, service) = (zone(), &mut Random::new(1), "_http._web-shop._tcp.marathon.mesos");
+    for (name, kind, expected) in [
+        ("Web-Shop.marathon.mesos", TYPE::A, (RCODE::NoError, 1)),
+        (service, TYPE::SRV, (RCODE::NoError, 500)),
+        ("leader.mesos", TYPE::AAAA, (RCODE::NoError, 1)),
+        ("leader.mesos", TYPE::A, (RCODE::NoError, 0)),
+        ("_tcp.marathon.mesos", TYPE::A, (RCODE::NoError, 0)),
+        ("_web-shop._udp.marathon.mesos", TYPE::SRV, (RCODE::NameError, 0)),
+        ("example.com", TYPE::A, (RCODE::Refused, 0)),
+    ] {
+        let message = zone.answer(&query(name, kind), false, random).unwrap().message;
+        let reply = Packet::parse(&message).unwrap();
+        assert_eq!((reply.rcode(), reply.answers.len()), expected, "{name}");
+    }
+    let message = zone.answer(&query(service, TYPE::SRV), true, random).unwrap().message;
+    assert!(message.len() <= 512 && Packet::parse(&message).unwrap().has_flags(PacketFlag::TRUNCATION));
+    assert_eq!(zone.lookup(&format!("services/{service}.")).unwrap()[499]["ip"], "10.0.0.1");
+}
+
+#[test]
+fn no_query_makes_the_name_server_panic() {
+    let (zone, random) = (zone(), &mut Random::new(1));
+    let mut answered = 0;
+    for _ in 0..100_000 {
+        // A further record of a random type follows the question.
+        let mut bytes = query("leader.mesos", TYPE::AAAA);
+        bytes[11] = 1;
+        let length = random.below(24) as u8;
+        bytes.extend([0, 0, random.below(70) as u8, 0, 1, 0, 0, 0, 0, 0, length]);
+        bytes.extend((0..length).map(|_| [0, 1, 2, 8, 192, 255][random.below(6) as usize]));
+        let position = random.below(bytes.len() as u64) as usize;
+        bytes[position] = random.next_u64() as u8;
+        bytes.truncate(random.below(200) as usize);
+        answered += usize::from(zone.answer(&bytes, true, random).is_some());
+    }
+    assert!(answered > 100);
+}
+
+#[test]
+fn labels_select_ports_and_cannot_inject_configuration() {
+    for (label, value, group, expected) in [
+        ("GROUP", "outer", "outer", Some("server task0 10.0.0.1:31000")),
+        ("GROUP", "inner", "outer", None),
+        ("OTHER", "", "", None),
+        ("0_PORT", "81", "", Some("bind :81")),
+        ("0_VHOST", "a.example,b.example", "", Some("-i b.example }")),
+        ("0_VHOST", "a\n  lua-load /x", "", None),
+        ("0_BALANCE", "source\nprogram x", "", None),
+        ("0_AUTH", "realm:user:hash", "", None),
+    ] {
+        let addresses = vec!["10.0.0.1:31000".parse().unwrap()];
+        let ports = vec![ServicePort {
+            name: None,
+            service_port: 10_000,
+            explicit: false,
+            tcp: true,
+            http: false,
+            addresses,
+        }];
+        let labels = [(format!("HAPROXY_{label}"), value.to_owned())].into();
+        let services = [ServiceEndpoints { name: "shop/web".into(), labels, ports, tasks: [].into() }];
+        let groups: Vec<_> = group.split_terminator(',').collect();
+        let text = Routing::new(&services, &groups).configuration(80, |port| Some(format!(":{port}")));
+        assert!(expected.map_or(!text.contains("backend"), |line| text.contains(line)), "{label}: {text}");
+    }
+}

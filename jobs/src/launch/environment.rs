@@ -1,0 +1,104 @@
+//! The variables that the scheduler sets for a task. `docs/services.md` and `docs/batch.md` list them.
+
+use std::collections::BTreeMap;
+
+use super::{SCHEDULED_AT, TaskContext};
+use crate::core::JobOrigin;
+use crate::spec::{format_time, parse_time};
+
+/// Labels with longer values get no variable. Source: Marathon.
+const MAX_LABEL_BYTES: usize = 512;
+
+#[derive(Default)]
+struct Variables(BTreeMap<String, String>);
+
+impl Variables {
+    /// Sets several variables, whose names are separated by spaces.
+    fn set(&mut self, names: &str, value: impl ToString) {
+        self.0.extend(names.split(' ').map(|name| (name.to_owned(), value.to_string())));
+    }
+}
+
+fn upper(name: &str) -> String {
+    name.to_ascii_uppercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
+}
+
+impl TaskContext<'_> {
+    pub(super) fn variables(&self) -> BTreeMap<String, String> {
+        let (spec, mut all) = (&self.version.spec, Variables::default());
+        all.set("MESETA_JOB", &spec.name);
+        all.set("MESETA_INDEX", spec.index(self.task.position));
+        all.set("MESETA_ATTEMPT", self.attempt);
+        all.set("HOST", &self.task.host);
+        self.add_ports(&mut all);
+        if spec.array.is_some() {
+            all.set("SLURM_ARRAY_TASK_ID", spec.index(self.task.position));
+            all.set("MESETA_COUNT SLURM_ARRAY_TASK_COUNT", spec.size());
+        }
+        if let Some(peers) = self.peers {
+            // torchrun reads its options from the variables with PET_.
+            all.set("RANK NODE_RANK PET_NODE_RANK SLURM_PROCID SLURM_NODEID", self.task.position);
+            all.set(
+                "MESETA_COUNT WORLD_SIZE PET_NNODES SLURM_NTASKS SLURM_NNODES SLURM_JOB_NUM_NODES",
+                spec.size(),
+            );
+            all.set("LOCAL_RANK SLURM_LOCALID", 0);
+            all.set("MESETA_HOSTS SLURM_JOB_NODELIST", &peers.hosts);
+            all.set("MASTER_ADDR PET_MASTER_ADDR", &peers.leader_ip);
+            all.set("MASTER_PORT PET_MASTER_PORT", peers.leader_port);
+        }
+        match &self.version.origin {
+            JobOrigin::Native => {}
+            JobOrigin::App(_) | JobOrigin::Pod(_) => self.add_marathon(&mut all),
+            JobOrigin::Chronos(_) => {
+                let due = spec.env.get(SCHEDULED_AT).and_then(|text| parse_time(text)).unwrap_or_default();
+                all.set("CHRONOS_JOB_RUN_TIME", due.as_nanos() / 1_000_000);
+                all.set("CHRONOS_JOB_RUN_ATTEMPT", self.attempt);
+                all.set("mesos_task_id", &self.task.id);
+            }
+        }
+        all.0
+    }
+
+    fn add_ports(&self, all: &mut Variables) {
+        let mut list = Vec::new();
+        for (position, (port, number)) in self.version.spec.ports.iter().zip(&self.task.ports).enumerate() {
+            all.set(
+                &format!(
+                    "PORT{position} PORT_{}",
+                    port.container_port.or(port.service_port).unwrap_or(*number)
+                ),
+                number,
+            );
+            if let Some(name) = port.name.as_deref().map(upper) {
+                all.set(&format!("PORT_{name}"), number);
+                if matches!(self.version.origin, JobOrigin::Pod(_)) {
+                    all.set(&format!("ENDPOINT_{name} EP_HOST_{name}"), number);
+                    all.set(&format!("EP_CONTAINER_{name}"), port.container_port.unwrap_or(*number));
+                }
+            }
+            list.push(number.to_string());
+        }
+        if let Some(first) = list.first() {
+            all.set("PORT", first);
+            all.set("PORTS", list.join(","));
+        }
+    }
+
+    fn add_marathon(&self, all: &mut Variables) {
+        let (spec, size) = (&self.version.spec, &self.version.spec.resources);
+        all.set("MARATHON_APP_ID", format!("/{}", spec.name));
+        all.set("MARATHON_APP_VERSION", format_time(self.version.at));
+        spec.image.iter().for_each(|image| all.set("MARATHON_APP_DOCKER_IMAGE", image));
+        for (name, amount) in [("CPUS", *size.cpus), ("MEM", size.mem.0), ("DISK", size.disk.0)] {
+            all.set(&format!("MARATHON_APP_RESOURCE_{name}"), format!("{:?}", amount.as_f64()));
+        }
+        all.set("MARATHON_APP_RESOURCE_GPUS", size.gpus);
+        let labels = spec.labels.iter().filter(|(_, value)| value.len() < MAX_LABEL_BYTES);
+        all.set(
+            "MARATHON_APP_LABELS",
+            labels.clone().map(|(name, _)| upper(name)).collect::<Vec<_>>().join(" "),
+        );
+        labels.for_each(|(name, value)| all.set(&format!("MARATHON_APP_LABEL_{}", upper(name)), value));
+    }
+}

@@ -1,0 +1,53 @@
+//! Bounds and timeouts of the scheduler.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// Maximum length of a job's name, in bytes: task IDs contain it, and have at most 255.
+pub(crate) const MAX_NAME_BYTES: usize = 128;
+/// Maximum size of a job's description as JSON, in bytes. A version with its original must fit into a value of the store.
+pub(crate) const MAX_SPEC_BYTES: usize = 256 << 10;
+/// Maximum number of tasks of a job at one time. The indices between them must fit into one `Ranges`.
+pub(crate) const MAX_INSTANCES: u32 = 30_000;
+/// Maximum number of tasks of an array.
+pub(crate) const MAX_ARRAY_TASKS: u32 = 10_000_000;
+/// Maximum number of nodes of a gang: the list of their hosts must fit into a variable.
+pub(crate) const MAX_NODES: u32 = 1000;
+/// Maximum number of ports, volumes, constraints or sidecars of a job.
+pub(crate) const MAX_LIST_ITEMS: usize = 64;
+/// Maximum number of jobs, including ended ones.
+pub(crate) const MAX_JOBS: usize = 100_000;
+/// Maximum number of frameworks. Each one has a thread.
+pub(crate) const MAX_FRAMEWORKS: usize = 512;
+/// Size of all records above which ended jobs are removed early, in bytes.
+pub(crate) const HISTORY_BYTES: u64 = 64 << 20;
+/// Size of all records above which nothing new is accepted, in bytes. The store allows twice as much.
+pub(crate) const MAX_STORED_BYTES: u64 = 256 << 20;
+/// Number of versions of a job that are retained. Source: Marathon.
+pub(crate) const MAX_VERSIONS: usize = 50;
+/// Number of ended tasks of a job that are retained.
+pub(crate) const MAX_ENDED_TASKS: usize = 1000;
+/// Number of runs of a scheduled job that are retained, and that may be active at once.
+pub(crate) const MAX_RUNS: usize = 100;
+/// Number of events of a job that are retained.
+pub(crate) const MAX_EVENTS: usize = 30;
+/// Maximum length of a task's stored message, in characters.
+pub(crate) const MAX_MESSAGE_CHARS: usize = 400;
+/// Number of array tasks that may wait for a retry before no further one starts.
+pub(crate) const MAX_RETRYING: usize = 1000;
+/// Maximum number of tasks that are launched or reconciled in one turn. A driver queues at most 4,096 replies.
+pub(crate) const TASKS_PER_TURN: usize = 2000;
+/// Service ports that are assigned automatically. Source: Marathon.
+pub(crate) const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
+/// Time after which a kill is repeated.
+pub(crate) const KILL_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after which an unanswered reconciliation or a rejected subscription is repeated.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval of the reconciliation of all tasks, and of the removal of old history.
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// Time that a new instance waits for resources before an old one is stopped to make room.
+pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
+/// Delay after which a scheduled time counts as missed. A failover takes much less.
+pub(crate) const MISSED_AFTER: Duration = Duration::from_secs(60);
+/// Maximum number of HTTP requests that wait for the scheduler, and of event streams.
+pub(crate) const MAX_REQUESTS: usize = 1024;

@@ -1,0 +1,254 @@
+//! Runs the scheduler on a node.
+//!
+//! A *term* loads the records, starts the machine, and writes its changes. It ends when a write fails, because the store may then differ
+//! from the machine; the next term starts from the store. A scheduler without jobs writes nothing and has no framework.
+
+mod actor;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use libactor::http::{HttpRequest, HttpResponse, StatusCode};
+use libactor::{Context, Install, Node, ShellHandle, SpawnError, Time};
+use protocol::AgentId;
+use protocol::access::Acls;
+use scheduler_driver::StateStore;
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
+
+use self::actor::{Chore, ServerInput};
+use crate::api::ACTORS;
+use crate::core::{Capacity, Input, Jobs};
+use crate::limits::{MAX_FRAMEWORKS, MAX_REQUESTS, RETRY_INTERVAL};
+use crate::storage::{PREFIX, RecordStorage};
+
+/// Time that a request waits for a scheduler.
+const FAILOVER_WAIT: Duration = Duration::from_secs(5);
+/// Interval in which the agents are listed while jobs are active.
+const AGENTS_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum age of the list of agents for plans and explanations.
+const AGENTS_AGE: Duration = Duration::from_millis(200);
+
+/// Settings of the scheduler.
+#[derive(Clone, Debug)]
+pub struct JobsConfig {
+    /// Addresses of the masters, as for a driver.
+    pub masters: String,
+    /// Time for which ended jobs and tasks are retained.
+    pub history: Duration,
+    /// Permissions of HTTP clients.
+    pub acls: Arc<Acls>,
+}
+
+#[derive(Clone, Debug)]
+enum Destination {
+    Machine(ShellHandle<ServerInput>),
+    /// The address of the active scheduler.
+    Elsewhere(String),
+    /// The reason why no scheduler is active.
+    Nowhere(String),
+}
+
+/// The scheduler with its HTTP endpoints.
+#[derive(Debug)]
+pub struct JobsService {
+    node: Node,
+    config: JobsConfig,
+    destination: watch::Sender<Destination>,
+    requests: Semaphore,
+    /// The time of the last attempt to list the agents.
+    agents_listed: watch::Sender<Time>,
+    agents_wanted: Notify,
+}
+
+struct RouteActor;
+
+impl actix::Actor for RouteActor {
+    type Context = Context<Self>;
+}
+
+/// Stops the machine of a term, also if the term is cancelled.
+struct TermGuard(ShellHandle<ServerInput>);
+
+impl Drop for TermGuard {
+    fn drop(&mut self) {
+        self.0.me().stop();
+    }
+}
+
+fn unavailable(reason: &str) -> HttpResponse {
+    HttpResponse::text(
+        StatusCode::SERVICE_UNAVAILABLE,
+        format!("The scheduler of jobs is not available: {reason}"),
+    )
+}
+
+impl JobsService {
+    /// Installs the endpoints. Call it, and [`Self::run`], on the node's thread.
+    ///
+    /// # Errors
+    /// The node has a scheduler already, or is shut down.
+    pub fn install(node: &Node, config: JobsConfig) -> Result<Arc<Self>, SpawnError> {
+        let service = Arc::new(Self {
+            node: node.clone(),
+            config,
+            destination: watch::Sender::new(Destination::Nowhere("it is starting".to_owned())),
+            requests: Semaphore::new(MAX_REQUESTS),
+            agents_listed: watch::Sender::default(),
+            agents_wanted: Notify::new(),
+        });
+        for (name, help) in ACTORS {
+            let service = service.clone();
+            let install = |install: &mut Install<RouteActor>| {
+                install.route("/", help, move |request| service.clone().respond(request));
+            };
+            node.spawn_with(name, |_| RouteActor, install)?;
+        }
+        Ok(service)
+    }
+
+    /// Redirects clients to the address of the active scheduler, or lets them wait for one.
+    pub fn stand_by(&self, leader: Option<String>) {
+        self.destination.send_replace(
+            leader.map_or_else(|| Destination::Nowhere("no master leads".to_owned()), Destination::Elsewhere),
+        );
+    }
+
+    /// Schedules jobs until the future is dropped, which leaves their tasks running. `agents` lists the agents, unless no master answers.
+    pub async fn run(
+        &self,
+        mut agents: impl AsyncFnMut() -> Option<BTreeMap<AgentId, Capacity>>,
+    ) -> Infallible {
+        let mut previous = String::new();
+        loop {
+            let Err(reason) = self.term(&mut agents).await;
+            if reason != previous {
+                tracing::warn!(reason, "scheduler of jobs stopped; starting it again");
+            }
+            previous.clone_from(&reason);
+            self.destination.send_replace(Destination::Nowhere(reason));
+            self.node.clock().sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn term(
+        &self,
+        agents: &mut impl AsyncFnMut() -> Option<BTreeMap<AgentId, Capacity>>,
+    ) -> Result<Infallible, String> {
+        let store =
+            StateStore::on_node(&self.node, &self.config.masters).map_err(|error| error.to_string())?;
+        let (storage, tables) =
+            RecordStorage::load(store.list(PREFIX).await.map_err(|error| error.to_string())?.entries)?;
+        let jobs =
+            Jobs::recover(tables, self.config.history, libactor::driver::seed(), self.node.clock().now());
+        let (chores, queue) = mpsc::channel(2 * MAX_FRAMEWORKS);
+        let (activity, mut is_active) = watch::channel(false);
+        let guard = TermGuard(
+            actor::spawn(&self.node, self.config.clone(), jobs, chores, activity)
+                .map_err(|error| error.to_string())?,
+        );
+        let list_agents = async {
+            loop {
+                if let Some(agents) = agents().await {
+                    feed(&guard.0, Input::Agents(agents)).await?;
+                }
+                self.agents_listed.send_replace(self.node.clock().now());
+                self.destination.send_replace(Destination::Machine(guard.0.clone()));
+                let is_due = async {
+                    self.node.clock().sleep(AGENTS_INTERVAL).await;
+                    is_active.wait_for(|is_active| *is_active).await.is_ok()
+                };
+                tokio::select! {
+                    _ = is_due => {}
+                    () = self.agents_wanted.notified() => {}
+                }
+            }
+        };
+        tokio::select! {
+            ended = list_agents => ended,
+            ended = do_chores(queue, &store, storage, &guard.0) => ended,
+        }
+    }
+
+    async fn respond(self: Arc<Self>, request: HttpRequest) -> HttpResponse {
+        let Ok(_permit) = self.requests.try_acquire() else {
+            return unavailable("too many requests are waiting");
+        };
+        let (mut destinations, mut listed) = (self.destination.subscribe(), self.agents_listed.subscribe());
+        let (clock, explains) = (
+            self.node.clock(),
+            matches!(request.path.as_str(), "/plan" | "/status" | "/list" | "/submit" | "/queue"),
+        );
+        let prepare = async {
+            let is_known = |destination: &Destination| !matches!(destination, Destination::Nowhere(_));
+            let is_here = destinations
+                .wait_for(is_known)
+                .await
+                .is_ok_and(|known| matches!(*known, Destination::Machine(_)));
+            if is_here && explains && *listed.borrow_and_update() + AGENTS_AGE < clock.now() {
+                self.agents_wanted.notify_one();
+                // The sender lives as long as the service.
+                let _ = listed.changed().await;
+            }
+        };
+        tokio::select! {
+            () = prepare => {}
+            () = clock.sleep(FAILOVER_WAIT) => {}
+        }
+        let destination = self.destination.borrow().clone();
+        match destination {
+            Destination::Machine(shell) => {
+                let (sender, response) = oneshot::channel();
+                let response = async {
+                    shell
+                        .feed(ServerInput::Http(Box::new(request), sender))
+                        .await
+                        .ok()
+                        .and(response.await.ok())
+                };
+                response
+                    .await
+                    .unwrap_or_else(|| unavailable("it is failing over, and may have stored the change"))
+            }
+            Destination::Elsewhere(address) => {
+                let mut response = HttpResponse::empty(StatusCode::TEMPORARY_REDIRECT);
+                if let Ok(location) = format!("//{address}{}", request.target).parse() {
+                    response.headers.insert("location", location);
+                }
+                response
+            }
+            Destination::Nowhere(reason) => unavailable(&reason),
+        }
+    }
+}
+
+async fn feed(shell: &ShellHandle<ServerInput>, input: Input) -> Result<(), String> {
+    shell.feed(ServerInput::Core(input)).await.map_err(|error| error.to_string())
+}
+
+async fn do_chores(
+    mut queue: mpsc::Receiver<Chore>,
+    store: &StateStore,
+    mut storage: RecordStorage,
+    shell: &ShellHandle<ServerInput>,
+) -> Result<Infallible, String> {
+    loop {
+        match queue.recv().await.ok_or("its actor has ended")? {
+            Chore::Start(driver) => drop(driver.start()),
+            Chore::Write(changes) => {
+                let mut next = Some(storage.write(changes));
+                while let Some(transaction) = next {
+                    next =
+                        storage.committed(store.commit(transaction).await.map_err(|error| match error {
+                            protocol::store::StoreError::Conflict { .. } => {
+                                "another scheduler has changed the jobs; run only one".to_owned()
+                            }
+                            other => other.to_string(),
+                        })?);
+                }
+                feed(shell, Input::Persisted { bytes: storage.bytes() }).await?;
+            }
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Cron expressions, ISO 8601 intervals and time zones. The program contains the database of zones, so that all masters agree.
+//!
+//! When the clocks change, a job with fixed hours runs once: a skipped time moves forward by the change, and a repeated time counts the
+//! first time. A job for every hour runs in every real hour.
+
+use std::str::FromStr;
+
+use jiff::civil::{Date, DateTime};
+use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
+use jiff::{Span, Timestamp};
+use libactor::Time;
+
+/// Number of days within which every possible date recurs: 29 February can take eight years.
+const SEARCH_DAYS: usize = 8 * 366 + 2;
+const MONTHS: [&str; 12] =
+    ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+
+fn timestamp(time: Time) -> Timestamp {
+    Timestamp::from_nanosecond(time.as_nanos().into())
+        .expect("64 bits of nanoseconds end before the year 9999")
+}
+
+/// Converts a timestamp. Those before 1970 become zero, and those after 2554 have no result.
+fn time(timestamp: Timestamp) -> Option<Time> {
+    timestamp.as_nanosecond().max(0).try_into().ok().map(Time::from_nanos)
+}
+
+/// Formats a time in UTC with milliseconds, such as `2026-12-18T10:00:00.000Z`.
+pub fn format_time(time: Time) -> String {
+    format!("{:.3}", timestamp(time))
+}
+
+/// Parses a time in ISO 8601 with an offset.
+pub fn parse_time(text: &str) -> Option<Time> {
+    time(text.parse().ok()?)
+}
+
+/// A time zone of the IANA database.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Zone(TimeZone);
+
+impl FromStr for Zone {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let zone = TimeZoneDatabase::bundled().get(name);
+        zone.map(Self).map_err(|_| format!("'{name}' is not a time zone such as UTC or Europe/Berlin"))
+    }
+}
+
+/// A cron expression with five fields. Each field is a set of bits.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Cron {
+    minutes: u64,
+    hours: u64,
+    days: u64,
+    months: u64,
+    weekdays: u64,
+    /// Both kinds of days are restricted, and a date needs to match only one. Source: crontab(5).
+    either_day: bool,
+}
+
+fn field(text: &str, min: usize, max: usize, names: &[&str]) -> Option<u64> {
+    let number = |text: &str| {
+        let named = names.iter().position(|name| name.eq_ignore_ascii_case(text)).map(|index| index + min);
+        named.or_else(|| text.parse().ok()).filter(|number| (min..=max).contains(number))
+    };
+    text.split(',').try_fold(0, |bits, part| {
+        let (range, step) = part.split_once('/').unwrap_or((part, "1"));
+        let (first, last) = match range.split_once('-') {
+            Some((first, last)) => (number(first)?, number(last)?),
+            None if range == "*" => (min, max),
+            None => (number(range)?, if part.contains('/') { max } else { number(range)? }),
+        };
+        let step = step.parse().ok().filter(|step| *step > 0 && first <= last)?;
+        Some((first..=last).step_by(step).fold(bits, |bits, number| bits | 1 << number))
+    })
+}
+
+fn members(bits: u64) -> impl Iterator<Item = i8> {
+    (0..60).filter(move |number| bits >> number & 1 == 1)
+}
+
+impl Cron {
+    fn parse(text: &str) -> Option<Self> {
+        let text = match text {
+            "@hourly" => "0 * * * *",
+            "@daily" | "@midnight" => "0 0 * * *",
+            "@weekly" => "0 0 * * 0",
+            "@monthly" => "0 0 1 * *",
+            "@yearly" | "@annually" => "0 0 1 1 *",
+            other => other,
+        };
+        let [minutes, hours, days, months, weekdays] = text.split_whitespace().collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        Some(Self {
+            minutes: field(minutes, 0, 59, &[])?,
+            hours: field(hours, 0, 23, &[])?,
+            days: field(days, 1, 31, &[])?,
+            months: field(months, 1, 12, &MONTHS)?,
+            // Sunday is 0 and 7.
+            weekdays: field(weekdays, 0, 7, &WEEKDAYS).map(|bits| bits | bits >> 7)?,
+            either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
+        })
+    }
+
+    fn has_date(&self, date: Date) -> bool {
+        let has = |bits: u64, number: i8| bits >> number & 1 == 1;
+        let (day, weekday) =
+            (has(self.days, date.day()), has(self.weekdays, date.weekday().to_sunday_zero_offset()));
+        has(self.months, date.month()) && if self.either_day { day || weekday } else { day && weekday }
+    }
+
+    /// Returns the moments at which a time of day counts.
+    fn moments(&self, local: DateTime, zone: &TimeZone) -> [Option<Timestamp>; 2] {
+        let moment = zone.to_ambiguous_timestamp(local);
+        match (self.hours.count_ones() == 24, moment.offset()) {
+            (true, AmbiguousOffset::Gap { .. }) => [None, None],
+            (true, AmbiguousOffset::Fold { .. }) => [moment.earlier().ok(), moment.later().ok()],
+            _ => [moment.compatible().ok(), None],
+        }
+    }
+
+    /// Returns the first scheduled time after another one.
+    pub fn next(&self, after: Time, zone: Option<&Zone>) -> Option<Time> {
+        let zone = zone.map_or(TimeZone::UTC, |zone| zone.0.clone());
+        let after = timestamp(after);
+        // A skipped time of yesterday may have moved into this day.
+        let dates = std::iter::successors(zone.to_datetime(after).date().yesterday().ok(), |date| {
+            date.tomorrow().ok()
+        });
+        dates.take(SEARCH_DAYS).filter(|date| self.has_date(*date)).find_map(|date| {
+            let times = members(self.hours)
+                .flat_map(|hour| members(self.minutes).map(move |minute| date.at(hour, minute, 0, 0)));
+            time(
+                times
+                    .flat_map(|local| self.moments(local, &zone))
+                    .flatten()
+                    .filter(|moment| *moment > after)
+                    .min()?,
+            )
+        })
+    }
+}
+
+impl FromStr for Cron {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let invalid = || {
+            format!(
+                "'{text}' is not a cron expression: expected minute, hour, day, month and weekday, such as '20 2 * * mon-fri'"
+            )
+        };
+        let cron = Self::parse(text).ok_or_else(invalid)?;
+        cron.next(Time::default(), None).ok_or_else(|| format!("'{text}' names a date that never comes"))?;
+        Ok(cron)
+    }
+}
+
+/// A repeating interval of ISO 8601, such as `R5/2026-12-18T10:00:00Z/PT1H`, or a period alone, such as `PT1H` or `15m`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Interval {
+    /// Number of runs; absent for no limit.
+    pub repetitions: Option<u64>,
+    /// The first time as it is written, and as a moment if it has an offset. Absent: the time of the submission.
+    start: Option<(DateTime, Option<Timestamp>)>,
+    period: jiff::SpanFieldwise,
+}
+
+impl Interval {
+    fn parse(text: &str) -> Option<Self> {
+        let (count, start, period) = match text.split('/').collect::<Vec<_>>()[..] {
+            [count, start, period] => (count.strip_prefix('R')?, start, period),
+            [period] => ("", "", period),
+            _ => return None,
+        };
+        let period: Span = period.parse().ok()?;
+        let first_end = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC).checked_add(period).ok()?;
+        (first_end.timestamp().as_second() >= 1).then_some(Self {
+            repetitions: if count.is_empty() { None } else { Some(count.parse().ok()?) },
+            start: if start.is_empty() {
+                None
+            } else {
+                Some((start.trim_end_matches('Z').parse().ok()?, start.parse().ok()))
+            },
+            period: period.fieldwise(),
+        })
+    }
+
+    /// Returns the first scheduled time after another one. Each time is computed from the start, so that months do not drift. A zone
+    /// overrides the offset of the start, as in Chronos.
+    pub fn next(&self, after: Time, zone: Option<&Zone>, submitted: Time) -> Option<Time> {
+        let own = zone.map_or(TimeZone::UTC, |zone| zone.0.clone());
+        let start = match self.start {
+            Some((_, Some(moment))) if zone.is_none() => moment.to_zoned_datetime(own),
+            Some((local, _)) => local.to_zoned_datetime(own).ok()?,
+            None => timestamp(submitted).to_zoned_datetime(own),
+        };
+        let nth = |count| time(start.checked_add(self.period.0.checked_mul(count).ok()?).ok()?.timestamp());
+        let (mut low, mut high) = (0, 1_i64 << 40);
+        while low < high {
+            let middle = low.midpoint(high);
+            if nth(middle).is_none_or(|time| time > after) { high = middle } else { low = middle + 1 }
+        }
+        nth(low)
+    }
+}
+
+impl FromStr for Interval {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Self::parse(text).ok_or_else(|| format!("'{text}' is not an interval of at least a second, such as 15m or R5/2026-12-18T10:00:00Z/PT1H"))
+    }
+}

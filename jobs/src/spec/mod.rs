@@ -1,0 +1,329 @@
+//! The job file. The docstrings of its fields are also the descriptions in `docs/job.schema.json`.
+
+mod calendar;
+mod constraint;
+mod parse;
+mod policies;
+#[cfg(test)]
+mod tests;
+mod validate;
+mod values;
+
+use std::collections::BTreeMap;
+
+use protocol::{Resource, Resources, Role, Scalar};
+use serde::{Deserialize, Serialize};
+
+pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
+pub use constraint::{Constraint, Rule};
+pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
+pub use validate::{MAX_SCRIPT_BYTES, SpecError};
+pub use values::{Array, Dependency, Megabytes, Period, Portion, Written};
+
+/// The JSON schema of job files.
+pub const SCHEMA: &str = include_str!("../../../docs/job.schema.json");
+/// The default role of jobs with persistent volumes, which cannot be reserved for `*`.
+const VOLUME_ROLE: &str = "jobs";
+
+/// A service, a batch job or a scheduled job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct JobSpec {
+    /// Required. Letters, digits, '-', '_' and '.', with '/' between groups.
+    pub name: String,
+    /// Required. A service runs until it is stopped, a batch job runs to completion, and a scheduled job starts batch runs.
+    #[serde(rename = "type")]
+    pub kind: Option<JobKind>,
+    /// A shell command, or a list with a program and its arguments. Default: the command of the image.
+    pub command: Option<CommandLine>,
+    /// Arguments for the entrypoint of the image, in place of a command.
+    pub args: Vec<String>,
+    /// Executable text files by name, which are written into the sandbox before the command starts.
+    pub scripts: BTreeMap<String, String>,
+    /// Working directory on the agent. Default: the sandbox, or the directory of the image.
+    pub cwd: Option<String>,
+    /// A container image, such as "nginx:1.27".
+    pub image: Option<String>,
+    /// Pull the image even if the agent has it.
+    pub force_pull: bool,
+    /// Run the image with the Docker containerizer.
+    pub docker: Option<DockerSpec>,
+    /// A network such as "bridge". Default: the network of the host.
+    pub network: Option<String>,
+    /// The account that runs the tasks. 'meseta submit' sets the submitting user.
+    pub user: String,
+    /// The role whose resources the job uses. Default: "*", or "jobs" with persistent volumes.
+    pub role: Option<String>,
+    /// Jobs of a user with a higher priority start first.
+    pub priority: i32,
+    /// Resources of each task.
+    pub resources: TaskSize,
+    /// Constraints on agents, such as "hostname UNIQUE", "rack GROUP_BY" or "os == linux".
+    pub constraints: Vec<Written<Constraint>>,
+    /// Environment variables by name.
+    pub env: BTreeMap<String, String>,
+    /// Environment variables with the names of the cluster's secrets that they contain.
+    pub secrets: BTreeMap<String, String>,
+    /// Labels of the tasks. 'meseta lb' reads those that start with HAPROXY_.
+    pub labels: BTreeMap<String, String>,
+    /// Files to download into the sandbox.
+    pub fetch: Vec<FetchSpec>,
+    /// Ports of each task, which it finds in PORT, PORT0, PORT1 and PORT_NAME.
+    pub ports: Vec<PortSpec>,
+    /// Volumes of each task.
+    pub volumes: Vec<VolumeSpec>,
+    /// Further containers that run with each task, on its agent and in its network.
+    pub sidecars: Vec<Sidecar>,
+    /// A check whose repeated failure kills the task.
+    pub health: Option<CheckSpec>,
+    /// Time between SIGTERM and SIGKILL. Default: 3s.
+    pub kill_grace: Option<Written<Period>>,
+    /// Time that a task may be unreachable before it is replaced. Default: 0s.
+    pub replace_after: Option<Written<Period>>,
+    /// Never run two copies of a task: stop the old one first, and wait for unreachable agents.
+    pub single: bool,
+    /// Delays after failures of tasks.
+    pub restart: RestartPolicy,
+    /// Jobs to wait for: "JOB" or "ok:JOB" (it succeeds, or the service is ready), "failed:JOB", "any:JOB".
+    pub after: Vec<Written<Dependency>>,
+    /// Services: the number of tasks. Default: 1.
+    pub instances: Option<u32>,
+    /// Services: a check that a task must pass to get traffic. It never kills.
+    pub readiness: Option<CheckSpec>,
+    /// Services: the replacement of tasks by a new version.
+    pub update: UpdatePolicy,
+    /// Services: time between the removal of a task from DNS and load balancers, and SIGTERM. Default with ports: 2s.
+    pub shutdown_delay: Option<Written<Period>>,
+    /// Batch: indices and a limit for simultaneous tasks, such as "0-499%20". A task finds its own in MESETA_INDEX.
+    pub array: Option<Written<Array>>,
+    /// Batch: a gang with one task on each of this many agents. All start together, and end if one fails.
+    pub nodes: Option<u32>,
+    /// Batch: the number of further attempts after a task has failed.
+    pub retries: u32,
+    /// Batch: retry only after these exit statuses. Default: after every failure.
+    pub retry_on: Vec<i32>,
+    /// Batch: kill a task after this time.
+    pub time_limit: Option<Written<Period>>,
+    /// Scheduled jobs: the times of the runs.
+    pub schedule: Option<Schedule>,
+}
+
+/// The types of jobs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum JobKind {
+    Service,
+    #[default]
+    Batch,
+    Scheduled,
+}
+
+/// A shell command, or a program with its arguments.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged, expecting = "expected a shell command, or a list with a program and its arguments")]
+pub enum CommandLine {
+    Shell(String),
+    Words(Vec<String>),
+}
+
+/// Resources of a task.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct TaskSize {
+    /// Number of CPUs, such as 0.5.
+    pub cpus: Written<Scalar>,
+    /// Memory, such as "2GB". A number counts megabytes.
+    pub mem: Written<Megabytes>,
+    /// Disk space of the sandbox.
+    pub disk: Written<Megabytes>,
+    /// Number of GPUs.
+    pub gpus: u32,
+    /// Amounts of the agents' custom resources by name.
+    pub custom: BTreeMap<String, Written<Scalar>>,
+}
+
+impl Default for TaskSize {
+    fn default() -> Self {
+        Self {
+            cpus: Written::of("0.1"),
+            mem: Written::of("128"),
+            disk: Written::of("0"),
+            gpus: 0,
+            custom: BTreeMap::new(),
+        }
+    }
+}
+
+impl TaskSize {
+    /// Returns the size as unreserved resources.
+    pub fn resources(&self) -> Resources {
+        let gpus = Scalar::from_units(self.gpus.into());
+        let standard = [("cpus", *self.cpus), ("mem", self.mem.0), ("disk", self.disk.0), ("gpus", gpus)];
+        let custom = self.custom.iter().map(|(name, amount)| (name.as_str(), **amount));
+        standard.into_iter().chain(custom).map(|(name, amount)| Resource::scalar(name, amount)).collect()
+    }
+}
+
+/// Settings of the Docker containerizer.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct DockerSpec {
+    /// Run a privileged container.
+    pub privileged: bool,
+    /// Options of 'docker run' as "name=value".
+    pub parameters: Vec<String>,
+}
+
+/// A file to download.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct FetchSpec {
+    /// Required. A URL, or a path on the agent.
+    pub uri: String,
+    /// Make the file executable.
+    pub executable: bool,
+    /// Unpack an archive. Default: true.
+    pub extract: Option<bool>,
+    /// Use the agent's cache.
+    pub cache: bool,
+    /// Name of the file in the sandbox.
+    pub output_file: Option<String>,
+}
+
+/// A port of a task.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct PortSpec {
+    /// A name for checks, variables and SRV records.
+    pub name: Option<String>,
+    /// A fixed port of the agent. Default: any that it offers.
+    pub host_port: Option<u16>,
+    /// With a network: the port in the container. Default: the host port.
+    pub container_port: Option<u16>,
+    /// The port of the service at load balancers. Default: a free one from 10000 to 20000.
+    pub service_port: Option<u16>,
+    /// "tcp" (the default), "udp" or "udp,tcp".
+    pub protocol: Option<String>,
+    /// Labels for service discovery.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl PortSpec {
+    /// Returns the names of the port's protocols.
+    pub fn protocols(&self) -> impl Iterator<Item = &str> {
+        self.protocol.as_deref().unwrap_or("tcp").split(',')
+    }
+}
+
+/// A volume with exactly one of size, host_path, secret and shared.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct VolumeSpec {
+    /// Required. The path in the container; a relative one is in the sandbox.
+    pub path: String,
+    /// Services: a persistent volume of this size. An instance always returns to the agent with its data.
+    pub size: Option<Written<Megabytes>>,
+    /// A path of the agent.
+    pub host_path: Option<String>,
+    /// A file with this secret of the cluster.
+    pub secret: Option<String>,
+    /// A scratch directory with this name, which a task shares with its sidecars.
+    pub shared: Option<String>,
+    /// Prevent changes by the task.
+    pub read_only: bool,
+}
+
+/// A further container of a task. Its fields mean the same as those of the job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct Sidecar {
+    pub name: String,
+    /// Run to completion before the other containers start.
+    pub init: bool,
+    pub command: Option<CommandLine>,
+    pub image: Option<String>,
+    pub resources: TaskSize,
+    pub env: BTreeMap<String, String>,
+    pub secrets: BTreeMap<String, String>,
+    pub fetch: Vec<FetchSpec>,
+    pub volumes: Vec<VolumeSpec>,
+    pub health: Option<CheckSpec>,
+}
+
+impl JobSpec {
+    /// Returns the type of a valid job.
+    pub fn kind(&self) -> JobKind {
+        self.kind.unwrap_or_default()
+    }
+
+    /// Returns the number of instances, array tasks or nodes.
+    pub fn size(&self) -> u32 {
+        self.instances.or(self.nodes).or(self.array.as_deref().map(Array::size)).unwrap_or(1)
+    }
+
+    /// Returns the index that users see for the task at a position.
+    pub fn index(&self, position: u32) -> u32 {
+        self.array.as_ref().map_or(position, |array| array.index(position))
+    }
+
+    /// Returns the role of the job's tasks.
+    pub fn role(&self) -> Role {
+        self.role.as_deref().or(self.has_data().then_some(VOLUME_ROLE)).map(Role::from).unwrap_or_default()
+    }
+
+    /// Returns the persistent volumes with their sizes.
+    pub fn persistent_volumes(&self) -> impl Iterator<Item = (&VolumeSpec, Scalar)> {
+        self.volumes.iter().filter_map(|volume| Some((volume, volume.size.as_ref()?.0)))
+    }
+
+    /// Reports whether the job has persistent volumes.
+    pub fn has_data(&self) -> bool {
+        self.persistent_volumes().next().is_some()
+    }
+
+    /// Reports whether a task must have ended before its replacement starts.
+    pub fn is_exclusive(&self) -> bool {
+        self.single || self.has_data()
+    }
+
+    /// Returns the job without the fields that can change while its tasks continue.
+    pub(crate) fn task_fields(&self) -> Self {
+        let mut spec = self.clone();
+        spec.ports.iter_mut().for_each(|port| port.service_port = None);
+        spec.labels.retain(|name, _| !name.starts_with("HAPROXY_"));
+        spec.array = spec.array.and_then(|array| array.to_string().split('%').next()?.parse().ok());
+        let Self {
+            instances,
+            priority,
+            update,
+            restart,
+            after,
+            replace_after,
+            shutdown_delay,
+            retries,
+            retry_on,
+            ..
+        } = Self::default();
+        Self {
+            instances,
+            priority,
+            update,
+            restart,
+            after,
+            replace_after,
+            shutdown_delay,
+            retries,
+            retry_on,
+            ..spec
+        }
+    }
+}

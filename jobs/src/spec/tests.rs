@@ -1,0 +1,108 @@
+use std::borrow::Cow;
+
+use libactor::Time;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema, schema_for};
+use serde_json::json;
+
+use super::*;
+
+impl<T> JsonSchema for Written<T> {
+    fn schema_name() -> Cow<'static, str> {
+        "TextOrNumber".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": ["string", "number"] })
+    }
+}
+
+#[test]
+fn published_schema_is_current() {
+    let mut schema = crate::json::without_nulls(schema_for!(JobSpec).to_value());
+    schema["required"] = json!(["name", "type"]);
+    let text = format!("{schema:#}\n");
+    match std::env::var_os("UPDATE_GOLDEN") {
+        Some(_) => {
+            std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/job.schema.json"), text).unwrap()
+        }
+        None => assert!(text == SCHEMA, "run this test with UPDATE_GOLDEN=1"),
+    }
+}
+
+#[test]
+fn documented_files_are_valid_and_survive_json() {
+    let pages = [include_str!("../../../docs/services.md"), include_str!("../../../docs/batch.md")];
+    let files: Vec<_> = pages
+        .iter()
+        .flat_map(|page| page.split("```toml").skip(1))
+        .filter_map(|rest| rest.split("```").next())
+        .collect();
+    assert!(files.len() >= 4);
+    for file in files {
+        let spec = JobSpec::parse(file).unwrap();
+        assert_eq!(JobSpec::parse(&spec.to_json().to_string()), Ok(spec));
+    }
+}
+
+#[test]
+fn errors_name_line_field_and_remedy() {
+    for (rest, expected) in [
+        ("[resources]\ncpu = 1", "line 5 (cpu = 1): unknown field `cpu`, expected one of `cpus`, `mem`"),
+        ("resources.mem = '2XB'", "line 4 (resources.mem = '2XB'): '2XB' is not a size such as 512MB"),
+        ("\narray = '0-9'", "line 5 (array = '0-9'): 'array' is not for services: remove it"),
+        ("array = '9-0'", "is not an array"),
+        ("constraints = ['rack ~ 1']", "is not a constraint"),
+        (
+            "[health]\nhttp = '/'\nport = 'web'",
+            "line 6 (port = 'web'): 'health.port' must be a number, or name",
+        ),
+        ("schedule.cron = '0 0 30 2 *'", "names a date that never comes"),
+        ("kill_grace = -1", "is not a duration"),
+        ("single = true\ninstances = 2", "line 5 (instances = 2): 'instances' can be at most 1"),
+    ] {
+        let error =
+            JobSpec::parse(&format!("name = 'a'\ntype = 'service'\ncommand = 'x'\n{rest}")).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    let error = JobSpec::parse("{\n\"name\": \"a\",\n\"instances\": \"two\"\n}").unwrap_err();
+    assert!(error.starts_with("line 3 (\"instances\": \"two\"): invalid type"), "{error}");
+}
+
+fn series(start: &str, next: impl Fn(Time) -> Option<Time>) -> String {
+    let times = std::iter::successors(parse_time(start), |time| next(*time)).skip(1).take(3);
+    times.map(|time| format_time(time)[5..16].to_owned()).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn cron_jobs_run_once_when_the_clocks_change() {
+    for (cron, zone, start, expected) in [
+        ("30 2 * * *", "Europe/Berlin", "2026-03-28T00:00Z", "03-28T01:30 03-29T01:30 03-30T00:30"),
+        ("30 2 * * *", "Europe/Berlin", "2026-10-24T00:00Z", "10-24T00:30 10-25T00:30 10-26T01:30"),
+        ("0 * * * *", "America/New_York", "2026-11-01T04:30Z", "11-01T05:00 11-01T06:00 11-01T07:00"),
+        ("0 * * * *", "America/New_York", "2026-03-08T05:30Z", "03-08T06:00 03-08T07:00 03-08T08:00"),
+        ("@daily", "America/Santiago", "2026-09-05T00:00Z", "09-05T04:00 09-06T04:00 09-07T03:00"),
+        ("15 2 * * *", "Australia/Lord_Howe", "2026-10-02T00:00Z", "10-02T15:45 10-03T15:45 10-04T15:15"),
+        ("0 9 13 * 7", "UTC", "2026-03-02T00:00Z", "03-08T09:00 03-13T09:00 03-15T09:00"),
+        ("*/30 9 * mar mon-fri", "UTC", "2026-03-06T00:00Z", "03-06T09:00 03-06T09:30 03-09T09:00"),
+    ] {
+        let (parsed, zone): (Cron, Zone) = (cron.parse().unwrap(), zone.parse().unwrap());
+        assert_eq!(series(start, |time| parsed.next(time, Some(&zone))), expected, "{cron}");
+    }
+}
+
+#[test]
+fn intervals_do_not_drift() {
+    for (interval, zone, expected) in [
+        ("R/2025-12-31T10:00:00Z/P1M", None, "01-31T10:00 02-28T10:00 03-31T10:00"),
+        ("R/2026-03-28T10:00:00Z/P1D", Some("Europe/Berlin"), "03-28T09:00 03-29T08:00 03-30T08:00"),
+        ("R/1960-01-01T00:00:00+00:10/PT1H", None, "01-01T00:50 01-01T01:50 01-01T02:50"),
+    ] {
+        let (interval, zone): (Interval, Option<Zone>) =
+            (interval.parse().unwrap(), zone.map(|name| name.parse().unwrap()));
+        assert_eq!(
+            series("2026-01-01T00:00Z", |time| interval.next(time, zone.as_ref(), Time::default())),
+            expected
+        );
+    }
+    assert!(["PT0S", "-P1D", "R/x/P1D", "R/P1D"].iter().all(|text| text.parse::<Interval>().is_err()));
+}

@@ -1,0 +1,362 @@
+//! Rules for job files that the types of their fields cannot express.
+
+use std::collections::BTreeSet;
+
+use protocol::Scalar;
+
+use super::{CheckSpec, CommandLine, JobKind, JobSpec, TaskSize, UpdatePolicy, VolumeSpec};
+use crate::limits::{MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_SPEC_BYTES};
+
+/// Maximum size of a script, in bytes. It travels in a variable, for which Linux allows 128 KiB.
+pub const MAX_SCRIPT_BYTES: usize = 100 << 10;
+
+/// An invalid field of a job.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("'{field}' {problem}")]
+pub struct SpecError {
+    /// The path of the field, such as `update.canaries`.
+    pub field: String,
+    /// The rest of a sentence, with the remedy.
+    pub problem: String,
+}
+
+type Validity = Result<(), SpecError>;
+
+fn require(holds: bool, field: &str, problem: &str) -> Validity {
+    if holds { Ok(()) } else { Err(SpecError { field: field.to_owned(), problem: problem.to_owned() }) }
+}
+
+fn is_word(text: &str) -> bool {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+    text.starts_with(|letter: char| letter.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
+}
+
+fn are_distinct<T: Ord>(mut items: impl Iterator<Item = T>) -> bool {
+    let mut seen = BTreeSet::new();
+    items.all(|item| seen.insert(item))
+}
+
+fn count(conditions: &[bool]) -> usize {
+    conditions.iter().filter(|holds| **holds).count()
+}
+
+impl JobSpec {
+    /// Checks everything that does not depend on the cluster or on other jobs.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn validate(&self) -> Validity {
+        let rules = format!(
+            "must have 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.', with '/' between groups"
+        );
+        require(self.name.len() <= MAX_NAME_BYTES && self.name.split('/').all(is_word), "name", &rules)?;
+        require(
+            self.kind.is_some(),
+            "type",
+            "is missing: set it to \"service\", \"batch\" or \"scheduled\"",
+        )?;
+        let lists = [
+            ("ports", self.ports.len()),
+            ("volumes", self.volumes.len()),
+            ("sidecars", self.sidecars.len()),
+            ("constraints", self.constraints.len()),
+        ];
+        for (field, length) in lists {
+            require(length <= MAX_LIST_ITEMS, field, &format!("can have at most {MAX_LIST_ITEMS} entries"))?;
+        }
+        let too_large = format!("has more than {MAX_SPEC_BYTES} bytes: download large files with 'fetch'");
+        require(serde_json::json!(self).to_string().len() <= MAX_SPEC_BYTES, &self.name, &too_large)?;
+        require(
+            protocol::validate::role(&self.role()).is_ok(),
+            "role",
+            "is not a valid role, such as \"eng/web\"",
+        )?;
+        require(
+            !self.labels.keys().any(|name| name.starts_with("meseta.")),
+            "labels",
+            "must not start with 'meseta.'",
+        )?;
+        self.validate_kind()?;
+        self.validate_policies()?;
+        self.validate_containers()?;
+        self.validate_ports()?;
+        crate::launch::validate(self)
+            .or_else(|reason| require(false, &self.name, &format!("would launch invalid tasks: {reason}")))
+    }
+
+    fn validate_kind(&self) -> Validity {
+        let is_service = self.kind() == JobKind::Service;
+        for (field, is_set) in [
+            ("instances", self.instances.is_some()),
+            ("readiness", self.readiness.is_some()),
+            ("update", self.update != UpdatePolicy::default()),
+            ("shutdown_delay", self.shutdown_delay.is_some()),
+            ("volumes.size", self.has_data()),
+            ("ports.service_port", self.ports.iter().any(|port| port.service_port.is_some())),
+        ] {
+            require(is_service || !is_set, field, "is only for services: remove it, or change the type")?;
+        }
+        for (field, is_set) in [
+            ("array", self.array.is_some()),
+            ("nodes", self.nodes.is_some()),
+            ("retries", self.retries > 0),
+            ("time_limit", self.time_limit.is_some()),
+        ] {
+            require(!is_service || !is_set, field, "is not for services: remove it, or change the type")?;
+        }
+        require(
+            self.schedule.is_some() == (self.kind() == JobKind::Scheduled),
+            "schedule",
+            "and the type \"scheduled\" need each other",
+        )?;
+        let Some(schedule) = &self.schedule else { return Ok(()) };
+        let triggers =
+            count(&[schedule.cron.is_some(), schedule.interval.is_some(), !schedule.parents.is_empty()]);
+        require(triggers == 1, "schedule", "needs exactly one of cron, interval and parents")?;
+        require(
+            !self.single || schedule.overlap != super::Overlap::Allow,
+            "schedule.overlap",
+            "cannot allow two runs of a single job",
+        )?;
+        require(self.after.is_empty(), "after", "is not for scheduled jobs: use schedule.parents")
+    }
+
+    fn validate_policies(&self) -> Validity {
+        require(
+            self.instances <= Some(MAX_INSTANCES),
+            "instances",
+            &format!("can be at most {MAX_INSTANCES}"),
+        )?;
+        require(!self.single || self.instances <= Some(1), "instances", "can be at most 1 for a single job")?;
+        require(
+            self.nodes.is_none_or(|nodes| (1..=MAX_NODES).contains(&nodes)),
+            "nodes",
+            &format!("must be 1 to {MAX_NODES}"),
+        )?;
+        require(
+            self.nodes.is_none() || self.array.is_none(),
+            "nodes",
+            "cannot be combined with an array: submit a job for each gang",
+        )?;
+        require(
+            self.nodes.is_none() || self.network.is_none(),
+            "network",
+            "cannot be set for a gang, whose tasks use the addresses of their hosts",
+        )?;
+        require(self.retry_on.is_empty() || self.retries > 0, "retry_on", "has no effect without retries")?;
+        require(*self.restart.factor >= Scalar::from_units(1), "restart.factor", "must be at least 1")?;
+        require(
+            self.update.deadline.0 > self.update.min_healthy_time.0,
+            "update.deadline",
+            "must be longer than min_healthy_time",
+        )?;
+        require(
+            !self.update.auto_promote || self.update.canaries > 0,
+            "update.auto_promote",
+            "has no effect without canaries",
+        )?;
+        let size = self.size() as usize;
+        for (field, is_set) in [
+            ("update.canaries", self.update.canaries > 0),
+            (
+                "update.min_healthy",
+                self.update.min_healthy.as_ref().is_some_and(|min| size > 0 && min.at_least(size) >= size),
+            ),
+            ("replace_after", self.replace_after.is_some()),
+        ] {
+            require(
+                !is_set || !self.is_exclusive(),
+                field,
+                "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it",
+            )?;
+        }
+        Ok(())
+    }
+
+    fn validate_containers(&self) -> Validity {
+        validate_container("", self.command.as_ref(), self.image.is_some(), &self.resources)?;
+        require(
+            self.args.is_empty() || self.command.is_none(),
+            "args",
+            "is for the entrypoint of an image: add the arguments to the command",
+        )?;
+        require(self.cwd.is_none() || self.command.is_some(), "cwd", "needs a command")?;
+        require(
+            self.scripts.is_empty() || self.command.is_some(),
+            "scripts",
+            "need a command that runs them",
+        )?;
+        let is_script = |(name, text): (&String, &String)| is_word(name) && text.len() <= MAX_SCRIPT_BYTES;
+        require(
+            self.scripts.iter().all(is_script),
+            "scripts",
+            &format!("need plain file names, and at most {MAX_SCRIPT_BYTES} bytes each"),
+        )?;
+        require(self.image.is_some() || self.docker.is_none(), "image", "is missing: 'docker' needs one")?;
+        require(
+            self.docker.is_none() || self.sidecars.is_empty(),
+            "docker",
+            "cannot run sidecars: remove it to run the image without Docker",
+        )?;
+        self.validate_volumes("volumes", &self.volumes)?;
+        self.health.iter().try_for_each(|check| self.validate_check("health", check))?;
+        self.readiness.iter().try_for_each(|check| self.validate_check("readiness", check))?;
+        require(
+            are_distinct(self.sidecars.iter().map(|sidecar| &sidecar.name)),
+            "sidecars.name",
+            "must be unique",
+        )?;
+        for sidecar in &self.sidecars {
+            require(
+                is_word(&sidecar.name) && sidecar.name.len() < 64,
+                "sidecars.name",
+                "must have 1 to 63 letters, digits, '-', '_' and '.'",
+            )?;
+            validate_container(
+                "sidecars.",
+                sidecar.command.as_ref(),
+                sidecar.image.is_some(),
+                &sidecar.resources,
+            )?;
+            self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
+            require(
+                sidecar.volumes.iter().all(|volume| volume.size.is_none()),
+                "sidecars.volumes.size",
+                "is only for the job's own volumes",
+            )?;
+            sidecar.health.iter().try_for_each(|check| self.validate_check("sidecars.health", check))?;
+        }
+        Ok(())
+    }
+
+    fn validate_volumes(&self, field: &str, volumes: &[VolumeSpec]) -> Validity {
+        require(are_distinct(volumes.iter().map(|volume| &volume.path)), field, "must have different paths")?;
+        for VolumeSpec { path, size, host_path, secret, shared, read_only } in volumes {
+            let sources = count(&[size.is_some(), host_path.is_some(), secret.is_some(), shared.is_some()]);
+            require(
+                sources == 1 && !path.is_empty(),
+                field,
+                "need a path, and exactly one of size, host_path, secret and shared",
+            )?;
+            require(
+                size.is_none() || !read_only,
+                &format!("{field}.read_only"),
+                "would leave a persistent volume empty",
+            )?;
+            require(
+                size.as_ref().is_none_or(|size| size.0 > Scalar::ZERO),
+                &format!("{field}.size"),
+                "must be above zero",
+            )?;
+        }
+        require(
+            !self.has_data() || !self.role().is_default(),
+            "role",
+            "cannot be '*' with persistent volumes: remove it",
+        )
+    }
+
+    fn validate_check(&self, field: &str, check: &CheckSpec) -> Validity {
+        let within = |name| format!("{field}.{name}");
+        require(
+            count(&[check.http.is_some(), check.https.is_some(), check.command.is_some()]) <= 1,
+            field,
+            "can have only one of http, https and command",
+        )?;
+        require(
+            check.http.iter().chain(&check.https).all(|path| path.starts_with('/')),
+            &within("http"),
+            "must be a path that starts with '/'",
+        )?;
+        let has_port = self.port_of(check, &vec![1; self.ports.len()]).is_some();
+        require(
+            check.command.is_some() || has_port,
+            &within("port"),
+            "must be a number, or name an entry of 'ports'",
+        )?;
+        require(check.interval.0.as_millis() >= 100, &within("interval"), "must be at least 100ms")?;
+        let default = CheckSpec::default();
+        let kills =
+            check.https.is_some() || check.grace != default.grace || check.failures != default.failures;
+        match field {
+            "readiness" => {
+                require(!kills, field, "cannot have https, grace and failures, which are for health checks")
+            }
+            _ => require(check.statuses.is_empty(), &within("statuses"), "is only for readiness checks"),
+        }
+    }
+
+    fn validate_ports(&self) -> Validity {
+        let ports = || self.ports.iter();
+        let names = || ports().filter_map(|port| port.name.as_deref());
+        require(
+            are_distinct(names()) && names().all(is_word),
+            "ports.name",
+            "must be unique, and have only letters, digits, '-', '_' and '.'",
+        )?;
+        require(
+            are_distinct(ports().filter_map(|port| port.host_port)),
+            "ports.host_port",
+            "must be unique",
+        )?;
+        require(
+            are_distinct(ports().filter_map(|port| port.service_port)),
+            "ports.service_port",
+            "must be unique",
+        )?;
+        for port in ports() {
+            require(
+                ![port.host_port, port.container_port, port.service_port].contains(&Some(0)),
+                "ports",
+                "cannot be 0: leave the number out for any port",
+            )?;
+            require(
+                port.protocols().all(|name| matches!(name, "tcp" | "udp")),
+                "ports.protocol",
+                "must be \"tcp\", \"udp\" or \"udp,tcp\"",
+            )?;
+            require(
+                port.container_port.is_none() || self.network.is_some(),
+                "ports.container_port",
+                "needs a network: add network = \"bridge\"",
+            )?;
+        }
+        require(
+            self.network.as_deref() != Some("host"),
+            "network",
+            "is that of the host by default: remove it",
+        )
+    }
+
+    /// Returns the port that a check connects to, given the ports that the task listens on.
+    pub(crate) fn port_of(&self, check: &CheckSpec, ports: &[u16]) -> Option<u16> {
+        let Some(wanted) = check.port.as_deref() else { return ports.first().copied() };
+        match self.ports.iter().position(|port| port.name.as_ref() == Some(wanted)) {
+            Some(position) => ports.get(position).copied(),
+            None => wanted.parse().ok(),
+        }
+    }
+}
+
+fn validate_container(
+    prefix: &str,
+    command: Option<&CommandLine>,
+    has_image: bool,
+    size: &TaskSize,
+) -> Validity {
+    let is_runnable = match command {
+        Some(CommandLine::Shell(text)) => !text.trim().is_empty(),
+        Some(CommandLine::Words(words)) => !words.is_empty(),
+        None => has_image,
+    };
+    require(is_runnable, &format!("{prefix}command"), "is missing: set a command, or an image that has one")?;
+    let field = format!("{prefix}resources");
+    require(*size.cpus > Scalar::ZERO && size.mem.0 > Scalar::ZERO, &field, "need cpus and mem above zero")?;
+    let is_custom =
+        |name: &String| is_word(name) && !["cpus", "mem", "disk", "gpus", "ports"].contains(&name.as_str());
+    require(
+        size.custom.keys().all(is_custom),
+        &format!("{field}.custom"),
+        "must name resources other than the standard ones",
+    )
+}

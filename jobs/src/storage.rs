@@ -1,0 +1,97 @@
+//! The records of the scheduler as JSON in the key-value store.
+//!
+//! Every transaction rewrites a fence key, and expects its last version. A scheduler that was superseded thus changes nothing.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use protocol::store::{MAX_TRANSACTION_BYTES, StoreEntry, Transaction, entry_bytes};
+
+use crate::core::{StoredRecord, Tables};
+
+/// The start of all keys of the scheduler.
+pub const PREFIX: &str = "jobs/";
+/// Sorts first, so that a write during a read of several pages makes the next transaction fail.
+const FENCE: &str = "jobs/0-fence";
+
+/// Converts between records and transactions.
+#[derive(Debug, Default)]
+pub struct RecordStorage {
+    /// The version of the fence.
+    fence: u64,
+    sizes: BTreeMap<String, usize>,
+    bytes: usize,
+    unwritten: VecDeque<(String, Option<Bytes>)>,
+}
+
+impl RecordStorage {
+    /// Decodes all entries below [`PREFIX`].
+    ///
+    /// # Errors
+    /// A record is damaged, missing, or of a newer version. Skipping it could kill or duplicate tasks.
+    pub fn load(entries: Vec<StoreEntry>) -> Result<(Self, Tables), String> {
+        let (mut storage, mut tables) = (Self::default(), Tables::default());
+        for StoreEntry { key, value, version } in entries {
+            if key == FENCE {
+                storage.fence = version;
+                continue;
+            }
+            let unreadable = |error| {
+                format!(
+                    "cannot read the key '{key}': {error}; run the newest version that this cluster has run"
+                )
+            };
+            tables.restore(
+                key.strip_prefix(PREFIX).unwrap_or(&key),
+                serde_json::from_slice(&value).map_err(unreadable)?,
+            );
+            storage.count(&key, Some(&value));
+        }
+        match tables.dangling() {
+            Some(key) => {
+                Err(format!("the key '{PREFIX}{key}' refers to a missing record; remove it from the store"))
+            }
+            None => Ok((storage, tables)),
+        }
+    }
+
+    fn count(&mut self, key: &str, value: Option<&Bytes>) {
+        self.bytes -= self.sizes.remove(key).unwrap_or(0);
+        if let Some(size) = value.map(|value| entry_bytes(key, value)) {
+            self.bytes += size;
+            self.sizes.insert(key.to_owned(), size);
+        }
+    }
+
+    /// Returns the size of all records, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.bytes as u64
+    }
+
+    /// Returns the first transaction for changed records.
+    pub fn write(&mut self, changes: Vec<(String, Option<StoredRecord>)>) -> Transaction {
+        for (key, record) in changes {
+            let value = record.map(|record| {
+                serde_json::to_vec(&record).expect("records must have only textual and numeric keys").into()
+            });
+            let key = format!("{PREFIX}{key}");
+            self.count(&key, value.as_ref());
+            self.unwritten.push_back((key, value));
+        }
+        let mut transaction = Transaction::default().if_version(FENCE, self.fence).put(FENCE, "");
+        let mut bytes = 2 * entry_bytes(FENCE, &[]);
+        let fitting = self.unwritten.iter().take_while(|(key, value)| {
+            bytes += entry_bytes(key, value.as_deref().unwrap_or_default());
+            bytes <= MAX_TRANSACTION_BYTES
+        });
+        let count = fitting.count().max(1).min(self.unwritten.len());
+        transaction.writes.extend(self.unwritten.drain(..count));
+        transaction
+    }
+
+    /// Notes the revision of the last transaction. Returns the next one, if the changes did not fit into it.
+    pub fn committed(&mut self, revision: u64) -> Option<Transaction> {
+        self.fence = revision;
+        (!self.unwritten.is_empty()).then(|| self.write(Vec::new()))
+    }
+}
