@@ -191,8 +191,9 @@ impl Inner {
 
 impl Login {
     fn parse(authorization: &str) -> Result<Self, LoginError> {
-        let (scheme, value) = authorization.trim().split_once(' ').ok_or(LoginError::Scheme)?;
-        if scheme.eq_ignore_ascii_case("Bearer") {
+        // Clients of Marathon send `token=...`.
+        let (scheme, value) = authorization.trim().split_once([' ', '=']).ok_or(LoginError::Scheme)?;
+        if scheme.eq_ignore_ascii_case("Bearer") || scheme == "token" {
             let token: Token = value.parse()?;
             return Ok(Self { password: None, token: (token.id().to_owned(), token.secret().to_owned()) });
         }

@@ -219,6 +219,7 @@ pub fn master_start(flags: &Flags, component: &str, config: MasterConfig) -> Mas
     let mut start = MasterStart::new(config);
     ProcessInfo { flags: start.flags, log_file: start.log_file } = ProcessInfo::new(flags, component);
     start.version = version::info();
+    start.store_quota = flags.parsed("store_quota").map_or(start.store_quota, ByteSize::bytes);
     let max_subscribers = flags.parsed("max_operator_event_stream_subscribers");
     start.max_event_subscribers = max_subscribers.unwrap_or(start.max_event_subscribers);
     start

@@ -8,6 +8,13 @@ use crate::flags::{Flag, Flags, most_similar};
 /// Words that stand for a command and its first arguments.
 pub const SHORT_FORMS: &[(&str, &str)] = &[
     ("drain", "agents drain"),
+    ("status", "job status"),
+    ("wait", "job wait"),
+    ("scale", "job scale"),
+    ("restart", "job restart"),
+    ("rollback", "job rollback"),
+    ("history", "job history"),
+    ("stop", "job stop"),
     ("slave", "agent"),
     ("ls", "ps"),
     ("log", "logs"),
@@ -50,7 +57,11 @@ impl Command {
 
     /// Returns the command with the verbs of a daemon's noun: `meseta agent list` is `meseta agents list`.
     pub fn manager(&self) -> Option<&'static Command> {
-        find(&format!("{}s", self.name)).filter(|_| matches!(self.name, "agent" | "master"))
+        match self.name {
+            "agent" | "master" => find(&format!("{}s", self.name)),
+            "jobs" => find("job"),
+            _ => None,
+        }
     }
 }
 
@@ -94,7 +105,7 @@ pub fn resolve(mut words: Vec<String>) -> Result<(&'static Command, Vec<String>)
         words[position] = verb.to_owned();
     }
     let verb = words[position].as_str();
-    if command.name == "task"
+    if (command.name == "task" || (command.name == "job" && matches!(verb, "submit" | "plan")))
         && command.action(verb).is_some()
         && let Some(short) = find(if verb == "list" { "ps" } else { verb })
     {

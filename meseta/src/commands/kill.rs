@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::job::{self, JobsClient};
 use super::leader::{CONNECTION_FLAGS, client, load_flags, post};
 use super::{Command, CommandError, print, print_error, printable};
 use crate::exit::{self, usage};
@@ -18,7 +19,7 @@ pub const COMMAND: Command = Command {
     name: "kill",
     synopsis: "TASK... [flags]",
     actions: &[],
-    summary: "kill tasks; their frameworks may start them again",
+    summary: "kill tasks, which their frameworks may start again, or stop jobs",
     flags: &[KILL, CONNECTION_FLAGS],
     hidden: false,
     run,
@@ -51,8 +52,17 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
 
 /// All names are resolved before the first kill, and a rejected kill does not stop the others.
 async fn kill_all(flags: &Flags, client: &mut MasterClient) -> Result<ExitCode, CommandError> {
-    let mut selected = Vec::new();
+    let (mut selected, mut jobs) = (Vec::new(), JobsClient::from(client.clone()));
     for name in &flags.arguments {
+        if !flags.is_set("framework") && jobs.find(name).await?.is_some() {
+            if flags.is_set("grace_period") {
+                return Err(flags
+                    .invalid("grace_period", "it applies to tasks; a job has 'kill_grace' in its file")
+                    .into());
+            }
+            job::stop(flags, &mut jobs, &[name]).await?;
+            continue;
+        }
         let tasks = tasks::find(client, name, flags.text("framework"), false).await?;
         if !tasks[0].is_active() {
             print(&printable(&format!(

@@ -94,6 +94,7 @@ const FLAGS: &[FlagGroup] = &[
             LOG_DIR_FLAG,
         ],
     },
+    super::scheduler::EMBEDDED,
     HTTP_LIMITS,
     security_flags::LOGINS,
     SECURITY,
@@ -210,6 +211,7 @@ impl LocalCluster {
         if let Some(key) = random.and_then(|random| SealingKey::derive(&random, "local secrets")) {
             handle.set_secrets_key(key);
         }
+        super::scheduler::embed(&master, &handle, flags).await?;
         handle.leads().await;
         tracing::info!(directory = %directory.display(), "listening on {}", handle.pid());
         tracing::info!("web interface at http://{}/", master.address());

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use super::job::{self, JobsClient};
 use super::leader::{CONNECTION_FLAGS, client, load_flags};
 use super::{Command, CommandError, print_progress};
 use crate::exit::{self, usage};
@@ -62,7 +63,7 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
 }
 
 async fn copy(flags: &Flags, mut client: MasterClient) -> Result<u8, CommandError> {
-    let mut tasks = find_all(flags, &mut client, flags.switch("all")).await?;
+    let mut tasks = first_tasks(flags, &mut client).await?;
     // Of tasks with the same ID, the newest one counts. Tasks of a custom executor share its output.
     let (mut ids, mut sandboxes) = (BTreeSet::new(), BTreeSet::new());
     tasks.retain(|task| {
@@ -112,6 +113,8 @@ async fn follow(
     let key = |task: &TaskEntry| (task.agent_id.clone(), task.sandbox().path);
     let (mut followed, mut known, mut misses) = (first, None::<BTreeSet<_>>, 0);
     loop {
+        // Asked first: a job may launch and end its last task between the two requests. The next one reports any error.
+        let has_jobs = !matches!(unfinished_job(flags, &client).await, Ok(None));
         match find_all(flags, &mut client, true).await {
             Ok(tasks) => {
                 let active: BTreeSet<_> = tasks.iter().filter(|task| task.is_active()).map(key).collect();
@@ -131,7 +134,7 @@ async fn follow(
                 {
                     output.terminated(task.id.into(), false);
                 }
-                if active.is_empty() {
+                if active.is_empty() && !has_jobs {
                     return Ok(None);
                 }
                 (known, misses) = (Some(all), 0);
@@ -152,5 +155,34 @@ async fn follow(
             status = output.ended() => return Ok(Some(status)),
             () = client.clock.sleep(REFRESH_INTERVAL) => {}
         }
+    }
+}
+
+/// Returns the state of a named job that may launch further tasks.
+async fn unfinished_job(flags: &Flags, client: &MasterClient) -> Result<Option<String>, CommandError> {
+    let mut jobs = JobsClient::from(client.clone());
+    for name in &flags.arguments {
+        if let Some(job) = jobs.find(name).await?.filter(|job| job.ended_at.is_none()) {
+            return Ok(Some(job::headline(&job)));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the tasks to start with. With `--follow`, it waits for the first task of a job.
+async fn first_tasks(flags: &Flags, client: &mut MasterClient) -> Result<Vec<TaskEntry>, CommandError> {
+    let mut progress = crate::output::Progress::transient();
+    loop {
+        let job = unfinished_job(flags, client).await?;
+        match (find_all(flags, client, flags.switch("all")).await, job) {
+            (Err(error), Some(job)) if exit::status_of(&error) == exit::NOT_FOUND => {
+                match flags.switch("follow") {
+                    true => progress.update(&job, 0, 0),
+                    false => return Err(exit::not_found(format!("no task has started yet ({job})"))),
+                }
+            }
+            (result, _) => return result,
+        }
+        client.pause().await;
     }
 }

@@ -9,6 +9,7 @@ mod config;
 mod context;
 mod cp;
 pub mod daemon;
+mod dns;
 mod environment;
 mod fetch;
 pub mod framework;
@@ -16,8 +17,10 @@ pub mod grammar;
 pub mod help;
 mod images;
 mod inspect_journal;
+pub mod job;
 mod kill;
 mod launch;
+mod lb;
 pub mod leader;
 mod local;
 mod logs;
@@ -34,6 +37,7 @@ pub mod role;
 mod run;
 mod run_container;
 mod run_options;
+mod scheduler;
 mod secret;
 mod security_flags;
 mod shared_flags;
@@ -91,6 +95,12 @@ pub const COMMANDS: &[&Command] = &[
     &role::COMMAND,
     &offer::COMMAND,
     &maintenance::COMMAND,
+    &job::submit::SUBMIT,
+    &job::submit::PLAN,
+    &job::COMMAND,
+    &lb::COMMAND,
+    &dns::COMMAND,
+    &scheduler::COMMAND,
     &context::COMMAND,
     &config::COMMAND,
     &completion::COMMAND,

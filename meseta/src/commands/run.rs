@@ -138,10 +138,13 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
 /// Error in the arguments that concerns no single flag.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct UsageError(String);
+pub(super) struct UsageError(String);
 
 fn try_run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags = Flags::load("run", FLAGS, Positional::Trailing, arguments, &FlagSources::of_process())?;
+    if flags.switch("detach") {
+        return super::job::submit::detach(&flags);
+    }
     let spec = job_spec(&flags)?;
     let masters = master_addresses(&flags, "master")?;
     let framework = framework_info(&flags, &spec)?;
@@ -254,7 +257,7 @@ fn framework_info(flags: &Flags, spec: &JobSpec) -> Result<FrameworkInfo, Comman
 }
 
 /// Returns the name of the user that runs this process.
-fn own_user() -> Result<String, UsageError> {
+pub(super) fn own_user() -> Result<String, UsageError> {
     let uid = Uid::effective();
     match User::from_uid(uid) {
         Ok(Some(user)) => Ok(user.name),

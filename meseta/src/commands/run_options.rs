@@ -21,6 +21,7 @@ pub(super) const FLAGS: FlagGroup = FlagGroup {
         Flag::new("file", FlagKind::Text("FILE|URL,..."), "Files for the sandbox: local ones of up to 64KB, or URLs that the agent downloads; archives are extracted").repeatable(),
         Flag::new("cwd", FlagKind::Text("PATH"), "Working directory of the task; needs /bin/sh or --image (default: its sandbox, or that of the image)"),
         Flag::new("timeout", FlagKind::Duration, "Kill the task when it has run for this long"),
+        Flag::new("detach", FlagKind::Switch, "Submit the task as a batch job, print its name, and exit").short('d'),
     ],
 };
 
@@ -62,7 +63,7 @@ pub(super) fn refine(flags: &Flags, command: &mut CommandInfo) -> Result<(), Fla
     Ok(())
 }
 
-fn uri(file: &str) -> std::io::Result<Uri> {
+pub(super) fn uri(file: &str) -> std::io::Result<Uri> {
     let uri =
         Uri { value: file.to_owned(), executable: false, extract: true, cache: false, output_file: None };
     if file.contains("://") {

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
+use super::job::{self, JobsClient};
 use super::leader::{CLUSTER_FLAGS, client, post};
 use super::shared_flags::CLIENT_LOGGING;
 use super::table::printable;
@@ -15,7 +16,7 @@ use crate::runtime;
 
 pub const COMMAND: Command = Command {
     name: "why",
-    synopsis: "FRAMEWORK|ROLE|TASK [flags]",
+    synopsis: "JOB|FRAMEWORK|ROLE|TASK [flags]",
     actions: &[],
     summary: "explain why a task or a framework waits",
     flags: FLAGS,
@@ -52,6 +53,10 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     }
     let mut client = client(&flags)?;
     daemon::start_log(&flags, "why", "ERROR")?;
+    if let Some(job) = runtime::block_on(JobsClient::from(client.clone()).find(about))? {
+        print(&if flags.switch("json") { format!("{:#}\n", json!(job)) } else { job::headline(&job) + "\n" });
+        return Ok(ExitCode::SUCCESS);
+    }
     let answer = runtime::block_on(post(&mut client, "/explain", &question, "no explanation"))?;
     print(&if flags.switch("json") { format!("{answer:#}\n") } else { text(&answer) });
     Ok(ExitCode::SUCCESS)

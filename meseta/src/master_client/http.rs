@@ -201,12 +201,32 @@ fn config(accept: &str, timeout: Duration) -> ConfigBuilder<AgentScope> {
 /// # Cancel safety
 /// If the future is dropped, a thread waits for the response or the timeout. It does not delay the end of the process.
 pub async fn send(address: &str, request: &Request, timeout: Duration) -> Result<Response, HttpError> {
-    let (address, request) = (address.to_owned(), request.clone());
+    let address = address.to_owned();
+    send_on_thread(
+        move || ServerConnection::new(&address, Server::Master, "application/json", timeout),
+        request,
+        timeout,
+    )
+    .await
+}
+
+/// Sends a request to `meseta jobs`, without the token: that server has no certificate of a master, and could not verify it.
+pub async fn send_to_scheduler(address: &str, request: &Request) -> Result<Response, HttpError> {
+    let agent = ureq::Agent::new_with_config(config("application/json", super::REQUEST_TIMEOUT).build());
+    let connection = ServerConnection { agent, origin: format!("http://{address}"), authorization: None };
+    send_on_thread(|| Ok(connection), request, super::REQUEST_TIMEOUT).await
+}
+
+async fn send_on_thread(
+    connect: impl FnOnce() -> Result<ServerConnection, HttpError> + Send + 'static,
+    request: &Request,
+    timeout: Duration,
+) -> Result<Response, HttpError> {
+    let request = request.clone();
     let (sender, receiver) = oneshot::channel();
     // Tokio's blocking threads would delay the end of the process until they have a response.
     let thread = std::thread::Builder::new().name("http".into()).spawn(move || {
-        let connection = ServerConnection::new(&address, Server::Master, "application/json", timeout);
-        let response = connection
+        let response = connect()
             .and_then(|connection| exchange(&connection, &request).map_err(|error| describe(error, timeout)));
         // The receiver is gone if the future was dropped.
         let _ = sender.send(response);

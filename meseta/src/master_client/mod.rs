@@ -17,7 +17,7 @@ use std::time::Duration;
 use libactor::Clock;
 use tokio::task::JoinSet;
 
-pub use self::http::{BlockingClient, HttpError, Request, Response, query, send};
+pub use self::http::{BlockingClient, HttpError, Request, Response, query, send, send_to_scheduler};
 pub use self::login::{token, use_token};
 pub use self::sandbox::{FileEntry, FilePart, SandboxClient, TaskSandbox};
 #[cfg(test)]

@@ -36,6 +36,7 @@ const LISTS: &[(&str, &str)] = &[
     ("AGENT", "agents"),
     ("FRAMEWORK", "framework"),
     ("ROLE", "role"),
+    ("JOB", "job"),
     ("HOST", "maintenance"),
     ("SECRET", "secret"),
     ("TOKEN", "token"),

@@ -18,6 +18,13 @@ pub const SECTIONS: &[(&str, &[Examples])] = &[
         ("ui", ["ui", "ui --context=prod"]),
         ("task", ["task show nightly", "task files nightly out"]),
     ]),
+    ("Run services and jobs", &[
+        ("submit", ["submit web.toml --wait", "submit --array=0-499%50 -- ./sim.sh"]),
+        ("plan", ["plan web.toml", "plan --nodes=4 --gpus=8 -- torchrun train.py"]),
+        ("job", ["status web", "scale web 5 --wait"]),
+        ("lb", ["lb", "lb --group=external --bind=10.0.0.9"]),
+        ("dns", ["dns --port=8053", "dns --bind=10.0.0.1 --resolvers=10.0.0.53"]),
+    ]),
     ("Manage a cluster", &[
         ("agents", ["agent list --filter state!=active", "drain S7 --wait"]),
         ("masters", ["master list", "master add 4=10.0.0.4:5050"]),
@@ -39,6 +46,7 @@ pub const SECTIONS: &[(&str, &[Examples])] = &[
         ("local", ["local --agents=3", "local --run 'echo hello'"]),
         ("master", ["master --work_dir=/var/lib/meseta/master", "master --config=master.toml --ip=10.0.0.1"]),
         ("agent", ["agent --master=10.0.0.1:5050 --work_dir=/var/lib/meseta/agent", "agent --config=agent.toml --attributes=rack:r1"]),
+        ("jobs", ["jobs --master=10.0.0.1:5050", "jobs --port=4400 --credentials=/etc/meseta/passwords"]),
         ("config", ["config check agent new.toml", "config show master"]),
     ]),
     ("Other commands", &[

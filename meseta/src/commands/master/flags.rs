@@ -15,6 +15,7 @@ pub const FLAGS: &[FlagGroup] = &[
     PRIORITIES,
     AGENTS,
     HISTORY,
+    super::super::scheduler::EMBEDDED,
     PERMISSIONS,
     DAEMON_LOGGING,
     HTTP_LIMITS,

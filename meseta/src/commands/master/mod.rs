@@ -128,6 +128,7 @@ async fn run(
     let handle = group::start(&node, Start { replica, recovered, storage, events, master, seed })?;
     security::access::follow(&node, policy, handle.access());
     admission.iter().for_each(|admission| admission.use_registry(&handle));
+    super::scheduler::embed(&node, &handle, &flags).await?;
     let ended = tokio::select! {
         biased;
         ended = handle.ended() => ended,
