@@ -10,6 +10,7 @@
 //! | [`master::MasterHost`], [`master::Standby`] | `master::core::Master`, while its replica leads | messages between the two within their process |
 //! | [`agent::AgentHost`] | `agent::core::Agent` | a containerizer whose launches take time and may fail; the HTTP API for executors |
 //! | [`executor::ExecutorHost`] | `executor::core::Session` | tasks with random durations and results; some executors use HTTP, and their connections break |
+//! | [`jobs_host::JobsHost`] | `jobs::core::Jobs`, in [`SimulatedCluster::with_jobs`] | users who submit files; lost responses of the store |
 //! | [`framework::FrameworkHost`] | `scheduler_driver::core::Session` | a scheduler that accepts, declines, kills, reconciles, suppresses and fails over; some use HTTP ([`scheduler_http`]) |
 //!
 //! Agents and frameworks find the leader with a [`leader_finder`]. An [`operator`] adds, removes and replaces
@@ -39,6 +40,7 @@ mod executor_http;
 pub mod framework;
 pub mod history;
 pub mod invariants;
+pub mod jobs_host;
 pub mod leader_finder;
 pub mod master;
 pub mod master_group;

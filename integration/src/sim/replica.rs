@@ -96,8 +96,10 @@ impl ReplicaHost {
                     cx.send(&to, Message::LeaderStatus(announcement))
                 }
                 Output::Respond { request_id, response } => {
-                    let operator = super::operator::address();
-                    cx.send(&operator, Message::MembershipResponse { id: request_id, response });
+                    let is_for_jobs = request_id.0 >= super::jobs_host::FIRST_REQUEST;
+                    let client =
+                        if is_for_jobs { super::jobs_host::address() } else { super::operator::address() };
+                    cx.send(&client, Message::MembershipResponse { id: request_id, response });
                 }
                 Output::End { message, failed } => {
                     cx.note(format!("master terminates: {message}"));

@@ -45,6 +45,25 @@ fn mesos_framework_runs_tasks() {
     run_with(node_client(), "mesos_framework.js", &[SCRIPT_TIMEOUT_SECS]);
 }
 
+#[test]
+fn clients_of_marathon_and_chronos_manage_jobs() {
+    run_with(marathon_clients().as_deref().map_err(Clone::clone), "marathon_apps.py", &[]);
+}
+
+/// Returns a Python interpreter with the packages marathon and chronos-python.
+fn marathon_clients() -> Result<PathBuf, String> {
+    let folder = target_directory().join("clients/marathon-0.13.0").display().to_string();
+    let python = format!("{folder}/bin/python3");
+    if run_command(&python, &["-c", "import marathon, chronos"]).is_err() {
+        run_command("python3", &["-m", "venv", &folder])?;
+        run_command(
+            &python,
+            &["-m", "pip", "--quiet", "install", "marathon==0.13.0", "chronos-python==1.2.1"],
+        )?;
+    }
+    Ok(python.into())
+}
+
 fn run(script: &str, arguments: &[&str]) {
     run_with(python_client(), script, arguments);
 }

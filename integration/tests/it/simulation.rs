@@ -20,8 +20,8 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
-fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("MESETA_SIM_SEEDS") else { return SEEDS };
+fn seeds(default: Range<u64>) -> Range<u64> {
+    let Ok(text) = std::env::var("MESETA_SIM_SEEDS") else { return default };
     let parsed = match text.split_once("..") {
         Some((from, to)) => from.parse().and_then(|from| Ok(from..to.parse()?)),
         None => text.parse().map(|number| 0..number),
@@ -60,7 +60,7 @@ fn describe_failure(seed: u64, why: &str) -> String {
 
 #[test]
 fn invariants_hold_in_every_simulated_cluster() {
-    let seeds = seeds();
+    let seeds = seeds(SEEDS);
     let total = seeds.end.saturating_sub(seeds.start);
     let next = AtomicU64::new(seeds.start);
     let reported_states = std::sync::Mutex::new(BTreeMap::<TaskState, usize>::new());
@@ -146,4 +146,19 @@ fn sim_replay() {
         Ok(hash) => println!("seed {seed} passes, trace {hash:016x}"),
         Err(why) => panic!("{}", describe_failure(seed, &why)),
     }
+}
+
+#[test]
+fn jobs_converge_to_their_files_after_faults() {
+    let (mut failed, mut counters) = (Vec::new(), BTreeMap::<&str, u64>::new());
+    for seed in seeds(0..25) {
+        let mut cluster = SimulatedCluster::with_jobs(seed, number("MESETA_SIM_LINES").unwrap_or(0) as usize);
+        if catch_unwind(AssertUnwindSafe(|| cluster.run())).is_err() {
+            cluster.sim().trace().lines().for_each(|line| println!("{line}"));
+            failed.push(seed);
+        }
+        cluster.counters().into_iter().for_each(|(name, count)| *counters.entry(name).or_default() += count);
+    }
+    println!("{counters:?}");
+    assert_eq!(failed, [0; 0], "repeat a seed with MESETA_SIM_SEEDS=N..N+1 and MESETA_SIM_LINES=200");
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::support::{Meseta, TIMEOUT};
 
 /// Masters of one cluster. Their election timeout is long, so that a busy machine does not look like a failed leader.
-struct Masters {
+pub(crate) struct Masters {
     directory: tempfile::TempDir,
     ports: Vec<u16>,
     processes: Vec<Option<Meseta>>,
@@ -18,7 +18,7 @@ struct Masters {
 
 impl Masters {
     /// Starts three masters with a new cluster, and reserves the port of a fourth.
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let free: Vec<_> = (0..4).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let ports = free.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
         drop(free);
@@ -30,7 +30,7 @@ impl Masters {
         masters
     }
 
-    fn address(&self, id: usize) -> String {
+    pub(crate) fn address(&self, id: usize) -> String {
         format!("127.0.0.1:{}", self.ports[id - 1])
     }
 
@@ -62,7 +62,7 @@ impl Masters {
         self.process(id).wait_for("connected to the cluster");
     }
 
-    fn kill(&mut self, id: usize) {
+    pub(crate) fn kill(&mut self, id: usize) {
         drop(self.processes[id - 1].take());
     }
 

@@ -16,10 +16,11 @@ use crate::sim::agent_disk::AgentDisk;
 use crate::sim::framework::{Behavior, FollowedMasters, FrameworkHost, FrameworkSetup, FrameworkStore};
 use crate::sim::history::SharedHistory;
 use crate::sim::invariants::{
-    AgentLosses, ConsistentViews, Draining, Failovers, Invariant, Kills, MasterAgreement, OfferDemand,
-    OfferUse, OneLeaderPerTerm, QuotaDurability, RegistryDurability, ResourceChanges, ResourceLimits,
-    StatusUpdates, TaskLosses, TaskOutcomes, TaskStates,
+    AgentLosses, ConsistentViews, Draining, Failovers, Invariant, JobFiles, Kills, MasterAgreement,
+    OfferDemand, OfferUse, OneLeaderPerTerm, QuotaDurability, RegistryDurability, ResourceChanges,
+    ResourceLimits, StatusUpdates, TaskLosses, TaskOutcomes, TaskStates,
 };
+use crate::sim::jobs_host::{self, JobsHost};
 use crate::sim::leader_finder::MasterAddresses;
 use crate::sim::master_group::MasterGroup;
 
@@ -66,6 +67,35 @@ impl SimulatedCluster {
         for _ in 0..=random.below(3) {
             cluster.add_random_framework(&mut random);
         }
+        cluster.plan_faults(seed, &mut random);
+        cluster
+    }
+
+    /// Builds a cluster with random faults whose only framework is the scheduler of jobs.
+    pub fn with_jobs(seed: u64, keep: usize) -> Self {
+        let (mut random, history) = (Random::new(!seed), SharedHistory::default());
+        let mut sim = Simulation::new(seed, Network { shared_fate: true, ..Network::default() });
+        sim.keep_trace_lines(keep);
+        let first_fault = sim.now() + WARM_UP;
+        let masters =
+            MasterGroup::new(random.next_u64(), first_fault, first_fault + FAULT_PERIOD, history.clone());
+        let mut cluster = Self::with_masters(sim, masters, history, SHORT_REREGISTER_TIMEOUT);
+        let phase = random.chance(300).then(|| cluster.phase.clone());
+        cluster.master_group.start(&mut cluster.sim, phase, SHORT_REREGISTER_TIMEOUT);
+        (0..3).for_each(|_| cluster.add_agent("cpus:2;mem:2048;disk:1000;ports:[31000-32000]", &mut random));
+        let (files, masters) = (
+            JobFiles::new(cluster.start, &mut random),
+            MasterAddresses::Elected(cluster.master_group.masters()),
+        );
+        let world = files.world.clone();
+        cluster.sim.add(
+            &jobs_host::address(),
+            Box::new(move |incarnation| Box::new(JobsHost::new(world.clone(), &masters, incarnation))),
+        );
+        // The other invariants need the records of the random frameworks.
+        *cluster.invariants.borrow_mut() =
+            vec![Box::new(MasterAgreement), Box::new(ResourceLimits), Box::new(files)];
+        cluster.frameworks.push((jobs_host::address(), Rc::default()));
         cluster.plan_faults(seed, &mut random);
         cluster
     }

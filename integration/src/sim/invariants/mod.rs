@@ -19,6 +19,7 @@
 //! | `demand.rs` | offers go to frameworks that want them, and free resources are offered |
 //! | `resource_changes.rs` | an agent has exactly the reservations and volumes of its finished operations |
 //! | `quotas.rs` | acknowledged quotas survive their leader, and no offer exceeds a limit |
+//! | `job_files.rs` | what runs is what the job files ask for |
 //! | `kills.rs` | a kill that has reached the leader ends its task |
 //!
 //! Deposed masters must be ignored: the hosts of agents and frameworks check this, and so does `offers.rs`.
@@ -30,6 +31,7 @@ mod demand;
 mod draining;
 mod durability;
 mod failovers;
+mod job_files;
 mod kills;
 mod leadership;
 mod masters;
@@ -54,6 +56,7 @@ pub use demand::OfferDemand;
 pub use draining::Draining;
 pub use durability::RegistryDurability;
 pub use failovers::Failovers;
+pub use job_files::JobFiles;
 pub use kills::Kills;
 pub use leadership::OneLeaderPerTerm;
 pub use masters::MasterAgreement;

@@ -1,0 +1,192 @@
+//! What runs is what the job files ask for. A single job never has two processes, and each scheduled time has exactly one run.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jobs::core::{Capacity, JobResult};
+use jobs::spec::{JobKind, JobSpec};
+use libactor::sim::SimEvent;
+use libactor::{Random, Time};
+use protocol::messages::{Call, ExecutorCallKind};
+use protocol::{TaskId, TaskState};
+
+use super::{Invariant, ensure};
+use crate::sim::jobs_host::{self, JobsHost, JobsWorld};
+use crate::sim::{Message, SimulatedCluster};
+
+const RUNS: usize = 12;
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// Submits job files at random times, and compares the processes with them.
+#[derive(Debug, Default)]
+pub struct JobFiles {
+    pub(in crate::sim) world: Rc<RefCell<JobsWorld>>,
+    /// The last file of each job.
+    wanted: BTreeMap<String, JobSpec>,
+    /// The variables of each launched task.
+    launched: BTreeMap<TaskId, BTreeMap<String, String>>,
+    /// Jobs and indices of the tasks that executors have completed.
+    finished: BTreeSet<(String, String)>,
+}
+
+impl JobFiles {
+    /// Plans the files for two minutes from `start`.
+    pub fn new(start: Time, random: &mut Random) -> Self {
+        let gangs = if random.chance(200) { "nodes=2" } else { "" };
+        let batch = format!("command='sleep 3';retries=100;{gangs}");
+        let mut files = vec![
+            format!(
+                "name='tick';type='scheduled';{batch};schedule={{interval='R{RUNS}//PT{}S',overlap='allow'}}",
+                PERIOD.as_secs()
+            ),
+            format!(
+                "name='first';type='batch';{batch};{}",
+                if gangs.is_empty() { "array='0-19%4'" } else { "" }
+            ),
+            format!("name='second';type='batch';{batch};after=['first']"),
+        ];
+        for version in (0..3).filter(|_| gangs.is_empty()) {
+            let service = format!(
+                "type='service';command='sleep 1000000';env.VERSION='{version}';update.deadline='1h'"
+            );
+            files.push(format!("name='web';{service};instances={};ports=[{{}}]", 1 + random.below(5)));
+            files.push(format!("name='single';{service};single=true"));
+        }
+        let (mut this, mut at) = (Self::default(), start);
+        for file in files {
+            let spec = JobSpec::parse(&format!("restart.max_delay='8s';{file}").replace(';', "\n"))
+                .expect("the file must be valid");
+            this.wanted.insert(spec.name.clone(), spec.clone());
+            this.world.borrow_mut().files.push_back((at, spec));
+            at = at + Duration::from_secs(random.below(25));
+        }
+        this
+    }
+
+    /// Returns the variables of the running processes of a job.
+    fn processes(&self, cluster: &SimulatedCluster, name: &str) -> Vec<&BTreeMap<String, String>> {
+        let tasks = cluster.executors().flat_map(|(_, executor)| executor.tasks());
+        tasks
+            .map(|id| &self.launched[id])
+            .filter(|variables| variables["MESETA_JOB"].split(':').next() == Some(name))
+            .collect()
+    }
+
+    fn is_complete(&self, name: &str, size: u32) -> bool {
+        (0..size).all(|index| self.finished.contains(&(name.to_owned(), index.to_string())))
+    }
+}
+
+impl Invariant for JobFiles {
+    fn observe(&mut self, _: Time, event: &SimEvent<'_, Message>) {
+        let SimEvent::Sent { message, .. } = event else { return };
+        if let Some(Call::Accept { operations, .. }) = message.scheduler_call().map(|call| &call.call) {
+            for task in operations.iter().flat_map(|operation| operation.tasks()) {
+                let variables =
+                    task.command.iter().flat_map(|command| command.environment.0.clone()).collect();
+                assert!(
+                    self.launched.insert(task.task_id.clone(), variables).is_none(),
+                    "{} is launched twice",
+                    task.task_id
+                );
+                assert!(
+                    task.name != "second" || self.is_complete("first", self.wanted["first"].size()),
+                    "a job starts before its dependency"
+                );
+            }
+        }
+        if let Message::Executor(call) | Message::ExecutorHttpCall { call, .. } = message {
+            let updates = match &call.call {
+                ExecutorCallKind::Update(status) => std::slice::from_ref(status),
+                ExecutorCallKind::Subscribe { unacknowledged_updates, .. } => unacknowledged_updates,
+                _ => &[],
+            };
+            for variables in updates
+                .iter()
+                .filter(|status| status.state == TaskState::Finished)
+                .map(|status| &self.launched[&status.task_id])
+            {
+                self.finished.insert((variables["MESETA_JOB"].clone(), variables["MESETA_INDEX"].clone()));
+            }
+        }
+    }
+
+    fn counters(&self) -> Vec<(&'static str, u64)> {
+        vec![
+            ("tasks of jobs", self.launched.len() as u64),
+            ("starts of the scheduler of jobs", self.world.borrow().terms),
+        ]
+    }
+
+    fn check(&mut self, cluster: &SimulatedCluster) {
+        assert!(self.processes(cluster, "single").len() <= 1, "a single job has two processes");
+        let Some(master) = cluster.master() else { return };
+        let agents = master.agents().into_iter().filter_map(|view| {
+            let agent = master.machine().agents().get(&view.id)?;
+            let (info, connected) = (Arc::clone(&agent.info), agent.connected);
+            Some((
+                view.id,
+                Capacity {
+                    info,
+                    free: view.total - view.used,
+                    connected,
+                    deactivated: connected && !view.active,
+                },
+            ))
+        });
+        self.world.borrow_mut().agents = agents.collect();
+    }
+
+    fn converged(&self, cluster: &SimulatedCluster) -> Result<(), String> {
+        let jobs = cluster
+            .sim()
+            .host(&jobs_host::address())
+            .and_then(JobsHost::machine)
+            .ok_or("no scheduler runs")?;
+        ensure!(self.world.borrow().files.is_empty(), "files are not acknowledged");
+        for (name, spec) in &self.wanted {
+            let versions: Vec<_> =
+                self.processes(cluster, name).iter().map(|variables| variables.get("VERSION")).collect();
+            let size = if spec.kind() == JobKind::Service { spec.size() as usize } else { 0 };
+            ensure!(
+                versions == vec![spec.env.get("VERSION"); size],
+                "{name} runs {versions:?}: {}",
+                jobs.explain(name)
+            );
+        }
+        for (name, job) in jobs.tables().jobs.iter() {
+            let spec = &jobs.current(name).spec;
+            let has_succeeded =
+                matches!(job.result, Some((JobResult::Succeeded, _))) && self.is_complete(name, spec.size());
+            ensure!(
+                job.rollout.is_none() && (spec.kind() != JobKind::Batch || has_succeeded),
+                "{name} is not done: {}",
+                jobs.explain(name)
+            );
+        }
+        let time_of = |variables: &BTreeMap<String, String>| {
+            jobs::spec::parse_time(variables.get("MESETA_SCHEDULED_AT")?)
+        };
+        let runs: BTreeSet<_> = self
+            .launched
+            .values()
+            .filter_map(|variables| Some((time_of(variables)?, &variables["MESETA_JOB"])))
+            .collect();
+        let gaps: Vec<_> =
+            runs.iter().zip(runs.iter().skip(1)).map(|(one, next)| next.0.since(one.0)).collect();
+        // An outage of more than a minute has one run for all its times, and an event.
+        let outages =
+            jobs.tables().jobs["tick"].events.iter().filter(|(_, event)| event.starts_with("missed")).count();
+        let irregular: Vec<_> = gaps.iter().filter(|gap| **gap != PERIOD).collect();
+        ensure!(
+            runs.len() == RUNS
+                && irregular.len() <= outages
+                && irregular.iter().all(|gap| gap.as_secs() > 60),
+            "runs are lost or doubled: {gaps:?}"
+        );
+        Ok(())
+    }
+}

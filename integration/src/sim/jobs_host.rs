@@ -1,0 +1,271 @@
+//! The simulated scheduler of jobs: its machine, one session, and the store in the real replicas. As in a master's process, it starts
+//! from the store again whenever the leader changes.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use jobs::core::{Capacity, Input, Jobs, Output, Submission};
+use jobs::spec::JobSpec;
+use jobs::storage::{PREFIX, RecordStorage};
+use libactor::detect::Leader;
+use libactor::driver::DriverEvent;
+use libactor::sim::{Context, Host, Incarnation};
+use libactor::{Machine, Pid, Random, RequestId, Time};
+use master::registry::{ADMINISTRATORS, State, StoreWrite};
+use master::replication::{self, MembersRequest, ReplicaResponse};
+use protocol::store::Transaction;
+use protocol::{AgentId, FrameworkId};
+use scheduler_driver::core::{self as session, Session, SessionConfig};
+
+use super::Message;
+use super::leader_finder::{LeaderChange, LeaderFinder, MasterAddresses};
+
+/// Request IDs from this one on belong to the scheduler of jobs.
+pub(super) const FIRST_REQUEST: u64 = 1 << 63;
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+const SECOND: Duration = Duration::from_secs(1);
+
+pub(super) fn address() -> Pid {
+    "jobs@10.0.2.1:6000".parse().expect("address must be valid")
+}
+
+/// The surroundings of the scheduler, which outlive its process.
+#[derive(Debug, Default)]
+pub struct JobsWorld {
+    /// The agents as the leader lists them.
+    pub agents: BTreeMap<AgentId, Capacity>,
+    /// Job files with their times. A user repeats the first one until it is acknowledged.
+    pub files: VecDeque<(Time, JobSpec)>,
+    /// Number of starts from the store.
+    pub terms: u64,
+}
+
+/// Reads the records of the scheduler from a registry.
+pub(super) fn load(state: &State) -> (RecordStorage, jobs::core::Tables) {
+    let page = state.store.get(ADMINISTRATORS).map(|keys| keys.list(PREFIX, "")).unwrap_or_default();
+    assert!(!page.more, "the records must fit into a page");
+    RecordStorage::load(page.entries).expect("the records must be readable")
+}
+
+/// The process of the scheduler. All jobs must have the same tenant.
+#[derive(Debug)]
+pub struct JobsHost {
+    world: Rc<RefCell<JobsWorld>>,
+    finder: LeaderFinder,
+    leader: Option<Leader>,
+    random: Random,
+    term: Option<(Jobs, RecordStorage)>,
+    session: Option<(FrameworkId, Session)>,
+    /// The pending request to the store, with its deadline.
+    request: Option<(RequestId, Time)>,
+    next_second: Time,
+}
+
+impl JobsHost {
+    pub(super) fn new(
+        world: Rc<RefCell<JobsWorld>>,
+        masters: &MasterAddresses,
+        incarnation: Incarnation,
+    ) -> Self {
+        let finder = LeaderFinder::new(masters, false, incarnation.seed, incarnation.started_at);
+        let random = Random::new(!incarnation.seed);
+        Self {
+            world,
+            finder,
+            leader: None,
+            random,
+            term: None,
+            session: None,
+            request: None,
+            next_second: incarnation.started_at,
+        }
+    }
+
+    /// Returns the machine, while a term lasts.
+    pub fn machine(&self) -> Option<&Jobs> {
+        self.term.as_ref().map(|(jobs, _)| jobs)
+    }
+
+    fn end_term(&mut self) {
+        (self.term, self.session, self.request) = (None, None, None);
+    }
+
+    fn follow(&mut self, change: LeaderChange) {
+        if let Some(leader) = change {
+            self.leader = leader;
+            self.end_term();
+        }
+    }
+
+    fn ask(&mut self, now: Time, request: MembersRequest, cx: &mut Context<Message>) {
+        let Some(leader) = &self.leader else { return };
+        let replica =
+            format!("{}@{}", replication::NAME, leader.pid.address()).parse().expect("address must be valid");
+        let id = RequestId(self.random.next_u64() | FIRST_REQUEST);
+        self.request = Some((id, now + STORE_TIMEOUT));
+        cx.send(&replica, Message::MembershipRequest { id, request });
+    }
+
+    fn write(&mut self, now: Time, transaction: Transaction, cx: &mut Context<Message>) {
+        self.ask(
+            now,
+            MembersRequest::WriteStore(StoreWrite {
+                owner: ADMINISTRATORS.into(),
+                quota: u64::MAX,
+                transaction,
+            }),
+            cx,
+        );
+    }
+
+    fn responded(&mut self, now: Time, response: ReplicaResponse, cx: &mut Context<Message>) {
+        match (response, &mut self.term) {
+            (ReplicaResponse::Registry(state), _) => {
+                let (storage, tables) = load(&state);
+                self.term =
+                    Some((Jobs::recover(tables, 86_400 * SECOND, self.random.next_u64(), now), storage));
+                self.world.borrow_mut().terms += 1;
+            }
+            // Some responses are lost, so that the scheduler fails between a write and its effects.
+            (ReplicaResponse::Written(Ok(revision)), Some((_, storage))) if !self.random.chance(20) => {
+                match (storage.committed(revision), storage.bytes()) {
+                    (Some(transaction), _) => self.write(now, transaction, cx),
+                    (None, bytes) => self.step(now, Some(Input::Persisted { bytes }), cx),
+                }
+            }
+            _ => self.end_term(),
+        }
+    }
+
+    /// Feeds the machine, or without an input lets it tick.
+    fn step(&mut self, now: Time, input: Option<Input>, cx: &mut Context<Message>) {
+        let outputs = self.term.as_mut().map(|(jobs, _)| advance(jobs, now, input));
+        for output in outputs.into_iter().flatten() {
+            match output {
+                Output::Persist(changes) => {
+                    let transaction =
+                        self.term.as_mut().expect("outputs must belong to a term").1.write(changes);
+                    self.write(now, transaction, cx);
+                }
+                Output::Subscribe(id, framework) => {
+                    let (suppressed_roles, seed) = (framework.roles.clone(), self.random.next_u64());
+                    let config = SessionConfig {
+                        framework,
+                        implicit_acknowledgements: false,
+                        suppressed_roles,
+                        offer_constraints: Default::default(),
+                        seed,
+                    };
+                    self.session = Some((id, Session::new(config)));
+                    self.drive(now, Some(session::Input::Start), cx);
+                    self.drive(now, Some(session::Input::MasterDetected { master: self.leader.clone() }), cx);
+                }
+                Output::Call(_, call) => self.drive(now, Some(session::Input::Call(call)), cx),
+                Output::Durable(RequestId(remaining)) => {
+                    let files = &mut self.world.borrow_mut().files;
+                    files.drain(..files.len().saturating_sub(remaining as usize));
+                }
+                Output::Teardown(id) => panic!("the framework {id} must stay"),
+                Output::Notify(_) => {}
+            }
+        }
+    }
+
+    /// Feeds the session, or without an input lets it tick.
+    fn drive(&mut self, now: Time, input: Option<session::Input>, cx: &mut Context<Message>) {
+        let Some((id, session)) = &mut self.session else { return };
+        let id = id.clone();
+        for output in advance(session, now, input) {
+            match output {
+                session::Output::Link { pid } => cx.link(&pid),
+                session::Output::Unlink { pid } => cx.unlink(&pid),
+                session::Output::Send { to, call } => cx.send(&to, Message::Scheduler(call)),
+                session::Output::Callback(callback) => {
+                    self.step(now, Some(Input::Driver(id.clone(), callback)), cx);
+                    self.drive(now, Some(DriverEvent::CallbackReturned.into()), cx);
+                }
+                session::Output::Terminate(_) => self.session = None,
+            }
+        }
+    }
+
+    fn every_second(&mut self, now: Time, cx: &mut Context<Message>) {
+        if self.request.is_some_and(|(_, deadline)| deadline <= now) {
+            self.end_term();
+        }
+        if self.term.is_none() && self.request.is_none() {
+            self.ask(now, MembersRequest::Registry, cx);
+        }
+        let (agents, file, files) = {
+            let world = self.world.borrow();
+            (world.agents.clone(), world.files.front().cloned(), world.files.len() as u64)
+        };
+        self.step(now, Some(Input::Agents(agents)), cx);
+        if let (Some((jobs, _)), Some((_, spec))) = (&mut self.term, file.filter(|(at, _)| *at <= now)) {
+            if !jobs.tables().jobs.contains_key(&spec.name) || jobs.current(&spec.name).spec != spec {
+                jobs.at(now)
+                    .submit(vec![Submission { spec, ..Submission::default() }])
+                    .expect("the file must be valid");
+            }
+            self.step(now, Some(Input::Confirm(RequestId(files - 1))), cx);
+        }
+    }
+}
+
+fn advance<M: Machine>(machine: &mut M, now: Time, input: Option<M::Input>) -> Vec<M::Output> {
+    let mut out = Vec::new();
+    match input {
+        Some(input) => machine.handle(now, input, &mut out),
+        None => machine.tick(now, &mut out),
+    }
+    machine.check();
+    out
+}
+
+impl Host for JobsHost {
+    type Message = Message;
+
+    fn start(&mut self, _: Time, _: &Pid, _: &mut Context<Message>) {}
+
+    fn message(&mut self, now: Time, from: Pid, message: Message, cx: &mut Context<Message>) {
+        if let Some(change) = self.finder.message(now, &from, &message, cx) {
+            return self.follow(change);
+        }
+        match message {
+            Message::Event(event) => self.drive(now, Some(session::Input::Master { from, event }), cx),
+            Message::MembershipResponse { id, response } => {
+                if self.request.take_if(|(pending, _)| *pending == id).is_some() {
+                    self.responded(now, response, cx);
+                }
+            }
+            other => panic!("the scheduler of jobs does not accept {other:?}"),
+        }
+    }
+
+    fn exited(&mut self, now: Time, pid: Pid, cx: &mut Context<Message>) {
+        let change = self.finder.exited(now, &pid, cx);
+        self.follow(change);
+        self.drive(now, Some(session::Input::Exited { pid }), cx);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let of_session = self.session.as_ref().and_then(|(_, session)| session.deadline());
+        [Some(self.next_second), self.finder.deadline(), of_session, self.machine().and_then(Jobs::deadline)]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    fn tick(&mut self, now: Time, cx: &mut Context<Message>) {
+        let change = self.finder.tick(now, cx);
+        self.follow(change);
+        if self.next_second <= now {
+            self.next_second = now + SECOND;
+            self.every_second(now, cx);
+        }
+        self.drive(now, None, cx);
+        self.step(now, None, cx);
+    }
+}

@@ -1,0 +1,161 @@
+//! The built-in scheduler of jobs, and the store that it uses.
+
+mod services;
+mod store;
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use crate::support::{Meseta, TIMEOUT, start_agent_with, start_master, start_master_with, wait_until_gone};
+
+/// The flags that select a cluster.
+struct JobsUser(Vec<String>);
+
+impl JobsUser {
+    fn of(masters: &str) -> Self {
+        Self(vec![format!("--master={masters}")])
+    }
+
+    fn start(&self, words: &[&str]) -> Meseta {
+        let flags: Vec<&str> = self.0.iter().map(String::as_str).collect();
+        Meseta::start(&[&words[..1], &flags, &words[1..]].concat())
+    }
+
+    /// Runs a command, and returns its exit status with all its output.
+    fn run(&self, words: &[&str]) -> (i32, String) {
+        let (status, stdout, stderr) = self.start(words).wait();
+        (status.code().unwrap(), [stdout, stderr].concat().join("\n"))
+    }
+
+    #[track_caller]
+    fn expect(&self, words: &[&str], status: i32, part: &str) -> String {
+        let (actual, output) = self.run(words);
+        assert!(actual == status && output.contains(part), "{words:?} exits with {actual}: {output}");
+        output
+    }
+
+    /// Returns the status of a job once it meets a condition.
+    #[track_caller]
+    fn until(&self, name: &str, mut condition: impl FnMut(&Value) -> bool) -> Value {
+        let start = Instant::now();
+        loop {
+            let job = serde_json::from_str(&self.expect(&["status", name, "-o", "json"], 0, "")).unwrap();
+            if condition(&job) {
+                return job;
+            }
+            assert!(start.elapsed() < 5 * TIMEOUT, "{job:#}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
+
+/// An agent that takes its tasks with it, also if a test fails.
+struct TidyAgent(Option<Meseta>);
+
+impl TidyAgent {
+    fn start(directory: &Path, masters: &str, ports: &str) -> Self {
+        let resources = format!("--resources=cpus:8;mem:8192;disk:1024;ports:[{ports}]");
+        Self(Some(start_agent_with(directory, masters, &[&resources], &[])))
+    }
+}
+
+impl Drop for TidyAgent {
+    fn drop(&mut self) {
+        if let Some(agent) = self.0.take() {
+            agent.signal(Signal::SIGUSR1);
+            agent.wait();
+        }
+    }
+}
+
+/// Ports for tasks that do not listen.
+const UNUSED_PORTS: &str = "31000-31100";
+
+#[test]
+fn array_ends_in_a_summary_and_its_history_survives_the_master() {
+    let directory = tempfile::tempdir().unwrap();
+    let (master, address) = start_master(directory.path());
+    let (_agent, user) = (TidyAgent::start(directory.path(), &address, UNUSED_PORTS), JobsUser::of(&address));
+    let script = directory.path().join("sim.sh");
+    std::fs::write(&script, "#!/bin/sh\necho \"$1 $MESETA_INDEX\"\n[ $MESETA_INDEX -lt 8 ] || exit 3\n")
+        .unwrap();
+    let relative =
+        format!("{}{}", "../".repeat(std::env::current_dir().unwrap().iter().count()), script.display());
+    assert_eq!(
+        user.run(&["submit", "--name=sim", "--array=0-9%4", "--", &relative, "it's"]),
+        (0, "sim".to_owned())
+    );
+    std::fs::remove_file(script).unwrap();
+    assert_eq!(user.expect(&["logs", "-f", "--all", "--stdout", "sim"], 0, "it's 9").lines().count(), 10);
+    assert_eq!(
+        user.expect(&["wait", "sim"], 3, "8 succeeded, 2 failed; failed indices: 8-9").lines().count(),
+        1
+    );
+    user.expect(&["submit", "--wait", "--time_limit=0.2", "--", "sleep", "60"], 124, "timed out");
+    user.expect(&["submit", "--resources=cpu:1", "--", "true"], 64, "unknown resource 'cpu'");
+    user.expect(&["plan", "--cpus=9", "--", "true"], 1, "can never fit here: cpus: 9 needed, 8 available");
+    user.expect(&["run", "--detach", "--name=hog", "--cpus=8", "sleep", "600"], 0, "hog");
+    user.expect(&["submit", "--name=next", "--", "true"], 0, "next");
+    user.until("next", |job| job["message"].as_str().unwrap().contains("which is busy"));
+
+    drop(master);
+    let (port, work_dir) = (
+        address.replace("127.0.0.1:", "--port="),
+        format!("--work_dir={}/master", directory.path().display()),
+    );
+    let mut master = Meseta::start(&["master", &port, &work_dir, "--ip=127.0.0.1"]);
+    master.wait_for("listening on ");
+    user.expect(&["kill", "hog"], 0, "job hog has ended");
+    user.expect(&["wait", "next"], 0, "succeeded");
+    user.expect(&["status", "sim"], 0, "failed indices: 8-9");
+    user.expect(&["logs", "sim"], 0, "it's 5");
+}
+
+#[test]
+fn gang_gets_ranks_and_volume_keeps_its_data() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _agents =
+        ["a", "b"].map(|name| TidyAgent::start(&directory.path().join(name), &address, UNUSED_PORTS));
+    let user = JobsUser::of(&address);
+    user.expect(
+        &["submit", "--name=gang", "--nodes=2", "--wait", "--command=echo $RANK/$WORLD_SIZE $MASTER_ADDR"],
+        0,
+        "2 succeeded",
+    );
+    user.expect(&["logs", "gang"], 0, "1/2 127.0.0.1");
+    let file = directory.path().join("db.toml");
+    let lines = "name='db'\ntype='service'\ncommand='echo >>data/starts; echo start $(wc -l <data/starts); exec sleep 600'";
+    std::fs::write(&file, format!("{lines}\nvolumes=[{{path='data',size=10}}]")).unwrap();
+    user.expect(&["submit", "--wait", file.to_str().unwrap()], 0, "1/1 ready");
+    user.expect(&["restart", "db", "--wait"], 0, "1/1 ready");
+    user.start(&["logs", "-f", "db"]).wait_for("start 2");
+    user.expect(&["job", "rm", "db"], 1, "add --volumes");
+    let has_reservation = || crate::support::get(&address, "/slaves").contains("meseta.volume");
+    assert!(has_reservation());
+    user.expect(&["job", "rm", "db", "--volumes", "--wait"], 0, "");
+    crate::support::wait_until("the volume must be destroyed", || !has_reservation());
+    wait_until_gone(&format!("MESOS_SANDBOX={}", directory.path().display()));
+}
+
+#[test]
+fn scheduler_runs_apart_and_its_tasks_survive_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master_with(directory.path(), &["--no-jobs"]);
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    JobsUser::of(&address).expect(&["status"], 66, "--no-jobs");
+    for instances in 1..=2 {
+        let mut user = JobsUser::of(&address);
+        let mut scheduler = user.start(&["jobs", "--port=0"]);
+        user.0.push(format!("--scheduler={}", scheduler.wait_for("listening on jobs@")));
+        user.expect(
+            &["submit", "--name=nap", &format!("--instances={instances}"), "--wait", "--", "sleep", "600"],
+            0,
+            "running",
+        );
+        assert_eq!(user.until("nap", |_| true)["tasks"].as_array().unwrap().len(), instances);
+    }
+}
