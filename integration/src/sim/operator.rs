@@ -193,7 +193,7 @@ impl Operator {
                     self.schedule_next_change(now);
                 }
             }
-            ReplicaResponse::Status(_) | ReplicaResponse::Registry(_) => {
+            ReplicaResponse::Status(_) | ReplicaResponse::Registry(_) | ReplicaResponse::Written(_) => {
                 panic!("the operator did not ask for this")
             }
         }

@@ -12,7 +12,8 @@ import time
 collections.Iterable = collections.abc.Iterable
 
 import chronos
-from marathon import MarathonApp, MarathonClient, MarathonGroup, NotFoundError
+from marathon import MarathonApp, MarathonClient, NotFoundError
+from marathon.models import MarathonGroup
 
 signal.alarm(120)
 client = MarathonClient("http://" + sys.argv[1], timeout=30)
@@ -46,7 +47,7 @@ def task_ids():
 
 threading.Thread(target=listen, daemon=True).start()
 assert events.get() == "event_stream_attached"
-assert client.get_info().name == "marathon" and client.get_leader() and client.ping() == b"pong"
+assert client.get_info().name == "marathon" and client.get_leader() and b"pong" in client.ping()
 
 check = {"protocol": "COMMAND", "command": {"value": "true"}, "delaySeconds": 0, "intervalSeconds": 1}
 created = client.create_app("/shop/web", app(instances=2, health_checks=[check], labels={"a": "b"}, constraints=[["hostname", "LIKE", ".*"]]))
@@ -78,7 +79,7 @@ client.create_app("/broken", app(cmd="exit 7"))
 until(lambda: client.get_app("/broken").last_task_failure)
 client.delete_app("/broken", force=True)
 
-client.create_group(MarathonGroup(id="/tier", apps=[app(id="db"), app(id="api", dependencies=["/tier/db"])]))
+client.create_group(MarathonGroup(id="/tier", apps=[app(id="db"), app(id="api", dependencies=["../db"])]))
 settle()
 client.scale_group("/tier", 2)
 settle()

@@ -145,12 +145,14 @@ impl<'a> Placer<'a> {
             Some(_) => {}
             None => self.check_constraints(vacancy)?,
         }
+        // Agents on one host may offer the same ports.
+        let salt = self.salt.wrapping_add(u64::from(position) * (spec.ports.len() as u64 + 1));
         let mut free = vacancy.free.clone();
-        let plan = || volumes::plan(self.version, claim, self.salt ^ u64::from(position), &mut free);
+        let plan = || volumes::plan(self.version, claim, salt, &mut free);
         let volumes = spec.has_data().then(plan).transpose()?;
         let mut ordinary =
             free.filtered(|resource| resource.allocatable_to(&self.role) && volumes::is_ordinary(resource));
-        let ports = choose_ports(spec, ordinary.ranges("ports"), self.salt)?;
+        let ports = choose_ports(spec, ordinary.ranges("ports"), salt)?;
         let mut parts = self.sizes.clone();
         parts[0] += port_resources(&ports);
         for part in &mut parts {

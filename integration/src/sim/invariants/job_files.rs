@@ -100,9 +100,11 @@ impl Invariant for JobFiles {
         }
         if let Message::Executor(call) | Message::ExecutorHttpCall { call, .. } = message {
             let updates = match &call.call {
-                ExecutorCallKind::Update(status) => std::slice::from_ref(status),
-                ExecutorCallKind::Subscribe { unacknowledged_updates, .. } => unacknowledged_updates,
-                _ => &[],
+                ExecutorCallKind::Update(status) => vec![status],
+                ExecutorCallKind::Subscribe { updates, .. } => {
+                    updates.iter().map(|update| &update.status).collect()
+                }
+                _ => Vec::new(),
             };
             for variables in updates
                 .iter()

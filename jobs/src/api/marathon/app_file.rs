@@ -147,6 +147,8 @@ pub(super) fn with_strategies(file: Value, upgrade: &Value, unreachable: &Value)
         "deadline": DEADLINE_SECONDS + file["health"]["grace"].as_u64().unwrap_or(0),
         "auto_rollback": false,
     });
+    let is_balanced = fields(&file["labels"]).any(|(name, _)| name.starts_with("HAPROXY_"));
+    let file = merged(file, json!({ "shutdown_delay": (!is_balanced).then_some(0) }));
     let replace_after =
         if unreachable == "disabled" { &json!("3650d") } else { &unreachable["inactiveAfterSeconds"] };
     Ok(merged(

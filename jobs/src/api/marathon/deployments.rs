@@ -138,9 +138,14 @@ impl ApiCall<'_> {
             self.services("").into_iter().filter(|name| !change.delete.contains(name)).collect();
         names.extend(change.put.iter().map(|submission| submission.spec.name.clone()));
         for Submission { spec, origin, .. } in &mut change.put {
+            // Versions of Marathon differ in whether a relative ID starts at the app or at its group.
+            let locate = |id| match resolve(&spec.name, id)? {
+                target if names.iter().any(|name| is_within(name, &target)) => Ok(target),
+                _ => resolve(group_of(&spec.name), id),
+            };
             let own = items(&document(origin)["dependencies"])
                 .iter()
-                .map(|id| resolve(group_of(&spec.name), text(id)))
+                .map(|id| locate(text(id)))
                 .collect::<Result<Vec<_>, _>>()?;
             let ancestors = spec.name.match_indices('/').map(|(end, _)| &spec.name[..end]);
             let groups = ancestors.filter_map(|group| {

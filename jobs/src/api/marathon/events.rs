@@ -140,7 +140,9 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
         }
         JobEvent::Deployment(id, deployment, success) => {
             let step = json!({ "actions": deployments::actions(jobs, deployment, |name| is_visible(jobs.current(name))) });
-            let plan = json!({ "id": id, "version": format_time(deployment.at), "steps": [step] });
+            // The Python client needs both trees. They are empty, as in the format `light`.
+            let root = json!({ "id": "/" });
+            let plan = json!({ "id": id, "original": root, "target": root, "version": format_time(deployment.at), "steps": [step] });
             let (progress, end) =
                 (json!({ "plan": plan, "currentStep": step }), json!({ "id": id, "plan": plan }));
             match success {
