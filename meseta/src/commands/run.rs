@@ -120,6 +120,9 @@ const USE_TOKEN: &str =
 /// Capabilities of the framework of a job.
 pub(super) const CAPABILITIES: [Capability; 2] = [Capability::PartitionAware, Capability::GpuResources];
 
+/// Label of the framework with the resources that it waits for, for `meseta why`.
+pub(super) const RESOURCES_LABEL: &str = "task_resources";
+
 /// Maximum for `--instances`. Larger jobs need a framework of their own. Not in Mesos.
 const MAX_INSTANCES: u64 = 100_000;
 
@@ -239,8 +242,14 @@ fn secret_volumes(flags: &Flags) -> Result<Option<ContainerInfo>, FlagError> {
     Ok((!volumes.is_empty()).then(|| ContainerInfo { r#type: kind, volumes, ..Default::default() }))
 }
 
+pub(super) fn framework_name(task: &str) -> String {
+    format!("meseta run {task}")
+}
+
 fn framework_info(flags: &Flags, spec: &JobSpec) -> Result<FrameworkInfo, CommandError> {
-    let mut framework = FrameworkInfo::new(format!("meseta run {}", spec.name));
+    let mut framework = FrameworkInfo::new(framework_name(&spec.name));
+    framework.labels =
+        vec![protocol::Label { key: RESOURCES_LABEL.into(), value: Some(spec.resources.to_string()) }];
     framework.user = match flags.text("user") {
         Some(user) => user.to_owned(),
         None => own_user()?,

@@ -98,7 +98,7 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// Finds an agent by its ID, the start or end of its ID (`S3`), its host name, or `host:port`.
+    /// Finds an agent by its ID, the start or end of its ID (`S3` or `3`), its host name, or `host:port`.
     ///
     /// # Errors
     /// No agent matches, or several do.
@@ -106,11 +106,13 @@ impl Inventory {
         if let Some((id, _)) = self.agents.get_key_value(name) {
             return Ok(id);
         }
-        let suffix = format!("-{name}");
+        // A short number means the end of an ID, even if the random start of another one matches.
+        let is_number = name.parse::<u16>().is_ok();
+        let suffix = if is_number { format!("-S{name}") } else { format!("-{name}") };
         let matches = |(id, agent): &(&String, &Agent)| {
             let host = agent.host.as_ref();
             let host = host.is_some_and(|(host, port)| host == name || format!("{host}:{port}") == name);
-            host || id.starts_with(name) || id.ends_with(&suffix)
+            host || (!is_number && !name.is_empty() && id.starts_with(name)) || id.ends_with(&suffix)
         };
         let found: Vec<_> = self.agents.iter().filter(matches).collect();
         match found.as_slice() {
@@ -278,7 +280,8 @@ pub mod tests {
             ("h2", Err("'h2' matches 2 agents (3f-S1 on h2, 3f-S10 on h2)")),
             ("3f", Err("'3f' matches 4 agents")),
             ("S3", Err("unknown agent 'S3'")),
-            ("1", Err("unknown agent '1'")),
+            ("1", Ok("3f-S1")),
+            ("3", Err("unknown agent '3'")),
         ] {
             match (inventory.find(name), id) {
                 (Ok(found), Ok(id)) => assert_eq!(found, id, "{name}"),

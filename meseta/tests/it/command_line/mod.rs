@@ -2,6 +2,7 @@
 
 mod contexts;
 mod objects;
+mod packaging;
 mod run;
 mod tasks;
 mod terminal;
@@ -40,7 +41,10 @@ impl Workplace {
 
     fn restart_agent(&mut self, flags: &[&str]) {
         self.agent = None;
-        let flags = [&["--resources=cpus:4;mem:1024;disk:1024", "--hostname=node1"], flags].concat();
+        // With headroom, an agent on a disk that is nearly full removes sandboxes at once.
+        let flags =
+            [&["--resources=cpus:4;mem:1024;disk:1024", "--hostname=node1", "--gc_disk_headroom=0"], flags]
+                .concat();
         self.agent = Some(start_agent_with(self.directory.path(), &self.address, &flags, &[]));
     }
 

@@ -38,9 +38,11 @@ fn signals_are_forwarded() {
 fn quota_is_named_as_the_reason_of_a_wait() {
     let place = Workplace::start();
     place.succeed("quota set batch --limit=cpus:1");
-    let mut limited = place.spawn("run --role=batch --cpus=2 true", &[]);
+    let mut limited = place.spawn("run --name=big --role=batch --cpus=2 true", &[]);
     place.spawn("run --gpus=1 true", &[]).wait_for("no agent has any gpus");
     limited.wait_for("The role 'batch' would exceed the limit of its quota");
+    assert!(place.succeed("why big").contains("limit of its quota"));
     place.succeed("quota rm batch");
     assert!(limited.wait().0.success());
+    assert!(place.succeed("why big").contains("TASK_FINISHED"));
 }

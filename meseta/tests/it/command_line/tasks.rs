@@ -1,11 +1,13 @@
 //! `ps`, `logs`, `kill`, `cp` and `top`.
 
-use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::{fs, io, thread};
 
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::Workplace;
-use crate::support::{get_with, wait_until};
+use crate::support::{get_with, start_master_with, wait_until};
 
 #[test]
 fn failed_task_is_found_and_read_after_a_crash_of_its_agent() {
@@ -90,4 +92,67 @@ fn files_and_kills_need_the_permission_of_master_and_agent() {
     }
     let anonymous = get_with(&place.address, "/sandbox/read", "Via: proxy\r\n");
     assert!(anonymous.contains("needs a login"), "{anonymous}");
+}
+
+/// Forwards the connections of nodes and of executors to a port, and drops those of HTTP clients.
+fn firewall(listener: &TcpListener, port: u16) {
+    for client in listener.incoming().flatten() {
+        let mut start = [0; 4];
+        if client.peek(&mut start).is_ok()
+            && ![b"GET ", b"POST"].contains(&&start)
+            && let Ok(agent) = TcpStream::connect(("127.0.18.1", port))
+        {
+            for (from, to) in [(&client, &agent), (&agent, &client)] {
+                let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                thread::spawn(move || io::copy(&mut from, &mut to));
+            }
+        }
+    }
+}
+
+#[test]
+fn output_of_a_hidden_agent_is_followed_through_rotations() {
+    let listener = TcpListener::bind("127.0.18.2:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    thread::spawn(move || firewall(&listener, port));
+    let flags = [
+        "--insecure",
+        &format!("--port={port}"),
+        "--ip=127.0.18.1",
+        "--advertise_ip=127.0.18.2",
+        "--max_stdout_size=256KB",
+    ];
+    let place = Workplace::start_with(&["--insecure"], &flags);
+    let gate = place.path("gate");
+    let script = format!(
+        "seq 40000; until [ -e {gate} ]; do sleep 0.1; done; seq 40001 60000; until [ -e stdout.1 ]; do sleep 0.1; done; echo 60001"
+    );
+    let mut job = place.task("hidden", &script);
+    let mut logs = place.spawn("logs -f hidden", &[]);
+    logs.wait_for("40000");
+    job.wait_for("40000");
+    assert!(place.succeed("cp hidden:stdout -").ends_with("\n40000"));
+    fs::write(gate, "").unwrap();
+    for (status, lines, errors) in [logs.wait(), job.wait()] {
+        assert!(
+            status.success() && lines.into_iter().eq((1..=60001).map(|line| line.to_string())),
+            "{errors:?}"
+        );
+    }
+}
+
+#[test]
+fn logs_continue_after_a_crash_of_the_master() {
+    let mut place = Workplace::start_with(&["--ip=127.0.18.3"], &[]);
+    let _job = place.task("steady", "trap 'echo after; exit' TERM; echo before; sleep 1000 & wait");
+    let mut logs = place.spawn("logs -f steady", &[]);
+    logs.wait_for("before");
+    place.master.signal(Signal::SIGKILL);
+    logs.wait_for("lost connection to the master");
+    let port = format!("--port={}", place.address.rsplit(':').next().unwrap());
+    place.master = start_master_with(place.directory.path(), &["--ip=127.0.18.3", &port]).0;
+    wait_until("the agent is back", || place.succeed("ps -o name") == "steady");
+    place.succeed("kill steady --grace-period=1m");
+    let (status, lines, errors) = logs.wait();
+    assert_eq!((status.code(), lines.join(" ")), (Some(0), "before after".into()), "{errors:?}");
 }

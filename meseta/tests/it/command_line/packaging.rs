@@ -1,0 +1,38 @@
+//! The scripts in `packaging/`.
+
+use std::io::Write as _;
+use std::process::Command;
+
+use super::{PROGRAM, is_installed};
+
+fn build_and_test(kind: &str, tools: &[&str]) {
+    if !nix::unistd::geteuid().is_root() {
+        return writeln!(std::io::stderr(), "SKIPPED: the tests of packages need root").unwrap();
+    }
+    if !tools.iter().all(|tool| is_installed(tool)) {
+        return;
+    }
+    let run = |script: String, arguments: &[&str]| {
+        let output = Command::new(format!("{}/../packaging/{script}", env!("CARGO_MANIFEST_DIR")))
+            .args(arguments)
+            .output()
+            .unwrap();
+        let [stdout, stderr] =
+            [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
+        assert!(output.status.success(), "{script}: {stdout}{stderr}");
+        stdout
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let built = run(format!("build-{kind}.sh"), &[directory.path().to_str().unwrap(), PROGRAM]);
+    run(format!("tests/{kind}.sh"), &[built.trim()]);
+}
+
+#[test]
+fn task_survives_an_upgrade_of_the_debian_package_under_systemd() {
+    build_and_test("deb", &["dpkg-shlibdeps", "linux.uml", "systemctl"]);
+}
+
+#[test]
+fn container_image_runs_a_task() {
+    build_and_test("image", &["busybox", "skopeo", "umoci"]);
+}

@@ -1,0 +1,18 @@
+# Sourced by the build scripts, whose arguments are [OUTPUT_DIRECTORY [PROGRAM]]. Puts the program into a new file tree, $root.
+set -euo pipefail
+umask 022
+packaging=$(dirname "$(realpath "$0")")
+target=${CARGO_TARGET_DIR:-$packaging/../target}
+output=$(realpath -m "${1:-$target/packages}")
+if [ $# -lt 2 ]; then
+    cargo build --release --locked --manifest-path "$packaging/../Cargo.toml"
+fi
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+root=$work/root
+program=$root/usr/bin/meseta
+mkdir -p "$output"
+install -D --strip "${2:-$target/release/meseta}" "$program"
+install -D -m 644 -t "$root/etc/meseta" "$packaging"/config/*.toml
+install -D -m 644 "$packaging/../LICENSE" "$root/usr/share/doc/meseta/copyright"
+version=$("$program" version | cut -d ' ' -f 2)
