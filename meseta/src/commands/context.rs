@@ -123,9 +123,9 @@ fn cluster(flags: &Flags, hosts: &str) -> Result<SavedCluster, CommandError> {
             };
             ExitError::new(status, format!("the context is not stored ({advice}): {error}"))
         })?;
-        // Behind a tunnel, the members' own addresses may be of no use.
+        // Behind a tunnel, the members' own addresses may be of no use, and a loopback address may be another cluster.
         for master in status.0.into_values() {
-            if !masters.contains(&master.answered_at) {
+            if !masters.contains(&master.answered_at) && !master.answered_at.starts_with("127.") {
                 masters.push(master.answered_at);
             }
         }

@@ -106,14 +106,38 @@ fn render(flags: &Flags, lists: &[Listing], max_rows: usize) -> Result<String, C
     Ok(texts.join("\n"))
 }
 
+/// Values by the IDs of agent, framework and executor.
+type ByExecutor<T> = BTreeMap<[String; 3], T>;
+
 struct UsageMeter {
     client: MasterClient,
     agent: Option<String>,
-    /// Time of the last measurement and the CPU time until then, in seconds, by the IDs of agent, framework and executor.
-    cpu_times: BTreeMap<[String; 3], (f64, f64)>,
+    /// Time of the last measurement and the CPU time until then, in seconds.
+    cpu_times: ByExecutor<(f64, f64)>,
 }
 
 impl UsageMeter {
+    /// Stores the CPU times in the usage of an agent. Returns the CPUs and the bytes that its executors use.
+    fn record(
+        &mut self,
+        agent_id: &Value,
+        usage: Option<&Value>,
+        before: &ByExecutor<(f64, f64)>,
+    ) -> ByExecutor<(f64, u64)> {
+        let mut executors = BTreeMap::new();
+        for entry in usage.into_iter().flat_map(items) {
+            let key = [agent_id, &entry["framework_id"], &entry["executor_id"]].map(cell);
+            let number = |name: &str| entry["statistics"][name].as_f64().unwrap_or_default();
+            let (time, spent) =
+                (number("timestamp"), number("cpus_user_time_secs") + number("cpus_system_time_secs"));
+            let earlier = before.get(&key).filter(|(then, _)| *then < time);
+            let cpus = earlier.map_or(0.0, |(then, earlier)| (spent - earlier).max(0.0) / (time - then));
+            self.cpu_times.insert(key.clone(), (time, spent));
+            executors.insert(key, (cpus, number("mem_rss_bytes") as u64));
+        }
+        executors
+    }
+
     /// Returns the agents and their tasks, the busiest first.
     async fn measure(&mut self) -> Result<[Listing; 2], CommandError> {
         let mut all = agents::listing(&mut self.client).await?;
@@ -152,17 +176,7 @@ impl UsageMeter {
         for (agent, usage, tasks) in requests.join_all().await {
             let usage =
                 usage.map_err(|error| lists[0].notes = vec![output::single_line(&error.to_string())]).ok();
-            let mut executors = BTreeMap::new();
-            for entry in usage.iter().flat_map(items) {
-                let key = [&agent["id"], &entry["framework_id"], &entry["executor_id"]].map(cell);
-                let number = |name: &str| entry["statistics"][name].as_f64().unwrap_or_default();
-                let (time, spent) =
-                    (number("timestamp"), number("cpus_user_time_secs") + number("cpus_system_time_secs"));
-                let earlier = before.get(&key).filter(|(then, _)| *then < time);
-                let cpus = earlier.map_or(0.0, |(then, earlier)| (spent - earlier).max(0.0) / (time - then));
-                self.cpu_times.insert(key.clone(), (time, spent));
-                executors.insert(key, (cpus, number("mem_rss_bytes") as u64));
-            }
+            let executors = self.record(&agent["id"], usage.as_ref(), &before);
             for task in tasks? {
                 let (json, state, agent) = (json!(task), task.short_state(), short_agent_id(&task.agent_id));
                 let used = executors.get(&[task.agent_id, task.framework_id, task.executor_id]).copied();

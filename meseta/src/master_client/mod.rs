@@ -11,7 +11,6 @@ mod sandbox;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use libactor::Clock;
@@ -107,7 +106,7 @@ impl MasterClient {
     /// No master leads for too long.
     pub async fn ask_leader(&mut self, request: &Request) -> Result<Response, CommandError> {
         let (start, fails_fast) = (self.clock.now(), std::mem::take(&mut self.fails_fast));
-        let mut reports_delay = fails_fast && std::io::stderr().is_terminal();
+        let mut reports_delay = fails_fast;
         loop {
             let problem = match self.find_leader().await {
                 Ok(leader) => match send(&leader, request, REQUEST_TIMEOUT).await {
@@ -128,7 +127,7 @@ impl MasterClient {
             if waited >= self.leader_timeout {
                 return Err(NotServed::Unavailable(problem).into_error());
             }
-            if waited >= RETRY_INTERVAL && std::mem::take(&mut reports_delay) {
+            if waited >= 3 * RETRY_INTERVAL && std::mem::take(&mut reports_delay) {
                 print_error("", &format!("{problem}; still trying, 'meseta master list' shows the masters"));
             }
             self.pause().await;
@@ -215,7 +214,10 @@ impl MasterClient {
 /// # Errors
 /// The server does not answer, or is not a master of Meseta.
 pub async fn status_of(address: &str) -> Result<MasterStatus, HttpError> {
-    let response = send(address, &Request::Get("/masters/status"), STATUS_TIMEOUT).await?;
+    // The timeout of the request does not cover the verification of the authority.
+    let request = Request::Get("/masters/status");
+    let response = tokio::time::timeout(STATUS_TIMEOUT, send(address, &request, STATUS_TIMEOUT)).await;
+    let response = response.unwrap_or(Err(HttpError::Timeout(STATUS_TIMEOUT)))?;
     let status = serde_json::from_str::<MasterStatus>(&response.body);
     match (response.status, status) {
         (200, Ok(status)) => Ok(MasterStatus { answered_at: address.to_owned(), ..status }),

@@ -147,18 +147,23 @@ impl Copier {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
-            let (mut any, mut is_closed) = (false, false);
+            let (mut any, mut closed) = (false, None);
             self.tasks.retain(|_, task| {
                 let state = task.copy(&mut self.client, self.options);
                 any |= state == Copied::Some;
-                is_closed |= task.files.iter().any(|file| file.closed);
+                closed = closed.or(task.files.iter().find_map(|file| file.closed));
                 if let Copied::Failed(failure) = state {
                     status = failure;
                 }
                 matches!(state, Copied::Nothing | Copied::Some)
             });
-            if is_closed && self.options.is_essential {
-                break;
+            match closed.filter(|_| self.options.is_essential) {
+                None => {}
+                Some(io::ErrorKind::BrokenPipe) => break,
+                Some(reason) => {
+                    print_note(&format!("cannot write the output: {reason}"));
+                    return exit::FAILED;
+                }
             }
             pause = if any { Duration::ZERO } else { (pause * 2).clamp(PAUSES.0, PAUSES.1) };
         }
@@ -219,7 +224,7 @@ impl FollowedTask {
             last_lines,
             prefix: prefix.clone(),
             line: Vec::new(),
-            closed: false,
+            closed: None,
         };
         Self {
             files: options.streams.iter().map(file).collect(),
@@ -238,7 +243,7 @@ impl FollowedTask {
             return Copied::Nothing;
         }
         let (mut any, mut has_more) = (false, false);
-        for file in self.files.iter_mut().filter(|file| !file.closed) {
+        for file in self.files.iter_mut().filter(|file| file.closed.is_none()) {
             match file.copy(client, &self.output, options.whole_lines) {
                 Ok(some) => (any, has_more) = (any || some, has_more || (some && !file.tail.is_at_end)),
                 // The task has not started.
@@ -288,8 +293,8 @@ struct FollowedFile {
     prefix: Option<String>,
     /// Start of a line whose end was not read yet.
     line: Vec<u8>,
-    /// Whether nobody reads the stream any more. The task continues.
-    closed: bool,
+    /// Reason why the stream cannot be written any more. The task continues.
+    closed: Option<io::ErrorKind>,
 }
 
 impl FollowedFile {
@@ -349,6 +354,6 @@ impl FollowedFile {
             "stdout" => write(&mut io::stdout().lock()),
             _ => write(&mut io::stderr().lock()),
         };
-        self.closed |= written.is_err();
+        self.closed = self.closed.or(written.err().map(|error| error.kind()));
     }
 }

@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use nix::sys::signal::Signal;
+
 use super::Workplace;
 
 #[test]
@@ -22,4 +24,15 @@ fn contexts_keep_addresses_and_logins() {
     place.spawn("run --master=127.0.0.1:1 true", &[]).wait_for("Connection refused");
     place.fail("ps --context=down", 66, "unknown context 'down'");
     assert_eq!(place.succeed("context rm alice"), "removed alice; commands use the master of this host");
+}
+
+#[test]
+fn frozen_master_is_reported_and_awaited() {
+    let place = Workplace::start();
+    place.log_in("alice", "viewer");
+    place.master.signal(Signal::SIGSTOP);
+    let mut list = place.spawn("ps --context=alice", &[]);
+    list.wait_for("no response within 1.8 s");
+    place.master.signal(Signal::SIGCONT);
+    assert!(list.wait().0.success());
 }

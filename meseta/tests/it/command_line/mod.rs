@@ -104,7 +104,7 @@ impl Drop for Workplace {
 fn is_installed(program: &str) -> bool {
     let exists = Command::new("sh").args(["-c", "command -v $0", program]).output().unwrap().status.success();
     if !exists {
-        writeln!(std::io::stderr(), "SKIPPED: {program} is not installed").unwrap();
+        writeln!(std::io::stderr().lock(), "SKIPPED: {program} is not installed").unwrap();
     }
     exists
 }

@@ -7,7 +7,7 @@ use super::{PROGRAM, is_installed};
 
 fn build_and_test(kind: &str, tools: &[&str]) {
     if !nix::unistd::geteuid().is_root() {
-        return writeln!(std::io::stderr(), "SKIPPED: the tests of packages need root").unwrap();
+        return writeln!(std::io::stderr().lock(), "SKIPPED: the tests of packages need root").unwrap();
     }
     if !tools.iter().all(|tool| is_installed(tool)) {
         return;
