@@ -53,7 +53,7 @@ struct Durations {
 }
 
 /// Events that the actors report to the benchmark.
-enum Progress {
+enum ThroughputEvent {
     Registered,
     Running(Duration),
     Acknowledged,
@@ -104,14 +104,14 @@ async fn measure(agents: usize) -> Result<Durations, Box<dyn Error>> {
     let (mut running, mut acknowledged) = (Duration::ZERO, 0);
     while acknowledged < tasks {
         match tokio::time::timeout(STALL_TIMEOUT, events.recv()).await? {
-            Some(Progress::Running(duration)) => {
+            Some(ThroughputEvent::Running(duration)) => {
                 task_starts.push(duration);
                 if task_starts.len() == tasks {
                     running = clock.now().since(start);
                 }
             }
-            Some(Progress::Acknowledged) => acknowledged += 1,
-            Some(Progress::Registered) => {}
+            Some(ThroughputEvent::Acknowledged) => acknowledged += 1,
+            Some(ThroughputEvent::Registered) => {}
             None => return Err("the actors have stopped".into()),
         }
     }
@@ -126,7 +126,7 @@ struct SimulatedAgent {
     index: usize,
     agent_id: Option<AgentId>,
     updates: u64,
-    progress: mpsc::Sender<Progress>,
+    progress: mpsc::Sender<ThroughputEvent>,
 }
 
 impl SimulatedAgent {
@@ -136,7 +136,7 @@ impl SimulatedAgent {
         }
     }
 
-    fn report(&self, event: Progress) {
+    fn report(&self, event: ThroughputEvent) {
         if self.progress.try_send(event).is_err() {
             tracing::error!("an event of the benchmark is lost");
         }
@@ -164,7 +164,7 @@ impl Receive<AgentEvent> for SimulatedAgent {
         match event {
             AgentEvent::Registered { agent_id, .. } => {
                 self.agent_id = Some(agent_id);
-                self.report(Progress::Registered);
+                self.report(ThroughputEvent::Registered);
             }
             AgentEvent::RunTask { framework, task, .. } => {
                 let Some(framework_id) = framework.id else { return };
@@ -176,7 +176,7 @@ impl Receive<AgentEvent> for SimulatedAgent {
                 let update = StatusUpdate { framework_id, status, latest_state: TaskState::Running };
                 self.send(AgentCall::Update(update));
             }
-            AgentEvent::Acknowledge { .. } => self.report(Progress::Acknowledged),
+            AgentEvent::Acknowledge { .. } => self.report(ThroughputEvent::Acknowledged),
             AgentEvent::Ping { .. } => self.send(AgentCall::Pong),
             _ => {}
         }
@@ -189,7 +189,7 @@ struct SimulatedScheduler {
     framework_id: Option<FrameworkId>,
     accepted: BTreeMap<TaskId, Time>,
     clock: Clock,
-    progress: mpsc::Sender<Progress>,
+    progress: mpsc::Sender<ThroughputEvent>,
 }
 
 impl SimulatedScheduler {
@@ -243,7 +243,7 @@ impl Receive<Event> for SimulatedScheduler {
                 };
                 if let Some(accepted) = self.accepted.remove(&status.task_id) {
                     let duration = self.clock.now().since(accepted);
-                    if self.progress.try_send(Progress::Running(duration)).is_err() {
+                    if self.progress.try_send(ThroughputEvent::Running(duration)).is_err() {
                         tracing::error!("an event of the benchmark is lost");
                     }
                 }
