@@ -89,7 +89,7 @@ pub fn resolve(mut words: Vec<String>) -> Result<(&'static Command, Vec<String>)
     let mut command = find(noun).or_else(|| find(noun.strip_suffix('s')?)).ok_or_else(|| unknown(&name))?;
     words.splice(..0, long.map(str::to_owned));
     if let Some(manager) = command.manager()
-        && !positionals(command, &words).is_empty()
+        && !is_for_daemon(command, manager, &words)
     {
         command = manager;
     }
@@ -105,7 +105,7 @@ pub fn resolve(mut words: Vec<String>) -> Result<(&'static Command, Vec<String>)
         words[position] = verb.to_owned();
     }
     let verb = words[position].as_str();
-    if (command.name == "task" || (command.name == "job" && matches!(verb, "submit" | "plan")))
+    if (command.name == "task" || (command.name == "job" && verb != "list"))
         && command.action(verb).is_some()
         && let Some(short) = find(if verb == "list" { "ps" } else { verb })
     {
@@ -113,6 +113,20 @@ pub fn resolve(mut words: Vec<String>) -> Result<(&'static Command, Vec<String>)
         command = short;
     }
     Ok((command, words))
+}
+
+/// Returns whether arguments are those of a daemon: they have no verb, and no flag that only its manager has.
+fn is_for_daemon(daemon: &Command, manager: &Command, words: &[String]) -> bool {
+    let has = |command, word: &str| match word.strip_prefix("--") {
+        Some(flag) => {
+            flag_named(command, flag.split('=').next().unwrap_or(flag).trim_start_matches("no-")).is_some()
+        }
+        None => word.strip_prefix('-').is_some_and(|letters| {
+            flags(command).any(|flag| flag.short.is_some_and(|short| letters.starts_with(short)))
+        }),
+    };
+    positionals(daemon, words).is_empty()
+        && !words.iter().any(|word| has(manager, word) && !has(daemon, word))
 }
 
 fn unknown(name: &str) -> String {
@@ -198,6 +212,9 @@ mod tests {
             ("--context prod agent ls", "agents --context prod list"),
             ("--master=a:1 master rm 2", "masters --master=a:1 remove 2"),
             ("secrets delete rm", "secret rm rm"),
+            ("jobs -w", "job -w"),
+            ("jobs --port=1", "jobs --port=1"),
+            ("jobs logs web", "logs web"),
             ("run ls", "run ls"),
         ] {
             let (command, arguments) = resolve(words(typed)).unwrap();

@@ -17,7 +17,7 @@ use crate::tasks::{self, FRAMEWORK_FLAG, TaskEntry};
 
 pub const COMMAND: Command = Command {
     name: "kill",
-    synopsis: "TASK... [flags]",
+    synopsis: "TASK|JOB... [flags]",
     actions: &[],
     summary: "kill tasks, which their frameworks may start again, or stop jobs",
     flags: &[KILL, CONNECTION_FLAGS],
@@ -52,15 +52,15 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
 
 /// All names are resolved before the first kill, and a rejected kill does not stop the others.
 async fn kill_all(flags: &Flags, client: &mut MasterClient) -> Result<ExitCode, CommandError> {
-    let (mut selected, mut jobs) = (Vec::new(), JobsClient::from(client.clone()));
+    let (mut selected, mut stopped, mut jobs) = (Vec::new(), Vec::new(), JobsClient::from(client.clone()));
     for name in &flags.arguments {
-        if !flags.is_set("framework") && jobs.find(name).await?.is_some() {
+        if !flags.is_set("framework") && means_job(&mut jobs, name).await? {
             if flags.is_set("grace_period") {
                 return Err(flags
                     .invalid("grace_period", "it applies to tasks; a job has 'kill_grace' in its file")
                     .into());
             }
-            job::stop(flags, &mut jobs, &[name]).await?;
+            stopped.push(name.as_str());
             continue;
         }
         let tasks = tasks::find(client, name, flags.text("framework"), false).await?;
@@ -76,6 +76,7 @@ async fn kill_all(flags: &Flags, client: &mut MasterClient) -> Result<ExitCode, 
             selected.extend(tasks);
         }
     }
+    job::stop(flags, &mut jobs, &stopped).await?;
     let (mut code, mut killed) = (ExitCode::SUCCESS, Vec::new());
     for task in selected {
         match kill(flags, client, &task).await {
@@ -95,6 +96,14 @@ async fn kill_all(flags: &Flags, client: &mut MasterClient) -> Result<ExitCode, 
         print(&printable(&format!("task {} {outcome}\n", task.id)));
     }
     Ok(code)
+}
+
+/// Returns whether a name is that of a job. A job that has ended does not hide an active task with this ID.
+async fn means_job(jobs: &mut JobsClient, name: &str) -> Result<bool, CommandError> {
+    let Some(job) = jobs.find(name).await? else { return Ok(false) };
+    let selector = tasks::TaskSelector { name: Some(name), ..Default::default() };
+    Ok(job.ended_at.is_none()
+        || tasks::search(&mut jobs.masters, selector).await?.iter().all(|task| task.id != name))
 }
 
 async fn kill(flags: &Flags, client: &mut MasterClient, task: &TaskEntry) -> Result<(), CommandError> {

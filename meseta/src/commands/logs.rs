@@ -16,7 +16,7 @@ use crate::tasks::{self, FRAMEWORK_FLAG, TaskEntry};
 
 pub const COMMAND: Command = Command {
     name: "logs",
-    synopsis: "TASK... [flags]",
+    synopsis: "TASK|JOB... [flags]",
     actions: &[],
     summary: "print or follow the output of tasks or jobs",
     flags: &[OUTPUT, CONNECTION_FLAGS],

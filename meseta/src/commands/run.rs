@@ -120,8 +120,8 @@ const USE_TOKEN: &str =
 /// Capabilities of the framework of a job.
 pub(super) const CAPABILITIES: [Capability; 2] = [Capability::PartitionAware, Capability::GpuResources];
 
-/// Label of the framework with the resources that it waits for, for `meseta why`.
-pub(super) const RESOURCES_LABEL: &str = "task_resources";
+/// Label of the framework with the resources that it waits for, for `meseta why` and the web interface.
+pub(super) const RESOURCES_LABEL: &str = "meseta.task_resources";
 
 /// Maximum for `--instances`. Larger jobs need a framework of their own. Not in Mesos.
 const MAX_INSTANCES: u64 = 100_000;
@@ -248,8 +248,6 @@ pub(super) fn framework_name(task: &str) -> String {
 
 fn framework_info(flags: &Flags, spec: &JobSpec) -> Result<FrameworkInfo, CommandError> {
     let mut framework = FrameworkInfo::new(framework_name(&spec.name));
-    framework.labels =
-        vec![protocol::Label { key: RESOURCES_LABEL.into(), value: Some(spec.resources.to_string()) }];
     framework.user = match flags.text("user") {
         Some(user) => user.to_owned(),
         None => own_user()?,
@@ -260,7 +258,7 @@ fn framework_info(flags: &Flags, spec: &JobSpec) -> Result<FrameworkInfo, Comman
     framework.capabilities = CAPABILITIES.into();
     framework.roles = [spec.role.clone()].into();
     let needs = Some(spec.resources.to_string());
-    framework.labels.push(protocol::Label { key: "meseta.task_resources".to_owned(), value: needs });
+    framework.labels.push(protocol::Label { key: RESOURCES_LABEL.to_owned(), value: needs });
     framework.hostname = agent::edge::probe::hostname().ok();
     Ok(framework)
 }

@@ -181,6 +181,14 @@ async fn run_apart(arguments: &[String]) -> Result<ExitCode, CommandError> {
     daemon::start_log(&flags, COMMAND.name, "INFO")?;
     let mut client = leader::client(&flags)?;
     if client.ask_leader(&Request::Get("/jobs/schema")).await?.status == 200 {
+        // Without a flag of the daemon, the word is the plural of `job`.
+        if flags
+            .all()
+            .all(|(name, _)| !flags.is_set(name) || ["master", "context", "timeout"].contains(&name))
+        {
+            super::print(&super::job::listing(&mut client.into()).await?.text());
+            return Ok(ExitCode::SUCCESS);
+        }
         return Err(usage(
             "the masters run the scheduler themselves. To list the jobs, use 'meseta status'; to run it here, give them --no-jobs",
         ));

@@ -19,9 +19,9 @@ use crate::{runtime, tasks};
 
 pub const COMMAND: Command = Command {
     name: "why",
-    synopsis: "JOB|FRAMEWORK|ROLE|TASK [flags]",
+    synopsis: "JOB|TASK|JOB|FRAMEWORK|ROLE [flags]",
     actions: &[],
-    summary: "explain why a task or a framework waits",
+    summary: "explain why a task, a job or a framework waits",
     flags: FLAGS,
     hidden: false,
     run,
@@ -88,8 +88,9 @@ async fn explain(client: &mut MasterClient, about: &str, mut question: Value) ->
         question["about"] = run.json["id"].clone();
         return post(client, "/explain", &question, FAILURE).await;
     }
-    let task = task
-        .ok_or_else(|| not_found(format!("no task, framework or subscribed role has the name '{about}'")))?;
+    let task = task.ok_or_else(|| {
+        not_found(format!("no task, job, framework or subscribed role has the name '{about}'"))
+    })?;
     let text = format!(
         "The task {} is {} on agent {}. {}",
         task.id,

@@ -143,8 +143,8 @@ fn state_color(state: &str) -> Option<&'static str> {
         "failed" | "error" | "lost" | "gone" | "unhealthy" | "unreachable" | "disconnected" | "down" => {
             color::Red.fg_str()
         }
-        "staging" | "starting" | "killing" | "pending" | "updating" | "draining" | "drained"
-        | "deactivated" => color::Yellow.fg_str(),
+        "staging" | "starting" | "killing" | "pending" | "updating" | "not ready" | "draining"
+        | "drained" | "deactivated" => color::Yellow.fg_str(),
         _ => return None,
     })
 }

@@ -23,6 +23,7 @@ const ALL_TASKS: TaskScope = TaskScope { name: None, agent: None, framework: Non
 const TABS: &[(&str, Topic)] = &[
     ("Tasks", Topic::Tasks(ALL_TASKS)),
     ("Agents", Topic::Agents),
+    ("Jobs", Topic::Jobs),
     ("Frameworks", Topic::Frameworks),
     ("Roles", Topic::Roles),
 ];
@@ -39,6 +40,7 @@ q                go back, or quit
 
 Tasks:   s opens a shell, x kills, a hides or shows those that have ended
 Logs:    e switches between stdout and stderr, End follows new lines
+Jobs:    r restarts, x stops
 Agents:  d drains, r reactivates";
 
 /// Lines of the screen that are no part of the content: tabs, title, heading and status.
@@ -135,6 +137,7 @@ impl Browser {
                 "Enter log  i details  s shell  x kill  a active/all  / filter  ? help  q quit"
             }
             Topic::Agents => "Enter tasks  i details  d drain  r reactivate  / filter  ? help  q quit",
+            Topic::Jobs => "Enter tasks  i details  r restart  x stop  / filter  ? help  q quit",
             Topic::Frameworks => "Enter tasks  i details  / filter  ? help  q quit",
             Topic::Roles => "i details  / filter  ? help  q quit",
             Topic::Log(..) => "e stdout/stderr  / filter  End follow  Esc back",
@@ -228,7 +231,7 @@ impl Browser {
         let (Some(row), Some(table)) = (self.pane.selected().cloned(), &self.pane.table) else {
             return Ok(());
         };
-        let (id, name) = (cell(&row.json["id"]), &row.cells[1]);
+        let (id, name) = (cell(row.json.get("id").unwrap_or(&row.json["name"])), &row.cells[1]);
         let framework = format!("--framework={}", cell(&row.json["framework_id"]));
         let confirm = |question, words: &[&str]| {
             KeyMode::Confirm(question, words.iter().map(ToString::to_string).collect())
@@ -255,6 +258,12 @@ impl Browser {
             ('r', Topic::Agents) => {
                 self.mode = confirm(format!("Reactivate {name}?"), &["agents", "reactivate", &id])
             }
+            ('\n', Topic::Jobs) => self.open(
+                Topic::Tasks(TaskScope { name: Some(id.clone()), ..ALL_TASKS }),
+                format!("Tasks of {id}"),
+            )?,
+            ('x', Topic::Jobs) => self.mode = confirm(format!("Stop job {id}?"), &["stop", "--", &id]),
+            ('r', Topic::Jobs) => self.mode = confirm(format!("Restart job {id}?"), &["restart", "--", &id]),
             ('\n', Topic::Frameworks) => self.open(
                 Topic::Tasks(TaskScope { framework: Some(id), ..ALL_TASKS }),
                 format!("Tasks of {name}"),

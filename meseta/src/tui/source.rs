@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use super::Poller;
-use crate::commands::{CommandError, agents, framework, role};
+use crate::commands::{CommandError, agents, framework, job, role};
 use crate::master_client::{MasterClient, SandboxClient, TaskSandbox};
 use crate::output::{Listing, REFRESH_INTERVAL, single_line};
 use crate::run::tail::Tail;
@@ -24,6 +24,7 @@ const LOG_INTERVAL: Duration = Duration::from_millis(300);
 pub(super) enum Topic {
     Tasks(TaskScope),
     Agents,
+    Jobs,
     Frameworks,
     Roles,
     /// An output file of a task.
@@ -54,6 +55,10 @@ impl Topic {
             Self::Text(lines) => Poller::once(|| Ok(Some(PaneContent::Lines(lines)))),
             Self::Log(sandbox, name) => watch_log(SandboxClient::new(client), sandbox, name),
             Self::Agents => watch_list(async move || agents::listing(&mut client).await),
+            Self::Jobs => {
+                let mut jobs = client.into();
+                watch_list(async move || job::listing(&mut jobs).await)
+            }
             Self::Frameworks => watch_list(async move || framework::listing(&mut client).await),
             Self::Roles => watch_list(async move || role::listing(&mut client).await),
             Self::Tasks(scope) => watch_list(async move || {

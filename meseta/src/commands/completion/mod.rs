@@ -37,6 +37,7 @@ const LISTS: &[(&str, &str)] = &[
     ("FRAMEWORK", "framework"),
     ("ROLE", "role"),
     ("JOB", "job"),
+    ("IMAGE", "image"),
     ("HOST", "maintenance"),
     ("SECRET", "secret"),
     ("TOKEN", "token"),
@@ -128,7 +129,9 @@ fn flag_spelling(flag: &Flag, word: &str) -> String {
 fn flag_values(flag: &Flag, line: &[String], start: &str) -> Vec<Completion> {
     match flag.kind {
         FlagKind::OneOf(choices) => choices.iter().map(|choice| (choice.to_string(), "")).collect(),
-        FlagKind::Text(placeholder) => values(placeholder, line, start),
+        FlagKind::Text(placeholder) => {
+            placeholder.split('|').flat_map(|name| values(name, line, start)).collect()
+        }
         _ => Vec::new(),
     }
 }

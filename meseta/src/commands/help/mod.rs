@@ -21,7 +21,7 @@ pub const COMMAND: Command = Command {
 
 /// Rules that hold for all commands.
 pub const GRAMMAR: &str = "Commands have the form NOUN VERB, such as 'meseta agent list' or 'meseta task logs'. Frequent verbs \
-                           need no noun: 'meseta drain AGENT'. A TASK is an ID, its start, a name, or a job.";
+                           need no noun: 'meseta drain AGENT', 'meseta scale JOB 3'. A TASK is an ID, its start, a name, or a job.";
 
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     print(&if arguments.is_empty() { overview() } else { page(topic(arguments)?) });
@@ -60,7 +60,7 @@ pub fn exit_statuses(command: &Command) -> &'static [(&'static str, &'static str
 pub fn manager_hint(command: &Command) -> Option<String> {
     let manager = command.manager()?;
     let (name, verbs) = (manager.name, manager.verbs().collect::<Vec<_>>().join(", "));
-    Some(format!("With a verb ({verbs}), it manages the {name} of a cluster: see 'meseta help {name}'."))
+    Some(format!("With a verb ({verbs}), it is a client of the cluster: see 'meseta help {name}'."))
 }
 
 /// Returns the help page of a command.
@@ -81,7 +81,7 @@ pub fn page(command: &Command) -> String {
         text.extend(exit_status::MEANINGS.iter().map(|(status, meaning)| format_entry(status, meaning)));
     }
     text.push_str(&usage(flags));
-    if command.manager().is_some() {
+    if grammar::flag_named(command, "config").is_some() {
         let sources = "Flags can also be set as environment variables (MESOS_WORK_DIR for --work_dir), and in a TOML file. The value \
                        file:///PATH is read from that file.";
         text.push_str(&format!("\n{}\n", wrap(sources, 0)));

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 
 pub use self::client::{JobsClient, SCHEDULER_FLAGS};
-pub use self::show::headline;
+pub use self::show::{headline, listing};
 use super::leader::load_flags;
 use super::{Command, CommandError, print};
 use crate::exit::usage;
@@ -27,6 +27,7 @@ pub const COMMAND: Command = Command {
         ("status [JOB]", "Describe a job with its tasks, and say why it waits"),
         ("submit FILE", "Create or update a job; see 'meseta help submit'"),
         ("plan FILE", "Show what a submission would change, and whether it fits"),
+        ("logs JOB...", "Print the output of its tasks, as 'meseta logs'"),
         ("wait JOB...", "Wait until a batch job has ended, or a service is ready; exit with its result"),
         ("scale JOB COUNT", "Set the instances of a service, or the simultaneous tasks of an array"),
         ("restart JOB...", "Replace the instances of a service, or run an ended job again"),

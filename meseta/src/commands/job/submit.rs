@@ -77,10 +77,11 @@ fn body(spec: &JobSpec) -> Value {
 /// Submits the task of `meseta run --detach` as a batch job.
 pub fn detach(flags: &Flags) -> Result<ExitCode, CommandError> {
     let spec = file::of_run(flags)?;
-    let masters = MasterClient::new(
+    let mut masters = MasterClient::new(
         master_addresses(flags, "master")?,
         flags.duration("master_timeout").unwrap_or_default(),
     );
+    masters.fails_fast = !flags.is_set("master_timeout");
     runtime::block_on(submit(flags, &mut masters.into(), &spec))
 }
 

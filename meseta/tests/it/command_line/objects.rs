@@ -11,6 +11,8 @@ fn nouns_have_the_same_verbs_and_formats() {
     let job = place.task("a --role=web", "sleep 1000");
     for noun in [
         "task",
+        "job",
+        "image",
         "agent",
         "master",
         "framework",

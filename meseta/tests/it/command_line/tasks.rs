@@ -156,3 +156,16 @@ fn logs_continue_after_a_crash_of_the_master() {
     let (status, lines, errors) = logs.wait();
     assert_eq!((status.code(), lines.join(" ")), (Some(0), "before after".into()), "{errors:?}");
 }
+
+#[test]
+fn detached_task_is_a_job_for_all_commands() {
+    let place = Workplace::start();
+    place.succeed("run --detach --name=away sleep 1000");
+    wait_until("the task runs", || place.succeed("ps away").contains("running"));
+    place.fail("kill away typo", 66, "unknown task 'typo'");
+    assert!(place.succeed("jobs").contains("running"));
+    assert!(place.succeed("__complete -- job stop a").starts_with("away"));
+    assert_eq!(place.succeed("kill away"), "job away has ended");
+    let _namesake = place.task("away", "sleep 1000");
+    assert_eq!(place.succeed("kill away"), "task away is killed");
+}
