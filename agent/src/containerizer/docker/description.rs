@@ -15,6 +15,7 @@ use super::parameters::{self, apply, push};
 use super::{AGENT_LABEL, CONTAINER_LABEL, DockerDaemon, container_name, native};
 use crate::account::Account;
 use crate::containerizer::context::During;
+use crate::containerizer::files;
 use crate::containerizer::isolation::LaunchPlan;
 use crate::containerizer::isolation::cgroups::CgroupSettings;
 use crate::containerizer::isolation::plan::SeccompProfile;
@@ -139,7 +140,12 @@ impl DockerContainer {
     ) -> Result<String, String> {
         self.add_mounts(plan)?;
         self.add_privileges(info, plan)?;
-        self.body["HostConfig"]["NetworkMode"] = native::network(info).name.into();
+        let network = native::network(info);
+        // Docker takes `container:NAME` for the network of another container.
+        if !files::is_plain_name(network.name()) {
+            return Err(format!("'{}' is not the name of a Docker network", network.name()));
+        }
+        self.body["HostConfig"]["NetworkMode"] = network.name().into();
         for parameter in info.docker.iter().flat_map(|docker| &docker.parameters) {
             if parameter.key == "label"
                 && [AGENT_LABEL, CONTAINER_LABEL].iter().any(|own| parameter.value.starts_with(own))
@@ -148,7 +154,7 @@ impl DockerContainer {
             }
             apply(&mut self.body, &parameter.key, &parameter.value)?;
         }
-        self.add_network(&native::network(info), dns);
+        self.add_network(&network, dns);
         serde_json::to_string(&self).during("cannot describe the Docker container")
     }
 

@@ -26,6 +26,9 @@
 //! command executor without another `exec`. In some containers the executor is a child of this process, which
 //! stays as the init process ([`init`]).
 //!
+//! In a container with an image, it enters that ([`root`]) before it takes on the user, and ends with a user namespace
+//! and a filter of system calls ([`confinement`], [`seccomp`]).
+//!
 //! The process does not request a signal for the exit of its parent (`PR_SET_PDEATHSIG`). The kernel sends
 //! that signal when the *thread* that forked the process exits, and threads of the agent come and go.
 //! Executors detect the exit of their agent by their connection to it.

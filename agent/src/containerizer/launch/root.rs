@@ -6,13 +6,14 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, lchown, symlink};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::Path;
 
+use nix::fcntl::AtFlags;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
-use nix::unistd::{pivot_root, setfsgid, setfsuid};
+use nix::unistd::{fchownat, pivot_root, setfsgid, setfsuid};
 
 use super::confinement::OpenConfinement;
 use super::mounts;
@@ -103,10 +104,13 @@ pub(super) fn enter(
     Ok(())
 }
 
+fn open_unfollowed(path: &Path) -> io::Result<File> {
+File::options().read(true).custom_flags(nix::libc::O_PATH | nix::libc::O_NOFOLLOW).open(path)
+}
+
 /// Gives the files of the task's user in the sandbox to the user of the container. The former may rename them meanwhile.
 fn hand_over(path: &Path, owners: &Owners<'_>, depth: u32) -> io::Result<()> {
-    let file =
-        File::options().read(true).custom_flags(nix::libc::O_PATH | nix::libc::O_NOFOLLOW).open(path)?;
+    let file = open_unfollowed(path)?;
     let (metadata, (uid, gid)) = (file.metadata()?, owners.container.ids());
     if metadata.uid() != owners.task.map_or(0, |task| task.ids().0.as_raw()) {
         return Ok(());
@@ -116,7 +120,7 @@ fn hand_over(path: &Path, owners: &Owners<'_>, depth: u32) -> io::Result<()> {
             hand_over(&entry?.path(), owners, depth - 1)?;
         }
     }
-    Ok(nix::unistd::fchownat(&file, "", Some(uid), Some(gid), nix::fcntl::AtFlags::AT_EMPTY_PATH)?)
+    Ok(fchownat(&file, "", Some(uid), Some(gid), AtFlags::AT_EMPTY_PATH)?)
 }
 
 /// Lets the user of the container access a volume as the user of the task would. Tasks of root see the IDs of a path of the
@@ -264,7 +268,11 @@ fn create(path: &Path, directory: bool, owners: &[(u32, u32)]) -> io::Result<()>
         };
         if !owners.iter().any(make_as) {
             make()?;
-            lchown(part, Some(owners[0].0), Some(owners[0].1))?;
+            // In a volume, a process of the host could have put another file in its place.
+            let made = open_unfollowed(part)?;
+            if made.metadata()?.dev() == fs::metadata("/")?.dev() {
+                fchownat(&made, "", Some(owners[0].0.into()), Some(owners[0].1.into()), AtFlags::AT_EMPTY_PATH)?;
+            }
         }
     }
     Ok(())

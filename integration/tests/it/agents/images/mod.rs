@@ -219,7 +219,7 @@ impl ImageCluster {
 
     #[track_caller]
     fn meseta(&self, command: &str, arguments: &str) -> String {
-        shell(&format!("$MESETA {command} --master={} {arguments}", self.cluster.address))
+        shell(&format!("timeout 300 $MESETA {command} --master={} {arguments}", self.cluster.address))
     }
 
     /// Returns the entries of a directory of the agent, except the layers that it always has.

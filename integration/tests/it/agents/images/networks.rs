@@ -161,3 +161,18 @@ fn crashes_during_launches_leak_no_address_rule_mount_or_layer() {
     );
     assert_eq!(shell("find /run/addresses -name '10.*'"), "");
 }
+
+#[test]
+fn custom_executors_subscribe_from_an_image_on_the_bridge() {
+    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    shell("ip address add 192.0.2.1/32 dev lo");
+    test.start_agent(&["--ip=192.0.2.1"]);
+    let script = r#"ids='"framework_id":{"value":"'$MESOS_FRAMEWORK_ID'"},"executor_id":{"value":"custom"}'
+        wget -qO- --header "Authorization: Bearer $MESOS_EXECUTOR_AUTHENTICATION_TOKEN" --header 'Content-Type: application/json' \
+            --post-data '{"type":"SUBSCRIBE","subscribe":{},'$ids'}' $MESOS_AGENT_ENDPOINT/api/v1/executor >events &
+        until grep -q SUBSCRIBED events; do kill -0 $!; sleep 0.1; done"#;
+    test.launch("custom", json!({"executor": in_network("bridge", script).with("executor_id.value", "custom")}));
+    let message = test.ended("custom", TaskState::Failed).message.unwrap();
+    assert!(message.contains("status 0"), "{message}: {}", test.output("custom", "stderr"));
+    test.wait_until_clean();
+}
