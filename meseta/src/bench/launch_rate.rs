@@ -221,8 +221,9 @@ fn agent(
         id: None,
     };
     let config = AgentConfig::new(node.pid("slave(1)"), info, protocol::wire::API_VERSION);
-    let containers =
+    let mut containers =
         ProcessConfig { isolation: isolation.isolators.to_owned(), ..ProcessConfig::new(directory)? };
+    containers.provisioner.images.disk_headroom = 0.0;
     let master = agent::shell::detect(node, vec![master.into()])?;
     start_agent(node, config, containers, NullStore::open(), master, Default::default())
 }

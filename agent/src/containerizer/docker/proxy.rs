@@ -183,7 +183,8 @@ impl DockerContainer {
 
     /// Records the first process of the container. Returns the details of the container, and the process unless it has exited.
     fn find_process(&self) -> io::Result<(Value, Option<(i32, u64)>)> {
-        let details = self.daemon.client.get(&self.path("json"))?;
+        // Podman fails to inspect a container that is exiting.
+        let details = self.retry(|client| client.get(&self.path("json")))?;
         let pid = details["State"]["Pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()).unwrap_or(0);
         // The ID may belong to another process by now, or to another PID namespace.
         let is_in_container = || {
@@ -216,16 +217,22 @@ impl DockerContainer {
         })
     }
 
-    /// Returns the state of a container that has exited. The daemon may be restarting.
+    /// Returns the state of a container that has exited.
     fn final_state(&self) -> io::Result<Value> {
+        self.retry(|client| client.post(&self.path("wait"), &Value::Null))?;
+        Ok(self.retry(|client| client.get(&self.path("json")))?["State"].clone())
+    }
+
+    /// Repeats a request until the timeout, because the daemon may be restarting.
+    fn retry(&self, request: impl Fn(&SocketClient) -> io::Result<Value>) -> io::Result<Value> {
         let (client, clock) = (&self.daemon.client, Clock::real());
         let deadline = clock.now() + client.timeout;
         loop {
-            match client.post(&self.path("wait"), &Value::Null).and_then(|_| client.get(&self.path("json"))) {
+            match request(client) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound && clock.now() < deadline => {
                     std::thread::park_timeout(RETRY_INTERVAL)
                 }
-                details => return Ok(details?["State"].clone()),
+                reply => return reply,
             }
         }
     }

@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::Path;
 
 use nix::fcntl::AtFlags;
@@ -47,6 +47,7 @@ const LINKS: [(&str, &str); 5] = [
 ];
 /// Fetched files in deeper directories keep their owner.
 const MAX_SANDBOX_DEPTH: u32 = 128;
+const CGROUPS: &str = "/sys/fs/cgroup";
 const NO_PROGRAMS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
 const ONLY_DATA: MsFlags = NO_PROGRAMS.union(MsFlags::MS_NODEV);
 
@@ -78,6 +79,7 @@ pub(super) fn enter(
                 .during(format_args!("cannot map the owners of '{}'", request.target.display()))?;
         }
     }
+    plan.cgroups.iter().try_for_each(make_readable).during("cannot show its cgroups to the container")?;
     root.overlay.mount().during("cannot mount the image")?;
     pivot(&root.overlay.directory).during("cannot change the root directory")?;
     let null = create_devices(&plan.devices).during("cannot create /dev")?;
@@ -105,7 +107,7 @@ pub(super) fn enter(
 }
 
 fn open_unfollowed(path: &Path) -> io::Result<File> {
-File::options().read(true).custom_flags(nix::libc::O_PATH | nix::libc::O_NOFOLLOW).open(path)
+    File::options().read(true).custom_flags(nix::libc::O_PATH | nix::libc::O_NOFOLLOW).open(path)
 }
 
 /// Gives the files of the task's user in the sandbox to the user of the container. The former may rename them meanwhile.
@@ -205,11 +207,18 @@ fn create_devices(further: &[DeviceFile]) -> io::Result<OwnedFd> {
 fn mount_sys(plan: &LaunchPlan) -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWCGROUP)?;
     mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
-    match plan.cgroups.is_empty() {
-        true => mount_new("cgroup2", "/sys/fs/cgroup", ONLY_DATA | MsFlags::MS_RDONLY, ""),
+    if !plan.cgroups.is_empty() {
         // The hierarchies of cgroup v1 are among the mounts of the plan.
-        false => mount_new("tmpfs", "/sys/fs/cgroup", ONLY_DATA, "mode=755,size=4k"),
+        return mount_new("tmpfs", CGROUPS, ONLY_DATA, "mode=755,size=4k");
     }
+    mount_new("cgroup2", CGROUPS, ONLY_DATA, "")?;
+    make_readable(CGROUPS)?;
+    mount_new("none", CGROUPS, ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY, "")
+}
+
+/// Undoes the agent's umask for a cgroup.
+fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
+    fs::set_permissions(&cgroup, fs::Permissions::from_mode(fs::metadata(&cgroup)?.mode() | 0o055))
 }
 
 fn mount_proc(null: &OwnedFd) -> io::Result<()> {
@@ -271,7 +280,13 @@ fn create(path: &Path, directory: bool, owners: &[(u32, u32)]) -> io::Result<()>
             // In a volume, a process of the host could have put another file in its place.
             let made = open_unfollowed(part)?;
             if made.metadata()?.dev() == fs::metadata("/")?.dev() {
-                fchownat(&made, "", Some(owners[0].0.into()), Some(owners[0].1.into()), AtFlags::AT_EMPTY_PATH)?;
+                fchownat(
+                    &made,
+                    "",
+                    Some(owners[0].0.into()),
+                    Some(owners[0].1.into()),
+                    AtFlags::AT_EMPTY_PATH,
+                )?;
             }
         }
     }

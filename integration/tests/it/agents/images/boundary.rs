@@ -35,6 +35,21 @@ fn root_in_an_image_has_no_access_to_the_host() {
 }
 
 #[test]
+fn images_can_read_their_cgroups_with_any_isolation() {
+    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let script = "cd /sys/fs/cgroup; cat memory.max || cat memory/memory.limit_in_bytes";
+    assert_eq!(test.run("limit", in_image("busybox", script)), (64 << 20).to_string());
+    for launcher in ["linux", "posix"] {
+        test.wait_until_clean();
+        test.cluster.kill_agent();
+        test.start_agent(&["--isolation=posix/cpu", &format!("--launcher={launcher}")]);
+        let script =
+            "grep -x 1 /sys/fs/cgroup/cgroup.procs; grep 'cgroup2 ro' /proc/mounts; touch /dev/shm/a";
+        test.run(launcher, in_image("busybox", script));
+    }
+}
+
+#[test]
 fn known_escapes_of_runtimes_fail() {
     let Some(test) = ImageCluster::start("", &[]) else { return };
     write("/run/host/victim", "intact");

@@ -104,7 +104,8 @@ fn docker_runs_tasks_with_their_limits_volumes_and_parameters() {
         ),
         "65534"
     );
-    let other = in_docker(&test, "true").with("container.network_infos", json!([{"name": "container:other"}]));
+    let other =
+        in_docker(&test, "true").with("container.network_infos", json!([{"name": "container:other"}]));
     test.fails("other", other.with("container.docker.network", "USER"), "not the name of a Docker network");
     shell("docker network create --subnet 10.3.0.0/24 own");
     let own = in_docker(&test, "hostname -i").with(
@@ -140,9 +141,17 @@ fn docker_tasks_survive_crashes_and_can_be_killed_while_the_daemon_hangs() {
     let address = addresses(&test.running("web", true)).remove(0);
     test.running("waiting", false);
     assert_eq!([download(&address), download("127.0.0.1:31000")], ["hello"; 2]);
-    let usage: Value = serde_json::from_str(&download(&format!("127.0.0.1:{}/containers?executor_id=web", test.cluster.agent_port()))).unwrap();
+    let usage: Value = serde_json::from_str(&download(&format!(
+        "127.0.0.1:{}/containers?executor_id=web",
+        test.cluster.agent_port()
+    )))
+    .unwrap();
     // Executor and proxy together have several threads in a process.
-    assert_eq!(usage[0]["statistics"]["threads"].as_u64().unwrap(), usage[0]["statistics"]["processes"], "{usage}");
+    assert_eq!(
+        usage[0]["statistics"]["threads"].as_u64().unwrap(),
+        usage[0]["statistics"]["processes"],
+        "{usage}"
+    );
     let owner = shell(r#"docker ps -l --format '{{.Label "meseta.agent"}}'"#);
     for (name, owner) in [("orphan", owner.as_str()), ("foreign", "other")] {
         shell(&format!(

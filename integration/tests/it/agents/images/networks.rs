@@ -171,7 +171,10 @@ fn custom_executors_subscribe_from_an_image_on_the_bridge() {
         wget -qO- --header "Authorization: Bearer $MESOS_EXECUTOR_AUTHENTICATION_TOKEN" --header 'Content-Type: application/json' \
             --post-data '{"type":"SUBSCRIBE","subscribe":{},'$ids'}' $MESOS_AGENT_ENDPOINT/api/v1/executor >events &
         until grep -q SUBSCRIBED events; do kill -0 $!; sleep 0.1; done"#;
-    test.launch("custom", json!({"executor": in_network("bridge", script).with("executor_id.value", "custom")}));
+    test.launch(
+        "custom",
+        json!({"executor": in_network("bridge", script).with("executor_id.value", "custom")}),
+    );
     let message = test.ended("custom", TaskState::Failed).message.unwrap();
     assert!(message.contains("status 0"), "{message}: {}", test.output("custom", "stderr"));
     test.wait_until_clean();

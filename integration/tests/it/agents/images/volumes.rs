@@ -58,9 +58,17 @@ fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
     let volume = scalar("disk", 10).with("role", "db").with("disk", disk);
     let agent_id = test.framework.history("probe0").statuses[0].agent_id.clone();
     let call = json!({"type": "CREATE_VOLUMES", "create_volumes": {"agent_id": {"value": agent_id}, "volumes": [volume]}});
-    shell(&format!("busybox wget -O- --header 'Content-Type: application/json' --post-data '{call}' {}/api/v1", test.cluster.address));
+    shell(&format!(
+        "busybox wget -O- --header 'Content-Type: application/json' --post-data '{call}' {}/api/v1",
+        test.cluster.address
+    ));
     let resources = json!([scalar("cpus", 1), scalar("mem", 32), volume]);
-    let run = |script| test.meseta("run", &format!("--image=busybox --role=db --resources='{resources}' --command='{script}'"));
+    let run = |script| {
+        test.meseta(
+            "run",
+            &format!("--image=busybox --role=db --resources='{resources}' --command='{script}'"),
+        )
+    };
     run("touch /data/a /data/b && chown 999 /data/b");
     assert_eq!(run("stat -c %u /data/*"), "0\n999");
 }
