@@ -224,21 +224,18 @@ fn tasks_with(unread: &v1::TaskInfo) -> [TaskInfo; 2] {
 
 #[test]
 fn unsupported_fields_are_rejected() {
-    let hostname = Some("h".into());
+    let hostname = Some("a b".into());
     let container = v1::ContainerInfo { r#type: 2, hostname, ..Default::default() };
     let [command, custom] =
         tasks_with(&v1::TaskInfo { container: Some(container.clone()), ..Default::default() });
-    assert_rejected(
-        task(&command),
-        "The container of the task is not supported yet: it has a host name of its own",
-    );
+    assert_rejected(task(&command), "The container of the task is invalid: 'hostname'");
     assert_eq!(task(&custom), Ok(()), "the executor's to read");
     let unread = v1::ExecutorInfo { container: Some(container), ..Default::default() };
     let mut with = custom.executor.clone().unwrap();
     with.unread = Carried::new(&unread);
     assert_rejected(
         task(&TaskInfo { executor: Some(with), ..custom }),
-        "The container of the executor is not supported yet: it has a host name",
+        "The container of the executor is invalid: 'hostname'",
     );
     let check = v1::TaskInfo { check: Some(v1::CheckInfo::default()), ..Default::default() };
     for task_info in tasks_with(&check) {

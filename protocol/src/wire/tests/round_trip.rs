@@ -57,7 +57,7 @@ pub(crate) fn message(table: &'static Message, rng: &mut Rng, depth: usize) -> V
     }
     if rng.one_in(10) {
         let mut unknown = Vec::new();
-        put_delimited(&mut unknown, 1000, b"unknown");
+        put_delimited(&mut unknown, 10_000, b"unknown");
         pieces.push(unknown);
     }
     for index in (1..pieces.len()).rev() {
