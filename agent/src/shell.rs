@@ -1,5 +1,7 @@
 //! Runs the agent machine as an actor: feeds it with inputs, and executes its outputs.
 
+mod reports;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use crate::core::{Agent, AgentConfig, Found, IncompatibleConfig, Input, Output};
 use crate::crash_points;
 use crate::edge::access;
 use crate::edge::api::Api;
+use crate::edge::containers;
 use crate::edge::executor_identity;
 use crate::edge::limits::{MAX_PENDING_REQUESTS, MAX_SNAPSHOT_REQUESTS};
 use crate::edge::metrics::AgentMetrics;
@@ -32,6 +35,7 @@ use crate::edge::streams;
 use crate::edge::view::{Feeder, View};
 use crate::edge::volumes::Volumes;
 use crate::sandbox_gc::{Collector, SandboxGcSettings};
+use reports::{report_checkpoints, report_masters};
 
 /// Virtual path of the log file. Source: Mesos.
 pub(crate) const LOG_PATH: &str = "/slave/log";
@@ -72,6 +76,8 @@ pub enum StartError {
     /// The configuration does not allow recovery from the checkpoint.
     #[error(transparent)]
     Incompatible(#[from] IncompatibleConfig),
+    #[error("cannot create the socket for executors in --work_dir: {0}")]
+    Socket(std::io::Error),
 }
 
 /// Result of a terminated agent.
@@ -162,6 +168,8 @@ pub fn start<C: Containerizer>(node: &Node, options: AgentOptions<C>) -> Result<
         files: files(options.log_file.as_deref()),
         log_file: options.log_file,
         statistics: statistics.clone(),
+        containers: options.containerizer.api(),
+        switches_user: options.config.switch_user,
         socket_owners: SocketOwners::new(options.containerizer.meter()),
         requests: PendingRequests::new(feeder.clone(), MAX_PENDING_REQUESTS),
         streams: streams::streams(feeder.clone(), node),
@@ -189,6 +197,7 @@ pub fn start<C: Containerizer>(node: &Node, options: AgentOptions<C>) -> Result<
         volumes,
         pipes,
         api: api.clone(),
+        executor_socket: containers::socket::listen(&api).map_err(StartError::Socket)?,
         shell: None,
         exit: exit_sender,
     };
@@ -227,6 +236,7 @@ struct AgentEdge<C> {
     volumes: Volumes,
     pipes: Arc<Pipes>,
     api: Arc<Api>,
+    executor_socket: tokio::task::JoinSet<()>,
     shell: Option<ShellHandle<Input>>,
     exit: watch::Sender<Option<AgentExit>>,
 }
@@ -361,6 +371,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
         self.api.view.close();
         self.api.streams.close();
         self.pipes.close_all();
+        self.executor_socket.abort_all();
         self.api.feeder.close();
     }
 }
@@ -455,39 +466,5 @@ impl ContainerReporter {
                 return None;
             }
         })
-    }
-}
-
-/// Reports durable batches to the machine. If the store fails, terminates the agent at once, so that it does not report
-/// anything that is not recorded.
-async fn report_checkpoints(
-    mut checkpoint: watch::Receiver<StoreStatus>,
-    shell: ShellHandle<Input>,
-    exit: watch::Sender<Option<AgentExit>>,
-) {
-    while checkpoint.changed().await.is_ok() {
-        let StoreStatus { number, failure } = checkpoint.borrow_and_update().clone();
-        if let Some(failure) = failure {
-            let message =
-                format!("{failure}; fix the cause and start the agent again: its executors wait for it");
-            exit.send_replace(Some(AgentExit { message, failed: true }));
-            return shell.me().stop();
-        }
-        if shell.feed(Input::Checkpointed { number }).await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Reports the detected master, and every change of it, to the machine.
-async fn report_masters(mut master: watch::Receiver<Option<Leader>>, shell: ShellHandle<Input>) {
-    loop {
-        let known = master.borrow_and_update().clone();
-        if shell.feed(Input::MasterDetected { master: known }).await.is_err() {
-            return;
-        }
-        if master.changed().await.is_err() {
-            return;
-        }
     }
 }

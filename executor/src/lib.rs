@@ -5,6 +5,7 @@
 //! | [`Executor`] | the callbacks of a custom executor |
 //! | [`ExecutorDriver`] | the executor's calls to its agent |
 //! | [`command`] | the command executor, which runs tasks that have no custom executor |
+//! | [`pod`] | the default executor, which runs task groups in nested containers |
 //! | [`core`] | the session with the agent, as plain data |
 //! | [`limits`] | bounds and timeouts |
 //!
@@ -41,6 +42,7 @@ mod executor;
 mod golden;
 pub mod limits;
 mod piped;
+pub mod pod;
 mod process;
 
 pub use protocol;

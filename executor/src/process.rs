@@ -370,6 +370,21 @@ impl Identity {
     }
 }
 
+/// Makes a command the leader of a session whose controlling terminal is its standard input.
+#[allow(unsafe_code, reason = "the standard library has no stable way to start a session")]
+pub(crate) fn give_terminal(command: &mut std::process::Command) {
+    let group = getpgrp();
+    let take = move || {
+        // The leader of a process group cannot start a session.
+        nix::unistd::setpgid(Pid::from_raw(0), group)?;
+        nix::unistd::setsid()?;
+        // SAFETY: this request takes numbers only.
+        Ok(Errno::result(unsafe { nix::libc::ioctl(0, nix::libc::TIOCSCTTY, 0) }).map(drop)?)
+    };
+    // SAFETY: the closure makes three system calls, and neither allocates memory nor takes a lock.
+    unsafe { std::os::unix::process::CommandExt::pre_exec(command, take) };
+}
+
 /// Looks up a user. Returns `None` if this process already runs as that user.
 ///
 /// # Errors

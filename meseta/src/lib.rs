@@ -7,6 +7,7 @@
 
 mod bench;
 mod commands;
+mod console;
 mod contexts;
 mod exit;
 mod flags;

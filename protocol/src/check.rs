@@ -43,6 +43,15 @@ pub enum Probe {
         /// Whether to connect to `[::1]` instead of `127.0.0.1`.
         ipv6: bool,
     },
+    /// Calls `grpc.health.v1.Health/Check` of a server on the loopback address, without TLS. Not in Mesos.
+    Grpc {
+        /// The port of the server.
+        port: u16,
+        /// The service to check. Empty for the server as a whole.
+        service: String,
+        /// Whether to connect to `[::1]` instead of `127.0.0.1`.
+        ipv6: bool,
+    },
     /// Connects to a port of the loopback address.
     Tcp {
         /// The port to connect to.
@@ -58,6 +67,7 @@ impl Probe {
         match self {
             Probe::Command(_) => "COMMAND",
             Probe::Http { .. } => "HTTP",
+            Probe::Grpc { .. } => "gRPC",
             Probe::Tcp { .. } => "TCP",
         }
     }
@@ -91,7 +101,7 @@ impl CheckStatus {
         match probe {
             Probe::Command(_) => CheckStatus::Command(None),
             Probe::Http { .. } => CheckStatus::Http(None),
-            Probe::Tcp { .. } => CheckStatus::Tcp(None),
+            Probe::Grpc { .. } | Probe::Tcp { .. } => CheckStatus::Tcp(None),
         }
     }
 

@@ -84,7 +84,8 @@ id!(
     OperationId
 );
 id!(
-    /// The ID of one run of an executor on an agent, which assigns it.
+    /// The ID of one run of an executor on an agent, which assigns it, or of a container that a client has launched. A nested
+    /// container has the form `parent.name`.
     #[doc(alias = "ContainerID")]
     ContainerId
 );
@@ -96,6 +97,30 @@ id!(
     /// The name of a role. `*` is the default role. The components of hierarchical roles are separated by `/`.
     Role
 );
+
+impl ContainerId {
+    /// Returns the ID of a container that is nested in this one.
+    #[must_use]
+    pub fn child(&self, name: &str) -> Self {
+        format!("{self}.{name}").into()
+    }
+
+    /// Returns the parent of a nested container.
+    pub fn parent(&self) -> Option<Self> {
+        self.as_str().rsplit_once('.').map(|(parent, _)| parent.into())
+    }
+
+    /// Returns the outermost container: this one, unless it is nested.
+    #[must_use]
+    pub fn root(&self) -> Self {
+        self.as_str().split_once('.').map_or_else(|| self.clone(), |(root, _)| root.into())
+    }
+
+    /// Returns the ID without that of the parent.
+    pub fn name(&self) -> &str {
+        self.as_str().rsplit_once('.').map_or(self.as_str(), |(_, name)| name)
+    }
+}
 
 impl Role {
     /// The name of the default role, to which all unreserved resources belong.

@@ -12,6 +12,7 @@
 //! | [`notation`] | Mesos's notation of durations, sizes and rates, such as `15secs` and `512MB` |
 //! | [`framework`], [`agent`], [`executor`], [`command`], [`task`], [`check`], [`status`], [`offer`], [`operation`] | descriptions of the objects of a cluster |
 //! | [`container`] | images and networks of containers, and how executors run tasks in them |
+//! | [`pod`] | task groups of the default executor |
 //! | [`change`] | reservations and persistent volumes |
 //! | [`validate`] | validation of single values, which does not depend on the state of the cluster |
 //! | [`messages`] | messages between components, such as [`messages::SchedulerCall`] and [`messages::Event`] |
@@ -49,6 +50,7 @@ pub mod messages;
 pub mod notation;
 pub mod offer;
 pub mod operation;
+pub mod pod;
 mod reason;
 mod resource_limits;
 pub mod resources;

@@ -57,3 +57,9 @@ pub const MAX_TASKS_IN_GROUP: usize = 1_000;
 /// Maximum size of the tasks of a group, in bytes, where the executor counts once for each task: the agent receives
 /// them like that, in one frame of at most 16 MiB. Not in Mesos.
 pub const MAX_GROUP_BYTES: usize = 15 << 20;
+/// Maximum length of the service that a gRPC health check names, in bytes: protobuf encodes it in one byte. Not in Mesos.
+pub const MAX_GRPC_SERVICE_BYTES: usize = 127;
+/// Maximum number of levels of a container's ID, including the outermost container. Not in Mesos.
+pub const MAX_CONTAINER_LEVELS: usize = 16;
+/// Maximum length of one level of a container's ID, in bytes. Source: Mesos.
+pub const MAX_CONTAINER_NAME_BYTES: usize = 242;

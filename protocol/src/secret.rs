@@ -54,7 +54,7 @@ pub struct CarriedSecrets(Vec<Option<Bytes>>);
 
 impl CarriedSecrets {
     /// Encodes a message without the values of its secrets, which are returned too.
-    pub(crate) fn split<T: HasSecrets>(mut message: T) -> (Option<Carried<T>>, Self) {
+    pub fn split<T: HasSecrets>(mut message: T) -> (Option<Carried<T>>, Self) {
         let secrets = message.secrets_mut().into_iter();
         let values = secrets.map(|secret| secret.value.take().map(|value| value.data)).collect();
         (Carried::new(&message), Self(values))

@@ -14,6 +14,7 @@
 //! | [`usage`] | resource usage of containers |
 //! | `nofollow` | opens paths inside a sandbox without following symbolic links |
 //! | `syscalls` | system calls that need `unsafe` |
+//! | `terminal` | pseudo-terminals |
 //! | `volumes` | directories of persistent volumes |
 //! | `watcher` | background threads that scan containers |
 //!
@@ -35,12 +36,19 @@ mod plugins;
 mod process_tree;
 pub mod provisioner;
 mod syscalls;
+mod terminal;
 pub mod usage;
 pub(crate) mod volumes;
 mod watcher;
 
+pub use containers::family::ContainerApi;
+pub(crate) use containers::family::{
+    ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest, ContainerResult, InputAttachment,
+    OutputChunk, Relative,
+};
 pub use containers::{ContainerizerError, ProcessConfig, ProcessContainerizer, make_room_to_start};
 pub use process_tree::{LauncherError, LauncherKind};
+pub(crate) use terminal::with_short_path;
 pub use usage::{Meter, Usage};
 
 use std::collections::BTreeMap;
@@ -107,6 +115,11 @@ pub trait Containerizer: Send + 'static {
     fn register_metrics(&self, metrics: &Metrics) {
         let _ = metrics;
     }
+    /// Returns the access to nested and standalone containers, if this containerizer has them.
+    fn api(&self) -> Option<ContainerApi> {
+        None
+    }
+
     /// Returns the source of usage statistics, if this containerizer has one.
     fn meter(&self) -> Option<Arc<dyn Meter>> {
         None

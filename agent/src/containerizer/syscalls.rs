@@ -129,11 +129,11 @@ pub(super) fn open_process(pid: i32) -> io::Result<OwnedFd> {
     descriptor(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, libc::PIDFD_NONBLOCK) })
 }
 
-/// Sends SIGKILL to a process, if it has not exited.
-pub(super) fn kill_process(process: BorrowedFd<'_>) {
+/// Sends a signal to a process, if it has not exited.
+pub(super) fn signal_process(process: BorrowedFd<'_>, signal: nix::sys::signal::Signal) {
     let null = std::ptr::null::<libc::siginfo_t>();
     // SAFETY: a null `siginfo` is allowed.
-    unsafe { libc::syscall(libc::SYS_pidfd_send_signal, process.as_raw_fd(), libc::SIGKILL, null, 0) };
+    unsafe { libc::syscall(libc::SYS_pidfd_send_signal, process.as_raw_fd(), signal as c_int, null, 0) };
 }
 
 /// Returns the wait status of a process that another process has reaped, or `None` if the kernel does not
@@ -143,6 +143,36 @@ pub(super) fn wait_status(process: BorrowedFd<'_>) -> Option<i32> {
     // SAFETY: `info` has the size that the request number encodes, and outlives the call.
     let returned = unsafe { libc::ioctl(process.as_raw_fd(), PIDFD_GET_INFO, &raw mut info) };
     (returned == 0 && info.mask & PIDFD_INFO_EXIT != 0).then_some(info.exit_code)
+}
+
+/// Reaps any child that has exited. Returns its ID and wait status, also for signals that `nix` has no name for.
+pub(super) fn reap_any() -> Option<(i32, i32)> {
+    let mut status = 0;
+    // SAFETY: `status` outlives the call.
+    let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
+    (pid > 0).then_some((pid, status))
+}
+
+/// Unlocks and opens the device that belongs to the master of a pseudo-terminal.
+pub(super) fn open_terminal_device(master: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
+    // SAFETY: takes numbers only.
+    checked(unsafe { libc::unlockpt(master.as_raw_fd()) }.into())?;
+    // SAFETY: this request takes numbers only.
+    descriptor(unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, flags) }.into())
+}
+
+/// Sets the size of a terminal. The kernel sends SIGWINCH to its foreground processes.
+pub(super) fn resize_terminal(terminal: BorrowedFd<'_>, rows: u16, columns: u16) -> io::Result<()> {
+    let size = libc::winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
+    // SAFETY: `size` outlives the call.
+    checked(unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) }.into()).map(drop)
+}
+
+/// Makes the standard input the controlling terminal of this session leader.
+pub(super) fn control_terminal() -> io::Result<()> {
+    // SAFETY: this request takes numbers only.
+    checked(unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) }.into()).map(drop)
 }
 
 /// Clones a mount, with all mounts below it, without attaching the copy anywhere.

@@ -82,6 +82,28 @@ pub struct Usage {
     pub gpus: Vec<GpuUsage>,
 }
 
+impl Usage {
+    /// Adds the usage of a nested container that has cgroups of its own.
+    pub(super) fn include(&mut self, child: &Self) {
+        self.processes += child.processes;
+        self.threads += child.threads;
+        self.cpus_user += child.cpus_user;
+        self.cpus_system += child.cpus_system;
+        self.mem_rss_bytes += child.mem_rss_bytes;
+        self.cpus_limit = self.cpus_limit.zip(child.cpus_limit).map(|(own, other)| own + other);
+        for (own, other) in [
+            (&mut self.mem_total_bytes, child.mem_total_bytes),
+            (&mut self.mem_anon_bytes, child.mem_anon_bytes),
+            (&mut self.mem_file_bytes, child.mem_file_bytes),
+            (&mut self.mem_limit_bytes, child.mem_limit_bytes),
+            (&mut self.mem_soft_limit_bytes, child.mem_soft_limit_bytes),
+        ] {
+            *own = own.zip(other).and_then(|(own, other)| own.checked_add(other));
+        }
+        self.gpus.extend(child.gpus.iter().cloned());
+    }
+}
+
 /// Statistics of the CFS quota of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Throttling {

@@ -13,6 +13,7 @@ use protocol::access::{Acls, Action, ActionKind, Level, Requirement, Subject, de
 use protocol::{ExecutorInfo, FrameworkInfo, Resource, Task, TaskInfo};
 
 use super::api::Api;
+use super::containers::ContainerClient;
 use super::error_response::ErrorResponse;
 use super::snapshot::Snapshot;
 use crate::core::{CompletedExecutor, CompletedFramework, Framework};
@@ -41,6 +42,10 @@ fn requirement(actor: &str, request: &HttpRequest) -> Requirement {
         (name, _) if name != actor => Requirement::Level(Level::Admin),
         // Executors have no level: the machine identifies them.
         (_, "/health" | "/version" | "/api/v1/executor") => Requirement::Nothing,
+        // They can only make calls on containers, which have their own rules.
+        (_, "/api/v1") if !matches!(ContainerClient::of(request), ContainerClient::Direct(_)) => {
+            Requirement::Nothing
+        }
         (_, "/flags") => Requirement::all(ActionKind::ViewFlags),
         (_, "/images") => Requirement::all(ActionKind::ViewContainer),
         (_, "/containers") => Requirement::endpoint("/containers"),
@@ -117,7 +122,7 @@ impl ViewRights {
         self.subject.level != Some(Level::Admin) && kinds.iter().any(|kind| self.acls.restrict(*kind))
     }
 
-    fn allows(&self, kind: ActionKind, object: &str) -> bool {
+    pub(super) fn allows(&self, kind: ActionKind, object: &str) -> bool {
         decide(&self.acls, &self.subject, &Action::on(kind, object)).allowed
     }
 

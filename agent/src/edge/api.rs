@@ -19,6 +19,7 @@ use super::statistics::Statistics;
 use super::streams::ExecutorStreams;
 use super::v0;
 use super::view::{Feeder, View};
+use crate::containerizer::ContainerApi;
 use crate::core::{Input, Rejection};
 
 /// The machine's response to a request over HTTP.
@@ -39,6 +40,10 @@ pub(crate) struct Api {
     pub(crate) requests: PendingRequests<Input, ExecutorCallResult>,
     pub(crate) streams: Arc<ExecutorStreams>,
     pub(crate) acls: Arc<Acls>,
+    /// Absent if the containerizer has only containers of executors.
+    pub(crate) containers: Option<ContainerApi>,
+    /// `--switch_user`: whether containers run as the users that they name.
+    pub(crate) switches_user: bool,
 }
 
 impl Api {

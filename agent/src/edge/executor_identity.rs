@@ -68,7 +68,8 @@ async fn is_in_container(
         return Ok(false);
     };
     let sandbox = std::fs::metadata(api.work_dir.join(&executor.sandbox));
-    if sandbox.map_or(true, |metadata| metadata.uid() != user) {
+    // A sandbox with nested ones belongs to root, and is sticky.
+    if sandbox.map_or(true, |metadata| metadata.uid() != user && metadata.mode() & 0o1000 == 0) {
         return Ok(false);
     }
     // The process may be faster than the report of its launch.

@@ -10,6 +10,7 @@
 //! | `executor_api`, `streams` | the executor API over HTTP: calls, and event streams |
 //! | `pipes` | executors connected by an inherited socket |
 //! | `operator` | the operator API |
+//! | `containers` | its calls on nested and standalone containers |
 //! | `v0` | the older, read-only endpoints |
 //! | `statistics` | resource usage of containers |
 //! | `sandboxes` | serves sandboxes as files |
@@ -19,6 +20,7 @@
 
 pub(crate) mod access;
 pub(crate) mod api;
+pub(crate) mod containers;
 mod error_response;
 mod executor_api;
 pub(crate) mod executor_identity;

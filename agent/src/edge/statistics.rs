@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use libactor::Time;
-use protocol::ContainerId;
 use protocol::wire::v0::V0Message;
 use protocol::wire::v1;
 use protocol::wire::v1::cgroup_info::blkio;
+use protocol::{ContainerId, Resources};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
@@ -36,10 +36,17 @@ impl Statistics {
 
     /// Measures the running containers of a snapshot. Containers that cannot be measured, or not in time, are missing.
     pub(crate) async fn measure(&self, snapshot: &Snapshot) -> BTreeMap<ContainerId, Measurement> {
-        let Some(meter) = self.meter.clone() else { return BTreeMap::new() };
         let runs = snapshot.framework_views().into_iter().flat_map(|view| view.runs);
         let launched = runs.filter_map(|run| Some((run.container_id.clone(), run.os_pid?)));
-        let containers: Vec<(ContainerId, u32)> = launched.collect();
+        self.measure_containers(launched.collect()).await
+    }
+
+    /// Measures containers, which are given with the IDs of their main processes.
+    pub(super) async fn measure_containers(
+        &self,
+        containers: Vec<(ContainerId, u32)>,
+    ) -> BTreeMap<ContainerId, Measurement> {
+        let Some(meter) = self.meter.clone() else { return BTreeMap::new() };
         if containers.is_empty() {
             return BTreeMap::new();
         }
@@ -66,7 +73,7 @@ impl Statistics {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Measurement {
     pub(crate) usage: Usage,
-    status: v1::ContainerStatus,
+    pub(super) status: v1::ContainerStatus,
 }
 
 /// A running container with its usage, as shown by `/containers`, `/monitor/statistics` and GET_CONTAINERS.
@@ -86,7 +93,7 @@ pub(crate) fn containers<'a>(
     let runs = snapshot.framework_views().into_iter().flat_map(|view| view.runs);
     let containers = runs.filter_map(|run| {
         let Measurement { usage, status } = measurements.get(run.container_id)?;
-        let statistics = statistics(&run, usage, now);
+        let statistics = statistics(&run.resources(), usage, now);
         let container_id = Some(v1::ContainerId { value: run.container_id.to_string(), parent: None });
         let status = v1::ContainerStatus { container_id, executor_pid: run.os_pid, ..status.clone() };
         Some(Container { run, statistics, status, usage })
@@ -94,9 +101,8 @@ pub(crate) fn containers<'a>(
     containers.collect()
 }
 
-/// Combines the resource usage of a run with its limits.
-fn statistics(run: &ExecutorRun<'_>, usage: &Usage, now: Time) -> v1::ResourceStatistics {
-    let allocated = run.resources();
+/// Combines the resource usage of a container with its limits.
+pub(super) fn statistics(allocated: &Resources, usage: &Usage, now: Time) -> v1::ResourceStatistics {
     let mem_bytes = allocated.mem().millis().saturating_mul(1 << 20) / 1000;
     let throttling = usage.cpu_throttling;
     let [low, medium, critical] = usage.mem_pressure.map_or([None; 3], |counts| counts.map(Some));

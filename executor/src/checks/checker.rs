@@ -7,7 +7,7 @@ use protocol::wire::convert;
 use protocol::{Check, CheckStatus, HealthCheck, Probe, TaskInfo};
 
 use super::machine::{CheckKind, Checks, Input, Output, ProbeResult};
-use super::probe::{Prober, RunningProbe};
+use super::probe::{ProbeTarget, RunningProbe};
 
 /// The checks that a task requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(crate) enum CheckReport {
 /// Checks a task until it is dropped, which aborts running probes.
 pub(crate) struct Checker {
     machine: Checks,
-    prober: Prober,
+    prober: Box<dyn ProbeTarget>,
     checks: TaskChecks,
     health_probe: Option<RunningProbe>,
     general_probe: Option<RunningProbe>,
@@ -61,14 +61,14 @@ pub(crate) struct Checker {
 
 impl Checker {
     /// Starts checking a task. Returns `None` if the task has no checks.
-    pub(crate) fn start(checks: TaskChecks, prober: Prober) -> Option<Self> {
+    pub(crate) fn start(checks: TaskChecks, prober: impl ProbeTarget + 'static) -> Option<Self> {
         if checks == TaskChecks::default() {
             return None;
         }
         let machine = Checks::new(checks.health.as_ref(), checks.general.as_ref());
         let mut checker = Self {
             machine,
-            prober,
+            prober: Box::new(prober),
             checks,
             health_probe: None,
             general_probe: None,
@@ -87,7 +87,7 @@ impl Checker {
             if let Some(report) = self.reports.pop_front() {
                 return report;
             }
-            let clock = self.prober.clock.clone();
+            let clock = self.prober.clock().clone();
             let deadline = self.machine.deadline();
             let timer = async {
                 match deadline {
@@ -119,7 +119,7 @@ impl Checker {
 
     fn feed(&mut self, input: Input) {
         let mut out = Vec::new();
-        self.machine.handle(self.prober.clock.now(), input, &mut out);
+        self.machine.handle(self.prober.clock().now(), input, &mut out);
         self.execute(out);
     }
 

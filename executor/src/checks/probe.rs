@@ -12,15 +12,16 @@ use protocol::notation::Span;
 use protocol::{CommandInfo, Probe, TaskInfo};
 use tokio::net::TcpStream;
 
+use super::grpc;
 use super::http::{self, Target};
 use super::machine::ProbeResult;
 use crate::command::launch::{LaunchContext, launch_check};
 use crate::process::{self, TaskScope};
 
 /// A running probe. Dropping it aborts the probe and kills the processes that it has started.
-pub(super) type RunningProbe = Pin<Box<dyn Future<Output = ProbeResult> + Send>>;
+pub(crate) type RunningProbe = Pin<Box<dyn Future<Output = ProbeResult> + Send>>;
 
-/// Starts the probes of one task.
+/// Starts the probes of the task of a command executor.
 #[derive(Clone, Debug)]
 pub(crate) struct Prober {
     pub(crate) task: Arc<TaskInfo>,
@@ -29,12 +30,32 @@ pub(crate) struct Prober {
     pub(crate) clock: Clock,
 }
 
-impl Prober {
+impl ProbeTarget for Prober {
+    fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    fn run_command(&self, info: CommandInfo, timeout: Timeout) -> RunningProbe {
+        Box::pin(run_command(self.clone(), info, timeout))
+    }
+}
+
+/// A task that can be probed. This process must be in its network.
+pub(crate) trait ProbeTarget: Send {
+    fn clock(&self) -> &Clock;
+
+    /// Runs a command in the task's container.
+    fn run_command(&self, info: CommandInfo, timeout: Timeout) -> RunningProbe;
+
     /// Starts a probe. Without a timeout, it may run forever.
-    pub(super) fn probe(&self, probe: &Probe, timeout: Option<Duration>) -> RunningProbe {
-        let timeout = Timeout { clock: self.clock.clone(), duration: timeout };
+    fn probe(&self, probe: &Probe, timeout: Option<Duration>) -> RunningProbe {
+        let timeout = Timeout { clock: self.clock().clone(), duration: timeout };
         match probe.clone() {
-            Probe::Command(info) => Box::pin(run_command(self.clone(), info, timeout)),
+            Probe::Command(info) => self.run_command(info, timeout),
+            Probe::Grpc { port, service, ipv6 } => Box::pin(timeout.limit(async move {
+                let checked = grpc::check(SocketAddr::new(http::loopback(ipv6), port), &service).await;
+                checked.map_or_else(ProbeResult::Failed, |()| ProbeResult::Connected(Ok(())))
+            })),
             Probe::Http { secure, port, path, ipv6 } => {
                 let target = Target::new(secure, SocketAddr::new(http::loopback(ipv6), port), &path);
                 Box::pin(timeout.limit(async move {
@@ -52,20 +73,20 @@ impl Prober {
     }
 }
 
-struct Timeout {
+pub(crate) struct Timeout {
     clock: Clock,
     duration: Option<Duration>,
 }
 
 impl Timeout {
-    async fn elapsed(&self) {
+    pub(crate) async fn elapsed(&self) {
         match self.duration {
             Some(duration) => self.clock.sleep(duration).await,
             None => std::future::pending().await,
         }
     }
 
-    fn result(&self) -> ProbeResult {
+    pub(crate) fn result(&self) -> ProbeResult {
         ProbeResult::Failed(format!("no response within {}", Span(self.duration.unwrap_or_default())))
     }
 

@@ -73,6 +73,9 @@ pub(super) fn launch(task: &TaskInfo, context: &LaunchContext) -> Result<Launche
         if let Some(reports) = &reports {
             command.stdin(duplicate(reports)?);
         }
+        if task.unread.as_ref().and_then(|fields| fields.read().container?.tty_info).is_some() {
+            process::give_terminal(&mut command);
+        }
         if let TaskOutput::Files { stdout, stderr } = &context.output {
             command.stdout(duplicate(stdout)?).stderr(duplicate(stderr)?);
         }

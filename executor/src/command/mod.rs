@@ -21,7 +21,7 @@
 
 mod docker;
 pub(crate) mod launch;
-mod runner;
+pub(crate) mod runner;
 #[cfg(test)]
 mod tests;
 
@@ -178,7 +178,7 @@ fn run(context: ProcessContext) -> Result<(), String> {
 
 /// Shuts the executor down on SIGTERM and SIGINT, as if the agent had requested it. The future never completes. SIGHUP is
 /// ignored: operators send it to all processes of the program to reopen log files.
-fn shut_down_on_signals(driver: ExecutorDriver) -> Result<impl Future<Output = ()>, String> {
+pub(crate) fn shut_down_on_signals(driver: ExecutorDriver) -> Result<impl Future<Output = ()>, String> {
     let listen = |kind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
     let (mut term, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let mut hangup = listen(SignalKind::hangup())?;
@@ -195,7 +195,7 @@ fn shut_down_on_signals(driver: ExecutorDriver) -> Result<impl Future<Output = (
 }
 
 /// The connection between an executor and its agent.
-enum Transport {
+pub(crate) enum Transport {
     /// A node that other actors use too.
     SharedNode(Node),
     /// A node of its own. The process belongs to the executor.
@@ -241,7 +241,7 @@ fn prepare(
 }
 
 /// Runs a session until it is over.
-async fn run_session(
+pub(crate) async fn run_session(
     transport: Transport,
     clock: &Clock,
     session: Session,

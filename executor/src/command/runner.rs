@@ -41,7 +41,7 @@ pub(super) struct DeferredUpdate {
 
 /// Why a task is terminated before its command exits by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum TerminationReason {
+pub(crate) enum TerminationReason {
     Killed,
     /// The health check failed too often, with this message.
     Unhealthy(String),
@@ -154,6 +154,7 @@ impl Runner {
                 }
                 Callback::Reregistered { .. }
                 | Callback::Disconnected
+                | Callback::LaunchGroup(_)
                 | Callback::Kill { .. }
                 | Callback::Message(_)
                 | Callback::Shutdown
@@ -230,7 +231,7 @@ impl Runner {
                     self.update(status);
                 }
             }
-            Callback::Launch(_) => return self.reject(callback),
+            Callback::Launch(_) | Callback::LaunchGroup(_) => return self.reject(callback),
             Callback::Message(message) => process::forward_signal(task.process.pid, &message),
             Callback::Registered { .. } | Callback::Kill { .. } => {}
         }
@@ -362,7 +363,7 @@ async fn next_report(checker: &mut Option<Checker>) -> CheckReport {
 
 /// Returns the terminal status of a task, based on its last status. As in Mesos, `healthy` is set only if the health
 /// check ended the task.
-fn terminal_status(
+pub(crate) fn terminal_status(
     status: TaskStatus,
     result: &std::io::Result<ExitStatus>,
     reason: Option<TerminationReason>,

@@ -119,10 +119,16 @@ impl Session {
                 }
                 self.send_newer_updates(out);
             }
-            ExecutorEvent::Launch(task) if takes_tasks => self.launch(task, out),
-            // The callbacks have no task groups: an executor that cares identifies the members by itself.
-            ExecutorEvent::LaunchGroup(tasks) if takes_tasks => {
-                tasks.into_iter().for_each(|task| self.launch(task, out));
+            ExecutorEvent::Launch(task) if takes_tasks => {
+                if self.add_task(&task) {
+                    self.push(Callback::Launch(task), out);
+                }
+            }
+            ExecutorEvent::LaunchGroup(mut tasks) if takes_tasks => {
+                tasks.retain(|task| self.add_task(task));
+                if !tasks.is_empty() {
+                    self.push(Callback::LaunchGroup(tasks), out);
+                }
             }
             ExecutorEvent::Kill { task_id, kill_policy } if takes_tasks => {
                 self.push(Callback::Kill { task_id, kill_policy }, out);
@@ -153,17 +159,17 @@ impl Session {
         confirms
     }
 
-    /// Launches a task. The agent delivers a task again if the executor has not listed it when it subscribed; the first
-    /// delivery may have been on its way at that time.
-    fn launch(&mut self, task: TaskInfo, out: &mut Vec<Output>) {
+    /// Records a task, and returns whether it is new. The agent delivers a task again if the executor has not listed it
+    /// when it subscribed; the first delivery may have been on its way at that time.
+    fn add_task(&mut self, task: &TaskInfo) -> bool {
         if self.tasks.contains_key(&task.task_id) {
             tracing::debug!(task_id = %task.task_id, "ignoring a task that was launched before");
-            return;
+            return false;
         }
         let mut unacknowledged = task.clone();
         unacknowledged.remove_secret_values();
         self.tasks.insert(task.task_id.clone(), unacknowledged);
-        self.push(Callback::Launch(task), out);
+        true
     }
 
     /// Sends the updates that were made after the subscription was sent.

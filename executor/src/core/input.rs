@@ -107,6 +107,8 @@ pub enum Callback {
     Disconnected,
     /// The agent launches a task.
     Launch(TaskInfo),
+    /// The agent launches the tasks of a group.
+    LaunchGroup(Vec<TaskInfo>),
     /// The framework kills a task.
     Kill {
         /// The task to kill.

@@ -153,6 +153,7 @@ impl ExecutorScript {
             Output::Callback(callback) => match callback {
                 Callback::Registered { agent_id, .. } => format!("callback registered at {agent_id}"),
                 Callback::Reregistered { agent_id, .. } => format!("callback reregistered at {agent_id}"),
+                Callback::LaunchGroup(tasks) => format!("callback launch group of {}", tasks.len()),
                 Callback::Launch(task) => format!("callback launch {}", task.task_id),
                 other => format!("callback {other:?}"),
             },

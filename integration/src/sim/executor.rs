@@ -129,6 +129,7 @@ impl ExecutorHost {
         self.timers.set(Timer::CallbackReturns, now + delay);
         match callback {
             Callback::Launch(info) => self.launch(now, info, cx),
+            Callback::LaunchGroup(tasks) => tasks.into_iter().for_each(|info| self.launch(now, info, cx)),
             Callback::Kill { task_id, kill_policy } => self.kill(now, &task_id, kill_policy),
             Callback::Shutdown | Callback::Error(_) => {
                 for task_id in self.tasks.keys().cloned().collect::<Vec<_>>() {

@@ -233,6 +233,9 @@ impl HttpIo {
 
     /// Starts or checks the deadline of a blocked write.
     fn poll_write_timeout(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+        if self.activity.may_pause() {
+            return Poll::Pending;
+        }
         let now = Instant::now();
         let (since, timer) =
             self.blocked.get_or_insert_with(|| (now, Box::pin(sleep(self.limits.write_timeout))));

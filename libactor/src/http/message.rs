@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
-use super::{HeaderMap, Method, SharedBody, StatusCode, StreamBody};
+use super::{HeaderMap, Method, RequestStream, SharedBody, StatusCode, StreamBody};
 use crate::Identity;
 
 /// Body of a response with status 404. Source: Mesos.
@@ -34,6 +34,8 @@ pub struct HttpRequest {
     pub headers: HeaderMap,
     /// The body, at most [`MAX_REQUEST_BYTES`](crate::limits::MAX_REQUEST_BYTES) long.
     pub body: Bytes,
+    /// The body as it arrives, if it is a stream of records in chunked encoding. `body` is empty then.
+    pub stream: Option<RequestStream>,
     /// Address of the client.
     pub peer: SocketAddr,
     /// Identity of the client.
@@ -55,6 +57,7 @@ impl HttpRequest {
             query: BTreeMap::new(),
             headers: HeaderMap::new(),
             body: Bytes::new(),
+            stream: None,
             peer: SocketAddr::from(([127, 0, 0, 1], 1)),
             identity: Identity::default(),
             call: CallName::default(),
@@ -119,6 +122,9 @@ pub enum HttpBody {
     /// Chunks until the sender is dropped. A sender that is faster than its client waits for room in the
     /// channel; its `closed()` resolves when the client has disconnected.
     Stream(mpsc::Receiver<Bytes>),
+    /// As `Stream`, but the client may stop reading for any time, as the user of a pager does. An error aborts
+    /// the response, so that the client can tell that it is incomplete.
+    Interactive(mpsc::Receiver<std::io::Result<Bytes>>),
 }
 
 impl HttpResponse {

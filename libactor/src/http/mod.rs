@@ -22,6 +22,7 @@
 //! | events as they occur | [`stream`] |
 //! | events of a machine for its subscribers | [`EventStreams`] |
 //! | data from another source at its own pace | [`HttpResponse::stream`] |
+//! | the response of another node | [`relay`] |
 //!
 //! Pages of other sites cannot use a node through the browser of an operator: see [`BrowserAccess`].
 //!
@@ -40,6 +41,8 @@ mod message;
 mod page;
 mod path;
 mod readers;
+mod relay;
+mod request_stream;
 mod respond;
 mod route;
 mod serve;
@@ -59,6 +62,8 @@ pub use limits::HttpLimits;
 pub use message::{CallName, HttpBody, HttpRequest, HttpResponse};
 pub(crate) use path::{escape_invalid, unescape_invalid};
 pub use readers::Readers;
+pub use relay::{RelayTarget, relay};
+pub use request_stream::RequestStream;
 pub(crate) use route::serve_route;
 pub(crate) use serve::HttpServer;
 pub use shared::{SharedBody, WeakBody};

@@ -96,6 +96,10 @@ pub(crate) async fn respond(
             (Form::Pushed(stream), None, false)
         }
         HttpBody::Stream(chunks) => (Form::Stream(chunks), None, false),
+        HttpBody::Interactive(chunks) => {
+            serving.activity().allow_pauses();
+            (Form::Interactive(chunks), None, false)
+        }
     };
     if packed {
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -157,7 +161,7 @@ impl ResponseBody {
     pub(crate) fn end_with_login(&mut self, security: &Security, identity: &Identity) {
         if let Identity::Verified(verified) = identity
             && (verified.node.is_some() || verified.login.is_some())
-            && matches!(self.form, Form::Pushed(_) | Form::Stream(_))
+            && matches!(self.form, Form::Pushed(_) | Form::Stream(_) | Form::Interactive(_))
         {
             self.rejected = Some(Box::pin(security.clone().rejected(verified.clone())));
         }
@@ -169,6 +173,7 @@ enum Form {
     Shared { before: Bytes, reader: SharedReader, after: Bytes },
     Pushed(StreamBody),
     Stream(tokio::sync::mpsc::Receiver<Bytes>),
+    Interactive(tokio::sync::mpsc::Receiver<std::io::Result<Bytes>>),
 }
 
 /// Splits off as many bytes as may be sent at a time, if any are left.
@@ -204,6 +209,10 @@ impl Body for ResponseBody {
                 None => ready!(reader.poll_chunk(cx)).or_else(|| take(after).map(Ok)),
             },
             Form::Pushed(stream) => ready!(stream.poll_chunk(cx)).map(Ok),
+            Form::Interactive(_) if this.activity.is_client_closed() => {
+                Some(Err(std::io::ErrorKind::ConnectionAborted.into()))
+            }
+            Form::Interactive(chunks) => ready!(chunks.poll_recv(cx)),
             Form::Stream(chunks) => match chunks.poll_recv(cx) {
                 Poll::Ready(chunk) => chunk.map(Ok),
                 Poll::Pending if this.activity.is_client_closed() => {

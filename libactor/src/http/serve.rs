@@ -21,7 +21,9 @@ use super::head::RequestError;
 use super::libprocess::Libprocess;
 use super::respond::{ResponseBody, ResponseOptions, respond};
 use super::stream::Streams;
-use super::{CallName, HttpLimits, HttpRequest, HttpResponse, Sniffed, StatusCode, path, route};
+use super::{
+    CallName, HttpLimits, HttpRequest, HttpResponse, RequestStream, Sniffed, StatusCode, path, route,
+};
 use crate::incident::Incident;
 use crate::limits::{HTTP_LINGER, HTTP_STREAMS_BYTES, SLOW_CHECK_INTERVAL, is_too_slow};
 use crate::net::Stream;
@@ -203,8 +205,13 @@ async fn read(
         let text = "401 Unauthorized. The certificate or token is revoked or has expired: log in with another one.\n";
         return Err(NotRead::Unauthenticated(HttpResponse::text(StatusCode::UNAUTHORIZED, text)));
     }
-    let (body, permit) = read_body(server, body).await?;
-    serving.has_body();
+    let (stream, (body, permit)) = if RequestStream::is_announced(&parts.headers) {
+        (Some(RequestStream::new(body, server.node.security(), &identity)), (Bytes::new(), None))
+    } else {
+        let whole = read_body(server, body).await?;
+        serving.has_body();
+        (None, whole)
+    };
     let (body, more) = match parts.headers.get(CONTENT_ENCODING).map(|value| value.as_bytes()) {
         Some(name) if name.eq_ignore_ascii_case(b"gzip") || name.eq_ignore_ascii_case(b"x-gzip") => {
             gzip::decompress(body, server.limits.body_bytes, &server.memory).await.map_err(|error| {
@@ -233,6 +240,7 @@ async fn read(
         query,
         headers: parts.headers,
         body,
+        stream,
         peer: client.address,
         identity,
         call: CallName::default(),

@@ -23,6 +23,8 @@ pub(crate) struct Activity {
     gone: AtomicBool,
     /// Whether the client has read nothing for longer than the stream allows.
     stalled: AtomicBool,
+    /// Whether the client may stop reading the latest response for any time.
+    may_pause: AtomicBool,
     stream: Mutex<Option<Streaming>>,
     /// Woken at the end of the response, for which the reader waits.
     reader: AtomicWaker,
@@ -72,6 +74,14 @@ impl Activity {
         *lock(&self.stream) = Some(Streaming { stalled, cut: None, end: Box::new(end) });
     }
 
+    pub(crate) fn allow_pauses(&self) {
+        self.may_pause.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn may_pause(&self) -> bool {
+        self.may_pause.load(Ordering::Acquire)
+    }
+
     /// Records that the stream was cut.
     pub(crate) fn cut(&self) {
         if let Some(stream) = &mut *lock(&self.stream) {
@@ -113,6 +123,7 @@ pub(crate) struct RequestGuard(Arc<Activity>);
 impl RequestGuard {
     pub(crate) fn new(activity: Arc<Activity>) -> Self {
         activity.serving.store(true, Ordering::Release);
+        activity.may_pause.store(false, Ordering::Release);
         Self(activity)
     }
 

@@ -132,6 +132,17 @@ impl Tls {
         Ok(Secured { stream: stream.into(), protocol, peer })
     }
 
+    /// Performs the handshake for HTTPS with another node.
+    #[cfg(feature = "http")]
+    pub(crate) async fn connect_https(&self, stream: TcpStream, now: Time) -> io::Result<Secured> {
+        let mut config = ClientConfig::clone(self.connector.config());
+        config.alpn_protocols = vec![HTTP.to_vec()];
+        config.resumption = Resumption::disabled();
+        let stream = TlsConnector::from(Arc::new(config)).connect(server_name(NODE_NAME), stream).await?;
+        let peer = identify(stream.get_ref().1.peer_certificates(), now)?;
+        Ok(Secured { stream: stream.into(), protocol: Protocol::Http, peer })
+    }
+
     /// Performs the handshake with another node, whose certificate must be of the same authority and valid at this time.
     pub(crate) async fn connect(&self, stream: TcpStream, now: Time) -> io::Result<Secured> {
         let stream = self.connector.connect(server_name(NODE_NAME), stream).await?;

@@ -64,6 +64,7 @@ fn of_master(route: &str, reads: bool) -> Requirement {
         "/files/browse" | "/files/read" | "/files/download" => Requirement::all(ActionKind::AccessMesosLog),
         "/agents/usage" => Requirement::endpoint("/monitor/statistics"),
         "/files/debug" => Requirement::endpoint("/files/debug"),
+        super::container_relay::PATH => Requirement::Level(Level::Framework),
         "/maintenance/schedule" if reads => Requirement::all(ActionKind::GetMaintenanceSchedule),
         "/maintenance/status" => Requirement::all(ActionKind::GetMaintenanceStatus),
         // Filtered, or decided by the machine.

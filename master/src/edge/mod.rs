@@ -25,6 +25,7 @@ pub(crate) mod access;
 mod administration;
 mod can_i;
 mod changes;
+mod container_relay;
 pub(crate) mod events;
 mod explain;
 mod framework_metrics;

@@ -10,6 +10,7 @@ use libactor::shell::{Edge, ShellInstall};
 use protocol::wire::v1::master::call::Type;
 
 use super::access::subject;
+use super::container_relay;
 use super::pages::{Filter, Page};
 use super::process_info::FlagsPage;
 use super::task_search::TaskSearch;
@@ -104,6 +105,8 @@ where
 
     fn apis(&mut self) {
         self.serve(Handler::Leader, scheduler::PATH, "the scheduler API, version 1", scheduler::respond);
+        let help = "relays calls on containers to an agent. Parameter: agent_id";
+        self.serve(Handler::Leader, container_relay::PATH, help, container_relay::respond);
         self.serve(Handler::Leader, operator::PATH, "the operator API, version 1", operator::respond);
     }
 

@@ -140,6 +140,7 @@ fn describe(snapshot: &Snapshot, framework: &FrameworkView, view: &TaskView) -> 
         "name": task.name,
         "job": job(task),
         "state": task.state.name(),
+        "exit_status": status.and_then(|status| status.exit_status),
         "healthy": status.and_then(|status| status.healthy),
         "message": status.and_then(|status| status.message.as_ref()),
         "reason": status.and_then(|status| status.reason).map(|reason| reason.name()),

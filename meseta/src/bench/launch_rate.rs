@@ -17,13 +17,15 @@ use agent::containerizer::ProcessConfig;
 use agent::core::AgentConfig;
 use agent::shell::AgentHandle;
 use libactor::{Clock, Node, NodeConfig};
-use protocol::{AgentInfo, Attributes, CommandInfo, FrameworkInfo, KillPolicy, Role, TaskState};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+use protocol::{AgentInfo, Attributes, CommandInfo, FrameworkInfo, KillPolicy, Role, TaskInfo, TaskState};
 use scheduler_driver::SchedulerDriver;
 use tokio::sync::oneshot;
 
 use super::{Measurement, Results, Scale};
 use crate::commands::{random_seed, start_agent};
-use crate::run::{JobEvent, JobHandle, JobScheduler, JobSpec};
+use crate::run::{JobEvent, JobHandle, JobScheduler, JobSpec, PodSpec};
 use crate::runtime;
 
 /// Time without a task event after which the benchmark fails.
@@ -86,8 +88,15 @@ fn measure(scale: Scale, directory: &Path) -> Results {
     let mut results = Vec::new();
     for isolation in ISOLATIONS {
         let kernel = start_with_kernel_alone(tasks, &isolation)?;
+        let before = cpu_seconds()?;
         let (elapsed, durations) =
             runtime::block_on(with_cluster(&isolation, directory, |cluster| cluster.run_all(tasks)))?;
+        let between = cpu_seconds()?;
+        let pod = Some(pod_of_two()?);
+        runtime::block_on(with_cluster(&isolation, directory, |cluster| {
+            BenchCluster { pod, ..cluster }.run_all(tasks)
+        }))?;
+        let (of_tasks, of_pods) = (between - before, cpu_seconds()? - between);
         let result =
             |metric: &str, value, unit| Measurement::new("B7", params(&isolation), metric, value, unit);
         let rate = |duration: Duration| tasks as f64 / duration.as_secs_f64();
@@ -95,6 +104,8 @@ fn measure(scale: Scale, directory: &Path) -> Results {
             result("tasks run at once", rate(elapsed), "tasks/s").with_percentiles(durations),
             result("processes started by the kernel alone", rate(kernel), "processes/s"),
             result("share of the kernel's rate", kernel.as_secs_f64() / elapsed.as_secs_f64() * 100.0, "%"),
+            result("CPU time of a task", of_tasks * 1_000.0 / tasks as f64, "ms"),
+            result("CPU time of a pod of two tasks, relative to that", of_pods / of_tasks * 100.0, "%"),
         ]);
     }
     for isolation in ISOLATIONS {
@@ -112,6 +123,20 @@ fn measure(scale: Scale, directory: &Path) -> Results {
         results.push(Measurement::new("B7", params(&isolation), metric, milliseconds(killed), "ms"));
     }
     Ok(results)
+}
+
+/// Returns the CPU time of this process and of all its descendants that have ended.
+fn cpu_seconds() -> nix::Result<f64> {
+    let microseconds =
+        |who| getrusage(who).map(|usage| (usage.user_time() + usage.system_time()).num_microseconds());
+    Ok((microseconds(UsageWho::RUSAGE_SELF)? + microseconds(UsageWho::RUSAGE_CHILDREN)?) as f64 / 1e6)
+}
+
+fn pod_of_two() -> Result<PodSpec, Box<dyn Error>> {
+    let resources: protocol::Resources = "cpus:0.01;mem:16".parse()?;
+    let task =
+        |name| TaskInfo::command(name, "".into(), resources.clone(), CommandInfo::argv("true", ["true"]));
+    Ok(PodSpec::new(vec![task("a"), task("b")], None)?)
 }
 
 /// Returns the time in which the kernel starts this many processes, with one loop per CPU.
@@ -143,6 +168,8 @@ pub(super) struct BenchCluster {
     pub(super) container: Option<protocol::wire::v1::ContainerInfo>,
     clock: Clock,
     masters: String,
+    /// The group that jobs run instead of their command.
+    pod: Option<PodSpec>,
 }
 
 /// Measures something in a new cluster, whose agent gets a new directory in `parent`.
@@ -156,9 +183,13 @@ async fn with_cluster<T, F: Future<Output = Result<T, Box<dyn Error>>>>(
     let master = Master::start().await?;
     let node = Node::bind(NodeConfig::default()).await?;
     let agent = agent(master.address, &node, isolation, &directory)?;
-    let result =
-        measure(BenchCluster { container: None, clock: Clock::real(), masters: master.address.to_string() })
-            .await;
+    let result = measure(BenchCluster {
+        container: None,
+        pod: None,
+        clock: Clock::real(),
+        masters: master.address.to_string(),
+    })
+    .await;
     agent.shutdown().await;
     agent.exited().await;
     node.shutdown().await;
@@ -216,7 +247,7 @@ fn agent(
         domain: None,
         hostname: "localhost".into(),
         port: node.address().port(),
-        resources: "cpus:100;mem:100000;disk:100000".parse()?,
+        resources: "cpus:120;mem:100000;disk:100000".parse()?,
         attributes: Attributes::default(),
         id: None,
     };
@@ -245,6 +276,7 @@ impl BenchCluster {
             kill_policy: KillPolicy::default(),
         };
         let (scheduler, job) = JobScheduler::new(spec);
+        self.pod.iter().for_each(|pod| job.job.lock().set_pod(pod.clone()));
         let driver =
             SchedulerDriver::builder(scheduler, FrameworkInfo::new("bench"), &self.masters).build()?;
         driver.start();

@@ -27,8 +27,12 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
         }
         [mode] if mode == "docker" => Ok(agent::containerizer::docker::proxy_main()),
         _ => Ok(agent::launch::launch_main(
-            |agent::launch::CommandExecutorArgs { environment, pipe, listener }| {
-                executor::command::main(ProcessContext { environment, pipe, listener })
+            |agent::launch::CommandExecutorArgs { environment, pipe, listener, agent_directory }| {
+                let context = ProcessContext { environment, pipe, listener };
+                match agent_directory {
+                    Some(directory) => executor::pod::main(context, directory),
+                    None => executor::command::main(context),
+                }
             },
         )),
     }

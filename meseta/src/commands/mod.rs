@@ -11,6 +11,7 @@ mod cp;
 pub mod daemon;
 mod dns;
 mod environment;
+mod exec;
 mod fetch;
 pub mod framework;
 pub mod grammar;
@@ -86,6 +87,8 @@ pub const COMMANDS: &[&Command] = &[
     &run::COMMAND,
     &ps::COMMAND,
     &logs::COMMAND,
+    &exec::COMMAND,
+    &exec::ATTACH,
     &kill::COMMAND,
     &cp::COMMAND,
     &top::COMMAND,

@@ -11,7 +11,9 @@ use scheduler_driver::SchedulerDriver;
 use super::shared_flags::{CONTEXT_FLAG, LOG_DIR_FLAG, MASTER_FLAG, QUIET_FLAG};
 use super::{Command, CommandError, daemon, environment, master_addresses, print_error, run_options};
 use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, FlagSources, Flags, Positional};
-use crate::run::{JobOptions, JobScheduler, JobSignals, JobSpec, Reporter, exit_status, run_job};
+use crate::run::{
+    JobOptions, JobScheduler, JobSignals, JobSpec, PodSpec, Reporter, exit_status, pod_file, run_job,
+};
 use crate::{exit, master_client, runtime};
 
 pub const COMMAND: Command = Command {
@@ -32,6 +34,11 @@ const FLAGS: &[FlagGroup] = &[
                 "command",
                 FlagKind::Text("TEXT"),
                 "Shell command to run, instead of a program and its arguments after the flags",
+            ),
+            Flag::new(
+                "task_group",
+                FlagKind::Text("FILE"),
+                "File with a group of tasks to run together (a pod), instead of a command: TOML, or the JSON of Mesos",
             ),
             Flag::new(
                 "name",
@@ -148,11 +155,13 @@ fn try_run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     if flags.switch("detach") {
         return super::job::submit::detach(&flags);
     }
+    let pod = task_group(&flags)?;
     let spec = job_spec(&flags)?;
     let masters = master_addresses(&flags, "master")?;
     let framework = framework_info(&flags, &spec)?;
     daemon::start_log(&flags, "run", daemon::JOB_LOG_LEVEL)?;
     let (scheduler, job) = JobScheduler::new(spec);
+    pod.into_iter().for_each(|pod| job.job.lock().set_pod(pod));
     let mut builder = SchedulerDriver::builder(scheduler, framework, &masters.join(","));
     if let Some(token) = master_client::token()? {
         builder = builder.token(token.clone());
@@ -170,8 +179,28 @@ fn try_run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     })
 }
 
+/// Reads `--task_group`, which like every flag may also be the content of a `file://` URL.
+fn task_group(flags: &Flags) -> Result<Option<PodSpec>, FlagError> {
+    let Some(value) = flags.text("task_group") else { return Ok(None) };
+    let invalid = |problem: String| flags.invalid("task_group", problem);
+    let of_tasks = "command resources cpus mem gpus cwd secret_volume image pull pull_secret read_only network publish volume";
+    let conflict = of_tasks
+        .split(' ')
+        .find(|name| flags.origin(name) == Some("command line"))
+        .map(|name| format!("--{name}"));
+    if let Some(other) = conflict.or_else(|| flags.arguments.first().cloned()) {
+        return Err(invalid(format!("the file describes the tasks; remove '{other}'")));
+    }
+    let text = match value.starts_with('{') || value.contains('\n') {
+        true => value.to_owned(),
+        false => std::fs::read_to_string(value).map_err(|error| invalid(error.to_string()))?,
+    };
+    pod_file::parse(&text).map(Some).map_err(invalid)
+}
+
 fn job_spec(flags: &Flags) -> Result<JobSpec, CommandError> {
     let (command, program) = match (flags.text("command"), flags.arguments.split_first()) {
+        (None, None) if flags.is_set("task_group") => (CommandInfo::shell(""), "pod"),
         (Some(""), None) => return Err(flags.invalid("command", "the command is empty").into()),
         (None, Some((program, _))) if program.is_empty() => {
             return Err(UsageError("the name of the program is empty".into()).into());

@@ -69,7 +69,7 @@ pub struct BlockingClient {
 
 /// Connections to a server.
 #[derive(Clone, Debug)]
-struct ServerConnection {
+pub(super) struct ServerConnection {
     agent: ureq::Agent,
     /// Start of all URLs.
     origin: String,
@@ -79,7 +79,12 @@ struct ServerConnection {
 
 impl ServerConnection {
     /// Prepares connections to the server at `host:port`. They use TLS if this process has a token or a certificate.
-    fn new(address: &str, server: Server, accept: &str, timeout: Duration) -> Result<Self, HttpError> {
+    pub(super) fn new(
+        address: &str,
+        server: Server,
+        accept: &str,
+        timeout: Duration,
+    ) -> Result<Self, HttpError> {
         let config = config(accept, timeout);
         let (agent, origin) = match login::tls_for(address)? {
             None => (ureq::Agent::new_with_config(config.build()), format!("http://{address}")),
@@ -96,7 +101,7 @@ impl ServerConnection {
         }
     }
 
-    fn post(&self, path: &str) -> RequestBuilder<WithBody> {
+    pub(super) fn post(&self, path: &str) -> RequestBuilder<WithBody> {
         let request = self.agent.post(format!("{}{path}", self.origin));
         match &self.authorization {
             Some(authorization) => request.header(header::AUTHORIZATION, authorization),
@@ -253,7 +258,7 @@ fn read(mut response: ureq::http::Response<Body>, max_bytes: u64) -> Result<Resp
     Ok(Response { status: response.status().as_u16(), body })
 }
 
-fn describe(error: Error, timeout: Duration) -> HttpError {
+pub(super) fn describe(error: Error, timeout: Duration) -> HttpError {
     match error {
         Error::Timeout(Timeout::Resolve | Timeout::Connect) if timeout > CONNECT_TIMEOUT => {
             HttpError::Disconnected("connection timed out".to_owned())

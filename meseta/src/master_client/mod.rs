@@ -3,6 +3,7 @@
 //! The user names one or more masters. [`MasterClient`] asks them for their status at `/masters/status`; each answer
 //! names all members of the cluster, and one of them says that it leads.
 
+mod containers;
 #[cfg(test)]
 pub mod fake;
 mod http;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use libactor::Clock;
 use tokio::task::JoinSet;
 
+pub use self::containers::ContainerEndpoint;
 pub use self::http::{BlockingClient, HttpError, Request, Response, query, send, send_to_scheduler};
 pub use self::login::{token, use_token};
 pub use self::sandbox::{FileEntry, FilePart, SandboxClient, TaskSandbox};

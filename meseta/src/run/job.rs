@@ -6,11 +6,11 @@ use std::time::Duration;
 use protocol::messages::ReconcileTask;
 use protocol::wire::v1;
 use protocol::{
-    AgentId, CommandInfo, Filters, KillPolicy, Offer, Reason, Resources, Role, Scalar, TaskId, TaskInfo,
-    TaskState, TaskStatus,
+    AgentId, CommandInfo, Filters, KillPolicy, Offer, Operation, Reason, Resources, Role, Scalar, TaskId,
+    TaskInfo, TaskState, TaskStatus,
 };
 
-use super::exit_status;
+use super::{PodSpec, exit_status, pod};
 
 /// Filter for offers that the job can't use.
 const DECLINE: Filters = Filters { refuse: Duration::from_secs(60) };
@@ -39,12 +39,16 @@ pub struct JobSpec {
 #[derive(Debug)]
 pub struct Job {
     spec: JobSpec,
-    /// Tasks that wait for an offer, the next one last.
+    /// The group that each instance runs instead of the command.
+    pod: Option<PodSpec>,
+    /// Instances that wait for an offer, the next one last.
     pending: Vec<TaskId>,
     /// Launched tasks, including terminated ones.
     launched: BTreeMap<TaskId, LaunchedTask>,
     /// Exit status of the first task that failed.
     failure: Option<i32>,
+    /// Exit status of the first killed task of a group, which counts if none has failed.
+    killed: Option<i32>,
     cancelled: bool,
     /// Agents with GPUs whose first offer was declined, because the tasks need none.
     spared_agents: BTreeSet<AgentId>,
@@ -53,6 +57,9 @@ pub struct Job {
 
 #[derive(Clone, Debug)]
 struct LaunchedTask {
+    /// The ID of the task itself, or the name of its group.
+    instance: TaskId,
+    may_fail: bool,
     state: TaskState,
     agent_id: AgentId,
     /// Address of the agent as `ip:port`.
@@ -68,9 +75,11 @@ impl Job {
         pending.reverse();
         Self {
             spec,
+            pod: None,
             pending,
             launched: BTreeMap::new(),
             failure: None,
+            killed: None,
             cancelled: false,
             spared_agents: BTreeSet::new(),
             relaunches: 0,
@@ -98,11 +107,7 @@ impl Job {
 
     /// Returns the tasks to launch with an offer, as many as fit into it, and a filter for the rest of it.
     pub fn launch(&mut self, offer: &Offer) -> (Vec<TaskInfo>, Filters) {
-        let needs_gpus = self.spec.resources.gpus() > Scalar::ZERO;
-        if !needs_gpus
-            && offer.resources.gpus() > Scalar::ZERO
-            && self.spared_agents.insert(offer.agent_id.clone())
-        {
+        if self.spares_gpus(offer) {
             return (Vec::new(), SPARE_GPUS);
         }
         let mut remaining = offer.resources.clone();
@@ -111,12 +116,6 @@ impl Job {
             let Some(resources) = remaining.find(&self.spec.resources, &offer.role) else { break };
             remaining -= &resources;
             let Some(task_id) = self.pending.pop() else { break };
-            let task = LaunchedTask {
-                state: TaskState::Staging,
-                agent_id: offer.agent_id.clone(),
-                address: offer.address.clone(),
-            };
-            self.launched.insert(task_id.clone(), task);
             let mut task =
                 TaskInfo::command(task_id, offer.agent_id.clone(), resources, self.spec.command.clone());
             let container = self.spec.container.clone();
@@ -124,9 +123,58 @@ impl Job {
             task.name = self.spec.name.clone();
             task.kill_policy = Some(self.spec.kill_policy);
             task.max_completion_time = self.spec.timeout;
+            self.record(&task.task_id, &task, offer);
             tasks.push(task);
         }
         (tasks, DECLINE)
+    }
+
+    /// Returns the operations for an offer, and a filter for the rest of it.
+    pub fn operations(&mut self, offer: &Offer) -> (Vec<Operation>, Filters) {
+        let Some(pod) = self.pod.clone() else {
+            let (tasks, filters) = self.launch(offer);
+            return (Vec::from_iter((!tasks.is_empty()).then_some(Operation::Launch { tasks })), filters);
+        };
+        if self.spares_gpus(offer) {
+            return (Vec::new(), SPARE_GPUS);
+        }
+        let (mut remaining, mut operations) = (offer.resources.clone(), Vec::new());
+        while let Some(instance) = self.pending.last().cloned()
+            && let Some((executor, tasks)) = pod.place(&instance, &self.spec, offer, &mut remaining)
+        {
+            self.pending.pop();
+            tasks.iter().for_each(|task| self.record(&instance, task, offer));
+            operations.push(Operation::LaunchGroup { executor, tasks });
+        }
+        (operations, DECLINE)
+    }
+
+    /// Returns whether to decline the first offer of an agent with GPUs, because the tasks need none.
+    fn spares_gpus(&mut self, offer: &Offer) -> bool {
+        self.spec.resources.gpus() == Scalar::ZERO
+            && offer.resources.gpus() > Scalar::ZERO
+            && self.spared_agents.insert(offer.agent_id.clone())
+    }
+
+    fn record(&mut self, instance: &TaskId, task: &TaskInfo, offer: &Offer) {
+        let launched = LaunchedTask {
+            instance: instance.clone(),
+            may_fail: pod::may_fail(task),
+            state: TaskState::Staging,
+            agent_id: offer.agent_id.clone(),
+            address: offer.address.clone(),
+        };
+        self.launched.insert(task.task_id.clone(), launched);
+    }
+
+    /// Makes each instance run a task group instead of the command. Must be called before the first offer.
+    pub fn set_pod(&mut self, pod: PodSpec) {
+        self.spec.resources = pod.resources();
+        self.pod = Some(pod);
+    }
+
+    pub fn is_pod(&self) -> bool {
+        self.pod.is_some()
     }
 
     /// Returns the agent that runs a task, and its address as `ip:port`.
@@ -156,14 +204,22 @@ impl Job {
             _ => false,
         };
         if is_dropped && !self.cancelled && self.relaunches < MAX_RELAUNCHES * self.spec.instances {
-            self.relaunches += 1;
+            let instance = task.instance.clone();
             self.launched.remove(&status.task_id);
-            self.pending.push(status.task_id.clone());
+            // A group is launched again when all its tasks are dropped.
+            if !self.is_pod() || self.launched.values().all(|other| other.instance != instance) {
+                self.relaunches += 1;
+                self.pending.push(instance);
+            }
             return !offer_rescinded;
         }
         task.state = if is_lost { TaskState::Lost } else { status.state };
-        if task.state.is_terminal() && task.state != TaskState::Finished && self.failure.is_none() {
-            self.failure = Some(exit_status::of_failed_task(status));
+        let is_tolerated = task.may_fail && matches!(task.state, TaskState::Failed | TaskState::Killed);
+        if task.state.is_terminal() && task.state != TaskState::Finished && !is_tolerated {
+            // The updates of tasks that were killed with their group may overtake that of the cause.
+            let is_consequence = self.pod.is_some() && task.state == TaskState::Killed;
+            let first = if is_consequence { &mut self.killed } else { &mut self.failure };
+            first.get_or_insert(exit_status::of_failed_task(status));
         }
         true
     }
@@ -186,7 +242,7 @@ impl Job {
     /// Returns the exit status of the job once all tasks have terminated.
     pub fn exit_status(&self) -> Option<i32> {
         let done = self.pending.is_empty() && self.launched.values().all(|task| task.state.is_terminal());
-        done.then(|| self.failure.unwrap_or(0))
+        done.then(|| self.failure.or(self.killed).unwrap_or(0))
     }
 
     /// Returns the launched tasks that have not terminated.

@@ -4,12 +4,15 @@ pub mod exit_status;
 mod fit;
 mod job;
 pub mod output;
+mod pod;
+pub mod pod_file;
 mod reporter;
 mod scheduler;
 pub mod tail;
 mod wait;
 
 pub use job::{Job, JobSpec};
+pub use pod::PodSpec;
 pub use reporter::Reporter;
 pub use scheduler::{JobEvent, JobHandle, JobScheduler};
 pub use wait::{JobOptions, JobSignals, run_job};

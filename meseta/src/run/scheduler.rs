@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::MasterInfo;
-use protocol::{FrameworkId, Offer, Operation, TaskStatus};
+use protocol::{FrameworkId, Offer, TaskStatus};
 use scheduler_driver::{Scheduler, SchedulerDriver};
 use tokio::sync::mpsc;
 
@@ -105,11 +105,11 @@ impl Scheduler for JobScheduler {
 
     fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
         for offer in offers {
-            let (tasks, filters) = self.job.lock().launch(&offer);
-            if tasks.is_empty() {
+            let (operations, filters) = self.job.lock().operations(&offer);
+            if operations.is_empty() {
                 driver.decline_offers([offer.id], filters);
             } else {
-                driver.accept_offers([offer.id], vec![Operation::Launch { tasks }], filters);
+                driver.accept_offers([offer.id], operations, filters);
             }
         }
         if !self.job.lock().needs_offers() {

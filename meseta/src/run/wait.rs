@@ -90,8 +90,9 @@ pub async fn run_job(
     mut signals: JobSignals,
     options: JobOptions,
 ) -> io::Result<ExitCode> {
-    let whole_lines = job.job.lock().spec().instances > 1;
-    let copy = CopyOptions { streams: STREAMS, whole_lines, has_prefix: false, is_essential: false };
+    let has_prefix = job.job.lock().is_pod();
+    let whole_lines = has_prefix || job.job.lock().spec().instances > 1;
+    let copy = CopyOptions { streams: STREAMS, whole_lines, has_prefix, is_essential: false };
     let output = OutputFollower::start(MasterClient::new(options.masters.clone(), Duration::ZERO), copy)?;
     forward_signals(&job.job, driver)?;
     let clock = Clock::real();
@@ -214,7 +215,8 @@ impl JobRun<'_> {
             return;
         };
         let executor_id = status.executor_id.as_ref().map_or(status.task_id.as_str(), |id| id.as_str());
-        let sandbox = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest");
+        let below = if job.is_pod() { format!("/tasks/{}", status.task_id) } else { String::new() };
+        let sandbox = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest{below}");
         if !matches!(status.state, TaskState::Staging | TaskState::Unreachable) {
             let (framework_id, task_id) = (framework_id.to_string(), status.task_id.to_string());
             self.output.follow(
@@ -309,6 +311,12 @@ fn forward_signals(job: &SharedJob, driver: &SchedulerDriver) -> io::Result<()> 
         tokio::task::spawn_local(async move {
             while signals.recv().await.is_some() {
                 let job = job.lock();
+                if job.is_pod() {
+                    print_note(&format!(
+                        "{name} is not forwarded to task groups; use 'meseta exec' to signal a task"
+                    ));
+                    continue;
+                }
                 for (task_id, (agent_id, _)) in job.running().filter_map(|id| Some((id, job.agent(id)?))) {
                     driver.send_framework_message(
                         &task_id.as_str().into(),

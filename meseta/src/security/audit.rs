@@ -7,12 +7,15 @@
 //! Calls of schedulers and executors other than their subscriptions are not logged: there are thousands per second, and the
 //! subscription says who makes them.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
 
 use libactor::Time;
 use libactor::http::{Method, StatusCode};
@@ -25,6 +28,8 @@ use super::realm::Realm;
 
 /// Size from which on the log continues in a new file, in bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
+/// Minimum time between two lines about the input of one principal to containers. Browsers send a request per key.
+const INPUT_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of rotated files: `audit.log.1` is the newest.
 const ROTATED_FILES: u32 = 4;
 /// Maximum number of lines that wait for the disk. Further ones are lost, and counted in the next line.
@@ -35,6 +40,8 @@ const MAX_WAITING_LINES: usize = 16_384;
 pub struct AuditLog {
     lines: SyncSender<String>,
     lost: AtomicU64,
+    /// Time of the latest line about input to a container, by principal.
+    inputs: Mutex<BTreeMap<Option<String>, Time>>,
 }
 
 impl AuditLog {
@@ -52,12 +59,16 @@ impl AuditLog {
                 }
             }
         })?;
-        Ok(Self { lines, lost: AtomicU64::new(0) })
+        Ok(Self { lines, lost: AtomicU64::new(0), inputs: Mutex::default() })
     }
 
     /// Records a request and its response.
     pub fn record(&self, exchange: &Exchange<'_>, realm: Option<Realm>, now: Time) {
         if !is_recorded(exchange.method, exchange.status, realm) {
+            return;
+        }
+        let is_input = exchange.call == Some("ATTACH_CONTAINER_INPUT") && exchange.status.is_success();
+        if is_input && self.continues_input(exchange.identity.principal(), now) {
             return;
         }
         let line = json!({
@@ -87,6 +98,14 @@ impl AuditLog {
             "status": status.as_u16(),
         });
         self.append(line, now);
+    }
+
+    fn continues_input(&self, principal: Option<&str>, now: Time) -> bool {
+        let mut inputs = libactor::sync::lock(&self.inputs);
+        inputs.retain(|_, recorded| now < *recorded + INPUT_INTERVAL);
+        let before = inputs.len();
+        inputs.entry(principal.map(str::to_owned)).or_insert(now);
+        inputs.len() == before
     }
 
     fn append(&self, mut line: Value, now: Time) {
@@ -146,6 +165,16 @@ impl LogFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn input_of_each_principal_is_recorded_once_per_interval() {
+        let directory = tempfile::tempdir().unwrap();
+        let log = AuditLog::open(&directory.path().join("audit.log")).unwrap();
+        let start = libactor::Clock::real().now();
+        let skipped = [("a", 0), ("a", 59), ("b", 59), ("a", 60)]
+            .map(|(name, seconds)| log.continues_input(Some(name), start + Duration::from_secs(seconds)));
+        assert_eq!(skipped, [false, true, false, false]);
+    }
 
     #[test]
     fn changes_and_rejections_are_recorded() {

@@ -50,7 +50,18 @@ pub fn authorize_task(
         .try_for_each(|container| authorize_container(acls, subject, user, container))
 }
 
-fn authorize_container(
+/// Whether a container requests anything that needs a permission of its own.
+pub fn requests_privileges(container: &ContainerInfo) -> bool {
+    is_privileged(container)
+        || capabilities(container.linux_info.as_ref()).next().is_some()
+        || container.volumes.iter().any(|volume| host_path(volume).is_some())
+}
+
+/// Checks that a subject may launch a container as it is described, for this user.
+///
+/// # Errors
+/// The reason for the client.
+pub fn authorize_container(
     acls: &Acls,
     subject: &Subject,
     user: &str,

@@ -66,6 +66,20 @@ impl Subject {
         Self { level, principal: principal.map(Into::into) }
     }
 
+    /// Header in which a master names the client whose request it relays to an agent.
+    pub const RELAY_HEADER: &str = "meseta-on-behalf-of";
+
+    /// Encodes the subject for [`Self::RELAY_HEADER`].
+    pub fn to_header(&self) -> String {
+        serde_json::json!([self.level.map_or("", Level::name), self.principal]).to_string()
+    }
+
+    /// Decodes the result of [`Self::to_header`].
+    pub fn from_header(value: &[u8]) -> Option<Self> {
+        let (role, principal): (String, Option<String>) = serde_json::from_slice(value).ok()?;
+        Some(Self::new(&role, principal.as_deref()))
+    }
+
     /// Checks that a framework does not claim the principal of somebody else.
     ///
     /// # Errors

@@ -25,25 +25,20 @@ pub(super) fn container(owner: &str, info: &v1::ContainerInfo) -> Result<(), Inv
             "Only one of 'capability_info' and 'effective_capabilities' can be set".to_owned(),
         );
     }
-    match unsupported(info, &linux) {
+    match unsupported(info) {
         Some(error) => invalid(format!("The container of the {owner} is not supported yet: {error}")),
         None => Ok(()),
     }
 }
 
 /// Returns an error for the first unsupported feature.
-fn unsupported(info: &v1::ContainerInfo, linux: &v1::LinuxInfo) -> Option<String> {
+fn unsupported(info: &v1::ContainerInfo) -> Option<String> {
     if let Some(error) = info.volumes.iter().find_map(unsupported_volume) {
         return Some(error);
     }
-    let features = [
-        (
-            !linux.share_cgroups(),
-            "it does not share its parent's cgroups: leave 'linux_info.share_cgroups' out",
-        ),
-        (info.tty_info.is_some(), "it has a terminal: leave 'tty_info' out"),
-    ];
-    features.iter().find(|(used, _)| *used).map(|(_, error)| (*error).to_owned())
+    let has_docker_terminal = info.tty_info.is_some() && info.r#type() == v1::container_info::Type::Docker;
+    has_docker_terminal
+        .then(|| "it is of type DOCKER and has a terminal: leave 'tty_info' out, or use MESOS".to_owned())
 }
 
 /// Validates a volume with the messages of Mesos.
@@ -88,20 +83,10 @@ fn volume(volume: &v1::Volume) -> Result<(), String> {
 
 fn unsupported_volume(volume: &v1::Volume) -> Option<String> {
     let source_info = volume.source.clone().unwrap_or_default();
-    let parent = source_info
-        .sandbox_path
-        .as_ref()
-        .is_some_and(|sandbox| sandbox.r#type() == source::sandbox_path::Type::Parent);
     let propagation =
         source_info.host_path.as_ref().and_then(|path| path.mount_propagation).unwrap_or_default();
-    let features = [
-        (parent, "a volume is in the sandbox of a parent: use SELF"),
-        (
-            propagation.mode() == v1::mount_propagation::Mode::Bidirectional,
-            "a volume propagates its mounts to the host: leave 'mount_propagation' out",
-        ),
-    ];
-    features.iter().find(|(used, _)| *used).map(|(_, error)| (*error).to_owned())
+    (propagation.mode() == v1::mount_propagation::Mode::Bidirectional)
+        .then(|| "a volume propagates its mounts to the host: leave 'mount_propagation' out".to_owned())
 }
 
 /// Validates an rlimit: both bounds or none must be set, and the soft bound must not exceed the hard one.
@@ -190,19 +175,9 @@ mod tests {
     #[test]
     fn unsupported_features_are_rejected() {
         let host = r#""type": "HOST_PATH", "host_path": {"path": "/x", "mount_propagation": {"mode": "BIDIRECTIONAL"}}"#;
-        for (fields, part) in [
-            (r#""linux_info": {"share_cgroups": false}"#.to_owned(), "leave 'linux_info.share_cgroups' out"),
-            (r#""tty_info": {}"#.to_owned(), "leave 'tty_info' out"),
-            (source(host), "leave 'mount_propagation' out"),
-            (
-                source(r#""type": "SANDBOX_PATH", "sandbox_path": {"type": "PARENT", "path": "a"}"#),
-                "use SELF",
-            ),
-        ] {
-            let error = error_for(&fields).expect(part);
-            assert!(error.starts_with("The container of the task is not supported yet: "), "{error}");
-            assert!(error.ends_with(part) || error.contains(part), "{error}");
-        }
+        let error = error_for(&source(host)).unwrap();
+        assert!(error.starts_with("The container of the task is not supported yet: "), "{error}");
+        assert!(error.ends_with("leave 'mount_propagation' out"), "{error}");
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 mod container;
 mod image;
+mod pod;
 mod size;
 #[cfg(test)]
 mod tests;
@@ -13,11 +14,12 @@ mod unsupported;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use pod::{api_container, api_container_id, group, group_member};
 pub(crate) use size::resources_size;
 pub use size::task_record_size;
 
 use crate::AgentInfo;
-use crate::limits::{MAX_DURATION_NANOS, MAX_ID_BYTES, MAX_NAMES_IN_ERROR, MAX_ROLES, MAX_TASKS_IN_GROUP};
+use crate::limits::{MAX_DURATION_NANOS, MAX_ID_BYTES, MAX_NAMES_IN_ERROR, MAX_ROLES};
 use crate::resources::{Resource, Value};
 use crate::wire::{HasSecrets, convert, v1};
 use crate::{
@@ -386,8 +388,11 @@ pub fn executor(executor: &ExecutorInfo) -> Result<(), Invalid> {
         framework_id(id)?;
     }
     let location = || format!("The executor '{}' is invalid", executor.executor_id);
-    image::command(&executor.command, || executor.read_unread().container)
-        .map_err(|error| error.within(&location()))?;
+    match executor.is_default() {
+        true => pod::default_executor(executor)?,
+        false => image::command(&executor.command, || executor.read_unread().container)
+            .map_err(|error| error.within(&location()))?,
+    }
     resources(&executor.resources).map_err(|error| error.within(&location()))?;
     if let Some(unread) = &executor.unread {
         no_clear_secrets(unread)?;
@@ -408,34 +413,6 @@ pub fn task(task: &TaskInfo) -> Result<(), Invalid> {
     validate_task(task, task.executor.as_ref(), executor)
 }
 
-/// Validates a task of a task group. The executor of the group, which must be valid, runs it unless it has a command.
-///
-/// # Errors
-/// If the description is invalid.
-pub fn group_member(task: &TaskInfo, executor: &ExecutorInfo) -> Result<(), Invalid> {
-    if task.unread.as_ref().is_some_and(|unread| !unread.read().limits.is_empty()) {
-        // Source: Mesos.
-        return invalid(
-            "Resource limits may only be set for tasks within a task group when the 'share_cgroups' field is set to 'false'."
-                .into(),
-        );
-    }
-    validate_task(task, task.command.is_none().then_some(executor), |_| Ok(()))
-}
-
-/// Validates the size of a task group: at most [`MAX_TASKS_IN_GROUP`] tasks, and at most
-/// [`MAX_GROUP_BYTES`](crate::limits::MAX_GROUP_BYTES), where the executor counts for each task, because it is sent
-/// with each.
-///
-/// # Errors
-/// If the group is too large.
-pub fn group(executor: &ExecutorInfo, tasks: &[TaskInfo]) -> Result<(), Invalid> {
-    if tasks.len() > MAX_TASKS_IN_GROUP {
-        return invalid(format!("The group has {} tasks: at most {MAX_TASKS_IN_GROUP}", tasks.len()));
-    }
-    size::group(executor, tasks)
-}
-
 fn validate_task(
     task: &TaskInfo,
     task_executor: Option<&ExecutorInfo>,
@@ -447,7 +424,12 @@ fn validate_task(
     }
     agent_id(&task.agent_id)?;
     size::task(task)?;
-    match (task_executor, &task.command) {
+    let default_executor = task_executor.filter(|executor| executor.is_default());
+    if let Some(default_executor) = default_executor {
+        executor(default_executor)?;
+        pod::member(task)?;
+    }
+    match (task_executor.filter(|_| default_executor.is_none()), &task.command) {
         (Some(task_executor), None) => {
             executor(task_executor)?;
             let together: Resources = [&task.resources, &task_executor.resources].into_iter().sum();
@@ -471,7 +453,9 @@ fn validate_task(
         no_clear_secrets(unread)?;
         let fields = task.read_unread();
         checks(&fields)?;
-        unsupported::task(&fields, &task.resources, task_executor.is_none())?;
+        if default_executor.is_none() {
+            unsupported::task(&fields, &task.resources, task_executor.is_none())?;
+        }
     }
     duration("kill grace period of the task", task.kill_policy.and_then(|policy| policy.grace_period))?;
     duration("max completion time of the task", task.max_completion_time)

@@ -1,5 +1,6 @@
 use super::*;
 use crate::command::Environment;
+use crate::limits::MAX_TASKS_IN_GROUP;
 use crate::resources::{Reservation, ReservationKind, Scalar};
 use crate::wire::v1;
 use crate::{Carried, KillPolicy, notation::Span};

@@ -1,7 +1,7 @@
 //! Validates fields that are passed on in Mesos's format, and rejects those that Meseta does not support yet. Accepts
 //! those that are only displayed, such as discovery information.
 
-use super::container::container;
+use super::pod::outermost_container;
 use super::{Invalid, invalid};
 use crate::wire::v1;
 use crate::{ResourceLimits, Resources};
@@ -22,10 +22,10 @@ pub(super) fn task(
             ),
         };
     }
-    task.container.as_ref().map_or(Ok(()), |info| container("task", info))
+    task.container.as_ref().map_or(Ok(()), |info| outermost_container("task", info))
 }
 
 /// Checks the fields of an executor.
 pub(super) fn executor(executor: &v1::ExecutorInfo) -> Result<(), Invalid> {
-    executor.container.as_ref().map_or(Ok(()), |info| container("executor", info))
+    executor.container.as_ref().map_or(Ok(()), |info| outermost_container("executor", info))
 }

@@ -36,6 +36,7 @@ mod error;
 mod json;
 mod maps;
 pub mod negotiate;
+pub mod process_io;
 pub mod recordio;
 mod secrets;
 mod stored;

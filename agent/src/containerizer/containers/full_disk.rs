@@ -88,6 +88,8 @@ fn largest(
     work_dir: &Path,
     records: impl Iterator<Item = ContainerRecord>,
 ) -> Option<(ContainerRecord, u64)> {
+    // The sandbox of a container includes those of its children.
+    let records = records.filter(|record| record.container_id.parent().is_none() && record.result.is_none());
     let measured = records.filter_map(|record| {
         let in_image = disk::measure(&provisioner::directory(work_dir, &record.container_id)).unwrap_or(0);
         let used = disk::measure(&record.sandbox).ok()? + in_image;

@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
+use nix::sys::signal::Signal;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -40,7 +41,12 @@ impl MainProcess {
 
     /// Kills the process, if it has not exited yet.
     pub(super) fn kill(&self) {
-        syscalls::kill_process(self.process.get_ref().as_fd());
+        syscalls::signal_process(self.process.get_ref().as_fd(), Signal::SIGKILL);
+    }
+
+    /// Requests that a monitor ends its container.
+    pub(super) fn terminate(&self) {
+        syscalls::signal_process(self.process.get_ref().as_fd(), Signal::SIGTERM);
     }
 
     /// Waits until the process exits. Returns its exit status, or 128 + signal, or `None` if the status has

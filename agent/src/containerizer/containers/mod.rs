@@ -9,6 +9,7 @@
 //! ```
 
 mod control;
+pub(super) mod family;
 mod full_disk;
 mod main_process;
 mod provision;
@@ -42,6 +43,7 @@ use crate::core::{ContainerSpec, Limitation};
 use crate::fetcher::{Fetcher, FetcherSettings};
 use crate::sandbox_gc::SandboxGcSettings;
 use control::Control;
+use family::{ContainerApi, Family};
 use full_disk::DiskGuard;
 pub use full_disk::make_room_to_start;
 use records::ContainerRecords;
@@ -145,6 +147,7 @@ struct Inner {
     isolators: Isolators,
     records: ContainerRecords,
     provisioner: Arc<Provisioner>,
+    family: Family,
     zygote: Zygote,
     fetcher: Fetcher,
     logger: Logger,
@@ -197,6 +200,9 @@ impl ProcessContainerizer {
         std::fs::create_dir_all(&config.work_dir).map_err(in_work_dir)?;
         let tree = ProcessTree::choose(config.kind, &config.cgroups_root, &config.work_dir)?;
         let records = ContainerRecords::open(&config.runtime_dir)
+            .and_then(|records| {
+                family::lifecycle::create_runtime_directory(&config.runtime_dir).map(|()| records)
+            })
             .map_err(|source| ContainerizerError::Records { path: config.runtime_dir.clone(), source })?;
         let (limitations, exceeded) = mpsc::channel(REPORT_CAPACITY);
         let (total_resources, totals) = mpsc::channel(REPORT_CAPACITY);
@@ -230,6 +236,7 @@ impl ProcessContainerizer {
             tree,
             isolators,
             records,
+            family: Family::default(),
             zygote,
             fetcher,
             logger,
@@ -281,12 +288,14 @@ impl Containerizer for ProcessContainerizer {
     }
 
     fn launch(&mut self, spec: ContainerSpec) {
+        self.inner.family.add_executor(&spec, self.inner.config.work_dir.join(&spec.sandbox));
         let control = self.inner.register(&spec.container_id);
         tokio::spawn(launch(self.inner.clone(), spec, control));
     }
 
     fn update(&mut self, container_id: &ContainerId, resources: &Resources) {
         if let Some(control) = self.inner.control(container_id) {
+            self.inner.family.set_resources(container_id, resources);
             control.update(resources.clone());
         }
     }
@@ -299,6 +308,10 @@ impl Containerizer for ProcessContainerizer {
 
     fn register_metrics(&self, metrics: &Metrics) {
         self.inner.fetcher.register_metrics(metrics);
+    }
+
+    fn api(&self) -> Option<ContainerApi> {
+        Some(ContainerApi(Arc::downgrade(&self.inner)))
     }
 
     fn meter(&self) -> Option<Arc<dyn Meter>> {
@@ -316,6 +329,10 @@ impl Meter for ContainerMeter {
         for (container_id, usage) in &mut all {
             inner.isolators.usage(container_id, usage);
             inner.provisioner.usage(container_id, usage);
+            let nested = inner.family.limited_children(container_id);
+            if !nested.is_empty() {
+                self.read(&nested).values().for_each(|child| usage.include(child));
+            }
         }
         all
     }

@@ -7,6 +7,7 @@ use protocol::ContainerId;
 use tokio::sync::watch;
 
 use super::control::Control;
+use super::family::ContainerKind;
 use super::start::{StartError, fetch};
 use super::{Inner, run_blocking};
 use crate::containerizer::ContainerEvent;
@@ -24,7 +25,7 @@ pub(super) async fn provision(
     mut spec: ContainerSpec,
     control: &Control,
 ) -> Result<(ContainerSpec, Option<Provision>), StartError> {
-    if inner.provisioner.ignores(&spec) {
+    if inner.provisioner.ignores(&spec) || inner.family.kind(&spec.container_id) == ContainerKind::Session {
         return fetch(inner, &spec, control).await.map(|()| (spec, None));
     }
     let provisioner = inner.provisioner.clone();

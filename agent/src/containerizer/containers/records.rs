@@ -8,12 +8,15 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use protocol::{ContainerId, Resources};
 use serde::{Deserialize, Serialize};
 
+use super::family::ContainerResult;
+use super::family::heritage::Heritage;
 use crate::containerizer::isolation::States;
 
 const FILE_NAME: &str = "containers";
@@ -38,6 +41,12 @@ pub(super) struct ContainerRecord {
     pub(super) resources: Resources,
     /// State that the isolators returned when they prepared the container.
     pub(super) states: States,
+    /// Absent if an older version of the agent has launched the container.
+    #[serde(default)]
+    pub(super) heritage: Option<Heritage>,
+    /// Set when a nested or standalone container has ended. Its record stays for the clients that wait for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) result: Option<ContainerResult>,
 }
 
 /// A line of the file.
@@ -176,7 +185,7 @@ fn replace_file(path: &Path, records: &BTreeMap<ContainerId, ContainerRecord>) -
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let mut file = File::options().append(true).create_new(true).open(&new)?;
+    let mut file = File::options().append(true).create_new(true).mode(0o600).open(&new)?;
     let mut text = Vec::new();
     for record in records.values() {
         text.extend(encode(&Line::Container(record.clone()))?);
@@ -205,6 +214,8 @@ mod tests {
             sandbox: "/s\n".into(),
             resources: "cpus:1;ports:[1-2]".parse().unwrap(),
             states: States::from([("cgroups/cpu".into(), serde_json::json!({"a": 1}))]),
+            heritage: None,
+            result: None,
         }
     }
 

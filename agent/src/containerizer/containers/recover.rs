@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use protocol::{ContainerId, Reason, Resources};
 
+use super::family::lifecycle;
 use super::main_process::MainProcess;
 use super::records::ContainerRecord;
 use super::supervise::{kill, supervise};
@@ -29,7 +30,8 @@ struct Survey {
 /// Supervises the `requested` containers that are still running, tears down all others, and reports the
 /// result.
 pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebooted: bool) {
-    let requested: BTreeSet<ContainerId> = requested.into_iter().collect();
+    let mut requested: BTreeSet<ContainerId> = requested.into_iter().collect();
+    let records = lifecycle::restore(&inner, &mut requested, rebooted).await;
     let survey = {
         let (inner, requested) = (inner.clone(), requested.clone());
         run_blocking(move || find_containers(&inner, &requested, rebooted)).await
@@ -55,18 +57,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
         }
     }
     let count = others.len();
-    let teardowns = others.into_iter().map(|(container_id, record)| {
-        let (inner, requested) = (inner.clone(), requested.contains(&container_id));
-        tokio::spawn(async move {
-            (tear_down_leftover(&inner, &container_id, record, requested).await, container_id, requested)
-        })
-    });
-    for teardown in Vec::from_iter(teardowns) {
-        let (end, container_id, requested) = teardown.await.expect("tearing down a container must not panic");
-        if requested {
-            found.insert(container_id, Found::Ended(end));
-        }
-    }
+    tear_down_leftovers(&inner, others, &requested, &mut found).await;
     let sandboxes = sandboxes(&running);
     let processes = {
         let inner = inner.clone();
@@ -91,6 +82,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
         running.iter().map(|process| process.record.container_id.clone()).collect(),
     )
     .await;
+    lifecycle::recovered(&inner, records, &mut found).await;
     inner.report(ContainerEvent::Recovered { containers: found }).await;
     for (process, control) in running.into_iter().zip(controls) {
         let container_id = process.record.container_id.clone();
@@ -107,6 +99,27 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     }
 }
 
+/// Tears all of them down concurrently, and adds to `found` how the `requested` ones ended.
+async fn tear_down_leftovers(
+    inner: &Arc<Inner>,
+    leftovers: Vec<(ContainerId, Option<ContainerRecord>)>,
+    requested: &BTreeSet<ContainerId>,
+    found: &mut BTreeMap<ContainerId, Found>,
+) {
+    let teardowns = leftovers.into_iter().map(|(container_id, record)| {
+        let (inner, requested) = (inner.clone(), requested.contains(&container_id));
+        tokio::spawn(async move {
+            (tear_down_leftover(&inner, &container_id, record, requested).await, container_id, requested)
+        })
+    });
+    for teardown in Vec::from_iter(teardowns) {
+        let (end, container_id, requested) = teardown.await.expect("tearing down a container must not panic");
+        if requested {
+            found.insert(container_id, Found::Ended(end));
+        }
+    }
+}
+
 fn sandboxes(running: &[MainProcess]) -> Vec<PathBuf> {
     running.iter().map(|process| process.record.sandbox.clone()).collect()
 }
@@ -115,7 +128,7 @@ fn sandboxes(running: &[MainProcess]) -> Vec<PathBuf> {
 fn find_containers(inner: &Inner, requested: &BTreeSet<ContainerId>, rebooted: bool) -> Survey {
     let mut survey = Survey { running: Vec::new(), others: Vec::new() };
     let mut recorded = BTreeSet::new();
-    for record in inner.records.all() {
+    for record in inner.records.all().into_iter().filter(|record| record.result.is_none()) {
         let container_id = record.container_id.clone();
         recorded.insert(container_id.clone());
         let record = Some(record).filter(|record| record.boot_id == inner.records.boot_id);
@@ -136,7 +149,7 @@ fn find_containers(inner: &Inner, requested: &BTreeSet<ContainerId>, rebooted: b
 }
 
 /// Tears down a container that has exited or was not requested.
-async fn tear_down_leftover(
+pub(super) async fn tear_down_leftover(
     inner: &Arc<Inner>,
     container_id: &ContainerId,
     record: Option<ContainerRecord>,
@@ -193,10 +206,12 @@ async fn recover_all_isolation(
 fn recover_isolation(inner: &Inner, record: &ContainerRecord) -> Result<(), IsolationError> {
     let container = RecoveredContainer {
         container_id: &record.container_id,
-        pid: record.pid as u32,
+        pid: record.first_process() as u32,
         sandbox: &record.sandbox,
         resources: &record.resources,
         state: &serde_json::Value::Null,
     };
-    inner.isolators.recover(&container, &record.states)
+    inner.family.with_own_share(&record.container_id, &record.resources, |resources| {
+        inner.isolators.recover(&RecoveredContainer { resources, ..container }, &record.states)
+    })
 }

@@ -11,10 +11,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use super::control::Control;
+use super::family::{heritage, lifecycle};
 use super::main_process::MainProcess;
 use super::provision::provision;
 use super::records::ContainerRecord;
-use super::sandbox::{self, SandboxError};
+use super::sandbox::SandboxError;
+use super::supervise::kill;
 use super::teardown::tear_down;
 use super::{Inner, run_blocking};
 use crate::containerizer::isolation::disk;
@@ -48,6 +50,8 @@ pub(super) enum StartError {
     Socket(io::Error),
     #[error("cannot monitor the container's main process: {0}")]
     Monitor(io::Error),
+    #[error("cannot fork the container's first process: {0}")]
+    FirstProcess(io::Error),
     #[error("cannot record the container in --runtime_dir: {0}")]
     Record(io::Error),
     #[error(transparent)]
@@ -76,8 +80,8 @@ pub(super) async fn start(
     };
     let main = process.as_ref().map(MainProcess::pid);
     if let Some(process) = &mut process {
-        process.kill();
-        let _ = process.wait().await;
+        let _ = kill(inner, &container_id, process).await;
+        lifecycle::remove_monitor_files(inner, &process.record);
     }
     tear_down(inner, &container_id, main).await;
     Err(error)
@@ -128,8 +132,8 @@ pub(super) async fn fetch(
         return Ok(());
     }
     let sandbox = {
-        let (inner, relative) = (inner.clone(), spec.sandbox.clone());
-        run_blocking(move || sandbox::create(&inner.config.work_dir, &relative)).await?
+        let (inner, id, relative) = (inner.clone(), spec.container_id.clone(), spec.sandbox.clone());
+        run_blocking(move || lifecycle::create_sandbox(&inner, &id, &relative)).await?
     };
     let enforced = inner.config.settings.disk.enforce;
     let disk_limit = enforced.then(|| disk::limit(&spec.resources)).flatten();
@@ -159,11 +163,12 @@ fn fork(
     spec: ContainerSpec,
     provision: Option<Provision>,
 ) -> Result<ForkedContainer, StartError> {
-    let sandbox = sandbox::create(&inner.config.work_dir, &spec.sandbox)?;
+    let sandbox = lifecycle::create_sandbox(inner, &spec.container_id, &spec.sandbox)?;
     crash_points::reached("sandbox-created");
     let cgroup = inner.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
     let container = NewContainer { spec: &spec, sandbox: &sandbox };
     requirements::check(&container, &inner.isolators)?;
+    lifecycle::take_share(inner, &spec.container_id)?;
     let (plan, states) = inner.isolators.prepare(&container)?;
     crash_points::reached("prepared");
     let mut environment = vec![("PATH".to_string(), DEFAULT_PATH.to_string())];
@@ -172,27 +177,36 @@ fn fork(
     environment.push((orphans::SANDBOX_VARIABLE.to_string(), path.clone()));
     // Programs such as git, and `~` in shells, need a home directory that the task's user can write to.
     environment.push(("HOME".to_string(), path));
-    environment.extend(spec.environment);
+    environment.extend(spec.environment.iter().cloned());
     environment.extend(plan.environment.iter().cloned());
+    let is_default = spec.executor.is_default();
     let mut launch = LaunchSpec {
         sandbox,
-        user: spec.user,
-        command: (!spec.command_executor).then_some(spec.executor.command.command),
+        user: spec.user.clone(),
+        command: (!spec.command_executor && !is_default).then(|| spec.executor.command.command.clone()),
         environment,
         plan,
         pipe: Some(pipe::VERSION),
         adopts_orphans: cgroup.is_none(),
+        session_directory: None,
+        stream_owner: None,
+        agent_directory: is_default.then(|| inner.config.work_dir.clone()),
     };
+    heritage::share_cgroups(inner, &spec, &mut launch.plan);
     if let Some(provision) = provision {
         inner.provisioner.finish(provision, &mut launch).map_err(StartError::Provision)?;
     }
+    let heritage = heritage::inherit(inner, &spec, &mut launch).map_err(StartError::Provision)?;
     let launch_spec = encode(&launch)?;
     let (stream, remote) = StdStream::pair().map_err(StartError::Socket)?;
     stream.set_nonblocking(true).map_err(StartError::Socket)?;
-    let pid = inner.zygote.fork(&launch.plan, cgroup.as_deref(), &remote)?;
+    let pid = inner.zygote.fork(&launch.plan, heritage.needs_monitor(), cgroup.as_deref(), &remote)?;
     crash_points::reached("forked");
-    let record = record(inner, spec.container_id, pid, launch.sandbox, spec.resources, states);
-    let registered = register(inner, &record);
+    let mut record = record(inner, spec.container_id, pid, launch.sandbox, spec.resources, states);
+    record.heritage = Some(heritage);
+    let registered = lifecycle::instruct_monitor(inner, &mut record, &launch.plan, &stream)
+        .map_err(StartError::FirstProcess)
+        .and_then(|()| register(inner, &record));
     Ok(ForkedContainer { record, registered, launch_spec, stream })
 }
 
@@ -200,7 +214,7 @@ fn fork(
 fn register(inner: &Inner, record: &ContainerRecord) -> Result<(), StartError> {
     inner.records.write(record).map_err(StartError::Record)?;
     crash_points::reached("recorded");
-    Ok(inner.isolators.started(&record.container_id, record.pid as u32)?)
+    Ok(inner.isolators.started(&record.container_id, record.first_process() as u32)?)
 }
 
 /// Encodes the specification as the launcher expects it: a length of four bytes, then JSON.
@@ -223,7 +237,17 @@ fn record(
     // The process exists even if it has exited: it is a child that has not been reaped.
     let start_time = identity::start_time(pid).unwrap_or_default();
     let boot_id = inner.records.boot_id.clone();
-    ContainerRecord { container_id, boot_id, pid, start_time, sandbox, resources, states }
+    ContainerRecord {
+        container_id,
+        boot_id,
+        pid,
+        start_time,
+        sandbox,
+        resources,
+        states,
+        heritage: None,
+        result: None,
+    }
 }
 
 /// Sends the launch specification to the main process and waits until it has become the executor. A command

@@ -1,10 +1,12 @@
 //! The task that supervises one container from its launch until nothing is left of it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::{ContainerId, Reason, Resources};
 
 use super::control::Control;
+use super::family::{ContainerKind, lifecycle};
 use super::main_process::MainProcess;
 use super::start::start;
 use super::teardown::tear_down;
@@ -14,16 +16,21 @@ use crate::containerizer::process_tree::identity;
 use crate::core::{ContainerEnd, ContainerSpec, Limitation};
 use crate::crash_points;
 
+/// Time that a monitor has to end its container, before it is killed too. Not in Mesos.
+const MONITOR_GRACE: Duration = Duration::from_secs(2);
+
 /// Launches a container and supervises it.
 pub(super) async fn launch(inner: Arc<Inner>, spec: ContainerSpec, control: Arc<Control>) {
     let container_id = spec.container_id.clone();
     match start(&inner, spec, &control).await {
         Err(error) => {
             inner.unregister(&container_id);
+            lifecycle::not_started(&inner, &container_id, error.to_string());
             let result = Err(error.to_string());
             inner.report(ContainerEvent::Launched { container_id, result }).await;
         }
         Ok((process, pipe)) => {
+            inner.family.set_running(&process.record);
             if let Some(stream) = pipe {
                 let container_id = container_id.clone();
                 inner.report(ContainerEvent::ExecutorConnected { container_id, stream }).await;
@@ -47,17 +54,23 @@ pub(super) async fn supervise(
     control: Arc<Control>,
 ) {
     let pid = process.pid();
-    inner.logger.watch(&container_id, &process.record.sandbox);
+    let kind = inner.family.kind(&container_id);
+    if kind != ContainerKind::Session {
+        inner.logger.watch(&container_id, &process.record.sandbox);
+    }
     let status = run_until_exit(&inner, &container_id, &mut process, &control).await;
     // Closes its descriptor, which the teardown may need.
-    drop(process);
+    let record = { process }.record;
     let (exceeded, problems) = tear_down(&inner, &container_id, Some(pid)).await;
     inner.unregister(&container_id);
     inner.logger.unwatch(&container_id);
     let limitation = control.take().limitation.or(exceeded);
     let message = (!problems.is_empty()).then(|| problems.join("; "));
     let end = ContainerEnd { status, message, limitation };
-    inner.report(ContainerEvent::Exited { container_id, end }).await;
+    lifecycle::finish(&inner, record, &end);
+    if kind == ContainerKind::Executor {
+        inner.report(ContainerEvent::Exited { container_id, end }).await;
+    }
 }
 
 /// Serves requests until the main process has exited. Returns its exit status.
@@ -94,6 +107,14 @@ pub(super) async fn kill(
     container_id: &ContainerId,
     process: &mut MainProcess,
 ) -> std::io::Result<Option<i32>> {
+    lifecycle::end_children(inner, container_id).await;
+    // A monitor reaps the processes that it kills. As orphans, they could block the end of a PID namespace.
+    if process.record.has_monitor() {
+        process.terminate();
+        if let Ok(status) = tokio::time::timeout(MONITOR_GRACE, process.wait()).await {
+            return status;
+        }
+    }
     if let Err(error) = inner.tree.kill(container_id, process.pid()).await {
         tracing::error!(%container_id, %error, "failed to kill the processes of a container");
     }
@@ -116,7 +137,10 @@ async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resour
             let container_id = &record.container_id;
             tracing::error!(%container_id, %error, "failed to record the new resources of a container");
         }
-        inner.isolators.update(&record.container_id, &record.resources)
+        let container_id = &record.container_id;
+        inner.family.with_own_share(container_id, &record.resources, |share| {
+            inner.isolators.update(container_id, share)
+        })
     });
     if let Err(error) = updated.await.map_err(|error| error.0).and(in_docker) {
         control.kill_for(Limitation {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use protocol::ContainerId;
 
+use super::family::{ContainerKind, lifecycle};
 use super::{Inner, run_blocking};
 use crate::core::Limitation;
 use crate::descriptors;
@@ -15,6 +16,7 @@ pub(super) async fn tear_down(
     container_id: &ContainerId,
     main: Option<i32>,
 ) -> (Option<Limitation>, Vec<String>) {
+    lifecycle::end_children(inner, container_id).await;
     let mut problems = Vec::new();
     if main.is_some() {
         descriptors::wait_until_free().await;
@@ -28,7 +30,10 @@ pub(super) async fn tear_down(
             let exceeded = inner.isolators.limitation(&container_id);
             let removed = inner.tree.remove(&container_id);
             let failures = inner.isolators.cleanup(&container_id);
-            inner.records.remove(&container_id);
+            // The records of other containers receive their results.
+            if inner.family.kind(&container_id) == ContainerKind::Executor {
+                inner.records.remove(&container_id);
+            }
             (exceeded, removed, failures)
         })
         .await

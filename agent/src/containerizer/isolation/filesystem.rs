@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use protocol::ContainerId;
 use protocol::resources::PersistentVolume;
-use protocol::wire::v1::volume::source::{self, sandbox_path};
+use protocol::wire::v1::volume::source;
 use protocol::wire::v1::{self, volume};
 use serde_json::Value;
 
+use super::parent_paths;
 use super::plan::{Mount, SecretContent};
 use super::{IsolationError, Isolator, IsolatorContext, LaunchPlan, NewContainer, RecoveredContainer};
 use crate::containerizer::nofollow::{self, Create};
@@ -71,6 +72,13 @@ impl Isolator for FilesystemIsolator {
             add(mount, container, plan);
         }
         for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
+            // The path may exist only in the image of its task, which mounts the volume itself.
+            let executor = &container.spec.executor;
+            let is_of_task =
+                executor.is_default() && executor.resources.iter().all(|one| one.volume() != Some(volume));
+            if is_of_task && volume.container_path.starts_with('/') {
+                continue;
+            }
             let mount = persistent_volume_mount(volume, &directory, container).map_err(|reason| {
                 IsolationError(format!("cannot mount the persistent volume '{}': {reason}", volume.id))
             })?;
@@ -90,7 +98,8 @@ impl Isolator for FilesystemIsolator {
 }
 
 fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
-    mount.maps_owners = mount.source.as_ref().is_some_and(|source| !source.starts_with(container.sandbox));
+    mount.maps_owners = mount.source.as_ref().is_some_and(|source| !source.starts_with(container.sandbox))
+        && !parent_paths::is_open_to_all(&mount);
     // Programs with the set-user-ID bit trust files such as those in /etc/pam.d.
     plan.no_new_privileges |= !mount.target.starts_with(container.sandbox) && container.has_ordinary_user();
     plan.mounts.push(mount);
@@ -158,6 +167,16 @@ fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mou
     if let Some(content) = secret_content(volume)? {
         return Ok(Mount { target, read_only: true, content: Some(content), ..Mount::default() });
     }
+    if let Some(path) = parent_paths::requested(volume) {
+        let (parent_sandbox, source) = Some(parent_paths::prepare(path, container)?).unzip();
+        return Ok(Mount {
+            source,
+            target,
+            read_only: volume.mode() == volume::Mode::Ro,
+            parent_sandbox,
+            ..Mount::default()
+        });
+    }
     let source = volume_source(volume, container)?;
     let read_only = volume.mode() == volume::Mode::Ro;
     let checks_access = !source.starts_with(container.sandbox);
@@ -193,9 +212,6 @@ fn volume_source(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Pa
                 );
             }
             host_path(&source.path)
-        }
-        (source::Type::SandboxPath, _, Some(source)) if source.r#type() == sandbox_path::Type::Parent => {
-            Err("paths in the parent's sandbox are only supported for nested containers".to_owned())
         }
         (source::Type::SandboxPath, _, Some(source)) => sandbox_directory(&source.path, container),
         (source::Type::HostPath | source::Type::SandboxPath, ..) => Err("its source has no path".to_owned()),
@@ -235,9 +251,11 @@ fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf
                 Ok(next) => current = next,
                 Err(_) => {
                     current = nofollow::open_below(&current, part, Create::Directories)?;
+                    let directory = File::open(format!("/proc/self/fd/{}/.", current.as_raw_fd()))?;
+                    // The umask of the agent would lock out tasks of a pod that have other users.
+                    directory.set_permissions(std::fs::Permissions::from_mode(0o755))?;
                     if let Some(owner) = &owner {
-                        let at = format!("/proc/self/fd/{}", current.as_raw_fd());
-                        owner.chown(&File::open(at)?)?;
+                        owner.chown(&directory)?;
                     }
                 }
             }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use libactor::sync::lock;
 use protocol::wire::v1::ContainerStatus;
 use protocol::{ContainerId, Resources};
 use serde_json::Value;
@@ -141,6 +142,8 @@ pub struct Isolators {
     retired: Vec<Arc<dyn Isolator>>,
     /// Containers that need the retired isolators.
     recovered: Arc<Mutex<BTreeSet<ContainerId>>>,
+    /// Beginnings of the names of isolators that do not apply to a nested container.
+    exemptions: Arc<Mutex<BTreeMap<ContainerId, Vec<&'static str>>>>,
 }
 
 /// Values that [`Isolator::prepare`] has returned for one container, by the name of the isolator.
@@ -201,7 +204,14 @@ impl Isolators {
         let recovered = !self.retired.is_empty()
             && self.recovered.lock().unwrap_or_else(PoisonError::into_inner).contains(container_id);
         let retired = if recovered { &self.retired[..] } else { &[] };
-        self.enabled.iter().chain(retired)
+        let exempt = lock(&self.exemptions).get(container_id).cloned().unwrap_or_default();
+        let all = self.enabled.iter().chain(retired);
+        all.filter(move |isolator| !exempt.iter().any(|start| isolator.name().starts_with(start)))
+    }
+
+    /// Exempts a container from the isolators whose names start with one of these texts, until its cleanup.
+    pub fn exempt(&self, container_id: &ContainerId, names: Vec<&'static str>) {
+        lock(&self.exemptions).insert(container_id.clone(), names);
     }
 
     /// Returns the names of the enabled isolators.
@@ -222,7 +232,7 @@ impl Isolators {
     pub fn prepare(&self, container: &NewContainer<'_>) -> Result<(LaunchPlan, States), IsolationError> {
         let mut plan = LaunchPlan::default();
         let mut states = States::new();
-        for isolator in &self.enabled {
+        for isolator in self.of(&container.spec.container_id) {
             match isolator.prepare(container, &mut plan) {
                 Ok(Value::Null) => {}
                 Ok(state) => drop(states.insert(isolator.name().to_owned(), state)),
@@ -240,7 +250,7 @@ impl Isolators {
     /// # Errors
     /// That of the first isolator that failed.
     pub fn started(&self, container_id: &ContainerId, pid: u32) -> Result<(), IsolationError> {
-        self.enabled.iter().try_for_each(|isolator| isolator.started(container_id, pid))
+        self.of(container_id).try_for_each(|isolator| isolator.started(container_id, pid))
     }
 
     /// See [`Isolator::recover`]; sets `container.state`. Calls all isolators even if one fails, because they
@@ -279,7 +289,7 @@ impl Isolators {
 
     /// Adds the status information of all isolators.
     pub fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
-        self.enabled.iter().for_each(|isolator| isolator.status(container_id, status));
+        self.of(container_id).for_each(|isolator| isolator.status(container_id, status));
     }
 
     /// See [`Isolator::cleanup`]. Returns the error messages of all isolators that failed.
@@ -290,6 +300,7 @@ impl Isolators {
             Some(error.0)
         });
         let failures = failures.collect();
+        lock(&self.exemptions).remove(container_id);
         self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(container_id);
         failures
     }

@@ -32,6 +32,9 @@ impl Isolator for LinkIsolator {
     }
 
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        if plan.mounts.iter().all(|mount| mount.parent_sandbox.is_none()) {
+            super::parent_paths::link_all(container).map_err(IsolationError)?;
+        }
         for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
             // Mounted by `filesystem/linux`.
             if plan.mounts.iter().any(|mount| mount.source.as_ref() == Some(&directory.path())) {

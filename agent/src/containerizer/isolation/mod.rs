@@ -15,6 +15,7 @@
 //! | [`posix`] | no limits |
 //! | [`privileges`] | capabilities, `no_new_privs` |
 //! | [`rlimits`] | resource limits of processes |
+//! | `parent_paths` | volumes in the sandbox of a parent container |
 //! | `requirements` | rejects containers that request a feature which no enabled isolator provides |
 //! | `watcher`, `process_name` | shared by isolators that scan containers periodically |
 //!
@@ -33,6 +34,7 @@ pub mod gpu;
 pub mod isolators;
 pub mod links;
 pub mod namespaces;
+mod parent_paths;
 pub mod plan;
 pub mod ports;
 pub mod posix;

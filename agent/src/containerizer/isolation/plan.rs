@@ -80,6 +80,9 @@ pub struct Mount {
     /// Whether the source has owners of the host, which must be mapped into a user namespace.
     #[serde(default)]
     pub maps_owners: bool,
+    /// Sandbox of the parent container, if the source is a path in the mounts of that container.
+    #[serde(default)]
+    pub parent_sandbox: Option<PathBuf>,
     /// Content of a file in memory, which is mounted instead of a source. Only the container's user can read it.
     #[serde(default)]
     pub content: Option<SecretContent>,

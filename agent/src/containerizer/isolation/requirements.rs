@@ -21,10 +21,11 @@ pub(in crate::containerizer) fn check(
         || linux.bounding_capabilities.is_some();
     let needs_persistent_volumes = !enabled.contains(&"filesystem/posix")
         && container.spec.resources.iter().any(|one| one.volume().is_some());
+    let is_link = |volume| enabled.contains(&"filesystem/posix") && super::parent_paths::can_link(volume);
     let requirements = [
         (container.spec.limits.cpus.is_some(), "a limit of CPUs", "cgroups/cpu"),
         (container.spec.limits.mem.is_some(), "a limit of memory", "cgroups/mem"),
-        (!info.volumes.is_empty(), "volumes", "filesystem/linux"),
+        (!info.volumes.iter().all(is_link), "volumes", "filesystem/linux"),
         (needs_persistent_volumes, "persistent volumes", "filesystem/linux"),
         (info.rlimit_info.is_some_and(|limits| !limits.rlimits.is_empty()), "rlimits", "posix/rlimits"),
         (capabilities, "capabilities", "linux/capabilities"),

@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, IsTerminal, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
@@ -16,9 +17,10 @@ use protocol::Command;
 use super::confinement::{OpenConfinement, enter_network};
 use super::credentials::{self, CredentialsError};
 use super::init::Init;
+use super::monitor::Surroundings;
 use super::{COMMAND_EXECUTOR_READY, LaunchError, LaunchSpec, mounts, root};
 use crate::account::Account;
-use crate::containerizer::{provisioner, syscalls};
+use crate::containerizer::{nofollow, provisioner, syscalls};
 use crate::os;
 
 /// Maximum size of a launch specification, in bytes. Larger than the arguments and environment that the
@@ -45,11 +47,24 @@ pub(super) struct PreparedContainer {
     user: Option<Account>,
     confinement: OpenConfinement,
     listener: Option<UnixListener>,
+    /// Opened before a mount could hide it.
+    pub(super) agent_directory: Option<OwnedFd>,
 }
 
 /// Performs all steps of the launch that need the agent's privileges.
-pub(super) fn prepare(stream: &mut UnixStream, null: File) -> Result<PreparedContainer, LaunchError> {
+pub(super) fn prepare(
+    stream: &mut UnixStream,
+    null: File,
+    surroundings: io::Result<Surroundings>,
+) -> Result<PreparedContainer, LaunchError> {
     let spec = read_spec(stream)?;
+    let surroundings = surroundings.map_err(LaunchError::Parent)?;
+    let agent_directory = spec
+        .agent_directory
+        .as_deref()
+        .map(nofollow::open_directory)
+        .transpose()
+        .map_err(LaunchError::Input)?;
     os::new_session().map_err(LaunchError::Session)?;
     // Fails if the kernel has no keyrings, or the user too many. Then there is nothing to protect, or no more room.
     let _ = syscalls::new_session_keyring();
@@ -67,10 +82,25 @@ pub(super) fn prepare(stream: &mut UnixStream, null: File) -> Result<PreparedCon
     let listen = |directory| provisioner::with_executor_socket(directory, UnixListener::bind);
     let listener = spec.plan.listener.as_deref().map(listen).transpose().map_err(LaunchError::Listen)?;
     enter_network(&spec.plan).map_err(LaunchError::Confinement)?;
-    mounts::mount_all(&spec.plan, &spec.sandbox, user.as_ref())?;
-    enter_sandbox(&spec.sandbox, user.as_ref(), &null)?;
-    root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement).map_err(LaunchError::Confinement)?;
-    Ok(PreparedContainer { spec, user, confinement, listener })
+    if surroundings.has_streams {
+        let owner = spec.stream_owner.or(user.as_ref().map(|user| user.ids().0.as_raw()));
+        own_streams(owner).map_err(LaunchError::Streams)?;
+    }
+    if let Some(directory) = &spec.session_directory {
+        surroundings.enter(directory).map_err(LaunchError::Parent)?;
+    } else {
+        mounts::mount_all(&spec.plan, &spec.sandbox, user.as_ref(), &surroundings)?;
+        enter_sandbox(&spec.sandbox, user.as_ref(), (!surroundings.has_streams).then_some(&null))?;
+        root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement, &surroundings)
+            .map_err(LaunchError::Confinement)?;
+    }
+    Ok(PreparedContainer { spec, user, confinement, listener, agent_directory })
+}
+
+/// Gives the pipes or the terminal of a container to its user, whose programs open them again as `/dev/stdout`.
+fn own_streams(owner: Option<u32>) -> io::Result<()> {
+    let chown = |stream| std::os::unix::fs::fchown(stream, owner, None);
+    [io::stdin().as_fd(), io::stdout().as_fd(), io::stderr().as_fd()].into_iter().try_for_each(chown)
 }
 
 impl PreparedContainer {
@@ -89,7 +119,11 @@ impl PreparedContainer {
 
     /// Gives up the agent's privileges. Returns the last step of the launch.
     pub(super) fn finish(self, stream: &mut UnixStream) -> Result<NextStep, LaunchError> {
-        let Self { spec, user, confinement, listener } = self;
+        let Self { spec, user, confinement, listener, .. } = self;
+        // The command executor leaves the terminal to its task.
+        if spec.command.is_some() && io::stdin().is_terminal() {
+            syscalls::control_terminal().map_err(LaunchError::Streams)?;
+        }
         credentials::apply(&spec.plan, user, confinement)?;
         let pipe = spec.command.is_none() && spec.pipe == Some(pipe::VERSION);
         if pipe {
@@ -124,8 +158,8 @@ fn read_spec(stream: &mut UnixStream) -> Result<LaunchSpec, LaunchError> {
 }
 
 /// Opens the output files, changes their owner to the task's user, and makes the sandbox the working
-/// directory.
-fn enter_sandbox(sandbox: &Path, user: Option<&Account>, null: &File) -> Result<(), LaunchError> {
+/// directory. Without `null`, the standard streams stay as they are.
+fn enter_sandbox(sandbox: &Path, user: Option<&Account>, null: Option<&File>) -> Result<(), LaunchError> {
     let at = |path: &Path| {
         let path = path.to_path_buf();
         move |source| LaunchError::Sandbox { path, source }
@@ -147,6 +181,7 @@ fn enter_sandbox(sandbox: &Path, user: Option<&Account>, null: &File) -> Result<
         directory.and_then(|directory| account.chown(&directory)).map_err(at(sandbox))?;
     }
     std::env::set_current_dir(sandbox).map_err(at(sandbox))?;
+    let Some(null) = null else { return Ok(()) };
     os::replace_streams(null, &streams[0], &streams[1]).map_err(at(sandbox))
 }
 

@@ -140,7 +140,7 @@ fn apply_capabilities(requested: &Capabilities, user: Option<Account>) -> Result
 }
 
 /// Returns the permitted capabilities of this process as a bit mask.
-fn permitted() -> u64 {
+pub(super) fn permitted() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("CapPrm:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()

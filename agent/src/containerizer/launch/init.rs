@@ -45,7 +45,8 @@ impl Init {
         let executor = syscalls::clone_process(0, None)?;
         if executor.is_none() {
             // Signals that the executor sends to its process group must not reach the init process.
-            os::new_group()?;
+            // Only the leader of a session can take a terminal.
+            if io::IsTerminal::is_terminal(&io::stdin()) { os::new_session()? } else { os::new_group()? }
         }
         Ok(executor)
     }
@@ -79,7 +80,7 @@ fn reap_until_exit(executor: i32) -> u8 {
 }
 
 /// Kills all descendants of this process, and waits until none is left.
-fn kill_remaining() {
+pub(super) fn kill_remaining() {
     let own = std::process::id().cast_signed();
     let mut interval = FIRST_INTERVAL;
     // Every orphan becomes a child of this process, so without children there are no descendants.

@@ -24,7 +24,7 @@
 //! replaces its output streams by `stdout` and `stderr` in the sandbox, and takes on the task's user, limits
 //! and capabilities ([`credentials`]). Finally it executes the custom executor's command, or continues as the
 //! command executor without another `exec`. In some containers the executor is a child of this process, which
-//! stays as the init process ([`init`]).
+//! stays as the init process ([`init`]). Nested containers and those with a terminal have a [`monitor`] above it.
 //!
 //! In a container with an image, it enters that ([`root`]) before it takes on the user, and ends with a user namespace
 //! and a filter of system calls ([`confinement`], [`seccomp`]).
@@ -39,14 +39,17 @@ mod confinement;
 mod credentials;
 mod inherited;
 mod init;
+pub(super) mod monitor;
 mod mounts;
 mod root;
 pub(super) mod seccomp;
 mod secret_file;
 mod server;
+pub(super) mod switchboard;
 pub(super) mod zygote;
 
 use std::io::{self, Write};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -87,6 +90,22 @@ pub(crate) struct LaunchSpec {
     /// Whether the container must adopt and kill its own orphans, because it has no cgroup by which the agent finds them.
     #[serde(default)]
     pub(crate) adopts_orphans: bool,
+    /// Set for a session, which runs in the mounts of its parent: its working directory there.
+    #[serde(default)]
+    pub(crate) session_directory: Option<PathBuf>,
+    /// ID on the host of the user in an image.
+    #[serde(default)]
+    pub(crate) stream_owner: Option<u32>,
+    /// Set for the default executor: the directory with the agent's socket.
+    #[serde(default)]
+    pub(crate) agent_directory: Option<PathBuf>,
+}
+
+impl LaunchSpec {
+    /// Whether the executor is the child of an init process.
+    pub(crate) fn has_init(&self) -> bool {
+        if self.plan.namespaces.pid { self.command.is_some() } else { self.adopts_orphans }
+    }
 }
 
 /// Arguments of the command executor that [`launch_main`] runs.
@@ -99,6 +118,8 @@ pub struct CommandExecutorArgs {
     pub pipe: Option<UnixStream>,
     /// Socket to which a restarted agent connects, if the executor may be unable to connect to the agent.
     pub listener: Option<UnixListener>,
+    /// The directory with the agent's socket. If it is set, the default executor must run instead.
+    pub agent_directory: Option<OwnedFd>,
 }
 
 /// Reason why an executor does not start.
@@ -110,6 +131,10 @@ enum LaunchError {
     Spec(#[from] serde_json::Error),
     #[error("cannot create a session for the container: {0}")]
     Session(io::Error),
+    #[error("cannot enter the parent container: {0}")]
+    Parent(io::Error),
+    #[error("cannot set up the standard streams of the container: {0}")]
+    Streams(io::Error),
     #[error("cannot join the cgroup {path}: {source}")]
     Cgroup { path: PathBuf, source: io::Error },
     #[error("cannot set the OOM score adjustment of the container: {0}")]
@@ -136,8 +161,12 @@ enum LaunchError {
 /// It also returns, or exits, in every process that it forks. In that of a command executor it exits with the
 /// status that `command_executor` returns.
 pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> ExitCode {
-    let Ok(Served::Forked { mut stream, null, mounts }) = server::serve() else { return ExitCode::SUCCESS };
-    let container = match child::prepare(&mut stream, null) {
+    let Ok(Served::Forked { stream, null, mounts, is_monitor }) = server::serve() else {
+        return ExitCode::SUCCESS;
+    };
+    let (mut stream, surroundings) =
+        if is_monitor { monitor::fork(stream) } else { (stream, Ok(Default::default())) };
+    let mut container = match child::prepare(&mut stream, null, surroundings) {
         Ok(container) => container,
         Err(error) => return fail(stream, error),
     };
@@ -153,10 +182,12 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     }
     // The executor must not find the mounts of the agent.
     drop(mounts);
+    let agent_directory = container.agent_directory.take();
     let error = match container.finish(&mut stream) {
         Ok(NextStep::CommandExecutor { environment, pipe, listener }) => {
             let pipe = pipe.then_some(stream);
-            let status = command_executor(CommandExecutorArgs { environment, pipe, listener });
+            let status =
+                command_executor(CommandExecutorArgs { environment, pipe, listener, agent_directory });
             // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
             syscalls::exit(status);
         }

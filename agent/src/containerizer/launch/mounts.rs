@@ -11,8 +11,10 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, setns};
 use nix::unistd::{AccessFlags, faccessat};
 
+use super::monitor::Surroundings;
 use super::secret_file;
 use crate::account::Account;
 use crate::containerizer::isolation::LaunchPlan;
@@ -41,7 +43,12 @@ pub(super) enum MountError {
 struct NoFollowBases(Vec<(PathBuf, OwnedFd)>);
 
 /// Mounts everything that the plan contains, for a container of this user.
-pub(super) fn mount_all(plan: &LaunchPlan, sandbox: &Path, user: Option<&Account>) -> Result<(), MountError> {
+pub(super) fn mount_all(
+    plan: &LaunchPlan,
+    sandbox: &Path,
+    user: Option<&Account>,
+    surroundings: &Surroundings,
+) -> Result<(), MountError> {
     if !plan.needs_mount_namespace() {
         return Ok(());
     }
@@ -61,7 +68,7 @@ pub(super) fn mount_all(plan: &LaunchPlan, sandbox: &Path, user: Option<&Account
     }
     let mut bases = NoFollowBases::of(sandbox)?;
     // All sources are opened before a mount can hide one of them.
-    let copies = open_sources(plan, sandbox, user, user)?;
+    let copies = open_sources(plan, sandbox, user, user, surroundings)?;
     for (request, copy) in plan.mounts.iter().zip(copies) {
         let failed = |source| MountError::Target { path: request.target.clone(), source };
         match copy {
@@ -85,6 +92,7 @@ pub(super) fn open_sources(
     sandbox: &Path,
     user: Option<&Account>,
     reader: Option<&Account>,
+    surroundings: &Surroundings,
 ) -> Result<Vec<Option<OwnedFd>>, MountError> {
     let bases = NoFollowBases::of(sandbox)?;
     let mut copies = Vec::with_capacity(plan.mounts.len());
@@ -94,10 +102,38 @@ pub(super) fn open_sources(
                 let failed = |source| MountError::Secret { path: request.target.clone(), source };
                 Some(secret_file::create(&content.0, reader, sandbox).map_err(failed)?)
             }
+            None if request.parent_sandbox.is_some() => clone_from_parent(request, user, surroundings)?,
             None => clone_source(request, &bases, user)?,
         });
     }
     Ok(copies)
+}
+
+/// Clones the source of a bind mount as the parent container sees it, with the volumes that are mounted there.
+fn clone_from_parent(
+    request: &Mount,
+    user: Option<&Account>,
+    surroundings: &Surroundings,
+) -> Result<Option<OwnedFd>, MountError> {
+    let (Some(path), Some(sandbox)) = (&request.source, &request.parent_sandbox) else { return Ok(None) };
+    let copy = || {
+        let own = File::open("/proc/self/ns/mnt")?;
+        surroundings.join(CloneFlags::CLONE_NEWNS)?;
+        let path_fd = match (path.strip_prefix(sandbox), user) {
+            (Ok(below), _) => {
+                nofollow::open_below(&nofollow::open_directory(sandbox)?, below, Create::Nothing)?
+            }
+            (Err(_), Some(user)) => user.with_access(|| nofollow::open_path(path))?,
+            (Err(_), None) => nofollow::open_path(path)?,
+        };
+        let copy = syscalls::clone_mount(path_fd.as_fd())?;
+        setns(own, CloneFlags::CLONE_NEWNS)?;
+        if request.read_only {
+            syscalls::set_mount_attributes(copy.as_fd(), syscalls::MOUNT_READ_ONLY)?;
+        }
+        Ok(copy)
+    };
+    copy().map(Some).map_err(|source| MountError::Source { path: path.clone(), source })
 }
 
 /// Clones the source of a bind mount. Returns `None` for other file systems.

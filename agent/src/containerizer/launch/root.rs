@@ -16,6 +16,7 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
 use nix::unistd::{fchownat, pivot_root, setfsgid, setfsuid};
 
 use super::confinement::OpenConfinement;
+use super::monitor::Surroundings;
 use super::mounts;
 use crate::account::Account;
 use crate::containerizer::context::During;
@@ -66,12 +67,13 @@ pub(super) fn enter(
     sandbox: &Path,
     task: Option<&Account>,
     confinement: &OpenConfinement,
+    surroundings: &Surroundings,
 ) -> Result<(), String> {
     let (Some(root), Some(user)) = (&plan.root, &plan.confinement.user) else { return Ok(()) };
     let container = &Account::from_numbers(user, root.overlay.first_id);
     let owners = &Owners { task, container, user_namespace: confinement.user_namespace.as_ref() };
     hand_over(sandbox, owners, MAX_SANDBOX_DEPTH).during("cannot change the owner of the sandbox")?;
-    let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container))
+    let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container), surroundings)
         .map_err(|error| error.to_string())?;
     for (request, source) in plan.mounts.iter().zip(&sources) {
         if let (Some(source), Some(namespace), true) = (source, owners.user_namespace, request.maps_owners) {

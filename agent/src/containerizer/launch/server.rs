@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, RecvMsg, recvmsg, send};
 
 use super::inherited;
+use super::monitor::MONITOR_FLAG;
 use crate::containerizer::syscalls;
 use crate::os;
 
@@ -23,6 +24,7 @@ pub(super) enum Served {
         null: File,
         /// Mount namespace of the agent.
         mounts: File,
+        is_monitor: bool,
     },
 }
 
@@ -55,9 +57,13 @@ pub(super) fn serve() -> io::Result<Served> {
     // Initializes the source of randomness once; all forked processes inherit it.
     let _ = libactor::entropy();
     while let Some(request) = receive(&control)? {
-        let forked = syscalls::clone_process(request.flags, request.cgroup.as_ref().map(AsFd::as_fd));
+        let is_monitor = request.flags & MONITOR_FLAG != 0;
+        let forked =
+            syscalls::clone_process(request.flags & !MONITOR_FLAG, request.cgroup.as_ref().map(AsFd::as_fd));
         let reply = match forked {
-            Ok(None) => return Ok(Served::Forked { stream: request.stream.into(), null, mounts }),
+            Ok(None) => {
+                return Ok(Served::Forked { stream: request.stream.into(), null, mounts, is_monitor });
+            }
             Ok(Some(pid)) => pid,
             Err(error) => -error.raw_os_error().unwrap_or(nix::errno::Errno::EIO as i32),
         };

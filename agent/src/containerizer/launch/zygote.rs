@@ -75,13 +75,15 @@ impl Zygote {
     pub(crate) fn fork(
         &self,
         plan: &LaunchPlan,
+        is_monitor: bool,
         cgroup: Option<&Path>,
         stream: &UnixStream,
     ) -> Result<i32, ZygoteError> {
+        let flags = if is_monitor { CLONE_PARENT | super::monitor::MONITOR_FLAG } else { clone_flags(plan) };
         let cgroup = cgroup.map(File::open).transpose().map_err(ZygoteError::Cgroup)?;
         let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(current) = process.as_ref() {
-            match current.fork(clone_flags(plan), cgroup.as_ref(), stream) {
+            match current.fork(flags, cgroup.as_ref(), stream) {
                 // Replaces the launcher, so that a late reply is not mistaken for the reply to the next
                 // request.
                 Err(ZygoteError::Socket(_)) => drop(process.take()),
@@ -89,7 +91,7 @@ impl Zygote {
             }
         }
         let new = process.insert(LauncherProcess::start(&self.command)?);
-        new.fork(clone_flags(plan), cgroup.as_ref(), stream)
+        new.fork(flags, cgroup.as_ref(), stream)
     }
 }
 
@@ -104,7 +106,7 @@ fn uninterrupted<T>(mut call: impl FnMut() -> nix::Result<T>) -> Result<T, Zygot
     }
 }
 
-fn clone_flags(plan: &LaunchPlan) -> u64 {
+pub(crate) fn clone_flags(plan: &LaunchPlan) -> u64 {
     let namespaces = plan.namespaces;
     let flag = |enabled: bool, flag: u64| if enabled { flag } else { 0 };
     CLONE_PARENT

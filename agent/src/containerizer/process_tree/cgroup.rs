@@ -3,13 +3,15 @@
 //! A process cannot leave its container's cgroup unless it is root and does so on purpose, `cgroup.kill`
 //! kills all processes at once, and a cgroup can only be removed when it has no processes.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Seek};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use libactor::sync::lock;
 use procfs::Stat;
 use protocol::ContainerId;
 use tokio::io::Interest;
@@ -33,6 +35,8 @@ pub(crate) struct ContainerCgroups {
     /// Locked while this agent runs, so that other agents do not remove the directory. The kernel releases
     /// the lock when the agent exits.
     _lock: Option<Arc<File>>,
+    /// Cgroups of the containers that lie within their parents'.
+    nested: Arc<Mutex<BTreeMap<ContainerId, PathBuf>>>,
 }
 
 impl ContainerCgroups {
@@ -44,7 +48,9 @@ impl ContainerCgroups {
         for mount in cgroup2_mounts(&mounts) {
             let root = Path::new(mount).join(name);
             match fs::create_dir_all(&root) {
-                Ok(()) if root.join("cgroup.kill").exists() => return Ok(Self { root, _lock: None }),
+                Ok(()) if root.join("cgroup.kill").exists() => {
+                    return Ok(Self { root, _lock: None, nested: Arc::default() });
+                }
                 Ok(()) => {
                     last = io::Error::new(
                         io::ErrorKind::Unsupported,
@@ -63,7 +69,7 @@ impl ContainerCgroups {
     /// other.
     pub(crate) fn for_work_dir(&self, work_dir: &Path) -> io::Result<Self> {
         let root = self.root.join(agent_name(work_dir)?);
-        let mut own = Self { root, _lock: None };
+        let mut own = Self { root, _lock: None, nested: Arc::default() };
         for _ in 0..LOCK_ATTEMPTS {
             fs::create_dir_all(&own.root)?;
             let lock = File::open(&own.root).ok().filter(|directory| directory.try_lock().is_ok());
@@ -85,7 +91,7 @@ impl ContainerCgroups {
             let terminated = File::open(&agent).is_ok_and(|directory| directory.try_lock().is_ok());
             if terminated {
                 // The kernel rejects to remove a cgroup that has processes.
-                directories(&agent).for_each(|container| drop(fs::remove_dir(container)));
+                directories(&agent).for_each(|container| drop(remove_if_empty(&container)));
                 let _ = fs::remove_dir(agent);
             }
         }
@@ -115,7 +121,13 @@ impl ContainerCgroups {
     }
 
     fn path(&self, container_id: &ContainerId) -> PathBuf {
-        self.root.join(container_id.as_str())
+        lock(&self.nested).get(container_id).cloned().unwrap_or_else(|| self.root.join(container_id.as_str()))
+    }
+
+    /// Places the cgroup of a container within that of its parent, until it is removed.
+    pub(crate) fn nest(&self, container_id: &ContainerId, parent: &ContainerId) {
+        let path = self.path(parent).join(container_id.name());
+        lock(&self.nested).insert(container_id.clone(), path);
     }
 
     /// Kills all processes in a container's cgroup and waits until none is left.
@@ -134,6 +146,7 @@ impl ContainerCgroups {
     /// Removes a container's cgroup, which must not have any processes.
     pub(crate) fn remove(&self, container_id: &ContainerId) -> io::Result<()> {
         let path = self.path(container_id);
+        lock(&self.nested).remove(container_id);
         match fs::remove_dir(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(_) => remove_tree(&path),
@@ -214,6 +227,10 @@ async fn wait_until_empty(events: &Path) -> io::Result<()> {
     }
 }
 
+fn remove_if_empty(path: &Path) -> io::Result<()> {
+    if is_empty(&fs::read_to_string(path.join("cgroup.events"))?) { remove_tree(path) } else { Ok(()) }
+}
+
 /// Removes a cgroup together with the child cgroups that its processes have created.
 fn remove_tree(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
@@ -245,7 +262,7 @@ mod tests {
         for directory in [&root, &first, &second] {
             fs::create_dir(directory).unwrap();
         }
-        let all = ContainerCgroups { root: root.clone(), _lock: None };
+        let all = ContainerCgroups { root: root.clone(), _lock: None, nested: Arc::default() };
         let terminated = all.for_work_dir(&first).unwrap();
         terminated.create(&"empty".into()).unwrap();
         let stale = terminated.root.clone();

@@ -101,6 +101,13 @@ impl ProcessTree {
         }
     }
 
+    /// Makes the processes of a container count as those of its parent too, if they are in cgroups.
+    pub(super) fn nest(&self, container_id: &ContainerId, parent: &ContainerId) {
+        if let ProcessTree::Cgroup(cgroups) = self {
+            cgroups.nest(container_id, parent);
+        }
+    }
+
     /// Prepares the launch of a container. Returns the cgroup in which its main process must start, if any.
     pub(super) fn prepare(&self, container_id: &ContainerId) -> io::Result<Option<PathBuf>> {
         match self {

@@ -48,12 +48,18 @@ impl Agent {
             Some(_) => info.read_unread().container,
             None => first.read_unread().container,
         };
-        // Only command tasks have limits. Their executor needs its share too.
-        let limits = first.limits().raised_by(&info.resources);
+        let (mut executor, mut limits) = (info.clone(), Default::default());
+        if let (None, Some(command)) = (&first.executor, &first.command) {
+            // The executor of a command task needs its share too.
+            limits = first.limits().raised_by(&info.resources);
+            // For sessions, which have the variables of the task.
+            executor.command.environment.clone_from(&command.environment);
+            executor.command.secrets.clone_from(&command.secrets);
+        }
         ContainerSpec {
             container_id: container_id.clone(),
             framework_id: framework_id.clone(),
-            executor: info.clone(),
+            executor,
             command_executor: first.executor.is_none(),
             sandbox,
             user,

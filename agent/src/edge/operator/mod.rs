@@ -15,13 +15,13 @@ use protocol::wire::convert;
 use protocol::wire::negotiate::{self, BodyFormat};
 use protocol::wire::v1::agent::call::{self, Type};
 use protocol::wire::v1::agent::{Call, Response, response};
-use protocol::wire::{self, Format, recordio, v1};
+use protocol::wire::{self, Format, v1};
 
 use super::LARGE_BODIES;
-use super::access::{ViewRights, subject};
+use super::access::ViewRights;
 use super::api::{Api, page};
+use super::containers::{self, CallStream, ContainerCall, ContainerClient, listing};
 use super::error_response::ErrorResponse;
-use super::limits::MAX_RECORD_BYTES;
 
 /// Handles a request.
 pub(crate) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
@@ -35,45 +35,41 @@ async fn respond(api: &Arc<Api>, request: &HttpRequest) -> Result<HttpResponse, 
         request.header("message-content-type"),
     )?;
     let accept = negotiate::agent_response(request.header("accept"), request.header("message-accept"))?;
-    let body = request.body.clone();
-    let decoded = LARGE_BODIES.read(request.body.len(), move || decode_call(content, &body)).await;
-    let call = decoded.ok_or_else(ErrorResponse::unavailable)??;
+    let (mut call, further) = decode_call(api, content, request).await?;
     let kind = validate::call(&call).map_err(|reason| {
         ErrorResponse::bad_request(format_args!("Failed to validate agent::Call: {reason}"))
     })?;
     validate::streaming(kind, content, accept)?;
-    let subject = subject(request);
+    let client = ContainerClient::of(request);
+    if let Some(call) = ContainerCall::take(&mut call)? {
+        request.call.get_or_init(|| kind.as_str_name());
+        return containers::respond(api, &client, call, accept, further).await;
+    }
+    let ContainerClient::Direct(subject) = client else {
+        let text = "403 Forbidden. Executors and clients of a master can only make calls on containers";
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
+    };
     rights::check(api, &subject, &call).await?;
     dispatch(api, ViewRights::new(&api.acls, subject), kind, call, accept.format()).await
 }
 
-/// Decodes the call of a request. In a stream of records, that is the first record.
-fn decode_call(content: BodyFormat, body: &[u8]) -> Result<Call, ErrorResponse> {
-    let decode = |format, body: &[u8]| {
-        wire::decode::<Call>(format, body).map_err(|error| ErrorResponse::bad_request(error.on_agent()))
-    };
-    match content {
-        BodyFormat::Single(format) => decode(format, body),
-        BodyFormat::Stream(format) => {
-            let first = first_record(body).map_err(ErrorResponse::bad_request)?;
-            decode(
-                format,
-                first.ok_or_else(|| ErrorResponse::bad_request("Received EOF while reading request body"))?,
-            )
-        }
+/// Decodes the call of a request. In a stream of records, that is the first one, and the others are returned too.
+async fn decode_call(
+    api: &Api,
+    content: BodyFormat,
+    request: &HttpRequest,
+) -> Result<(Call, Option<CallStream>), ErrorResponse> {
+    if let BodyFormat::Stream(format) = content {
+        let mut calls = CallStream::new(request, format);
+        let first = tokio::time::timeout(api.node.http_limits().body_timeout, calls.next()).await;
+        let late =
+            |_| ErrorResponse::new(StatusCode::REQUEST_TIMEOUT, "The first record did not arrive in time");
+        return Ok((first.map_err(late)??.ok_or_else(CallStream::truncated)?, Some(calls)));
     }
-}
-
-/// Returns the first record of a stream if it is complete. The rest of the stream is ignored.
-fn first_record(body: &[u8]) -> Result<Option<&[u8]>, recordio::Error> {
-    let end = body.iter().position(|byte| *byte == b'\n').map_or(body.len(), |index| index + 1);
-    let (header, rest) = body.split_at(end);
-    let mut decoder = recordio::Decoder::new(MAX_RECORD_BYTES);
-    decoder.feed(header)?;
-    // The header is well-formed here. If the body is shorter than the record, the record is incomplete.
-    let digits = header.strip_suffix(b"\n").and_then(|digits| std::str::from_utf8(digits).ok());
-    let length: Option<usize> = digits.and_then(|digits| digits.parse().ok());
-    Ok(length.and_then(|length| rest.get(..length)))
+    let body = request.body.clone();
+    let decoded = LARGE_BODIES.read(body.len(), move || wire::decode::<Call>(content.format(), &body)).await;
+    let decoded = decoded.ok_or_else(ErrorResponse::unavailable)?;
+    Ok((decoded.map_err(|error| ErrorResponse::bad_request(error.on_agent()))?, None))
 }
 
 async fn dispatch(
@@ -117,7 +113,9 @@ async fn dispatch(
         Type::PruneImages => super::images::prune(api, call.prune_images).await,
         Type::ListFiles => respond(list_files(api, call.list_files).await?),
         Type::ReadFile => respond(read_file(api, call.read_file).await?),
-        Type::GetContainers => get_containers(api, &rights, format).await,
+        Type::GetContainers => {
+            get_containers(api, &rights, call.get_containers.unwrap_or_default(), format).await
+        }
         Type::GetState
         | Type::GetFrameworks
         | Type::GetExecutors
@@ -125,10 +123,8 @@ async fn dispatch(
         | Type::GetTasks
         | Type::GetAgent
         | Type::GetResourceProviders => get_state(api, rights, kind, format).await,
-        Type::KillNestedContainer => {
-            Err(container_not_found(call.kill_nested_container.map(|call| call.container_id)))
-        }
-        Type::WaitNestedContainer
+        Type::KillNestedContainer
+        | Type::WaitNestedContainer
         | Type::RemoveNestedContainer
         | Type::LaunchNestedContainer
         | Type::LaunchNestedContainerSession
@@ -161,13 +157,15 @@ async fn get_state(
 async fn get_containers(
     api: &Api,
     rights: &ViewRights,
+    call: call::GetContainers,
     format: Format,
 ) -> Result<HttpResponse, ErrorResponse> {
     let snapshot = rights.containers(api.snapshot().await?);
     let usage = api.statistics.measure(&snapshot).await;
+    let further = listing::further_containers(api, rights, call).await;
     let now = api.node.clock().now();
     Ok(page(format.content_type(), move |out| {
-        out.write_all(&wire::encode(format, &responses::containers(&snapshot, &usage, now)))
+        out.write_all(&wire::encode(format, &responses::containers(&snapshot, &usage, further, now)))
     }))
 }
 
@@ -176,16 +174,9 @@ fn ok(format: Format, body: Vec<u8>) -> HttpResponse {
 }
 
 /// 501 for a call that exists in Mesos.
-fn not_implemented(kind: Type) -> ErrorResponse {
+pub(super) fn not_implemented(kind: Type) -> ErrorResponse {
     let text = format!("{} is not implemented\n", kind.as_str_name());
     ErrorResponse::new(StatusCode::NOT_IMPLEMENTED, text)
-}
-
-/// 404, because this agent has no nested containers.
-fn container_not_found(container_id: Option<v1::ContainerId>) -> ErrorResponse {
-    let name = container_id.map(|id| validate::container_path(&id)).unwrap_or_default();
-    let text = format!("Container '{name}' cannot be found (or is already killed)");
-    ErrorResponse::new(StatusCode::NOT_FOUND, text)
 }
 
 fn set_logging_level(api: &Api, call: Option<call::SetLoggingLevel>) -> Result<HttpResponse, ErrorResponse> {
@@ -230,22 +221,4 @@ async fn read_file(api: &Api, call: Option<call::ReadFile>) -> Result<Response, 
         read_file: Some(response::ReadFile { size: content.size, data: content.data }),
         ..Default::default()
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_first_record_of_a_stream_is_decoded() {
-        assert_eq!(first_record(b"2\n{}x\n"), Ok(Some(&b"{}"[..])));
-        assert_eq!(first_record(b"0\n9"), Ok(Some(&b""[..])));
-        for incomplete in ["", "2", "2\n", "2\n{"] {
-            assert_eq!(first_record(incomplete.as_bytes()), Ok(None), "{incomplete:?}");
-        }
-        assert_eq!(first_record(b"\n"), Err(recordio::Error::Empty));
-        assert_eq!(first_record(b"{}"), Err(recordio::Error::Length(b'{')));
-        let long = format!("{}\n", MAX_RECORD_BYTES + 1);
-        assert_eq!(first_record(long.as_bytes()), Err(recordio::Error::TooLong(MAX_RECORD_BYTES)));
-    }
 }

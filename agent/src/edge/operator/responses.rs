@@ -18,6 +18,7 @@ use super::super::statistics;
 pub(super) fn containers(
     snapshot: &Snapshot,
     measurements: &BTreeMap<ContainerId, statistics::Measurement>,
+    further: Vec<response::get_containers::Container>,
     now: Time,
 ) -> Response {
     let containers = statistics::containers(snapshot, measurements, now);
@@ -32,7 +33,7 @@ pub(super) fn containers(
             resource_statistics: Some(container.statistics),
         }
     };
-    let containers = containers.into_iter().map(container).collect();
+    let containers = containers.into_iter().map(container).chain(further).collect();
     Response {
         r#type: Some(response::Type::GetContainers.into()),
         get_containers: Some(response::GetContainers { containers }),

@@ -38,17 +38,18 @@ pub(super) async fn check(api: &Api, subject: &Subject, call: &Call) -> Result<(
         Type::GetFlags => ActionKind::ViewFlags,
         Type::SetLoggingLevel => ActionKind::SetLogLevel,
         Type::GetResourceProviders => ActionKind::ViewResourceProvider,
-        Type::LaunchNestedContainer => ActionKind::LaunchNestedContainerAsUser,
-        Type::LaunchNestedContainerSession => ActionKind::LaunchSessionAsUser,
-        Type::WaitNestedContainer => ActionKind::WaitNestedContainer,
-        Type::KillNestedContainer => ActionKind::KillNestedContainer,
-        Type::RemoveNestedContainer => ActionKind::RemoveNestedContainer,
-        Type::AttachContainerInput => ActionKind::AttachContainerInput,
-        Type::AttachContainerOutput => ActionKind::AttachContainerOutput,
-        Type::LaunchContainer => ActionKind::LaunchStandaloneContainer,
-        Type::WaitContainer => ActionKind::WaitStandaloneContainer,
-        Type::KillContainer => ActionKind::KillStandaloneContainer,
-        Type::RemoveContainer => ActionKind::RemoveStandaloneContainer,
+        // Decided by the container, before this function is reached.
+        Type::LaunchNestedContainer
+        | Type::LaunchNestedContainerSession
+        | Type::WaitNestedContainer
+        | Type::KillNestedContainer
+        | Type::RemoveNestedContainer
+        | Type::AttachContainerInput
+        | Type::AttachContainerOutput
+        | Type::LaunchContainer
+        | Type::WaitContainer
+        | Type::KillContainer
+        | Type::RemoveContainer => return Err(ErrorResponse::not_implemented()),
         Type::AddResourceProviderConfig
         | Type::UpdateResourceProviderConfig
         | Type::RemoveResourceProviderConfig => ActionKind::ModifyResourceProviderConfig,

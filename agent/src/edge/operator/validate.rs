@@ -2,14 +2,10 @@
 
 use libactor::http::StatusCode;
 use protocol::wire::negotiate::BodyFormat;
-use protocol::wire::v1;
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::Type;
 
 use super::super::error_response::ErrorResponse;
-
-/// Maximum nesting depth of container ids. Not in Mesos: this agent has no nested containers.
-const MAX_LEVELS: usize = 32;
 
 /// Returns the type of a call after checking that its required fields are present.
 ///
@@ -109,14 +105,6 @@ pub(super) fn streaming(kind: Type, content: BodyFormat, accept: BodyFormat) -> 
     Ok(())
 }
 
-/// Returns the path of a nested container, such as `parent.child`.
-pub(super) fn container_path(id: &v1::ContainerId) -> String {
-    let levels = std::iter::successors(Some(id), |id| id.parent.as_deref()).take(MAX_LEVELS);
-    let mut names: Vec<&str> = levels.map(|id| id.value.as_str()).collect();
-    names.reverse();
-    names.join(".")
-}
-
 #[cfg(test)]
 mod tests {
     use protocol::wire::{self, Format};
@@ -143,12 +131,5 @@ mod tests {
         }
         assert_eq!(validate(r#"{"type":"GET_HEALTH"}"#), Ok(Type::GetHealth));
         assert_eq!(validate(r#"{"type":"UNKNOWN"}"#), Ok(Type::Unknown));
-    }
-
-    #[test]
-    fn paths_of_nested_containers_start_with_the_outermost() {
-        let id = |value: &str, parent| v1::ContainerId { value: value.into(), parent };
-        let inner = id("c", Some(Box::new(id("b", Some(Box::new(id("a", None)))))));
-        assert_eq!(container_path(&inner), "a.b.c");
     }
 }

@@ -101,7 +101,10 @@ pub(super) const OTHERS: FlagGroup = FlagGroup {
         Flag::ineffective("agent_features", "The capabilities of an agent follow from its version"),
         Flag::ineffective("launcher_dir", "All parts of an agent are in one program"),
         Flag::ineffective_switch("http_command_executor", "Command executors use a connection of their own"),
-        Flag::ineffective("http_heartbeat_interval", "There are no sessions in nested containers"),
+        Flag::ineffective(
+            "http_heartbeat_interval",
+            "The output of containers has a heartbeat every 30 seconds",
+        ),
         Flag::ineffective(
             "executor_reregistration_retry_interval",
             "Executors try to reconnect until --recovery_timeout",
@@ -126,7 +129,7 @@ pub(super) const OTHERS: FlagGroup = FlagGroup {
 /// Isolators of Mesos, each with the one that has its function here. `None`: the function needs no isolator.
 const ISOLATORS: [(&str, Option<&str>); 12] = [
     ("cgroups/cpuacct", Some("cgroups/cpu")),
-    ("filesystem/posix", None),
+    ("filesystem/posix", Some("filesystem/posix")),
     ("volume/host_path", Some("filesystem/linux")),
     ("volume/sandbox_path", Some("filesystem/linux")),
     ("volume/secret", Some("filesystem/linux")),
@@ -165,7 +168,7 @@ mod tests {
 
     #[test]
     fn isolators_of_mesos_are_translated() {
-        assert_eq!(isolators("filesystem/posix,environment_secret"), "");
+        assert_eq!(isolators("filesystem/posix,environment_secret"), "filesystem/posix");
         assert_eq!(isolators("cgroups/cpuacct, volume/host_path,auto"), "cgroups/cpu,filesystem/linux,auto");
     }
 

@@ -10,6 +10,8 @@ pub const SECTIONS: &[(&str, &[Examples])] = &[
         ("run", ["run --cpus=2 --mem=1GB -- make test", "run --gpus=1 --file=train.py --timeout=2h python3 train.py"]),
         ("ps", ["ps --filter state=failed -o wide", "ps --agent=S7 --sort-by=-mem --watch"]),
         ("logs", ["logs -f web db", "logs --stderr -n 20 nightly"]),
+        ("exec", ["exec -it web -- sh", "exec db -- pg_dump shop"]),
+        ("attach", ["attach console", "attach --no-stdin web"]),
         ("cp", ["cp build:out/report.html .", "cp train:checkpoints backup/"]),
         ("kill", ["kill web-3", "kill --all --grace-period=30s worker"]),
         ("why", ["why nightly", "why marathon --resources='cpus:4;gpus:1'"]),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::command;
 use crate::check::{Check, HealthCheck, Probe, ProbeTiming};
-use crate::limits::MAX_DURATION_NANOS;
+use crate::limits::{MAX_DURATION_NANOS, MAX_GRPC_SERVICE_BYTES};
 use crate::validate::excerpt;
 use crate::wire::v1;
 use v1::check_info::Type;
@@ -120,6 +120,15 @@ impl Asked<'_> {
         let secure = match http.scheme {
             None | Some("http") => false,
             Some("https") => true,
+            Some("grpc") => {
+                let service = http.path.unwrap_or_default().trim_start_matches('/').to_owned();
+                if service.len() > MAX_GRPC_SERVICE_BYTES {
+                    return Err(format!(
+                        "The name of a gRPC service must not exceed {MAX_GRPC_SERVICE_BYTES} bytes"
+                    ));
+                }
+                return Ok(Probe::Grpc { port: self.port("gRPC", http.port)?, service, ipv6: http.ipv6 });
+            }
             Some(other) => {
                 return Err(format!("Unsupported HTTP {} scheme: '{}'", self.what, excerpt(other)));
             }

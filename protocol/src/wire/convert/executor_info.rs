@@ -14,11 +14,9 @@ use v1::executor_info::Type;
 pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
     let mut problem = None;
     if info.r#type() == Type::Default {
-        problem = Some(if info.command.is_some() {
-            "'ExecutorInfo.command' must not be set for 'DEFAULT' executor".to_owned()
-        } else {
-            "The default executor is not supported yet: use a custom executor, of type CUSTOM".to_owned()
-        });
+        if info.command.is_some() {
+            problem = Some("'ExecutorInfo.command' must not be set for 'DEFAULT' executor".to_owned());
+        }
     } else if info.command.is_none() {
         problem = Some(match info.r#type() {
             Type::Custom => "'ExecutorInfo.command' must be set for 'CUSTOM' executor".to_owned(),

@@ -25,14 +25,16 @@ both_ways!(FrameworkId, AgentId, TaskId, ExecutorId, OfferId, OperationId);
 
 impl From<&ContainerId> for v1::ContainerId {
     fn from(id: &ContainerId) -> Self {
-        Self { value: id.as_str().to_owned(), parent: None }
+        Self { value: id.name().to_owned(), parent: id.parent().map(|parent| Box::new((&parent).into())) }
     }
 }
 
 impl From<v1::ContainerId> for ContainerId {
-    /// Uses the innermost ID of a nested container, because Meseta has no nested containers.
     fn from(id: v1::ContainerId) -> Self {
-        Self::from(id.value)
+        match id.parent {
+            Some(parent) => Self::from(*parent).child(&id.value),
+            None => Self::from(id.value),
+        }
     }
 }
 

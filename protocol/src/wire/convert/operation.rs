@@ -175,8 +175,8 @@ fn group(wire: LaunchGroup) -> Operation {
     Operation::LaunchGroup { executor, tasks }
 }
 
-/// Converts a task of a group. It names no executor, because the group does. Its command is passed on
-/// unchanged, because only the group's executor interprets it.
+/// Converts a task of a group. It names no executor, because the group does. For a custom executor, its
+/// command is passed on unchanged, because only that executor interprets it.
 fn member(
     mut wire: v1::TaskInfo,
     of_group: &v1::ExecutorInfo,
@@ -206,7 +206,7 @@ fn member(
         }
     };
     task.allocated_to = task.allocated_to.or(role);
-    if command.is_some() {
+    if command.is_some() && !executor.is_default() {
         task.set_unread(v1::TaskInfo { command, ..task.read_unread() });
         task.command = None;
     }

@@ -328,9 +328,9 @@ fn groups_name_their_executor_once() {
     let different = "The `ExecutorInfo` of task 't' is different from executor 'e'";
     let (_, tasks) = group(&custom, &[command, &own(&format!(r#"{custom}, "name": "other""#))]);
     assert_eq!((&tasks[0].problem, tasks[1].problem.as_deref()), (&None, Some(different)));
-    let default = "The default executor is not supported yet: use a custom executor, of type CUSTOM";
+    let (executor, tasks) = group(r#""type": "DEFAULT""#, &[command]);
+    assert!(executor.is_default() && tasks[0].problem.is_none() && tasks[0].command.is_some());
     for (executor, why) in [
-        (r#""type": "DEFAULT""#, default),
         (RUN, "'ExecutorInfo.type' must be set"),
         (r#""type": "CUSTOM""#, "'ExecutorInfo.command' must be set for 'CUSTOM' executor"),
         (

@@ -1,0 +1,215 @@
+//! The monitor: the main process of a nested or standalone container, or of one with a terminal.
+//!
+//! It forks the container's *first process*, which is then launched like the main process of any other container. The
+//! monitor keeps the agent's privileges and namespaces, and does the work that must continue while the agent is down:
+//!
+//! - it stores the exit status of the first process, and kills what that leaves behind;
+//! - it ends the container when the parent container ends, on SIGTERM, and a session also when the agent exits;
+//! - it serves the container's terminal ([`Switchboard`]).
+//!
+//! The agent sends a [`MonitorSpec`] as JSON, with the three standard streams of a session. The reply is the ID of the
+//! first process, or a negative error number, in four bytes.
+
+use std::io::{self, Write};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::symlink;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2, readlink, readlinkat};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sched::{CloneFlags, setns};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::socket::{MsgFlags, recv};
+use serde::{Deserialize, Serialize};
+
+use super::switchboard::Switchboard;
+use super::{credentials, init};
+use crate::containerizer::process_tree::identity;
+use crate::containerizer::terminal::{self, TerminalSize};
+use crate::containerizer::{nofollow, syscalls};
+use crate::os;
+
+/// Bit among the clone flags of a request to the launcher: the new process becomes a monitor.
+pub(super) const MONITOR_FLAG: u64 = 1 << 63;
+/// Stored instead of an exit status if the agent has exited before it sent the launch specification.
+pub(crate) const NEVER_STARTED: &str = "never-started";
+/// Maximum size of a [`MonitorSpec`], in bytes: room for its two paths.
+const MAX_SPEC_BYTES: usize = 12 << 10;
+/// Number of `CAP_SYS_ADMIN` in `linux/capability.h`.
+const SYS_ADMIN: u8 = 21;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MonitorSpec {
+    /// `CLONE_*` flags of the first process.
+    pub(crate) flags: u64,
+    /// ID and start time of a process of the parent container.
+    pub(crate) parent: Option<(i32, u64)>,
+    /// Becomes a symbolic link whose text is the wait status. With the extension `sock`, the switchboard's socket.
+    pub(crate) status_link: PathBuf,
+    /// Size of a terminal to create, and the file for its output.
+    pub(crate) terminal: Option<(TerminalSize, PathBuf)>,
+}
+
+/// The state that a monitor leaves to the first process of its container.
+#[derive(Debug, Default)]
+pub(super) struct Surroundings {
+    /// Process descriptor of a process of the parent container.
+    parent: Option<OwnedFd>,
+    /// ID of that process.
+    parent_pid: i32,
+    /// Whether the standard streams are set already.
+    pub(super) has_streams: bool,
+}
+
+impl Surroundings {
+    /// Joins the mounts of the parent container, and changes to a directory there.
+    pub(super) fn enter(&self, directory: &Path) -> io::Result<()> {
+        let parent = nofollow::open_directory(Path::new(&format!("/proc/{}", self.parent_pid)))?;
+        let host_users = readlink("/proc/self/ns/user").ok();
+        self.join(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)?;
+        // In a user namespace of its own, the parent may have replaced the files that `su` trusts.
+        if readlinkat(parent, "ns/user").ok() != host_users {
+            nix::sys::prctl::set_no_new_privs()?;
+        }
+        // The links in /proc lead root to the host, through other sessions that are starting.
+        let how = OpenHow::new()
+            .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
+            .resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
+        Ok(nix::unistd::fchdir(openat2(AT_FDCWD, directory, how)?)?)
+    }
+
+    /// Joins namespaces of the parent container, if there is one.
+    pub(super) fn join(&self, namespaces: CloneFlags) -> io::Result<()> {
+        match self.parent.as_ref().map(|parent| setns(parent, namespaces)) {
+            // Such an agent cannot have created any.
+            Some(Err(nix::Error::EPERM)) if credentials::permitted() & 1 << SYS_ADMIN == 0 => Ok(()),
+            joined => Ok(joined.unwrap_or(Ok(()))?),
+        }
+    }
+}
+
+struct Monitor {
+    spec: MonitorSpec,
+    surroundings: Surroundings,
+    /// Process descriptor of the agent, if the container is a session.
+    agent: Option<OwnedFd>,
+    signals: SignalFd,
+    switchboard: Option<Switchboard>,
+    /// Standard streams of the container, unless it has the usual files.
+    streams: Vec<OwnedFd>,
+}
+
+/// Makes this process a monitor. Returns only in the first process.
+pub(super) fn fork(mut stream: UnixStream) -> (UnixStream, io::Result<Surroundings>) {
+    let forked = Monitor::prepare(&stream)
+        .and_then(|monitor| Ok((syscalls::clone_process(monitor.spec.flags, None)?, monitor)));
+    // Without an agent that reads the reply, the first process exits.
+    match forked {
+        Ok((None, monitor)) => {
+            let surroundings = monitor.leave(&stream);
+            (stream, surroundings)
+        }
+        Ok((Some(first), monitor)) => {
+            let _ = stream.write_all(&first.to_le_bytes());
+            drop(stream);
+            monitor.run(first)
+        }
+        Err(error) => {
+            let _ =
+                stream.write_all(&(-error.raw_os_error().unwrap_or(nix::Error::EIO as i32)).to_le_bytes());
+            syscalls::exit(1)
+        }
+    }
+}
+
+impl Monitor {
+    fn prepare(stream: &UnixStream) -> io::Result<Self> {
+        let mut message = vec![0; MAX_SPEC_BYTES];
+        let (length, mut streams) = terminal::receive_descriptors(stream, &mut message)?;
+        let spec: MonitorSpec = serde_json::from_slice(&message[..length])?;
+        os::new_session()?;
+        os::adopt_orphans()?;
+        // The monitor must not keep the agent's log open. Its standard output is /dev/null.
+        nix::unistd::dup2_stderr(io::stdout())?;
+        SigSet::all().thread_block()?;
+        let signals = SignalFd::with_flags(&(Signal::SIGCHLD | Signal::SIGTERM), SfdFlags::SFD_NONBLOCK)?;
+        let is_session = !streams.is_empty();
+        let agent =
+            is_session.then(|| syscalls::open_process(nix::unistd::getppid().as_raw())).transpose()?;
+        let parent = spec.parent.map(|(pid, _)| syscalls::open_process(pid)).transpose()?;
+        if spec.parent.is_some_and(|(pid, start_time)| !identity::is_running(pid, start_time)) {
+            return Err(nix::Error::ESRCH.into());
+        }
+        let mut switchboard = None;
+        if let Some((size, log)) = &spec.terminal {
+            let (master, device) = terminal::open(*size, None)?;
+            streams = vec![device.try_clone()?, device.try_clone()?, device.try_clone()?];
+            switchboard =
+                Some(Switchboard::new(master, device, log, &spec.status_link.with_extension("sock"))?);
+        }
+        let surroundings = Surroundings {
+            parent,
+            parent_pid: spec.parent.unwrap_or_default().0,
+            has_streams: !streams.is_empty(),
+        };
+        if spec.flags & syscalls::CLONE_NEWPID == 0 {
+            surroundings.join(CloneFlags::CLONE_NEWPID)?;
+        }
+        Ok(Self { spec, surroundings, agent, signals, switchboard, streams })
+    }
+
+    /// Undoes in the first process what only the monitor needs.
+    fn leave(self, stream: &UnixStream) -> io::Result<Surroundings> {
+        if !recv(stream.as_raw_fd(), &mut [0], MsgFlags::MSG_PEEK).is_ok_and(|count| count > 0) {
+            symlink(NEVER_STARTED, &self.spec.status_link)?;
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        SigSet::empty().thread_set_mask()?;
+        if let [stdin, stdout, stderr] = &self.streams[..] {
+            os::replace_streams(stdin, stdout, stderr)?;
+        }
+        let mut shared = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWUTS;
+        shared.set(CloneFlags::CLONE_NEWIPC, self.spec.flags & syscalls::CLONE_NEWIPC == 0);
+        self.surroundings.join(shared)?;
+        Ok(self.surroundings)
+    }
+
+    fn run(mut self, first: i32) -> ! {
+        self.streams.clear();
+        let status = self.wait(first);
+        init::kill_remaining();
+        if let Some(switchboard) = &mut self.switchboard {
+            switchboard.drain();
+        }
+        // If the disk is full, a running agent still gets the exit status.
+        let _ = symlink(status.to_string(), &self.spec.status_link);
+        syscalls::exit(identity::exit_status(status) as u8)
+    }
+
+    /// Returns the wait status of the first process, or that of SIGKILL if the container must end.
+    fn wait(&mut self, first: i32) -> i32 {
+        loop {
+            let lifelines = || self.agent.iter().chain(&self.surroundings.parent).map(AsFd::as_fd);
+            let served = self.switchboard.iter().flat_map(Switchboard::descriptors);
+            let all = lifelines().chain(served).chain([self.signals.as_fd()]);
+            let mut polled: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
+            let mut must_end =
+                poll(&mut polled, PollTimeout::NONE).is_err_and(|error| error != nix::Error::EINTR);
+            must_end |= polled[..lifelines().count()].iter().any(|one| one.any() == Some(true));
+            while let Ok(Some(signal)) = self.signals.read_signal() {
+                must_end |= signal.ssi_signo == Signal::SIGTERM as u32;
+            }
+            if let Some((_, status)) = std::iter::from_fn(syscalls::reap_any).find(|(pid, _)| *pid == first) {
+                return status;
+            }
+            if must_end {
+                return Signal::SIGKILL as i32;
+            }
+            if let Some(switchboard) = &mut self.switchboard {
+                switchboard.serve();
+            }
+        }
+    }
+}

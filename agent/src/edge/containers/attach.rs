@@ -1,0 +1,205 @@
+//! Streams of input and output, as records of `ProcessIO`.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use libactor::files::Files;
+use libactor::http::{HttpBody, HttpRequest, HttpResponse, RequestStream, StatusCode};
+use protocol::ContainerId;
+use protocol::wire::negotiate::{BodyFormat, RECORDIO};
+use protocol::wire::v1::agent::Call;
+use protocol::wire::v1::agent::process_io::{Type, control, data};
+use protocol::wire::{self, Format, process_io, recordio};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative};
+use crate::edge::error_response::ErrorResponse;
+use crate::edge::limits::MAX_RECORD_BYTES;
+use crate::edge::{LARGE_BODIES, sandboxes};
+
+/// Interval of heartbeats in idle output. They keep proxies from closing the connection, and reveal dead clients.
+/// Source: Mesos, `--http_heartbeat_interval`.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval between two reads of output files that have not grown. Not in Mesos.
+const FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The calls in a streaming request.
+pub(in crate::edge) struct CallStream {
+    format: Format,
+    /// The part of the body that has been received but not decoded.
+    received: Bytes,
+    rest: Option<RequestStream>,
+    decoder: recordio::Decoder,
+    records: VecDeque<Bytes>,
+}
+
+impl CallStream {
+    pub(in crate::edge) fn new(request: &HttpRequest, format: Format) -> Self {
+        let (received, rest) = (request.body.clone(), request.stream.clone());
+        Self {
+            format,
+            received,
+            rest,
+            decoder: recordio::Decoder::new(MAX_RECORD_BYTES),
+            records: VecDeque::new(),
+        }
+    }
+
+    /// Returns the next call, or `None` at the end of the request.
+    pub(in crate::edge) async fn next(&mut self) -> Result<Option<Call>, ErrorResponse> {
+        /// Maximum number of bytes that are split into records at a time.
+        const PIECE_BYTES: usize = 64 << 10;
+        loop {
+            if let Some(record) = self.records.pop_front() {
+                let format = self.format;
+                let decoded =
+                    LARGE_BODIES.read(record.len(), move || wire::decode::<Call>(format, &record)).await;
+                let decoded = decoded.ok_or_else(ErrorResponse::unavailable)?;
+                return decoded.map(Some).map_err(|error| ErrorResponse::bad_request(error.on_agent()));
+            }
+            if let (true, Some(rest)) = (self.received.is_empty(), &self.rest) {
+                self.received = rest.next().await.map_err(ErrorResponse::bad_request)?.unwrap_or_default();
+            }
+            if self.received.is_empty() {
+                return if self.decoder.is_within_record() { Err(Self::truncated()) } else { Ok(None) };
+            }
+            let piece = self.received.split_to(self.received.len().min(PIECE_BYTES));
+            self.records.extend(self.decoder.feed(&piece).map_err(ErrorResponse::bad_request)?);
+        }
+    }
+
+    /// Returns the response to a request that ends too early. Source: Mesos.
+    pub(in crate::edge) fn truncated() -> ErrorResponse {
+        ErrorResponse::bad_request("Received EOF while reading request body")
+    }
+}
+
+/// Passes the records of a request to a container, until one of them ends.
+pub(super) async fn input(
+    containers: &ContainerApi,
+    id: &ContainerId,
+    calls: Option<CallStream>,
+) -> Result<(), ErrorResponse> {
+    let calls = calls.ok_or_else(|| {
+        // Source: Mesos.
+        let text = format!("Expecting 'Content-Type' to be {RECORDIO} for ATTACH_CONTAINER_INPUT call");
+        ErrorResponse::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text)
+    })?;
+    let container = containers.find(id)?;
+    let attachment = containers.attach_input(&container).await?;
+    tokio::select! {
+        copied = copy_input(calls, attachment) => copied,
+        _ = container.ended() => Ok(()),
+    }
+}
+
+async fn copy_input(mut calls: CallStream, mut attachment: InputAttachment<'_>) -> Result<(), ErrorResponse> {
+    let expecting = |text| ErrorResponse::bad_request(format_args!("Expecting {text}"));
+    while let Some(call) = calls.next().await? {
+        let message = call.attach_container_input.and_then(|input| input.process_io);
+        let message =
+            message.ok_or_else(|| expecting("'attach_container_input.process_io' to be present"))?;
+        match (message.r#type(), message.data, message.control) {
+            (Type::Data, Some(input), _) if input.r#type() == data::Type::Stdin => {
+                match attachment.write(input.data()).await {
+                    // The container reads no more. Its output still counts, so the client must see no error.
+                    Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
+                    written => written.map_err(|error| {
+                        ContainerCallError::Failed(format!("Failed to write to stdin: {error}"))
+                    })?,
+                }
+            }
+            (Type::Control, _, Some(control)) if control.r#type() == control::Type::Heartbeat => {}
+            (Type::Control, _, Some(control)) => {
+                let info = control.tty_info.filter(|info| info.window_size.is_some());
+                let info = info.ok_or_else(|| expecting("'tty_info.window_size' to be present"))?;
+                let resized = attachment.resize(info.into());
+                resized.map_err(|error| {
+                    ErrorResponse::bad_request(format_args!("Unable to set the window size: {error}"))
+                })?;
+            }
+            _ => return Err(expecting("'process_io' to have 'data' of type STDIN, or 'control'")),
+        }
+    }
+    Ok(())
+}
+
+/// Responds with the output of a container from now on.
+pub(super) async fn output(
+    containers: &ContainerApi,
+    id: &ContainerId,
+    accept: BodyFormat,
+) -> Result<HttpResponse, ErrorResponse> {
+    let container = containers.find(id)?;
+    if let Some(output) = containers.attach_output(container.clone()).await? {
+        return Ok(stream_output(output, accept));
+    }
+    let files = sandboxes::files(None);
+    files
+        .attach("/sandbox", &container.sandbox)
+        .map_err(|error| ContainerCallError::Failed(error.to_string()))?;
+    let (client, output) = mpsc::channel(1);
+    for (stream, path) in [(data::Type::Stdout, "/sandbox/stdout"), (data::Type::Stderr, "/sandbox/stderr")] {
+        let offset = files.read(path, None, None).await?.size;
+        tokio::spawn(
+            OutputFile { files: files.clone(), stream, path, offset }
+                .follow(container.clone(), client.clone()),
+        );
+    }
+    Ok(stream_output(output, accept))
+}
+
+/// A position in `stdout` or `stderr` of a sandbox.
+struct OutputFile {
+    files: Files,
+    stream: data::Type,
+    path: &'static str,
+    offset: u64,
+}
+
+impl OutputFile {
+    async fn follow(mut self, container: Arc<Relative>, client: mpsc::Sender<OutputChunk>) {
+        while let Ok(slot) = client.reserve().await {
+            let has_ended = container.has_ended();
+            match self.files.read(self.path, Some(self.offset), None).await {
+                Err(error) => return slot.send(Err(io::Error::other(error))),
+                Ok(read) if !read.data.is_empty() => {
+                    self.offset += read.data.len() as u64;
+                    slot.send(Ok((self.stream, read.data)));
+                }
+                Ok(_) if has_ended => return,
+                Ok(_) => {
+                    drop(slot);
+                    tokio::time::sleep(FILE_POLL_INTERVAL).await;
+                }
+            }
+        }
+    }
+}
+
+/// Responds with a stream of output. Drops the receiver when the client disconnects.
+pub(super) fn stream_output(mut output: mpsc::Receiver<OutputChunk>, accept: BodyFormat) -> HttpResponse {
+    let (records, body) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while let Ok(slot) = records.reserve().await {
+            let message = tokio::select! {
+                () = records.closed() => return,
+                next = timeout(HEARTBEAT_INTERVAL, output.recv()) => match next {
+                    Ok(None) => return,
+                    Ok(Some(chunk)) => chunk.map(|(stream, bytes)| process_io::data(stream, bytes)),
+                    Err(_) => Ok(process_io::heartbeat(HEARTBEAT_INTERVAL)),
+                },
+            };
+            slot.send(message.map(|message| recordio::record(&wire::encode(accept.format(), &message))));
+        }
+    });
+    let response = HttpResponse::of(StatusCode::OK, accept.content_type(), HttpBody::Interactive(body));
+    match accept.message_content_type() {
+        Some(kind) => response.with_header("message-content-type", kind),
+        None => response,
+    }
+}

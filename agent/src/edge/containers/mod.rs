@@ -1,0 +1,122 @@
+//! The calls of the operator API on nested and standalone containers.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `calls` | converts and validates the calls, whose NESTED forms mean the same |
+//! | `rights` | permissions of clients and executors |
+//! | `attach` | streams of input and output |
+//! | `listing` | the containers in the response to GET_CONTAINERS |
+//! | `socket` | the same calls on a socket for default executors |
+
+mod attach;
+mod calls;
+pub(super) mod listing;
+mod rights;
+pub(crate) mod socket;
+
+use std::sync::Arc;
+
+use libactor::http::{HttpResponse, StatusCode};
+use protocol::wire::negotiate::BodyFormat;
+use protocol::wire::v1::agent::call::Type;
+use protocol::wire::v1::agent::{Response, response};
+use protocol::wire::{self, convert, v1};
+
+use super::api::Api;
+use super::error_response::ErrorResponse;
+use crate::containerizer::{ContainerApi, ContainerCallError, ContainerKind, ContainerResult};
+pub(super) use attach::CallStream;
+pub(super) use calls::ContainerCall;
+use calls::Verb;
+pub(super) use rights::ContainerClient;
+
+/// Executes a call. `input` has the further records of a streaming request.
+pub(super) async fn respond(
+    api: &Arc<Api>,
+    client: &ContainerClient,
+    call: ContainerCall,
+    accept: BodyFormat,
+    input: Option<CallStream>,
+) -> Result<HttpResponse, ErrorResponse> {
+    rights::check(api, client, &call).await?;
+    let ContainerCall { kind, id, verb } = call;
+    let containers = api.containers.as_ref().ok_or_else(|| ContainerCallError::NotFound(id.clone()));
+    match verb {
+        Verb::Launch(mut request) => {
+            request.command.user.take_if(|_| !api.switches_user);
+            let is_session = request.kind == ContainerKind::Session;
+            let containers = containers.map_err(|_| super::operator::not_implemented(kind))?;
+            match containers.launch(request).await {
+                Ok(Some(output)) => return Ok(attach::stream_output(output, accept)),
+                // A client that has missed the response repeats the call. Source: Mesos.
+                Err(ContainerCallError::Exists(_)) if !is_session => {
+                    return Ok(HttpResponse::empty(StatusCode::ACCEPTED));
+                }
+                launched => drop(launched?),
+            }
+        }
+        Verb::Wait => {
+            let (result, format) = (containers?.find(&id)?.ended().await, accept.format());
+            return Ok(HttpResponse::new(
+                StatusCode::OK,
+                format.content_type(),
+                wire::encode(format, &waited(kind, result)),
+            ));
+        }
+        Verb::Kill(signal) => match containers.and_then(|all| all.signal(&*all.find(&id)?, signal)) {
+            Err(ContainerCallError::NotFound(_)) => {
+                // Source: Mesos.
+                let text = format!("Container '{id}' cannot be found (or is already killed)");
+                return Err(ErrorResponse::new(StatusCode::NOT_FOUND, text));
+            }
+            signaled => signaled?,
+        },
+        Verb::Remove => remove(containers?, &id).await?,
+        Verb::AttachOutput => return attach::output(containers?, &id, accept).await,
+        Verb::AttachInput => attach::input(containers?, &id, input).await?,
+    }
+    Ok(HttpResponse::empty(StatusCode::OK))
+}
+
+async fn remove(containers: &ContainerApi, id: &protocol::ContainerId) -> Result<(), ContainerCallError> {
+    match containers.find(id) {
+        // Removing a container twice is no error. Source: Mesos.
+        Err(ContainerCallError::NotFound(_)) => Ok(()),
+        found => containers.remove(found?).await,
+    }
+}
+
+/// Returns the response to WAIT_CONTAINER or WAIT_NESTED_CONTAINER.
+fn waited(kind: Type, result: ContainerResult) -> Response {
+    let ContainerResult { wait_status: exit_status, message, limitation } = result;
+    let (reason, resources) = limitation.unzip();
+    let (state, reason) =
+        reason.map(|reason| (v1::TaskState::TaskFailed.into(), reason.number().into())).unzip();
+    let limitation = resources.map(|exceeded| v1::TaskResourceLimitation {
+        resources: convert::resources_to_wire(&exceeded, None, true),
+    });
+    let mut response = Response::default();
+    if kind == Type::WaitContainer {
+        response.set_type(response::Type::WaitContainer);
+        response.wait_container =
+            Some(response::WaitContainer { exit_status, state, reason, limitation, message });
+    } else {
+        response.set_type(response::Type::WaitNestedContainer);
+        response.wait_nested_container =
+            Some(response::WaitNestedContainer { exit_status, state, reason, limitation, message });
+    }
+    response
+}
+
+impl From<ContainerCallError> for ErrorResponse {
+    fn from(error: ContainerCallError) -> Self {
+        let status = match error {
+            ContainerCallError::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            ContainerCallError::NotFound(_) => StatusCode::NOT_FOUND,
+            ContainerCallError::Exists(_) | ContainerCallError::Conflict(_) => StatusCode::CONFLICT,
+            ContainerCallError::Invalid(_) => StatusCode::BAD_REQUEST,
+            ContainerCallError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, error.to_string())
+    }
+}

@@ -1,0 +1,106 @@
+//! The socket on which default executors make their calls. Unlike the agent's port, it is reachable from every
+//! network namespace, stays the same after a restart, and needs no token, because the kernel names the calling process.
+//!
+//! A connection carries one call as a record in protobuf. The response is a record with the HTTP status (two bytes, big
+//! endian) and the body; the output of a session follows in further records.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use libactor::http::{HttpBody, HttpResponse};
+use protocol::pod::EXECUTOR_SOCKET;
+use protocol::wire::negotiate::BodyFormat;
+use protocol::wire::v1::agent::Call;
+use protocol::wire::{self, Format, recordio};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::WriteHalf;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
+
+use super::{ContainerCall, ContainerClient, respond};
+use crate::containerizer::{Relative, with_short_path};
+use crate::edge::api::Api;
+use crate::edge::error_response::ErrorResponse;
+use crate::edge::limits::MAX_RECORD_BYTES;
+
+/// Pause after a connection could not be accepted, usually for lack of descriptors. Not in Mesos.
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Serves the socket until the result is dropped, if the containerizer supports nested containers.
+pub(crate) fn listen(api: &Arc<Api>) -> io::Result<JoinSet<()>> {
+    let mut server = JoinSet::new();
+    if api.containers.is_some() {
+        let path = api.work_dir.join(EXECUTOR_SOCKET);
+        if path.exists() {
+            fs::remove_file(&path)?;
+        }
+        let listener = with_short_path(&path, UnixListener::bind)?;
+        fs::set_permissions(path, Permissions::from_mode(0o666))?;
+        server.spawn(accept(api.clone(), listener));
+    }
+    Ok(server)
+}
+
+async fn accept(api: Arc<Api>, listener: UnixListener) {
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok((stream, _)) => drop(connections.spawn(serve(api.clone(), stream))),
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_INTERVAL).await,
+            },
+            // An executor repeats a call whose connection has failed.
+            Some(_) = connections.join_next() => {}
+        }
+    }
+}
+
+async fn serve(api: Arc<Api>, mut stream: UnixStream) -> io::Result<()> {
+    // Other processes are disconnected before they can send anything.
+    let caller = stream.peer_cred()?.pid().and_then(|pid| api.containers.as_ref()?.default_executor(pid));
+    let executor = caller.ok_or(io::ErrorKind::PermissionDenied)?;
+    let mut decoder = recordio::Decoder::new(MAX_RECORD_BYTES);
+    let record = loop {
+        let mut piece = Vec::with_capacity(4096);
+        if stream.read_buf(&mut piece).await? == 0 {
+            return Ok(());
+        }
+        if let Some(record) = decoder.feed(&piece).map_err(io::Error::other)?.pop() {
+            break record;
+        }
+    };
+    let (mut reader, writer) = stream.split();
+    let exchange =
+        async { send(writer, execute(&api, &executor, record).await.unwrap_or_else(Into::into)).await };
+    tokio::select! {
+        sent = exchange => sent,
+        _ = reader.read_u8() => Ok(()),
+    }
+}
+
+async fn execute(api: &Arc<Api>, executor: &Relative, record: Bytes) -> Result<HttpResponse, ErrorResponse> {
+    let mut call = wire::decode::<Call>(Format::Protobuf, &record).map_err(ErrorResponse::bad_request)?;
+    let call = ContainerCall::take(&mut call)?.ok_or_else(ErrorResponse::not_implemented)?;
+    let client = ContainerClient::Executor(executor.id.clone());
+    let response = respond(api, &client, call, BodyFormat::Single(Format::Protobuf), None).await;
+    // If the whole container is being destroyed, the agent reports the tasks, because only it has the reason.
+    executor.pid().map_or_else(|| Err(ErrorResponse::unavailable()), |_| response)
+}
+
+async fn send(mut writer: WriteHalf<'_>, response: HttpResponse) -> io::Result<()> {
+    let mut first = response.status.as_u16().to_be_bytes().to_vec();
+    if let HttpBody::Full(body) = &response.body {
+        first.extend(body);
+    }
+    writer.write_all(&recordio::record(&first)).await?;
+    if let HttpBody::Interactive(mut records) = response.body {
+        while let Some(record) = records.recv().await {
+            writer.write_all(&record?).await?;
+        }
+    }
+    Ok(())
+}

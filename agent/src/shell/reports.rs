@@ -1,0 +1,43 @@
+//! Turns changes of the checkpoint and of the leading master into inputs.
+
+use libactor::detect::Leader;
+use libactor::shell::ShellHandle;
+use tokio::sync::watch;
+
+use super::AgentExit;
+use crate::checkpoint::StoreStatus;
+use crate::core::Input;
+
+/// Reports durable batches to the machine. If the store fails, terminates the agent at once, so that it does not report
+/// anything that is not recorded.
+pub(super) async fn report_checkpoints(
+    mut checkpoint: watch::Receiver<StoreStatus>,
+    shell: ShellHandle<Input>,
+    exit: watch::Sender<Option<AgentExit>>,
+) {
+    while checkpoint.changed().await.is_ok() {
+        let StoreStatus { number, failure } = checkpoint.borrow_and_update().clone();
+        if let Some(failure) = failure {
+            let message =
+                format!("{failure}; fix the cause and start the agent again: its executors wait for it");
+            exit.send_replace(Some(AgentExit { message, failed: true }));
+            return shell.me().stop();
+        }
+        if shell.feed(Input::Checkpointed { number }).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Reports the detected master, and every change of it, to the machine.
+pub(super) async fn report_masters(mut master: watch::Receiver<Option<Leader>>, shell: ShellHandle<Input>) {
+    loop {
+        let known = master.borrow_and_update().clone();
+        if shell.feed(Input::MasterDetected { master: known }).await.is_err() {
+            return;
+        }
+        if master.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! The container of one task of a pod.
+
+use std::io::{self, Write};
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::ExitStatus;
+use std::sync::Arc;
+
+use libactor::Clock;
+use libactor::driver::seed;
+use protocol::wire::v1::agent::call::{self, Type};
+use protocol::wire::v1::agent::response::WaitContainer;
+use protocol::wire::v1::agent::{Call, ProcessIo, Response};
+use protocol::wire::{self, Format, convert};
+use protocol::{CommandInfo, ContainerId, TaskInfo};
+use tokio::sync::{mpsc, watch};
+
+use super::client::{AgentClient, NOT_FOUND, RejectedCall};
+use super::group::{MemberEvent, StopSignal};
+use crate::checks::{Checker, ProbeResult, ProbeTarget, RunningProbe, TaskChecks, Timeout};
+use crate::process;
+
+#[derive(Clone)]
+pub(super) struct TaskContainer {
+    pub(super) id: ContainerId,
+    pub(super) agent: Arc<AgentClient>,
+    pub(super) events: mpsc::Sender<(ContainerId, MemberEvent)>,
+}
+
+impl TaskContainer {
+    /// Runs a task until its container has ended. `environment` precedes the variables of the task.
+    pub(super) async fn run(
+        self,
+        task: Arc<TaskInfo>,
+        environment: Vec<(String, String)>,
+        signals: watch::Receiver<Option<StopSignal>>,
+    ) {
+        tokio::select! {
+            end = Box::pin(self.supervise(&task, environment, signals.clone())) => self.report(end).await,
+            () = Box::pin(self.send_signals(signals)) => {}
+        }
+    }
+
+    async fn report(&self, event: MemberEvent) {
+        // Fails only if the executor is exiting.
+        let _ = self.events.send((self.id.clone(), event)).await;
+    }
+
+    /// Returns the last event of the task.
+    async fn supervise(
+        &self,
+        task: &TaskInfo,
+        environment: Vec<(String, String)>,
+        mut signals: watch::Receiver<Option<StopSignal>>,
+    ) -> MemberEvent {
+        let checks = match self.launch(task, environment).await {
+            Ok(checks) => checks,
+            Err(error) => return MemberEvent::LaunchFailed(error),
+        };
+        self.report(MemberEvent::Launched).await;
+        let checking = async {
+            if let Some(mut checker) = Checker::start(checks, self.clone()) {
+                loop {
+                    let report = tokio::select! {
+                        report = checker.next() => report,
+                        _ = signals.changed() => break,
+                    };
+                    self.report(MemberEvent::Checked(report)).await;
+                }
+            }
+            std::future::pending().await
+        };
+        let end = tokio::select! {
+            end = self.wait(&self.id) => end,
+            never = checking => never,
+        };
+        MemberEvent::Exited(
+            end.unwrap_or_else(|rejected| WaitContainer {
+                message: Some(rejected.text),
+                ..Default::default()
+            }),
+        )
+    }
+
+    async fn launch(
+        &self,
+        task: &TaskInfo,
+        mut environment: Vec<(String, String)>,
+    ) -> Result<TaskChecks, String> {
+        task.check_secret_values().map_err(|missing| missing.to_string())?;
+        let checks = TaskChecks::from_task(task)?;
+        self.link_sandbox(task).map_err(|error| format!("cannot link the sandbox of the task: {error}"))?;
+        let mut command = task.command.clone().ok_or("the task has no command")?;
+        environment.push(("MESOS_TASK_ID".to_owned(), task.task_id.to_string()));
+        environment.push(("MESOS_TASK_NAME".to_owned(), task.name.clone()));
+        command.environment.0.splice(..0, environment);
+        let fields = task.read_unread();
+        let launch_container = Some(call::LaunchContainer {
+            container_id: (&self.id).into(),
+            command: Some(convert::command_to_wire(&command)),
+            resources: convert::resources_to_wire(&task.resources, None, true),
+            container: fields.container,
+            limits: fields.limits,
+        });
+        let launched = self.agent.call(Call { launch_container, ..of_type(Type::LaunchContainer) }).await;
+        launched.map(|_| checks).map_err(|rejected| rejected.text)
+    }
+
+    /// Makes the sandbox of a task available as `tasks/<task ID>` in that of the executor. Source: Mesos.
+    fn link_sandbox(&self, task: &TaskInfo) -> io::Result<()> {
+        std::fs::create_dir_all("tasks")?;
+        let link = Path::new("tasks").join(task.task_id.as_str());
+        // An earlier task may have had the same ID.
+        if link.is_symlink() {
+            std::fs::remove_file(&link)?;
+        }
+        std::os::unix::fs::symlink(Path::new("../containers").join(self.id.name()), link)
+    }
+
+    async fn wait(&self, id: &ContainerId) -> Result<WaitContainer, RejectedCall> {
+        let wait_container = Some(call::WaitContainer { container_id: id.into() });
+        let (body, _) = self.agent.call(Call { wait_container, ..of_type(Type::WaitContainer) }).await?;
+        let response = wire::decode::<Response>(Format::Protobuf, &body);
+        let response = response.map_err(|error| RejectedCall { status: 500, text: error.to_string() })?;
+        Ok(response.wait_container.unwrap_or_default())
+    }
+
+    async fn send_signals(&self, mut signals: watch::Receiver<Option<StopSignal>>) {
+        while signals.changed().await.is_ok() {
+            let signal = signals.borrow_and_update().map(|signal| signal as i32);
+            let kill_container = Some(call::KillContainer { container_id: (&self.id).into(), signal });
+            // The call may overtake the launch.
+            if self.agent.call(Call { kill_container, ..of_type(Type::KillContainer) }).await.is_err() {
+                self.agent.pause().await;
+                signals.mark_changed();
+            }
+        }
+    }
+
+    /// Runs the command of a check in a session. Its output goes to the executor's standard error.
+    async fn run_check(&self, info: &CommandInfo, timeout: &Timeout) -> Result<ProbeResult, RejectedCall> {
+        let id = self.id.child(&format!("check-{:016x}", seed()));
+        let launch_nested_container_session = Some(call::LaunchNestedContainerSession {
+            container_id: (&id).into(),
+            command: Some(convert::command_to_wire(info)),
+            container: None,
+        });
+        let launch = Call { launch_nested_container_session, ..of_type(Type::LaunchNestedContainerSession) };
+        let (_, mut records) = self.agent.call(launch).await?;
+        let copy_output = async {
+            while let Some(record) = records.next().await {
+                let output =
+                    wire::decode::<ProcessIo>(Format::Protobuf, &record).ok().and_then(|io| io.data?.data);
+                // A full disk must not fail the check.
+                let _ = io::stderr().write_all(&output.unwrap_or_default());
+            }
+        };
+        tokio::select! {
+            biased;
+            () = copy_output => {}
+            () = timeout.elapsed() => return Ok(timeout.result()),
+        }
+        let status = self.wait(&id).await?.exit_status.map(ExitStatus::from_raw);
+        Ok(match status.map(|status| (status.code(), status.signal())) {
+            Some((Some(code), _)) => ProbeResult::Exited(code),
+            Some((_, Some(signal))) => ProbeResult::Failed(format!(
+                "Command terminated with signal {}",
+                process::signal_name(signal)
+            )),
+            _ => ProbeResult::Failed("Command terminated with an unknown status".to_owned()),
+        })
+    }
+}
+
+impl ProbeTarget for TaskContainer {
+    fn clock(&self) -> &Clock {
+        &self.agent.clock
+    }
+
+    fn run_command(&self, info: CommandInfo, timeout: Timeout) -> RunningProbe {
+        let container = self.clone();
+        Box::pin(async move {
+            loop {
+                match container.run_check(&info, &timeout).await {
+                    Ok(result) => return result,
+                    // The agent has restarted, or the task is ending. Neither is a result of the check.
+                    Err(RejectedCall { status: NOT_FOUND, .. }) => container.agent.pause().await,
+                    Err(rejected) => return ProbeResult::Failed(rejected.text),
+                }
+            }
+        })
+    }
+}
+
+fn of_type(kind: Type) -> Call {
+    Call { r#type: Some(kind.into()), ..Default::default() }
+}

@@ -1,0 +1,382 @@
+//! Decides when the tasks of a group start and stop, and which states they report.
+//!
+//! ```text
+//!          earlier init tasks have ended      launched           all tasks are ready
+//! Waiting ─────────────────────────► Launching ──────► Launched ─────────────────► Running
+//!    └── stopped ──► Ended ◄── failed ───┴──── exited ─────┴──────────────────────────┘
+//! ```
+//!
+//! A task that fails or is killed stops all others, unless its policy allows it to fail. Sidecars are stopped last, when
+//! the main tasks have ended.
+
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::time::Duration;
+
+use libactor::{Machine, Time};
+use protocol::pod::{MemberKind, MemberPolicy, Readiness};
+use protocol::wire::v1;
+use protocol::wire::v1::agent::response::WaitContainer;
+use protocol::{Carried, CheckStatus, ContainerId, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus};
+
+use crate::checks::{CheckReport, TaskChecks};
+use crate::command::runner::{TerminationReason, terminal_status};
+
+/// Facts and requests. A group ignores those about tasks of other groups.
+#[derive(Clone, Debug)]
+pub(super) enum Input {
+    Start,
+    Container {
+        container_id: ContainerId,
+        event: MemberEvent,
+    },
+    /// The framework kills a task. `grace` overrides the kill policies.
+    Kill {
+        task_id: TaskId,
+        grace: Option<Duration>,
+    },
+    /// All tasks must have ended within this time.
+    Shutdown {
+        within: Duration,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum MemberEvent {
+    Launched,
+    LaunchFailed(String),
+    Checked(CheckReport),
+    Exited(WaitContainer),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Output {
+    /// Launch a container, run the checks of its task, and report its events.
+    Launch {
+        container_id: ContainerId,
+        task: Arc<TaskInfo>,
+    },
+    /// Signal a container and stop its checks.
+    Signal {
+        container_id: ContainerId,
+        signal: StopSignal,
+    },
+    Update(TaskStatus),
+}
+
+/// Signals with their numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StopSignal {
+    Kill = 9,
+    Terminate = 15,
+}
+
+#[derive(Debug)]
+pub(super) struct PodGroup {
+    members: Vec<PodMember>,
+    /// Set when all tasks must stop.
+    ending: Option<StopCause>,
+    /// Overrides the kill policies of tasks that stop with the group.
+    grace: Option<Duration>,
+}
+
+#[derive(Debug)]
+struct PodMember {
+    task: Arc<TaskInfo>,
+    container_id: ContainerId,
+    policy: MemberPolicy,
+    phase: MemberPhase,
+    /// Whether its readiness check has passed once, or it has none.
+    ready: bool,
+    healthy: Option<bool>,
+    check: Option<CheckStatus>,
+    /// The reason why it is being stopped, and the time of SIGTERM.
+    stopping: Option<(StopCause, Time)>,
+    /// Time of SIGKILL while it is being stopped, otherwise the end of its `max_completion_time`.
+    deadline: Option<Time>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum MemberPhase {
+    Waiting,
+    Launching,
+    /// The command runs, but TASK_RUNNING has not been reported.
+    Launched,
+    Running,
+    Ended,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum StopCause {
+    Own(TerminationReason),
+    /// Another task of the group has failed or was killed.
+    Sibling(TaskId),
+    /// The task is a sidecar that is no longer needed.
+    MainTasksEnded,
+}
+
+impl PodGroup {
+    pub(super) fn new(tasks: impl IntoIterator<Item = (ContainerId, TaskInfo)>) -> Self {
+        let member = |(container_id, task): (ContainerId, TaskInfo)| {
+            // The agent has validated the labels, and the launch reports invalid checks.
+            let policy = MemberPolicy::from_labels(&task.labels).unwrap_or_default();
+            PodMember {
+                check: TaskChecks::from_task(&task).ok().and_then(|checks| checks.initial_status()),
+                task: Arc::new(task),
+                container_id,
+                policy,
+                phase: MemberPhase::Waiting,
+                ready: policy.readiness.is_none(),
+                healthy: None,
+                stopping: None,
+                deadline: None,
+            }
+        };
+        Self { members: tasks.into_iter().map(member).collect(), ending: None, grace: None }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.members.iter().all(|member| member.phase == MemberPhase::Ended)
+    }
+
+    fn live(&mut self) -> impl Iterator<Item = &mut PodMember> {
+        self.members.iter_mut().filter(|member| member.phase != MemberPhase::Ended)
+    }
+
+    fn container_event(
+        &mut self,
+        now: Time,
+        container_id: &ContainerId,
+        event: MemberEvent,
+        out: &mut Vec<Output>,
+    ) {
+        let Some(member) = self.live().find(|member| member.container_id == *container_id) else { return };
+        let status = match event {
+            MemberEvent::Launched => return member.launched(now),
+            MemberEvent::Checked(report) => return member.checked(now, report, out),
+            MemberEvent::LaunchFailed(_) if member.stopping.is_some() => member.stopped_before_start(),
+            MemberEvent::LaunchFailed(error) => {
+                member.status(TaskState::Failed).because(Reason::ContainerLaunchFailed, error)
+            }
+            MemberEvent::Exited(end) => member.exit_status(end),
+        };
+        member.phase = MemberPhase::Ended;
+        if status.state != TaskState::Finished && !member.policy.may_fail {
+            self.ending.get_or_insert(StopCause::Sibling(status.task_id.clone()));
+        }
+        out.push(Output::Update(status));
+    }
+
+    fn kill(&mut self, now: Time, task_id: TaskId, grace: Option<Duration>, out: &mut Vec<Output>) {
+        let Some(member) = self.live().find(|member| member.task.task_id == task_id) else { return };
+        member.stop(now, &StopCause::Own(TerminationReason::Killed), grace, out);
+        if !member.policy.may_fail {
+            self.ending.get_or_insert(StopCause::Sibling(task_id));
+            self.grace = grace.or(self.grace);
+        }
+    }
+
+    fn shut_down(&mut self, now: Time, within: Duration, out: &mut Vec<Output>) {
+        for member in self.live() {
+            member.stop(now, &StopCause::Own(TerminationReason::Killed), None, out);
+            member.deadline = member.deadline.map(|kill_at| kill_at.min(now + within));
+        }
+    }
+
+    /// Stops, launches and announces the tasks whose turn has come.
+    fn advance(&mut self, now: Time, out: &mut Vec<Output>) {
+        let (ending, grace) = (self.ending.clone(), self.grace);
+        if let Some(cause) = &ending {
+            let others = self.live().filter(|member| member.policy.kind != MemberKind::Sidecar);
+            others.for_each(|member| member.stop(now, cause, grace, out));
+        }
+        if self.live().all(|member| member.policy.kind != MemberKind::Main) {
+            let cause = ending.unwrap_or(StopCause::MainTasksEnded);
+            return self.live().for_each(|member| member.stop(now, &cause, grace, out));
+        }
+        if let Some(init) = self.live().find(|member| member.policy.kind == MemberKind::Init) {
+            return init.advance(true, out);
+        }
+        let ready = self.live().all(|member| member.ready);
+        if ending.is_none() {
+            self.live().for_each(|member| member.advance(ready, out));
+        }
+    }
+}
+
+impl Machine for PodGroup {
+    type Input = Input;
+    type Output = Output;
+
+    fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
+        match input {
+            Input::Start => {
+                out.extend(self.live().map(|member| Output::Update(member.status(TaskState::Starting))))
+            }
+            Input::Container { container_id, event } => self.container_event(now, &container_id, event, out),
+            Input::Kill { task_id, grace } => self.kill(now, task_id, grace, out),
+            Input::Shutdown { within } => self.shut_down(now, within, out),
+        }
+        self.advance(now, out);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let live = self.members.iter().filter(|member| member.phase != MemberPhase::Ended);
+        live.filter_map(|member| member.deadline).min()
+    }
+
+    fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
+        for member in self.live() {
+            match (member.deadline.take_if(|deadline| *deadline <= now), &member.stopping) {
+                (None, _) => {}
+                (Some(_), Some(_)) => out.push(member.signal(StopSignal::Kill)),
+                (Some(_), None) => {
+                    member.stop(now, &StopCause::Own(TerminationReason::MaxCompletionTime), None, out)
+                }
+            }
+        }
+    }
+
+    fn check(&self) {
+        let is_active =
+            |member: &&PodMember| (MemberPhase::Launching..MemberPhase::Ended).contains(&member.phase);
+        let active: Vec<_> = self.members.iter().filter(is_active).collect();
+        let initializes = active.iter().any(|member| member.policy.kind == MemberKind::Init);
+        assert!(!initializes || active.len() == 1, "an init task must run alone");
+        assert!(self.has_ended() || !active.is_empty(), "a group must make progress");
+    }
+}
+
+impl PodMember {
+    fn advance(&mut self, group_is_ready: bool, out: &mut Vec<Output>) {
+        match self.phase {
+            MemberPhase::Waiting => {
+                self.phase = MemberPhase::Launching;
+                out.push(Output::Launch { container_id: self.container_id.clone(), task: self.task.clone() });
+            }
+            MemberPhase::Launched if group_is_ready && self.stopping.is_none() => {
+                self.phase = MemberPhase::Running;
+                out.push(Output::Update(self.status(TaskState::Running)));
+            }
+            _ => {}
+        }
+    }
+
+    fn launched(&mut self, now: Time) {
+        self.phase = MemberPhase::Launched;
+        if self.stopping.is_none() {
+            self.deadline = self.task.max_completion_time.map(|limit| now + limit);
+        }
+    }
+
+    fn checked(&mut self, now: Time, report: CheckReport, out: &mut Vec<Output>) {
+        let (reason, message) = match report {
+            CheckReport::Health { healthy, message } => {
+                self.healthy = Some(healthy);
+                self.ready |= healthy && self.policy.readiness == Some(Readiness::HealthCheck);
+                (Reason::TaskHealthCheckStatusUpdated, Some(message))
+            }
+            CheckReport::Check(status) => {
+                use CheckStatus::{Command, Http, Tcp};
+                let passed = matches!(status, Command(Some(0)) | Http(Some(200..400)) | Tcp(Some(true)));
+                self.check = Some(status);
+                self.ready |= passed && self.policy.readiness == Some(Readiness::Check);
+                (Reason::TaskCheckStatusUpdated, None)
+            }
+            CheckReport::Kill { message } => {
+                return self.stop(now, &StopCause::Own(TerminationReason::Unhealthy(message)), None, out);
+            }
+        };
+        if self.phase == MemberPhase::Running && self.stopping.is_none() {
+            out.push(Output::Update(TaskStatus {
+                reason: Some(reason),
+                message,
+                ..self.status(TaskState::Running)
+            }));
+        }
+    }
+
+    /// Sends SIGTERM and schedules SIGKILL. Further calls can only shorten the grace period.
+    fn stop(&mut self, now: Time, cause: &StopCause, grace: Option<Duration>, out: &mut Vec<Output>) {
+        if let Some((_, since)) = self.stopping {
+            self.deadline =
+                self.deadline.map(|kill_at| grace.map_or(kill_at, |grace| kill_at.min(since + grace)));
+            return;
+        }
+        self.stopping = Some((cause.clone(), now));
+        if self.phase == MemberPhase::Waiting {
+            self.phase = MemberPhase::Ended;
+            return out.push(Output::Update(self.stopped_before_start()));
+        }
+        if !matches!(cause, StopCause::MainTasksEnded | StopCause::Own(TerminationReason::MaxCompletionTime))
+        {
+            out.push(Output::Update(self.status(TaskState::Killing)));
+        }
+        self.deadline = Some(now + grace.unwrap_or(self.task.kill_policy.unwrap_or_default().grace()));
+        out.push(self.signal(StopSignal::Terminate));
+    }
+
+    fn signal(&self, signal: StopSignal) -> Output {
+        Output::Signal { container_id: self.container_id.clone(), signal }
+    }
+
+    fn stopped_before_start(&self) -> TaskStatus {
+        self.with_cause(TaskStatus {
+            message: Some("Command was not started".to_owned()),
+            ..self.status(TaskState::Killed)
+        })
+    }
+
+    fn exit_status(&self, end: WaitContainer) -> TaskStatus {
+        let unknown = || std::io::Error::other(end.message.as_deref().unwrap_or("its status is unknown"));
+        let result = end.exit_status.map(ExitStatus::from_raw).ok_or_else(unknown);
+        let reason = self.stopping.as_ref().map(|(cause, _)| match cause {
+            StopCause::Own(reason) => reason.clone(),
+            StopCause::Sibling(_) | StopCause::MainTasksEnded => TerminationReason::Killed,
+        });
+        let status = terminal_status(self.status(TaskState::Running), &result, reason);
+        let Some(exceeded) = end.reason.and_then(Reason::from_number) else { return self.with_cause(status) };
+        let unread = Carried::new(&v1::TaskStatus { limitation: end.limitation, ..self.carried() });
+        TaskStatus {
+            state: TaskState::Failed,
+            reason: Some(exceeded),
+            message: end.message,
+            unread,
+            ..status
+        }
+    }
+
+    /// Explains the terminal status of a task that its group has stopped.
+    fn with_cause(&self, status: TaskStatus) -> TaskStatus {
+        let exit = status.message.as_deref().unwrap_or_default();
+        match &self.stopping {
+            Some((StopCause::Sibling(other), _)) => {
+                let message =
+                    format!("Task killed because task '{other}' of its group failed or was killed. {exit}");
+                TaskStatus { message: Some(message), ..status }
+            }
+            Some((StopCause::MainTasksEnded, _)) => {
+                let message =
+                    Some(format!("Task stopped because the main tasks of its group have ended. {exit}"));
+                TaskStatus { state: TaskState::Finished, message, exit_status: Some(0), ..status }
+            }
+            Some((StopCause::Own(_), _)) | None => status,
+        }
+    }
+
+    /// Returns a status with the container and the last check results.
+    fn status(&self, state: TaskState) -> TaskStatus {
+        let status = TaskStatus::new(self.task.task_id.clone(), state, Source::Executor);
+        TaskStatus { healthy: self.healthy, unread: Carried::new(&self.carried()), ..status }
+    }
+
+    fn carried(&self) -> v1::TaskStatus {
+        let container_id = Some((&self.container_id).into());
+        v1::TaskStatus {
+            container_status: Some(v1::ContainerStatus { container_id, ..Default::default() }),
+            check_status: self.check.map(CheckStatus::to_wire),
+            ..Default::default()
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Scripts for the group machine. Each line is an input, and the outputs that it must cause.
+
+use std::time::Duration;
+
+use libactor::{Machine, Time};
+use protocol::wire::v1::agent::response::WaitContainer;
+use protocol::{CheckStatus, CommandInfo, Label, Resources, TaskInfo};
+
+use super::group::{Input, MemberEvent, Output, PodGroup};
+use crate::checks::CheckReport;
+
+/// Parses a name with properties, such as `a kind=init`.
+fn task(text: &str) -> TaskInfo {
+    let mut words = text.split(' ');
+    let mut task =
+        TaskInfo::command(words.next().unwrap(), "agent".into(), Resources::new(), CommandInfo::shell(""));
+    for (key, value) in words.map(|word| word.split_once('=').unwrap()) {
+        match key {
+            "limit" => task.max_completion_time = Some(seconds(value)),
+            _ => task.labels.push(Label { key: format!("meseta.pod.{key}"), value: Some(value.to_owned()) }),
+        }
+    }
+    task
+}
+
+fn seconds(text: &str) -> Duration {
+    Duration::from_secs(text.parse().unwrap())
+}
+
+fn input(words: &[&str]) -> Input {
+    let event = match *words {
+        ["start"] => return Input::Start,
+        ["shutdown", within] => return Input::Shutdown { within: seconds(within) },
+        ["kill", name, ..] => {
+            return Input::Kill { task_id: name.into(), grace: words.get(2).copied().map(seconds) };
+        }
+        ["launched", _] => MemberEvent::Launched,
+        ["rejected", _] => MemberEvent::LaunchFailed("no".to_owned()),
+        ["checked", _, code] => {
+            MemberEvent::Checked(CheckReport::Check(CheckStatus::Command(code.parse().ok())))
+        }
+        ["unhealthy", _] => MemberEvent::Checked(CheckReport::Kill { message: String::new() }),
+        ["exited", _, status] => {
+            MemberEvent::Exited(WaitContainer { exit_status: status.parse().ok(), ..Default::default() })
+        }
+        _ => panic!("unknown input {words:?}"),
+    };
+    Input::Container { container_id: words[1].into(), event }
+}
+
+#[track_caller]
+fn run(tasks: &str, script: &str) {
+    let mut group = PodGroup::new(tasks.split(", ").map(task).map(|task| (task.name.as_str().into(), task)));
+    let mut now = Time::default();
+    for line in script.lines() {
+        let (cause, expected) = line.split_once(':').unwrap();
+        let mut out = Vec::new();
+        match cause.split_whitespace().collect::<Vec<_>>()[..] {
+            ["after", span] => {
+                now = now + seconds(span);
+                assert_eq!(group.deadline(), Some(now), "{line}");
+                group.tick(now, &mut out);
+            }
+            ref words => group.handle(now, input(words), &mut out),
+        }
+        group.check();
+        let describe = |output| match output {
+            Output::Launch { container_id, .. } => format!("launch {container_id}"),
+            Output::Signal { container_id, signal } => format!("signal {container_id} {}", signal as i32),
+            Output::Update(status) => format!("{} {:?}", status.task_id, status.state),
+        };
+        assert_eq!(out.into_iter().map(describe).collect::<Vec<_>>().join(", "), expected.trim(), "{line}");
+    }
+    assert!(group.has_ended());
+}
+
+#[test]
+fn failed_task_ends_its_group_and_finished_one_does_not() {
+    let script = "start: a Starting, b Starting, c Starting, launch a, launch b, launch c
+        launched a: a Running
+        launched b: b Running
+        launched c: c Running
+        exited a 0: a Finished
+        exited b 256: b Failed, c Killing, signal c 15
+        after 3: signal c 9
+        exited c 9: c Killed";
+    run("a, b, c", script);
+}
+
+#[test]
+fn init_tasks_run_in_order_and_sidecars_end_last() {
+    let script = "start: m Starting, s Starting, i Starting, j Starting, launch i
+        launched i: i Running
+        exited i 0: i Finished, launch j
+        launched j: j Running
+        exited j 0: j Finished, launch m, launch s
+        launched s: s Running
+        launched m: m Running
+        exited m 0: m Finished, signal s 15
+        exited s 15: s Finished";
+    run("m, s kind=sidecar, i kind=init, j kind=init", script);
+}
+
+#[test]
+fn failed_init_task_prevents_the_others() {
+    let script = "start: i Starting, m Starting, s Starting, launch i
+        rejected i: i Failed, m Killed, s Killed";
+    run("i kind=init, m, s kind=sidecar", script);
+}
+
+#[test]
+fn kill_ends_the_group_and_later_kills_shorten_the_grace_period() {
+    let script = "start: a Starting, b Starting, s Starting, launch a, launch b, launch s
+        launched a: a Running
+        launched s: s Running
+        kill other:
+        kill a 60: a Killing, signal a 15, b Killing, signal b 15
+        rejected b: b Killed
+        kill a 10:
+        after 10: signal a 9
+        exited a 9: a Killed, s Killing, signal s 15
+        exited s 0: s Killed";
+    run("a, b, s kind=sidecar", script);
+}
+
+#[test]
+fn task_that_may_fail_is_killed_alone() {
+    let script = "start: a Starting, b Starting, launch a, launch b
+        launched a: a Running
+        kill a: a Killing, signal a 15
+        exited a 15: a Killed
+        launched b: b Running
+        exited b 0: b Finished";
+    run("a on_failure=continue, b", script);
+}
+
+#[test]
+fn group_runs_when_all_its_tasks_are_ready() {
+    let script = "start: a Starting, b Starting, launch a, launch b
+        launched a:
+        launched b:
+        checked a 1:
+        checked a 0: a Running, b Running
+        checked a 1: a Running
+        unhealthy b: b Killing, signal b 15
+        exited b 15: b Killed, a Killing, signal a 15
+        checked a 0:
+        exited a 15: a Killed";
+    run("a readiness=check, b", script);
+}
+
+#[test]
+fn completion_time_and_shutdown_limit_the_tasks_of_a_group() {
+    let script = "start: a Starting, b Starting, launch a, launch b
+        launched a: a Running
+        after 7: signal a 15
+        shutdown 1: b Killing, signal b 15
+        launched b:
+        after 1: signal a 9, signal b 9
+        exited a 9: a Failed
+        exited b 9: b Killed";
+    run("a limit=7, b", script);
+}

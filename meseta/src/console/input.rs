@@ -1,0 +1,154 @@
+//! Sends the standard input and the size of the terminal to a container.
+
+use std::io::{self, Cursor, Read};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
+
+use protocol::wire::v1::agent::call::{AttachContainerInput, Type, attach_container_input};
+use protocol::wire::v1::agent::process_io::data;
+use protocol::wire::v1::agent::{Call, ProcessIo};
+use protocol::wire::{self, Format, process_io, recordio};
+use tokio::sync::mpsc;
+
+use super::{CHUNK_BYTES, ConsoleEnd, RemoteConsole, call_of, spawn, window_size};
+use crate::exit::{self, ExitError};
+
+/// Interval of heartbeats in idle input, so that firewalls keep its connection open. Source: Mesos.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+/// Ctrl-P and Ctrl-Q, which detach from a task. Source: Mesos and Docker.
+const DETACH_KEYS: [u8; 2] = [0x10, 0x11];
+
+pub(super) struct InputSender {
+    messages: SyncSender<ProcessIo>,
+    resized: Arc<AtomicBool>,
+}
+
+impl InputSender {
+    pub(super) fn start(console: &RemoteConsole, ends: &mpsc::Sender<ConsoleEnd>) -> io::Result<Self> {
+        let (messages, receiver) = sync_channel(1);
+        let resized = Arc::new(AtomicBool::new(true));
+        let current = Cursor::new(console.first_record());
+        let mut body = InputBody {
+            current,
+            messages: receiver,
+            resized: console.has_terminal.then(|| resized.clone()),
+            is_closed: false,
+        };
+        let (sending, reading, sender) = (console.clone(), console.clone(), messages.clone());
+        spawn(ends, move || {
+            sending.endpoint.stream(&mut body).err().and_then(|error| sending.input_failed(error))
+        })?;
+        spawn(ends, move || read_input(&reading, &sender))?;
+        Ok(Self { messages, resized })
+    }
+
+    /// Sends the size of the terminal before the next message. Never waits.
+    pub(super) fn resize(&self) {
+        self.resized.store(true, Ordering::Release);
+        // Wakes the sending thread, which is busy if this fails.
+        let _ = self.messages.try_send(process_io::heartbeat(HEARTBEAT_INTERVAL));
+    }
+}
+
+impl RemoteConsole {
+    fn first_record(&self) -> Vec<u8> {
+        let kind = Some(attach_container_input::Type::ContainerId.into());
+        record(AttachContainerInput {
+            r#type: kind,
+            container_id: Some(self.container_id.clone()),
+            process_io: None,
+        })
+    }
+
+    /// Checks that the container accepts input from this client. A stream shows a rejection only when it ends.
+    pub fn check_input(&self) -> Result<(), ExitError> {
+        self.endpoint.send(&self.first_record())
+    }
+
+    /// Returns `None` if the input has failed only because the container has ended: the rest of its output still counts.
+    fn input_failed(&self, error: ExitError) -> Option<ConsoleEnd> {
+        let error = self.check_input().err().unwrap_or(error);
+        let failed =
+            || ConsoleEnd::Failed(ExitError::new(error.status, format!("cannot send the input: {error}")));
+        (error.status != exit::NOT_FOUND).then(failed)
+    }
+}
+
+fn record(input: AttachContainerInput) -> Vec<u8> {
+    let call = Call { attach_container_input: Some(input), ..call_of(Type::AttachContainerInput) };
+    recordio::record(&wire::encode(Format::Protobuf, &call)).into()
+}
+
+/// Reads the standard input to its end, at the pace of the container.
+fn read_input(console: &RemoteConsole, messages: &SyncSender<ProcessIo>) -> Option<ConsoleEnd> {
+    let send = |bytes: Vec<u8>| messages.send(process_io::data(data::Type::Stdin, bytes.into())).ok();
+    let (mut buffer, mut held) = (vec![0; CHUNK_BYTES], None);
+    loop {
+        let count = match if console.has_input { io::stdin().read(&mut buffer) } else { Ok(0) } {
+            Ok(0) => break,
+            Ok(count) => count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => {
+                return Some(ConsoleEnd::Failed(ExitError::new(
+                    exit::FAILED,
+                    format!("cannot read the input: {error}"),
+                )));
+            }
+        };
+        let mut bytes = [held.take().as_slice(), &buffer[..count]].concat();
+        if !console.is_session {
+            if bytes.windows(DETACH_KEYS.len()).any(|keys| keys == DETACH_KEYS) {
+                return Some(ConsoleEnd::Detached);
+            }
+            held = bytes.pop_if(|last| *last == DETACH_KEYS[0]);
+        }
+        if !bytes.is_empty() {
+            send(bytes)?;
+        }
+    }
+    if console.is_session && (console.has_input || !console.has_terminal) {
+        send(Vec::new())?;
+    }
+    None
+}
+
+/// The body of the request ATTACH_CONTAINER_INPUT.
+struct InputBody {
+    current: Cursor<Vec<u8>>,
+    messages: Receiver<ProcessIo>,
+    /// Absent without a terminal.
+    resized: Option<Arc<AtomicBool>>,
+    /// Whether the last record has been read.
+    is_closed: bool,
+}
+
+impl Read for InputBody {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.current.position() == self.current.get_ref().len() as u64 && !self.is_closed {
+            let size = self
+                .resized
+                .as_ref()
+                .filter(|resized| resized.swap(false, Ordering::AcqRel))
+                .and_then(|_| window_size());
+            let message = match size
+                .map(process_io::window_size)
+                .map_or_else(|| self.messages.recv_timeout(HEARTBEAT_INTERVAL), Ok)
+            {
+                Ok(message) => message,
+                Err(RecvTimeoutError::Timeout) => process_io::heartbeat(HEARTBEAT_INTERVAL),
+                Err(RecvTimeoutError::Disconnected) => return Ok(0),
+            };
+            self.is_closed =
+                self.resized.is_none() && message.data.as_ref().is_some_and(|input| input.data().is_empty());
+            let kind = Some(attach_container_input::Type::ProcessIo.into());
+            self.current = Cursor::new(record(AttachContainerInput {
+                r#type: kind,
+                container_id: None,
+                process_io: Some(message),
+            }));
+        }
+        self.current.read(buffer)
+    }
+}

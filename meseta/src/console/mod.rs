@@ -1,0 +1,180 @@
+//! Connects the standard streams of this process to a container, for `meseta exec` and `meseta attach`.
+//!
+//! Input and output have a thread and a connection each, so that neither waits for the other, and the command still
+//! handles signals while both are blocked.
+
+mod input;
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
+use std::task::Poll;
+
+use nix::sys::signal::Signal;
+use protocol::wire::v1::agent::call::{self, Type};
+use protocol::wire::v1::agent::process_io::data;
+use protocol::wire::v1::agent::{Call, ProcessIo};
+use protocol::wire::v1::{ContainerId, tty_info};
+use protocol::wire::{self, Format, recordio};
+use termion::raw::IntoRawMode;
+use tokio::signal::unix::{self, SignalKind};
+use tokio::sync::mpsc;
+
+use crate::commands::CommandError;
+use crate::exit::{self, ExitError};
+use crate::master_client::ContainerEndpoint;
+use input::InputSender;
+
+/// Size of a read, in bytes.
+const CHUNK_BYTES: usize = 32 << 10;
+/// Maximum size of a record from an agent, in bytes. Not in Mesos.
+const MAX_RECORD_BYTES: usize = 4 << 20;
+/// Signals that a connected command handles.
+const SIGNALS: [Signal; 7] = [
+    Signal::SIGWINCH,
+    Signal::SIGHUP,
+    Signal::SIGINT,
+    Signal::SIGTERM,
+    Signal::SIGQUIT,
+    Signal::SIGUSR1,
+    Signal::SIGUSR2,
+];
+
+#[derive(Clone, Debug)]
+pub struct RemoteConsole {
+    pub endpoint: ContainerEndpoint,
+    pub container_id: ContainerId,
+    /// Whether the standard input is passed on.
+    pub has_input: bool,
+    pub has_terminal: bool,
+    /// Whether the container belongs to this command. Others get neither its signals nor the end of its input.
+    pub is_session: bool,
+}
+
+#[derive(Debug)]
+pub enum ConsoleEnd {
+    /// The output is complete.
+    Exited,
+    /// The user has typed the keys for it.
+    Detached,
+    Interrupted(Signal),
+    Failed(ExitError),
+}
+
+/// Returns the size of this process's terminal, if it has one.
+pub fn window_size() -> Option<tty_info::WindowSize> {
+    let (columns, rows) =
+        termion::terminal_size_fd(&io::stdout()).or_else(|_| termion::terminal_size_fd(&io::stdin())).ok()?;
+    (rows > 0).then(|| tty_info::WindowSize { rows: rows.into(), columns: columns.into() })
+}
+
+/// Returns a call without fields.
+pub fn call_of(kind: Type) -> Call {
+    Call { r#type: Some(kind.into()), ..Default::default() }
+}
+
+impl RemoteConsole {
+    /// Copies the streams until the output ends. Restores the terminal in any case.
+    pub async fn run(&self, output: impl Read + Send + 'static) -> Result<ConsoleEnd, CommandError> {
+        let listen = |signal| Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
+        let mut signals: Vec<_> = SIGNALS.into_iter().map(listen).collect::<io::Result<_>>()?;
+        let is_raw = self.has_input && self.has_terminal && io::stdin().is_terminal();
+        let _raw = is_raw
+            .then(|| File::from(io::stdin().as_fd().try_clone_to_owned()?).into_raw_mode())
+            .transpose()?;
+        let (ends, mut ended) = mpsc::channel(1);
+        spawn(&ends, move || Some(copy_output(output)))?;
+        let input =
+            (self.has_input || self.is_session).then(|| InputSender::start(self, &ends)).transpose()?;
+        let mut was_interrupted = false;
+        loop {
+            let next_signal = std::future::poll_fn(|cx| {
+                let mut arrived = signals
+                    .iter_mut()
+                    .filter_map(|(signal, stream)| stream.poll_recv(cx).is_ready().then_some(*signal));
+                arrived.next().map_or(Poll::Pending, Poll::Ready)
+            });
+            let signal = tokio::select! {
+                Some(end) = ended.recv() => return Ok(end),
+                signal = next_signal => signal,
+            };
+            let interrupts = matches!(signal, Signal::SIGINT | Signal::SIGTERM);
+            if signal == Signal::SIGWINCH {
+                input.iter().for_each(InputSender::resize);
+            } else if !self.is_session
+                || signal == Signal::SIGHUP
+                || (interrupts && (is_raw || was_interrupted))
+            {
+                return Ok(ConsoleEnd::Interrupted(signal));
+            } else {
+                was_interrupted |= interrupts;
+                let console = self.clone();
+                spawn(&ends, move || console.forward(signal))?;
+            }
+        }
+    }
+
+    fn forward(&self, signal: Signal) -> Option<ConsoleEnd> {
+        let kill_container = Some(call::KillContainer {
+            container_id: self.container_id.clone(),
+            signal: Some(signal as i32),
+        });
+        let error = self.endpoint.call(&Call { kill_container, ..call_of(Type::KillContainer) }).err()?;
+        (error.status != exit::NOT_FOUND).then_some(ConsoleEnd::Failed(error))
+    }
+}
+
+/// Runs blocking work that may end the command, on a thread that does not delay the exit of the process.
+fn spawn(
+    ends: &mpsc::Sender<ConsoleEnd>,
+    work: impl FnOnce() -> Option<ConsoleEnd> + Send + 'static,
+) -> io::Result<()> {
+    let ends = ends.clone();
+    // Only the first end counts.
+    std::thread::Builder::new()
+        .name("console".into())
+        .spawn(move || work().map(|end| ends.try_send(end)))
+        .map(drop)
+}
+
+fn copy_output(mut output: impl Read) -> ConsoleEnd {
+    let lost = |error: &dyn std::fmt::Display| {
+        ConsoleEnd::Failed(ExitError::new(
+            exit::UNREACHABLE,
+            format!("lost the connection to the container: {error}"),
+        ))
+    };
+    let (mut decoder, mut buffer) = (recordio::Decoder::new(MAX_RECORD_BYTES), vec![0; 2 * CHUNK_BYTES]);
+    loop {
+        let records = match output.read(&mut buffer).map(|count| (count, decoder.feed(&buffer[..count]))) {
+            Ok((0, _)) => return ConsoleEnd::Exited,
+            Ok((_, Ok(records))) => records,
+            Ok((_, Err(error))) => return lost(&error),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => return lost(&error),
+        };
+        for record in records {
+            match wire::decode::<ProcessIo>(Format::Protobuf, &record).map(print) {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+                    return ConsoleEnd::Interrupted(Signal::SIGPIPE);
+                }
+                Ok(Err(error)) => {
+                    return ConsoleEnd::Failed(ExitError::new(
+                        exit::FAILED,
+                        format!("cannot write the output: {error}"),
+                    ));
+                }
+                Err(error) => return lost(&error),
+            }
+        }
+    }
+}
+
+fn print(message: ProcessIo) -> io::Result<()> {
+    match message.data {
+        Some(output) if output.r#type() == data::Type::Stderr => io::stderr().write_all(output.data()),
+        Some(output) => io::stdout().write_all(output.data()).and_then(|()| io::stdout().flush()),
+        None => Ok(()),
+    }
+}
