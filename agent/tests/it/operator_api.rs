@@ -180,16 +180,8 @@ async fn unimplemented_calls_are_rejected_by_name() {
         let cluster = TestCluster::registered().await;
         let id = json!({"value": "c", "parent": {"value": "p"}});
         for (kind, part) in [
-            ("WAIT_NESTED_CONTAINER", json!({"container_id": id})),
-            ("REMOVE_NESTED_CONTAINER", json!({"container_id": id})),
-            ("LAUNCH_NESTED_CONTAINER", json!({"container_id": id})),
-            ("LAUNCH_NESTED_CONTAINER_SESSION", json!({"container_id": id})),
-            ("ATTACH_CONTAINER_OUTPUT", json!({"container_id": id})),
-            ("ATTACH_CONTAINER_INPUT", json!({})),
-            ("LAUNCH_CONTAINER", json!({"container_id": id})),
-            ("WAIT_CONTAINER", json!({"container_id": id})),
-            ("KILL_CONTAINER", json!({"container_id": id})),
-            ("REMOVE_CONTAINER", json!({"container_id": id})),
+            // The containerizer of this test has no nested containers.
+            ("LAUNCH_CONTAINER", json!({"container_id": id, "command": {"value": "true"}})),
             ("REMOVE_RESOURCE_PROVIDER_CONFIG", json!({"type": "t", "name": "n"})),
             ("MARK_RESOURCE_PROVIDER_GONE", json!({"resource_provider_id": {"value": "r"}})),
         ] {

@@ -75,7 +75,7 @@ fn every_task_and_operation_of_a_call_is_handled_by_itself() {
                 "message": "Resource cpus(prod):1 is not dynamically reserved" })
     );
     let pod = scheduler.next_status("pod");
-    let message = "Task 'pod' is invalid: The default executor is not supported yet: use a custom executor, of type CUSTOM";
+    let message = "Executor 'pod' uses no disk";
     assert_eq!((&pod["state"], &pod["message"]), (&json!("TASK_ERROR"), &json!(message)));
     scheduler.wait_for_state("reserved", "TASK_RUNNING");
 

@@ -13,6 +13,7 @@ mod jobs;
 mod local;
 mod masters;
 mod monitoring;
+mod pods;
 mod scheduler;
 mod secrets;
 mod security;

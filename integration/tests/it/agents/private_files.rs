@@ -14,7 +14,8 @@ fn mode(path: &Path) -> u32 {
 /// Returns everything below a directory that other users can access, except sandboxes and their parents.
 fn accessible(directory: &Path, found: &mut Vec<PathBuf>) {
     for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
-        if path.is_symlink() || path.ends_with("slaves") {
+        // Executors of all users connect to the socket, and the agent checks who they are.
+        if path.is_symlink() || path.ends_with("slaves") || path.ends_with("executors.sock") {
             continue;
         }
         if mode(&path) & 0o077 != 0 {

@@ -60,6 +60,7 @@ fn check_basics(test: &ImageCluster) {
     let task = task.with("health_check", health_check("command", json!({"value": "test -e /ready"})));
     test.launch("checked", task.with("kill_policy.grace_period.nanoseconds", 600_000_000_000_u64));
     test.running("checked", true);
+    assert_eq!(test.meseta("exec", "checked -- sh -c 'ls /ready && ! mknod /disk b 8 0'"), "/ready");
     test.kill("checked");
     assert_eq!(test.output("checked", "stdout"), "bye");
 }

@@ -4,6 +4,7 @@ mod boundary;
 mod docker;
 mod layers;
 mod networks;
+mod pods;
 mod pulls;
 mod registry;
 mod volumes;

@@ -1,0 +1,86 @@
+//! Pods and sessions with images and networks.
+
+use protocol::ExecutorInfo;
+
+use super::*;
+
+impl ImageCluster {
+    #[track_caller]
+    fn exec(&self, task: &str, script: &str) -> String {
+        Vec::from_iter(self.meseta("exec", &format!("{task} -- sh -ec '{script}'")).split_whitespace())
+            .join(" ")
+    }
+
+    /// Launches tasks, which are given as Mesos's JSON, with a default executor in this container.
+    fn launch_pod(&self, container: &Value, tasks: [(&'static str, Value); 2]) {
+        let each: Resources = "cpus:0.1;mem:64;disk:1".parse().unwrap();
+        let mut executor = ExecutorInfo::default_executor("pod", each.clone());
+        let container = Some(wire::decode(Format::Json, container.to_string().as_bytes()).unwrap());
+        executor.set_unread(v1::ExecutorInfo { container, ..executor.read_unread() });
+        let total = [&each; 3].into_iter().sum();
+        self.framework.launch_on([tasks[0].0, tasks[1].0], total, move |agent_id| {
+            let tasks = tasks.map(|(id, task)| {
+                let task =
+                    task.with("name", id).with("task_id.value", id).with("agent_id.value", agent_id.as_str());
+                let task =
+                    convert::task_info(wire::decode(Format::Json, task.to_string().as_bytes()).unwrap());
+                TaskInfo { resources: each.clone(), ..task }
+            });
+            Operation::LaunchGroup { executor, tasks: tasks.into() }
+        });
+    }
+}
+
+#[test]
+fn session_in_an_image_is_confined_like_its_task() {
+    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    test.registry.push(
+        "app",
+        &json!({"User": "1000", "WorkingDir": "/srv", "Env": ["A=b"]}),
+        &[TarLayer::busybox()],
+    );
+    let describe = r#"id -u; pwd; echo $A; grep -E "^(Cap|Sec|NoNew)" /proc/self/status; for kind in user mnt pid net ipc uts; do readlink /proc/self/ns/$kind; done"#;
+    let task = in_image("app", &format!("({describe}) >/tmp/new; mv /tmp/new /tmp/own; exec sleep 600"));
+    let task = task.with("health_check", health_check("command", json!({"value": "test -e /tmp/own"})));
+    test.launch("app", task.with("container.tty_info", json!({})));
+    test.running("app", true);
+    let own = test.exec("app", "cat /tmp/own >/dev/stdout");
+    assert!(own.starts_with("1000 /srv b"), "{own}");
+    assert_eq!(test.exec("app", describe), own);
+    test.crash_agent();
+    assert_eq!(test.exec("app", describe), own);
+    assert_eq!(test.exec("-t app", "tty; ls /proc/self/fd | wc -l"), "/dev/pts/0 4");
+    assert_eq!(test.exec("-u root app", "id -u; rmdir /srv; ln -s /proc/1/root /srv"), "0");
+    let refused = try_shell(&format!("$MESETA exec --master={} app true", test.cluster.address));
+    assert!(refused.unwrap_err().contains("cannot enter the parent container"));
+    test.kill("app");
+    test.wait_until_clean();
+}
+
+#[test]
+fn tasks_with_images_share_the_network_ipc_and_volumes_of_their_pod() {
+    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let scratch = json!({"mode": "RW", "container_path": "/scratch", "source": {"type": "SANDBOX_PATH", "sandbox_path": {"type": "PARENT", "path": "s"}}});
+    let task = |script, check| {
+        in_image("busybox", script).with("container.volumes", json!([scratch])).with("health_check", check)
+    };
+    let web = task(SERVER, health_check("http", json!({"port": 80})))
+        .with("container.linux_info.share_cgroups", false);
+    let client = task("exec sleep 600", health_check("command", json!({"value": "wget -O- shop"})));
+    let volumes = json!([{"mode": "RW", "container_path": "common", "host_path": "data"}]);
+    let container = json!({"type": "MESOS", "hostname": "shop", "network_infos": [{"name": "bridge"}], "volumes": volumes});
+    test.launch_pod(&container, [("web", web), ("client", client.with("command.user", "1000"))]);
+    let address = addresses(&test.running("web", true)).remove(0);
+    assert_eq!(download(&address), "hello");
+    test.running("client", true);
+    test.crash_agent();
+    test.exec("web", "echo a >/dev/shm/a; echo b >common/b");
+    let seen = test
+        .exec("client", "hostname; cat /dev/shm/a common/b; test ! -e /tmp/index.html; id -u >/scratch/c");
+    assert_eq!([seen, test.exec("web", "cat /scratch/c")], ["shop a b", "1000"]);
+    let ipc = |task| test.exec(task, "readlink /proc/self/ns/ipc");
+    assert_eq!(ipc("web"), ipc("client"));
+    assert_eq!(test.kill("web").exit_status, Some(143));
+    test.ended("client", TaskState::Killed);
+    test.wait_until_clean();
+}

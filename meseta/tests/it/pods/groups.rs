@@ -1,0 +1,145 @@
+//! Task groups with the default executor.
+
+use super::framework::HttpFramework;
+use super::*;
+
+#[test]
+fn pod_runs_init_tasks_and_sidecars_with_a_shared_directory() {
+    let group = r#"
+        scratch = "shared"
+        task = [
+            { name = "first", kind = "init", command = "cat input > shared/file" },
+            { name = "optional", on_failure = "continue", command = ["no-such-program"] },
+            { name = "helper", kind = "sidecar", command = "echo $MESOS_TASK_ID; touch shared/up; sleep 600" },
+            { name = "main", command = "until [ -e shared/up ]; do sleep 0.05; done; cat shared/file" },
+        ]"#;
+    let mut settings = vec![["--launcher=posix", "--isolation=filesystem/posix"]];
+    settings.extend(is_root().then_some(["--private_tmp", "--isolation=auto,namespaces/pid"]));
+    for flags in settings {
+        let cluster = PodCluster::start(&flags);
+        fs::write(cluster.path("input"), "prepared\n").unwrap();
+        let (status, mut stdout, stderr) =
+            cluster.run("p", group, &[&format!("--file={}", cluster.path("input").display())]).wait();
+        stdout.sort();
+        assert!(status.success(), "{flags:?}: {stderr:#?}");
+        assert_eq!(stdout, ["p.helper | p.helper", "p.main | prepared"]);
+        assert_eq!(cluster.task("p.optional")["reason"], "REASON_CONTAINER_LAUNCH_FAILED");
+        assert_eq!(cluster.meseta(&["logs", "p.main"]).wait().1, ["prepared"]);
+        eventually(vec![], || cluster.processes());
+    }
+}
+
+#[test]
+fn failure_of_one_task_kills_the_others_after_their_grace_period() {
+    let cluster = PodCluster::start(&[]);
+    let group = r#"task = [
+        { name = "stubborn", command = "trap '' TERM; setsid sleep 600 & touch $DIR/up; wait" },
+        { name = "failing", command = "until [ -e $DIR/up ]; do sleep 0.05; done; exit 7" },
+    ]"#;
+    assert_eq!(cluster.run("p", group, &["--kill_grace_period=100ms"]).wait().0.code(), Some(7));
+    let message = "Task killed because task 'p.failing' of its group failed or was killed. Command terminated with signal Killed";
+    assert_eq!(cluster.task("p.stubborn")["message"], message);
+    assert_eq!(cluster.processes(), [0; 0]);
+}
+
+#[test]
+fn executor_shares_its_volumes_with_several_groups_and_exits_after_the_last() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&["--isolation=auto,namespaces/pid"]);
+    let mut framework = HttpFramework::subscribe(&cluster);
+    let volume = json!({ "mode": "RW", "container_path": "data", "host_path": cluster.directory.path() });
+    let container = json!({ "type": "MESOS", "volumes": [volume] });
+    let executor = json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64), "container": container });
+    for names in [["a", "b"], ["c", "d"]] {
+        let mut tasks = names.map(|name| framework.task(name, "sleep 600"));
+        tasks[0]["container"] = json!({ "type": "MESOS", "linux_info": { "share_pid_namespace": true } });
+        framework.accept("LAUNCH_GROUP", json!({ "executor": executor, "task_group": { "tasks": tasks } }));
+        framework.expect(2, "TASK_RUNNING");
+    }
+    cluster.exec("a", "echo one > data/file; echo two > /dev/shm/file");
+    assert_eq!(cluster.exec("d", "cat data/file /dev/shm/file"), "one\ntwo");
+    let namespace = |task, kind| cluster.exec(task, &format!("readlink /proc/self/ns/{kind}"));
+    assert_eq!(namespace("a", "ipc"), namespace("d", "ipc"));
+    assert_ne!(namespace("a", "ipc"), cluster.shell("readlink /proc/self/ns/ipc"));
+    assert_eq!(namespace("a", "pid"), namespace("c", "pid"));
+    assert_ne!(namespace("a", "pid"), namespace("b", "pid"));
+
+    for task in ["a", "d"] {
+        cluster.exec("c", "true");
+        cluster.meseta(&["kill", "--no-wait", task]).wait();
+        framework.expect(2, "TASK_KILLED");
+    }
+    assert_eq!(framework.next("failure")["status"], 0);
+}
+
+#[test]
+fn memory_limits_apply_to_single_tasks_or_to_the_whole_pod() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    let greedy = "[[task]]\nname = 'greedy'\ncommand = 'dd if=/dev/zero of=/dev/null bs=400M count=1'\nresources = 'cpus:1;mem:32'\n";
+    let limited =
+        format!("{SLEEPER}resources = 'cpus:1;mem:1024'\n{greedy}limits = 'mem:64'\non_failure = 'continue'");
+    let _run = cluster.run("own", &limited, &[]);
+    eventually(json!("REASON_CONTAINER_LIMITATION_MEMORY"), || cluster.task("own.greedy")["reason"].take());
+    cluster.running("own.a");
+    cluster.exec("own.a", "dd if=/dev/zero of=/dev/null bs=200M count=1");
+
+    assert_eq!(cluster.run("shared", &format!("{SLEEPER}{greedy}"), &[]).wait().0.code(), Some(137));
+    assert_eq!(cluster.task("shared.greedy")["reason"], "REASON_CONTAINER_LIMITATION_MEMORY");
+}
+
+#[test]
+fn checks_run_in_the_container_of_their_task_and_gate_its_group() {
+    let cluster = PodCluster::start(&[]);
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let group = format!(
+        r#"{SLEEPER}env = {{ FILE = "ready" }}
+        ready = {{ command = "echo >> $DIR/probes; test -e $FILE", interval = 0.1 }}
+        health = {{ command = "test ! -e sick", interval = 0.1, failures = 1 }}
+        [[task]]
+        name = "b"
+        command = "sleep 600"
+        ready = {{ tcp = {} }}"#,
+        server.local_addr().unwrap().port()
+    );
+    let mut run = cluster.run("p", &group, &[]);
+    run.wait_for("| up");
+    server.accept().unwrap();
+    eventually(true, || fs::read(cluster.path("probes")).unwrap_or_default().len() > 3);
+    assert_eq!(cluster.task("p.b")["state"], "TASK_STARTING");
+    cluster.exec("p.a", "touch ready");
+    cluster.running("p.b");
+    cluster.meseta(&["exec", "p.a", "touch", "sick"]).wait();
+    assert_eq!(run.wait().0.code(), Some(143));
+    assert_eq!(cluster.task("p.a")["healthy"], false);
+
+    let slow = format!(
+        "{SLEEPER}health = {{ command = 'sleep 600', timeout = 0.2, failures = 1, grace_period = 0 }}"
+    );
+    cluster.run("slow", &slow, &[]).wait();
+    assert!(cluster.task("slow.a")["message"].as_str().unwrap().contains("no response within"));
+    assert_eq!(cluster.processes(), [0; 0]);
+}
+
+#[test]
+fn tasks_of_a_pod_have_persistent_volumes() {
+    let cluster = PodCluster::start(&[]);
+    let mut framework = HttpFramework::subscribe(&cluster);
+    let mut disk = json!({ "name": "disk", "type": "SCALAR", "scalar": { "value": 10 }, "role": "db", "reservation": {} });
+    framework.accept("RESERVE", json!({ "resources": [disk] }));
+    disk["disk"] =
+        json!({ "persistence": { "id": "v" }, "volume": { "mode": "RW", "container_path": "data" } });
+    let mut task = framework.task("a", "echo kept > data/file");
+    task["resources"].as_array_mut().unwrap().push(disk.clone());
+    framework.skip_offers_without("reservation");
+    framework.accept("CREATE", json!({ "volumes": [disk] }));
+    let executor = json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64) });
+    framework.skip_offers_without("persistence");
+    framework.accept("LAUNCH_GROUP", json!({ "executor": executor, "task_group": { "tasks": [task] } }));
+    framework.expect(1, "TASK_FINISHED");
+    assert_eq!(cluster.shell("cat agent/volumes/roles/db/v/file"), "kept");
+}

@@ -1,0 +1,296 @@
+//! Pods, nested containers and sessions, with a real master and agent.
+
+mod containers;
+mod framework;
+mod groups;
+mod permissions;
+mod recovery;
+mod sessions;
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use protocol::wire::v1::agent::ProcessIo;
+use protocol::wire::v1::agent::process_io::data;
+use protocol::wire::{self, Format, process_io, recordio};
+use serde_json::{Value, json};
+
+use crate::support::{Meseta, TIMEOUT, start_agent_with, start_master};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_meseta");
+/// A group with one task that prints a line and continues.
+const SLEEPER: &str = "[[task]]\nname = 'a'\ncommand = 'echo up; exec sleep 600'\n";
+
+/// Returns whether the test can run, and reports it as skipped otherwise.
+fn is_root() -> bool {
+    let is_root = nix::unistd::geteuid().is_root();
+    if !is_root {
+        std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: isolation of pods needs root\n")
+            .unwrap();
+    }
+    is_root
+}
+
+/// Waits for a state that has no event.
+#[track_caller]
+fn eventually<T: PartialEq + std::fmt::Debug>(expected: T, mut actual: impl FnMut() -> T) {
+    let start = Instant::now();
+    while actual() != expected {
+        if start.elapsed() > 2 * TIMEOUT {
+            return assert_eq!(actual(), expected);
+        }
+        std::thread::sleep(Duration::from_millis(30));
+    }
+}
+
+struct PodCluster {
+    agent: Option<Meseta>,
+    _master: Meseta,
+    address: String,
+    agent_id: String,
+    /// URL of the agent's API.
+    api: String,
+    /// Bearer token for calls, or empty.
+    token: String,
+    flags: Vec<&'static str>,
+    directory: tempfile::TempDir,
+}
+
+impl PodCluster {
+    fn start(flags: &[&'static str]) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        let (_master, address) = start_master(directory.path());
+        let usual = [
+            "--resources=cpus:64;mem:65536;disk:65536",
+            "--executor_reregistration_timeout=15secs",
+            "--gc_disk_headroom=0",
+        ];
+        let (agent_id, api, token) = Default::default();
+        let flags = [&usual, flags].concat();
+        let mut cluster = Self { agent: None, _master, address, agent_id, api, token, flags, directory };
+        cluster.start_agent();
+        cluster
+    }
+
+    fn start_agent(&mut self) {
+        self.agent = Some(start_agent_with(self.directory.path(), &self.address, &self.flags, &[]));
+        let agent = &self.page("/slaves")["slaves"][0];
+        self.agent_id = agent["id"].as_str().unwrap().to_owned();
+        self.api = format!("http://127.0.0.1:{}/api/v1", agent["port"]);
+    }
+
+    fn page(&self, path: &str) -> Value {
+        serde_json::from_reader(BufReader::new(
+            client().get(format!("http://{}{path}", self.address)).call().unwrap().into_body().into_reader(),
+        ))
+        .unwrap()
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn meseta(&self, arguments: &[&str]) -> Meseta {
+        let master = format!("--master={}", self.address);
+        Meseta::start_with(
+            &[&[arguments[0], &master], &arguments[1..]].concat(),
+            &[("MESETA_TOKEN", &self.token)],
+        )
+    }
+
+    /// Runs a group, whose tasks find the directory of the test in `$DIR`.
+    fn run(&self, name: &str, group: &str, flags: &[&str]) -> Meseta {
+        let file = self.path(&format!("{name}.toml"));
+        fs::write(&file, group).unwrap();
+        let (name, file) = (format!("--name={name}"), format!("--task_group={}", file.display()));
+        self.meseta(
+            &[&["run", &name, &file, &format!("--env=DIR={}", self.directory.path().display())], flags]
+                .concat(),
+        )
+    }
+
+    /// Runs [`SLEEPER`] as the task `p.a`, and returns its container.
+    fn sleeper(&self, flags: &[&str]) -> (Meseta, Value) {
+        (self.run("p", SLEEPER, flags), self.running("p.a"))
+    }
+
+    fn task(&self, id: &str) -> Value {
+        self.page(&format!("/tasks/find?all=true&name={id}"))["tasks"][0].clone()
+    }
+
+    /// Waits until a task runs, and returns its container.
+    #[track_caller]
+    fn running(&self, id: &str) -> Value {
+        eventually(true, || {
+            let task = self.task(id);
+            assert!(task["ended_at"].is_null(), "{task}");
+            task["state"] == "TASK_RUNNING" && !task["container_id"].is_null()
+        });
+        self.task(id)["container_id"].clone()
+    }
+
+    /// Returns the output of a script that succeeds in the container of a task.
+    #[track_caller]
+    fn exec(&self, task: &str, script: &str) -> String {
+        let (status, stdout, stderr) = self.meseta(&["exec", task, "--", "sh", "-c", script]).wait();
+        assert!(status.success(), "{script}: {status} {stdout:?} {stderr:?}");
+        stdout.join("\n")
+    }
+
+    /// Returns the output of a local script, in which `$EXEC` is `meseta exec`.
+    fn shell(&self, script: &str) -> String {
+        let mut command = Command::new("timeout");
+        command
+            .args(["200", "sh", "-c", script])
+            .env("EXEC", format!("{PROGRAM} exec --master={}", self.address));
+        let output = command.current_dir(self.directory.path()).output().unwrap();
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
+    }
+
+    fn post(&self) -> ureq::RequestBuilder<ureq::typestate::WithBody> {
+        let request = client().post(&self.api);
+        if self.token.is_empty() {
+            request
+        } else {
+            request.header("authorization", format!("Bearer {}", self.token))
+        }
+    }
+
+    fn open(&self, kind: &str, fields: Value) -> ureq::http::Response<ureq::Body> {
+        self.post().content_type("application/json").send(call(kind, fields)).unwrap()
+    }
+
+    fn call(&self, kind: &str, fields: Value) -> (u16, String) {
+        let mut response = self.open(kind, fields);
+        (response.status().as_u16(), response.body_mut().read_to_string().unwrap())
+    }
+
+    #[track_caller]
+    fn launch(&self, id: &Value, script: &str) {
+        let fields =
+            json!({ "container_id": id, "command": { "value": script }, "resources": resources(64) });
+        assert_eq!(self.call("LAUNCH_CONTAINER", fields), (200, String::new()));
+    }
+
+    /// Returns the status of a call that names only a container.
+    fn on(&self, kind: &str, id: &Value) -> u16 {
+        self.open(kind, json!({ "container_id": id })).status().as_u16()
+    }
+
+    #[track_caller]
+    fn wait(&self, id: &Value) -> Value {
+        let (_, body) = self.call("WAIT_CONTAINER", json!({ "container_id": id }));
+        serde_json::from_str::<Value>(&body).expect(&body)["wait_container"].take()
+    }
+
+    #[track_caller]
+    fn session(&self, id: &Value, script: &str, has_terminal: bool) -> RecordReader {
+        let container = has_terminal.then(|| json!({ "type": "MESOS", "tty_info": {} }));
+        let fields = json!({ "container_id": id, "command": { "value": script }, "container": container });
+        RecordReader::new(self.open("LAUNCH_NESTED_CONTAINER_SESSION", fields))
+    }
+
+    /// Sends one message in a request of its own, as browsers do.
+    fn send(&self, id: &Value, message: &ProcessIo) -> u16 {
+        let message: Value = serde_json::from_slice(&wire::encode(Format::Json, message)).unwrap();
+        let records = [
+            json!({ "type": "CONTAINER_ID", "container_id": id }),
+            json!({ "type": "PROCESS_IO", "process_io": message }),
+        ];
+        let body = records
+            .map(|fields| recordio::record(call("ATTACH_CONTAINER_INPUT", fields).as_bytes()))
+            .concat();
+        let request = self
+            .post()
+            .content_type("application/recordio")
+            .header("message-content-type", "application/json");
+        request.send(body).unwrap().status().as_u16()
+    }
+
+    #[track_caller]
+    fn press(&self, id: &Value, keys: &str) {
+        assert_eq!(self.send(id, &process_io::data(data::Type::Stdin, keys.to_owned().into())), 200);
+    }
+
+    /// Returns the processes whose sandbox belongs to this cluster.
+    fn processes(&self) -> Vec<i32> {
+        crate::support::processes_with(&format!("MESOS_SANDBOX={}", self.directory.path().display()))
+    }
+}
+
+impl Drop for PodCluster {
+    fn drop(&mut self) {
+        for pid in self.processes() {
+            nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), Signal::SIGKILL).ok();
+        }
+        if let Some(agent) = self.agent.take() {
+            agent.signal(Signal::SIGUSR1);
+            let (_, _, log) = agent.wait();
+            let errors: Vec<_> =
+                log.iter().filter(|line| line.contains("ERROR") || line.contains("panicked")).collect();
+            assert!(errors.is_empty() || std::thread::panicking(), "{errors:#?}");
+        }
+    }
+}
+
+fn client() -> ureq::Agent {
+    ureq::Agent::config_builder()
+        .http_status_as_error(false)
+        .proxy(None)
+        .timeout_global(Some(4 * TIMEOUT))
+        .build()
+        .into()
+}
+
+fn call(kind: &str, fields: Value) -> String {
+    json!({ "type": kind, kind.to_lowercase(): fields }).to_string()
+}
+
+fn child(parent: &Value, name: &str) -> Value {
+    json!({ "value": name, "parent": parent })
+}
+
+fn resources(mem: u32) -> Value {
+    let scalar = |name, value: f64| json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } });
+    json!([scalar("cpus", 0.1), scalar("mem", mem.into()), scalar("disk", 1.0)])
+}
+
+/// A response with records in JSON.
+struct RecordReader {
+    body: BufReader<ureq::BodyReader<'static>>,
+    /// Output that has not been expected yet.
+    text: String,
+}
+
+impl RecordReader {
+    #[track_caller]
+    fn new(mut response: ureq::http::Response<ureq::Body>) -> Self {
+        assert_eq!(response.status(), 200, "{:?}", response.body_mut().read_to_string());
+        Self { body: BufReader::new(response.into_body().into_reader()), text: String::new() }
+    }
+
+    fn record(&mut self) -> Option<Vec<u8>> {
+        let mut length = String::new();
+        self.body.read_line(&mut length).ok()?;
+        let mut record = vec![0; length.trim().parse().ok()?];
+        self.body.read_exact(&mut record).ok()?;
+        Some(record)
+    }
+
+    /// Reads output up to a text.
+    #[track_caller]
+    fn expect(&mut self, wanted: &str) {
+        while !self.text.contains(wanted) {
+            let Some(record) = self.record() else { panic!("no {wanted:?} in {:?}", self.text) };
+            let message: ProcessIo = wire::decode(Format::Json, &record).unwrap();
+            self.text += &String::from_utf8_lossy(message.data.unwrap_or_default().data());
+        }
+        self.text = self.text.split_once(wanted).unwrap().1.to_owned();
+    }
+}

@@ -1,0 +1,110 @@
+//! Clients, executors and tasks gain nothing through the calls on containers.
+
+use super::*;
+
+#[test]
+fn only_operators_and_the_owner_of_a_task_can_enter_it() {
+    let mut cluster = PodCluster::start(&[]);
+    let logins = [("alice", "framework"), ("bob", "framework"), ("carol", "viewer"), ("dave", "operator")];
+    let tokens = logins.map(|(name, role)| {
+        cluster
+            .meseta(&["token", "create", &format!("--principal={name}"), &format!("--role={role}")])
+            .wait()
+            .1
+            .remove(0)
+    });
+    cluster.token = tokens[3].clone();
+    eventually(200, || cluster.call("GET_HEALTH", Value::Null).0);
+    cluster.token = tokens[0].clone();
+    let (_run, task) = cluster.sleeper(&[]);
+    for (token, status) in tokens.iter().zip([0, 77, 77, 0]) {
+        cluster.token = token.clone();
+        for via in ["--via=agent", "--via=master"] {
+            let (found, _, stderr) = cluster.meseta(&["exec", via, "p.a", "true"]).wait();
+            assert_eq!(found.code(), Some(status), "{via} {stderr:?}");
+        }
+    }
+    cluster.token = tokens[1].clone();
+    for kind in ["KILL_CONTAINER", "WAIT_CONTAINER", "REMOVE_CONTAINER", "ATTACH_CONTAINER_OUTPUT"] {
+        let forged = cluster
+            .post()
+            .header("meseta-on-behalf-of", r#"["admin",null]"#)
+            .content_type("application/json");
+        assert_eq!(forged.send(call(kind, json!({ "container_id": task }))).unwrap().status(), 403, "{kind}");
+    }
+}
+
+#[test]
+fn executor_launches_only_within_its_container_and_with_its_privileges() {
+    if !is_root() {
+        return;
+    }
+    let mut cluster = PodCluster::start(&[]);
+    let (_other, other) = cluster.sleeper(&[]);
+    let mut run = cluster.meseta(&[
+        "run",
+        "--name=t",
+        "--user=nobody",
+        "--command=echo token $MESOS_EXECUTOR_AUTHENTICATION_TOKEN; sleep 600",
+    ]);
+    let (own, token) = (cluster.running("t"), run.wait_for("token "));
+    cluster.exec("t", "ln -s /etc containers");
+    let fields = json!({ "container_id": child(&own, "ssl"), "command": { "value": "true" } });
+    assert!(cluster.call("LAUNCH_CONTAINER", fields).1.contains("a file of its own"));
+    cluster.exec("t", "rm containers");
+
+    cluster.token = token;
+    let host = json!({ "type": "MESOS", "volumes": [{ "mode": "RO", "container_path": "etc", "host_path": "/etc" }] });
+    for (parent, user, container, status) in [
+        (&other, "nobody", None, 403),
+        (&Value::Null, "nobody", None, 403),
+        (&own, "root", None, 403),
+        (&own, "nobody", Some(host), 403),
+        (&own, "nobody", None, 200),
+    ] {
+        let command = json!({ "value": "true", "user": user });
+        let fields = json!({ "container_id": child(parent, "c"), "command": command, "container": container, "resources": resources(32) });
+        assert_eq!(cluster.call("LAUNCH_CONTAINER", fields.clone()).0, status, "{fields}");
+    }
+    assert_eq!(cluster.call("GET_STATE", Value::Null).0, 403);
+    cluster.token.clear();
+    assert_eq!(
+        cluster.exec(
+            "t",
+            "! mv containers x && ! mv containers/c x && touch own containers/c/own && id -un >/dev/stdout"
+        ),
+        "nobody"
+    );
+}
+
+#[test]
+fn tasks_of_a_pod_have_their_own_users_and_cannot_use_the_socket_of_executors() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    let group = r#"scratch = "s"
+        task = [{ name = "a", command = "touch $HOME/a s/a; id -un" }, { name = "b", user = "daemon", command = "touch $HOME/b s/b && id -un" }]"#;
+    let (_, mut stdout, stderr) = cluster.run("p", group, &["--user=nobody"]).wait();
+    stdout.sort();
+    assert_eq!(stdout, ["p.a | nobody", "p.b | daemon"], "{stderr:#?}");
+    let mut socket = std::os::unix::net::UnixStream::connect(cluster.path("agent/executors.sock")).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    assert_eq!(socket.read(&mut [0]).unwrap(), 0);
+}
+
+#[test]
+fn session_in_mounts_that_a_user_has_made_gains_no_privileges() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    let script =
+        "unshare -Urm true || echo started without; exec unshare -Urm sh -c 'echo started with; sleep 600'";
+    let mut run =
+        cluster.run("p", &format!("task = [{{ name = 'a', command = \"{script}\" }}]"), &["--user=nobody"]);
+    if run.wait_for("| started ") == "without" {
+        return println!("SKIPPED: users cannot create namespaces on this host");
+    }
+    assert_eq!(cluster.exec("p.a", "grep NoNewPrivs /proc/self/status"), "NoNewPrivs:\t1");
+}

@@ -1,0 +1,76 @@
+//! Nested containers while their agent is killed and started again.
+
+use super::*;
+
+#[test]
+fn fifty_pods_survive_their_agent_and_sessions_do_not() {
+    let mut cluster = PodCluster::start(&[]);
+    let _run = cluster.run("p", &format!("{SLEEPER}{}", SLEEPER.replace("'a'", "'b'")), &["--instances=50"]);
+    let running = |cluster: &PodCluster| {
+        cluster.page("/tasks/find?limit=200").to_string().matches("TASK_RUNNING").count()
+    };
+    eventually((100, 100), || (running(&cluster), cluster.processes().len()));
+    let mut exec = cluster.meseta(&["exec", "p-7.a", "--", "sh", "-c", "echo up; exec sleep 600"]);
+    exec.wait_for("up");
+    let before = cluster.processes();
+
+    cluster.agent = None;
+    assert_eq!(exec.wait().0.code(), Some(69));
+    eventually(100, || cluster.processes().len());
+    cluster.start_agent();
+    for id in (0..50).map(|index| format!("p-{index}.b")) {
+        cluster.session(&child(&cluster.running(&id), "again"), "echo $MESOS_TASK_ID", false).expect(&id);
+    }
+    assert!(cluster.meseta(&["kill", "p-7.a"]).wait().0.success());
+    eventually((98, 98), || (running(&cluster), cluster.processes().len()));
+    assert!(cluster.processes().iter().all(|pid| before.contains(pid)));
+}
+
+#[test]
+fn results_terminals_and_checks_survive_the_agent() {
+    for flags in [&[][..], &["--launcher=posix", "--isolation=posix/cpu"]] {
+        let mut cluster = PodCluster::start(flags);
+        let ending = "task = [{ name = 'a', command = 'until [ -e $DIR/go ]; do sleep 0.05; done; exit 9' }]";
+        let checked = "[[task]]\nname = 'a'\ncommand = ['cat', '-n']\ntty = true\n\
+                       health = { command = 'touch $DIR/probed; sleep 0.5', interval = 0.1, failures = 1, grace_period = 0 }";
+        let (ending, _checked) = (cluster.run("ending", ending, &[]), cluster.run("checked", checked, &[]));
+        cluster.running("ending.a");
+        let (terminal, root) = (cluster.running("checked.a"), json!({ "value": "alone" }));
+        let done = child(&root, "done");
+        cluster.launch(&root, "exec sleep 600");
+        cluster.launch(&done, "exit 4");
+        cluster.wait(&done);
+        eventually(true, || cluster.path("probed").exists());
+
+        cluster.agent = None;
+        fs::write(cluster.path("go"), "").unwrap();
+        eventually(2, || cluster.processes().len());
+        fs::remove_file(cluster.path("probed")).unwrap();
+        cluster.start_agent();
+        assert_eq!(ending.wait().0.code(), Some(9));
+        assert_eq!(cluster.wait(&done)["exit_status"], 4 << 8);
+        assert_eq!(cluster.on("KILL_CONTAINER", &root), 200);
+        assert_eq!(cluster.wait(&root)["exit_status"], 9);
+        eventually(true, || cluster.path("probed").exists());
+        let mut screen =
+            RecordReader::new(cluster.open("ATTACH_CONTAINER_OUTPUT", json!({ "container_id": terminal })));
+        cluster.press(&terminal, "line\r");
+        screen.expect("1\tline");
+    }
+}
+
+#[test]
+fn tasks_end_with_their_executor_even_without_an_agent() {
+    let mut cluster = PodCluster::start(&[]);
+    let (run, task) = cluster.sleeper(&[]);
+    cluster.launch(&child(&task, "inner"), "sleep 600");
+    let listed: Value = serde_json::from_str(&cluster.call("GET_CONTAINERS", json!({})).1).unwrap();
+    let main = &listed["get_containers"]["containers"][0]["container_status"]["executor_pid"];
+    cluster.agent = None;
+    cluster.shell(&format!("kill -9 $(cat /proc/{main}/task/*/children) {main}"));
+    eventually(vec![], || cluster.processes());
+    cluster.start_agent();
+    assert!(!run.wait().0.success());
+    assert_eq!(cluster.on("WAIT_CONTAINER", &task), 404);
+    assert_eq!(cluster.shell("ls agent/run/monitors"), "");
+}
