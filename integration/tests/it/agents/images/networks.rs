@@ -179,3 +179,22 @@ fn custom_executors_subscribe_from_an_image_on_the_bridge() {
     assert!(message.contains("status 0"), "{message}: {}", test.output("custom", "stderr"));
     test.wait_until_clean();
 }
+
+#[test]
+fn job_files_run_images_behind_mapped_ports() {
+    let Some(test) = ImageCluster::start("", &["--resources=cpus:4;mem:1024;ports:[31000-31000]"]) else {
+        return;
+    };
+    test.registry.push("site", &json!({"Cmd": ["sh", "-c", SERVER]}), &[TarLayer::busybox()]);
+    write(
+        "/run/site.toml",
+        "name = 'site'\ntype = 'service'\nimage = 'site'\nnetwork = 'bridge'\nports = [{ container_port = 80 }]",
+    );
+    test.meseta("submit", "/run/site.toml");
+    assert_eq!(
+        poll("the service responds", || try_shell("timeout 5 busybox wget -qO- 127.0.0.1:31000").ok()),
+        "hello"
+    );
+    test.meseta("stop", "site");
+    test.wait_until_clean();
+}
