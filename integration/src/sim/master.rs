@@ -250,7 +250,9 @@ impl MasterHost {
                 })
             }
             _ => {
-                let frameworks: Vec<_> = self.machine.frameworks().keys().cloned().collect();
+                // A teardown would stop all jobs.
+                let random = self.machine.frameworks().keys().filter(|id| !id.as_str().starts_with("jobs-"));
+                let frameworks: Vec<_> = random.cloned().collect();
                 let one = pick(&mut self.random, &frameworks);
                 one.map(|framework_id| OperatorRequest::Teardown { framework_id })
             }

@@ -10,7 +10,7 @@ use scheduler_driver::core::Callback;
 use super::gangs::GangRequest;
 use super::records::Tenant;
 use super::review::Rank;
-use super::{Alarm, Capacity, Instance, Jobs, Output, job_of};
+use super::{Alarm, Capacity, Instance, JobResult, Jobs, Output, job_of};
 use crate::limits::{RETRY_INTERVAL, TASKS_PER_TURN};
 
 /// Time for which tasks continue without a scheduler.
@@ -135,16 +135,17 @@ impl Jobs {
         }
     }
 
-    /// Removes a framework. Jobs that still need one get another.
+    /// Removes a framework. Its jobs are stopped: their old tasks may still be running, and nothing reports their end.
     pub(super) fn remove_framework(&mut self, id: &FrameworkId) {
         for key in self.task_keys_of(id) {
+            self.decide(job_of(&key), JobResult::Stopped, REMOVED.to_owned());
             let task = self.tables.tasks.edit(&key);
             (task.state, task.message) = (TaskState::Gone, REMOVED.to_owned());
             self.end_task(&key, None);
         }
         for (_, _, name) in self.subscription(id).queue.clone() {
             self.set_demand(&name, None);
-            self.stale.insert(name);
+            self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
         }
         self.subscriptions.remove(id);
         self.tables.frameworks.remove(id.as_str());

@@ -16,8 +16,9 @@ const DEFAULTS: &str = "global
   hard-stop-after 1h
 
 defaults
-  retries 3
+  retries 10
   option redispatch 1
+  default-server check inter 2s observe layer4 error-limit 1 on-error mark-down
   timeout connect 2s
   timeout client 5m
   timeout server 5m
@@ -172,7 +173,7 @@ impl<'a> Routing<'a> {
                     "  cookie meseta_server insert indirect nocache dynamic\n  dynamic-cookie-key meseta\n";
             }
             for (index, address) in pool.port.addresses.iter().enumerate() {
-                let _ = writeln!(text, "  server task{index} {address} check inter 2s");
+                let _ = writeln!(text, "  server task{index} {address}");
             }
         }
         text

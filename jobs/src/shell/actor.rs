@@ -91,6 +91,11 @@ impl Machine for JobsServer {
             ServerInput::Http(request, client) => {
                 let response = ApiCall::new(self.jobs.at(now), &request, &self.acls, self.address)
                     .respond(&mut self.events);
+                if request.path == "/endpoints" {
+                    // Load balancers must get the whole shutdown delay, however slow the disks are. An error means that the client has left.
+                    let _ = client.send(response);
+                    return;
+                }
                 self.requests += 1;
                 self.responses.insert(RequestId(self.requests), (response, client));
                 Input::Confirm(RequestId(self.requests))

@@ -24,10 +24,10 @@ impl Master {
         subject: &Subject,
         info: &mut FrameworkInfo,
     ) -> Result<(), String> {
+        subject.check_principal(info.principal.as_deref())?;
         if subject.level == Some(Level::Admin) {
             return Ok(());
         }
-        subject.check_principal(info.principal.as_deref())?;
         if subject.principal.is_some() {
             info.principal.clone_from(&subject.principal);
         }
@@ -58,10 +58,10 @@ impl Master {
     ) -> Result<(), (RejectionKind, String)> {
         let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
         let owner = &framework.info.principal;
+        subject.check_principal(owner.as_deref()).map_err(|reason| (RejectionKind::Invalid, reason))?;
         if subject.level == Some(Level::Admin) {
             return Ok(());
         }
-        subject.check_principal(owner.as_deref()).map_err(|reason| (RejectionKind::Invalid, reason))?;
         if subject.level < Some(Level::Framework) || (subject.principal.is_some() && owner.is_none()) {
             let reason = "403 Forbidden. This call needs a login with the principal of the framework, and at \
                           least the role framework";

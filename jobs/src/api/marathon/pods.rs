@@ -1,4 +1,4 @@
-//! `/v2/pods`.
+//! The endpoints below `/v2/pods`.
 
 use libactor::http::{Method, StatusCode};
 use serde_json::{Value, json};

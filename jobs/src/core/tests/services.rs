@@ -207,3 +207,25 @@ fn plans_agree_with_the_scheduler_and_name_the_obstacle() {
         cluster.assert_explains("new", reason);
     }
 }
+
+#[test]
+fn teardown_of_the_framework_stops_its_jobs() {
+    let cluster = &mut ModelCluster::new(1);
+    web(cluster, "v1", "single=true", 5);
+    let (id, _) = cluster.running.pop_first().unwrap().1;
+    cluster
+        .inputs
+        .push_back(super::Input::Driver(id, super::Callback::Error("Framework has been removed".into())));
+    cluster.run(5);
+    assert_eq!((cluster.result("web"), cluster.launched.len()), (Some(super::JobResult::Stopped), 1));
+    cluster.jobs.restart("web").unwrap();
+    cluster.run(5);
+    assert_eq!(cluster.census(command), "v1");
+}
+
+#[test]
+fn instances_get_different_ports_on_agents_with_the_same_range() {
+    let cluster = &mut ModelCluster::new(2);
+    web(cluster, "v1", "instances=2", 1);
+    assert_ne!(variable(&cluster.launched[0], "PORT"), variable(&cluster.launched[1], "PORT"));
+}

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{JobsUser, TidyAgent};
@@ -63,7 +64,7 @@ fn ready(job: &Value, version: u64) -> Vec<&Value> {
 fn file(version: u64, port: u16) -> String {
     json!({
         "name": "web", "type": "service", "instances": INSTANCES, "command": ["perl", "-e", SERVER], "env": { "VERSION": version.to_string() },
-        "ports": [{ "service_port": port }], "health": { "http": "/", "interval": "1s", "timeout": "20s" },
+        "shutdown_delay": "3s", "ports": [{ "service_port": port }], "health": { "http": "/", "interval": "1s", "timeout": "20s" },
         "update": { "min_healthy": MIN_HEALTHY, "max_surge": 20, "min_healthy_time": "500ms", "deadline": if version == 2 { "15s" } else { "5m" } },
     })
     .to_string()
@@ -132,10 +133,18 @@ fn failing_update_under_load_loses_no_request_although_agent_and_leader_are_kill
     user.expect(&["wait", "web"], 1, "has not passed its health check");
     user.expect(&["history", "web"], 0, "rolled back to version 1");
     let responses = load.join().unwrap();
-    assert_eq!(responses.iter().filter_map(|response| response.as_ref().err()).collect::<Vec<_>>(), [""; 0]);
+    balancer.signal(Signal::SIGKILL);
+    // The output ends only if HAProxy ends with its parent.
+    let (_, _, log) = balancer.wait();
+    let failed: Vec<_> = responses.iter().enumerate().filter(|(_, response)| response.is_err()).collect();
+    assert!(
+        failed.is_empty(),
+        "{} of {} requests failed, first {:?}; {log:#?}",
+        failed.len(),
+        responses.len(),
+        failed[0]
+    );
     assert!(responses.contains(&Ok('2')) && responses.last() == Some(&Ok('1')));
     println!("{} requests", responses.len());
     check_dns(&user);
-    drop(balancer);
-    wait_until("HAProxy must end with its parent", || request(port).is_err());
 }
