@@ -19,6 +19,8 @@ pub(crate) const MAX_LIST_ITEMS: usize = 64;
 pub(crate) const MAX_JOBS: usize = 100_000;
 /// Maximum number of frameworks. Each one has a thread.
 pub(crate) const MAX_FRAMEWORKS: usize = 512;
+/// Maximum number of frameworks of a principal other than the administrators.
+pub(crate) const MAX_OWN_FRAMEWORKS: usize = 32;
 /// Size of all records above which ended jobs are removed early, in bytes.
 pub(crate) const HISTORY_BYTES: u64 = 64 << 20;
 /// Size of all records above which nothing new is accepted, in bytes. The store allows twice as much.

@@ -12,7 +12,7 @@ use super::{
     AppGroup, Deployment, JobEvent, JobOrigin, JobRecord, JobResult, JobVersion, Jobs, Output, job_of, key,
     parent_of,
 };
-use crate::limits::{MAX_FRAMEWORKS, MAX_JOBS, MAX_SPEC_BYTES, MAX_STORED_BYTES, SERVICE_PORTS};
+use crate::limits::{MAX_JOBS, MAX_SPEC_BYTES, MAX_STORED_BYTES, SERVICE_PORTS};
 use crate::spec::{JobKind, JobSpec, SpecError};
 
 /// A new job, or a new description of an existing one.
@@ -95,16 +95,7 @@ impl Jobs {
         }
         let mut versions: Vec<_> =
             submissions.into_iter().map(|submission| self.next_version(submission)).collect();
-        let new: BTreeSet<_> = versions
-            .iter()
-            .map(JobVersion::tenant)
-            .filter(|tenant| self.framework_of(tenant).is_none())
-            .collect();
-        if !new.is_empty() && self.subscriptions.len() + new.len() > MAX_FRAMEWORKS {
-            return Err(Refusal::Conflict(format!(
-                "jobs use {MAX_FRAMEWORKS} combinations of user and role already; remove old jobs"
-            )));
-        }
+        self.check_tenants(versions.iter().map(JobVersion::tenant).collect())?;
         self.assign_service_ports(&mut versions)?;
         Ok(versions)
     }

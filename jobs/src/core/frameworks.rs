@@ -10,8 +10,8 @@ use scheduler_driver::core::Callback;
 use super::gangs::GangRequest;
 use super::records::Tenant;
 use super::review::Rank;
-use super::{Alarm, Capacity, Instance, JobResult, Jobs, Output, job_of};
-use crate::limits::{RETRY_INTERVAL, TASKS_PER_TURN};
+use super::{Alarm, Capacity, Instance, JobResult, Jobs, Output, Refusal, job_of};
+use crate::limits::{MAX_FRAMEWORKS, MAX_OWN_FRAMEWORKS, RETRY_INTERVAL, TASKS_PER_TURN};
 
 /// Time for which tasks continue without a scheduler.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
@@ -63,6 +63,21 @@ impl Jobs {
 
     pub(super) fn framework_of(&self, tenant: &Tenant) -> Option<FrameworkId> {
         self.tables.frameworks.iter().find(|(_, other)| *other == tenant).map(|(id, _)| id.as_str().into())
+    }
+
+    /// Checks that there is room for the frameworks of some tenants.
+    pub(super) fn check_tenants(&self, mut tenants: BTreeSet<Tenant>) -> Result<(), Refusal> {
+        tenants.retain(|tenant| self.framework_of(tenant).is_none());
+        let Some(new) = tenants.first() else { return Ok(()) };
+        let all = self.tables.frameworks.values().chain(&tenants);
+        let own = all.clone().filter(|tenant| new.principal.is_some() && tenant.principal == new.principal);
+        if own.count() > MAX_OWN_FRAMEWORKS || all.count() > MAX_FRAMEWORKS {
+            let limits = format!("{MAX_OWN_FRAMEWORKS} for a principal, and {MAX_FRAMEWORKS} in all");
+            return Err(Refusal::Conflict(format!(
+                "jobs have too many combinations of user and role ({limits}); remove old jobs"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the framework of a tenant. The scheduler chooses new IDs itself, so that it can store them before it subscribes.

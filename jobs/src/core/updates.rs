@@ -39,7 +39,8 @@ impl Instance {
             spec.readiness.as_ref().is_none_or(|check| passes(check, status).unwrap_or(self.passes_check));
         let since = |start: Option<Time>, holds: bool| holds.then(|| start.unwrap_or(now));
         let is_running = status.state == TaskState::Running;
-        self.started_at = self.started_at.or(is_running.then_some(now));
+        let start = if status.reason == Some(Reason::Reconciliation) { self.launched_at } else { now };
+        self.started_at = self.started_at.or(is_running.then_some(start));
         self.ready_since = since(
             self.ready_since,
             is_running && self.passes_check && (spec.health.is_none() || self.healthy == Some(true)),

@@ -128,6 +128,7 @@ fn volumes(volumes: &[VolumeSpec], is_pod: bool) -> Vec<Value> {
             VolumeSpec { size: Some(_), path, .. } => {
                 in_sandbox("SELF", &Some(sandbox_path(volume, numbers.next()?)).filter(|own| own != path)?)
             }
+            VolumeSpec { tmpfs: true, .. } => json!({ "type": "TMPFS" }),
             _ => Value::Null,
         };
         let mode = if volume.read_only || volume.secret.is_some() { "RO" } else { "RW" };
@@ -186,10 +187,13 @@ impl TaskContext<'_> {
                 );
                 variables.insert(variable, text.clone());
             }
-            if let Some(directory) = &spec.cwd {
+            // An image may have no shell, so its container sets the directory.
+            if let Some(directory) =
+                spec.cwd.as_ref().filter(|_| spec.image.is_none() || spec.docker.is_some())
+            {
                 steps += "cd -- \"$MESETA_CWD\" || exit 126\n";
                 variables.insert("MESETA_CWD".to_owned(), directory.clone());
-            } else if !steps.is_empty() {
+            } else if !steps.is_empty() && spec.cwd.is_none() {
                 steps += "cd \"$MESOS_SANDBOX\" || exit 126\n";
             }
         }
@@ -268,7 +272,14 @@ impl TaskContext<'_> {
                 },
             }));
         }
-        let image = container.image.as_ref().map(|name| json!({ "image": { "type": "DOCKER", "docker": { "name": name }, "cached": !spec.force_pull } }));
+        let image = container.image.as_ref().map(|name| {
+            let docker = json!({ "name": name, "config": spec.pull_secret.as_deref().map(secret) });
+            json!({
+                "image": { "type": "DOCKER", "docker": docker, "cached": !spec.force_pull },
+                "read_only": spec.read_only.then_some(true),
+                "working_dir": spec.cwd.as_ref().filter(|_| container.name.is_empty()),
+            })
+        });
         (is_pod || image.is_some() || spec.network.is_some() || !volumes.is_empty()).then(|| {
             json!({
                 "type": "MESOS",

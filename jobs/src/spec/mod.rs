@@ -47,6 +47,10 @@ pub struct JobSpec {
     pub image: Option<String>,
     /// Pull the image even if the agent has it.
     pub force_pull: bool,
+    /// A secret with the login for the registry, in the format of Docker's config.json.
+    pub pull_secret: Option<String>,
+    /// Make the images read-only, except /tmp and volumes.
+    pub read_only: bool,
     /// Run the image with the Docker containerizer.
     pub docker: Option<DockerSpec>,
     /// A network such as "bridge". Default: the network of the host.
@@ -222,7 +226,7 @@ impl PortSpec {
     }
 }
 
-/// A volume with exactly one of size, host_path, secret and shared.
+/// A volume with exactly one of size, host_path, secret, shared and tmpfs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -237,6 +241,8 @@ pub struct VolumeSpec {
     pub secret: Option<String>,
     /// A scratch directory with this name, which a task shares with its sidecars.
     pub shared: Option<String>,
+    /// A directory in memory.
+    pub tmpfs: bool,
     /// Prevent changes by the task.
     pub read_only: bool,
 }

@@ -180,7 +180,11 @@ impl JobSpec {
             "args",
             "is for the entrypoint of an image: add the arguments to the command",
         )?;
-        require(self.cwd.is_none() || self.command.is_some(), "cwd", "needs a command")?;
+        require(
+            self.cwd.is_none() || self.command.is_some() || self.docker.is_none(),
+            "cwd",
+            "needs a command",
+        )?;
         require(
             self.scripts.is_empty() || self.command.is_some(),
             "scripts",
@@ -198,6 +202,15 @@ impl JobSpec {
             "docker",
             "cannot run sidecars: remove it to run the image without Docker",
         )?;
+        let has_image = self.image.is_some() || self.sidecars.iter().any(|sidecar| sidecar.image.is_some());
+        require(!self.force_pull || has_image, "force_pull", "needs an image")?;
+        for (field, is_set) in [("pull_secret", self.pull_secret.is_some()), ("read_only", self.read_only)] {
+            require(
+                !is_set || (has_image && self.docker.is_none()),
+                field,
+                "needs an image, and does not work with 'docker'",
+            )?;
+        }
         self.validate_volumes("volumes", &self.volumes)?;
         self.health.iter().try_for_each(|check| self.validate_check("health", check))?;
         self.readiness.iter().try_for_each(|check| self.validate_check("readiness", check))?;
@@ -231,12 +244,13 @@ impl JobSpec {
 
     fn validate_volumes(&self, field: &str, volumes: &[VolumeSpec]) -> Validity {
         require(are_distinct(volumes.iter().map(|volume| &volume.path)), field, "must have different paths")?;
-        for VolumeSpec { path, size, host_path, secret, shared, read_only } in volumes {
-            let sources = count(&[size.is_some(), host_path.is_some(), secret.is_some(), shared.is_some()]);
+        for VolumeSpec { path, size, host_path, secret, shared, tmpfs, read_only } in volumes {
+            let sources =
+                count(&[size.is_some(), host_path.is_some(), secret.is_some(), shared.is_some(), *tmpfs]);
             require(
                 sources == 1 && !path.is_empty(),
                 field,
-                "need a path, and exactly one of size, host_path, secret and shared",
+                "need a path, and exactly one of size, host_path, secret, shared and tmpfs",
             )?;
             require(
                 size.is_none() || !read_only,

@@ -113,7 +113,7 @@ fn port_mapping(text: &str) -> Option<PortMapping> {
     })
 }
 
-fn volume(text: &str) -> Option<Volume> {
+pub(super) fn volume(text: &str) -> Option<Volume> {
     let (from, path, mode) = match text.split(':').collect::<Vec<_>>()[..] {
         [from, path] | [from, path, "rw"] => (from, path, Mode::Rw),
         [from, path, "ro"] => (from, path, Mode::Ro),

@@ -226,6 +226,7 @@ fn job_file(app: &Value, name: &str, network: Option<String>) -> Result<Value, F
         "args": args.filter(|_| docker.is_object()),
         "image": docker["image"],
         "force_pull": docker["forcePullImage"],
+        "pull_secret": secret(app, &docker["pullConfig"])?,
         "docker": uses_docker.then(|| json!({ "privileged": docker["privileged"], "parameters": docker_parameters(docker) })),
         "network": network,
         "user": app["user"],

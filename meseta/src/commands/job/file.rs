@@ -9,10 +9,11 @@ use jobs::spec::{
 };
 use protocol::Resources;
 use protocol::resources::Value;
+use protocol::wire::v1::volume::Mode;
 
 use crate::commands::environment::parse_variables;
 use crate::commands::run::own_user;
-use crate::commands::{CommandError, random_seed, run_options};
+use crate::commands::{CommandError, random_seed, run_container, run_options};
 use crate::exit::usage;
 use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
 
@@ -29,6 +30,10 @@ pub(super) const TASK: FlagGroup = FlagGroup {
         flag("name", "NAME", "Name of the job (default: the name of the program and a random suffix)"),
         flag("command", "TEXT", "Shell command, instead of a program after --"),
         flag("image", "IMAGE", "Container image"),
+        Flag::new("pull", FlagKind::Switch, "Check for a newer image even if the agent has one"),
+        flag("pull_secret", "SECRET", "Secret with a login for the registry, as Docker's config.json"),
+        Flag::new("read_only", FlagKind::Switch, "Make the image read-only, except /tmp and its volumes"),
+        flag("volume", "SOURCE:PATH[:ro],...", "Mount a path of the agent's host, or 'tmpfs'").repeatable(),
         flag("network", "NAME", "Network of the container, such as bridge"),
         flag("cpus", "N", "CPUs of each task (default: 1 for batch jobs without a file, else 0.1)"),
         flag("mem", "SIZE", "Memory of each task (default: 128MB)"),
@@ -203,15 +208,8 @@ fn complete(mut spec: JobSpec, flags: &Flags, program: &[String]) -> Result<JobS
         spec.kind = Some(if spec.schedule.is_some() { JobKind::Scheduled } else { JobKind::Batch });
         spec.resources.cpus = "1".parse()?;
     }
-    for (name, field) in [
-        ("image", &mut spec.image),
-        ("network", &mut spec.network),
-        ("cwd", &mut spec.cwd),
-        ("role", &mut spec.role),
-    ] {
-        set_optional(flags, name, field)?;
-    }
-    spec.network.take_if(|name| name == "host");
+    set_container(&mut spec, flags)?;
+    set_optional(flags, "role", &mut spec.role)?;
     set(flags, "name", &mut spec.name)?;
     set(flags, "user", &mut spec.user)?;
     if spec.user.is_empty() {
@@ -255,6 +253,33 @@ fn complete(mut spec: JobSpec, flags: &Flags, program: &[String]) -> Result<JobS
     }
     spec.validate().map_err(usage)?;
     Ok(spec)
+}
+
+fn set_container(spec: &mut JobSpec, flags: &Flags) -> Result<(), FlagError> {
+    for (name, field) in [
+        ("image", &mut spec.image),
+        ("network", &mut spec.network),
+        ("cwd", &mut spec.cwd),
+        ("pull_secret", &mut spec.pull_secret),
+    ] {
+        set_optional(flags, name, field)?;
+    }
+    spec.network.take_if(|name| name == "host");
+    spec.force_pull |= flags.switch("pull");
+    spec.read_only |= flags.switch("read_only");
+    for text in flags.list("volume") {
+        let volume = run_container::volume(text)
+            .ok_or_else(|| flags.invalid("volume", "expected SOURCE:PATH[:ro]"))?;
+        let (tmpfs, read_only) = (volume.host_path.is_none(), volume.mode() == Mode::Ro);
+        spec.volumes.push(VolumeSpec {
+            path: volume.container_path,
+            host_path: volume.host_path,
+            tmpfs,
+            read_only,
+            ..VolumeSpec::default()
+        });
+    }
+    Ok(())
 }
 
 fn set_resources(spec: &mut JobSpec, flags: &Flags) -> Result<(), CommandError> {

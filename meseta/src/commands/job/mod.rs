@@ -33,7 +33,7 @@ pub const COMMAND: Command = Command {
         ("restart JOB...", "Replace the instances of a service, or run an ended job again"),
         ("promote JOB", "Continue an update after its canaries, or after its failure"),
         ("rollback JOB [VERSION]", "Return to the previous version, or to another one"),
-        ("history JOB", "List the versions with their changes"),
+        ("history [JOB]", "List the versions of a job with their changes, or the jobs that have ended"),
         ("trigger JOB", "Start a run of a scheduled job now"),
         ("stop JOB...", "Kill all tasks; history and volumes remain"),
         ("rm JOB...", "Stop a job and remove its history"),
@@ -67,8 +67,11 @@ async fn act(flags: &Flags, client: &mut JobsClient) -> Result<ExitCode, Command
     let words = flags.words();
     let number = |text: &str| text.parse::<u32>().map_err(|_| usage(COMMAND.expected(flags)));
     let (path, result, names, mut body) = match words[..] {
-        [] | ["list" | "status"] => return output::show(flags, async || show::listing(client).await).await,
+        [] | ["list" | "status"] => {
+            return output::show(flags, async || show::listing(client, false).await).await;
+        }
         ["status", name] => return show::status(flags, client, name).await,
+        ["history"] => return output::show(flags, async || show::listing(client, true).await).await,
         ["history", name] => return output::show(flags, async || show::history(client, name).await).await,
         ["wait", _, ..] => return wait::for_jobs(flags, client, &words[1..]).await,
         ["scale", _, count] => {

@@ -74,13 +74,16 @@ fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary>) -> Listing {
     listing
 }
 
-/// Returns the list of all jobs.
-pub async fn listing(client: &mut JobsClient) -> Result<Listing, CommandError> {
+/// Returns the list of jobs: those that have ended in that order, and then the active ones.
+pub async fn listing(client: &mut JobsClient, only_ended: bool) -> Result<Listing, CommandError> {
     #[derive(Deserialize)]
     struct JobList {
         jobs: Vec<JobSummary>,
     }
-    Ok(jobs_table(client.get::<JobList>("/jobs/list", "").await?.jobs.iter()))
+    let JobList { mut jobs } = client.get("/jobs/list", "").await?;
+    let end = |job: &JobSummary| job.ended_at.unwrap_or(f64::INFINITY);
+    jobs.sort_by(|one, other| end(one).total_cmp(&end(other)));
+    Ok(jobs_table(jobs.iter().filter(|job| !only_ended || job.ended_at.is_some())))
 }
 
 fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
