@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use libactor::Time;
-use protocol::{Resources, Scalar};
+use protocol::{AgentId, AgentInfo, Resources, Scalar};
 
 use super::placement::{Obstacle, Placer, Vacancy};
 use super::review::free_positions;
@@ -164,11 +164,14 @@ impl Jobs {
     }
 
     /// Returns the obstacle for the next task of a job on each agent.
-    pub(crate) fn obstacles(&self, name: &str) -> Vec<Obstacle> {
+    pub(crate) fn obstacles(&self, name: &str) -> Vec<(&AgentId, &AgentInfo, Obstacle)> {
         let Some(wanted) = self.demands.get(name).map(|demand| &demand.wanted) else { return Vec::new() };
         let (placer, position) =
             (Placer::new(self, &wanted.version, self.tasks(name)), wanted.positions().next().unwrap_or(0));
-        self.vacancies().iter().filter_map(|vacancy| placer.fit(vacancy, position).err()).collect()
+        self.vacancies()
+            .into_iter()
+            .filter_map(|one| Some((one.agent_id, one.info, placer.fit(&one, position).err()?)))
+            .collect()
     }
 
     /// Explains why a task fits on none of the free resources. It distinguishes busy agents from those that are too small.

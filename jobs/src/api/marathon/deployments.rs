@@ -274,7 +274,7 @@ impl ApiCall<'_> {
         };
         let mut remaining = obstacles.len();
         let funnel = REASONS.map(|reason| {
-            let declined = obstacles.iter().filter(|obstacle| reason_of(obstacle) == reason).count();
+            let declined = obstacles.iter().filter(|(_, _, obstacle)| reason_of(obstacle) == reason).count();
             remaining -= declined;
             json!({ "reason": reason, "declined": declined, "processed": remaining + declined })
         });
@@ -283,12 +283,17 @@ impl ApiCall<'_> {
             .tasks(name)
             .filter(|task| task.template == version.template && task.kill_at.is_none())
             .count();
+        let unused = obstacles.iter().map(|(id, agent, obstacle)| {
+let offer = json!({ "id": id, "agentId": id, "hostname": agent.hostname, "resources": [], "attributes": [] });
+json!({ "offer": offer, "timestamp": format_time(self.jobs.now()), "reason": [reason_of(obstacle)] })
+});
         let delay = self.jobs.next_retry(name).map(|at| at.since(self.jobs.now()).as_secs());
         json!({
             "app": render::definition(version),
             "count": (version.spec.size() as usize).saturating_sub(placed),
             "delay": { "timeLeftSeconds": delay.unwrap_or(0), "overdue": delay.is_none() },
             "since": format_time(version.at),
+            "lastUnusedOffers": self.embeds("lastUnusedOffers").then(|| unused.collect::<Value>()),
             "processedOffersSummary": {
                 "processedOffersCount": obstacles.len(),
                 "unusedOffersCount": obstacles.len(),

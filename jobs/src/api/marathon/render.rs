@@ -54,7 +54,7 @@ fn counts<'a>(tasks: impl Iterator<Item = &'a Instance> + Clone) -> [usize; 4] {
 }
 
 impl ApiCall<'_> {
-    fn embeds(&self, part: &str) -> bool {
+    pub(super) fn embeds(&self, part: &str) -> bool {
         self.repeated("embed").iter().any(|value| value.rsplit('.').next() == Some(part))
     }
 
