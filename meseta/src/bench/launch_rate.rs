@@ -183,13 +183,7 @@ async fn with_cluster<T, F: Future<Output = Result<T, Box<dyn Error>>>>(
     let master = Master::start().await?;
     let node = Node::bind(NodeConfig::default()).await?;
     let agent = agent(master.address, &node, isolation, &directory)?;
-    let result = measure(BenchCluster {
-        container: None,
-        pod: None,
-        clock: Clock::real(),
-        masters: master.address.to_string(),
-    })
-    .await;
+    let result = measure(BenchCluster::at(master.address.to_string())).await;
     agent.shutdown().await;
     agent.exited().await;
     node.shutdown().await;
@@ -260,6 +254,10 @@ fn agent(
 }
 
 impl BenchCluster {
+    pub(super) fn at(masters: String) -> Self {
+        Self { container: None, pod: None, clock: Clock::real(), masters }
+    }
+
     fn start_job(
         &self,
         tasks: u64,

@@ -1,6 +1,7 @@
 //! `meseta bench`: the benchmarks, a file or folder each. BENCHMARKS.md describes them.
 
 mod allocation;
+mod arrays;
 mod encryption;
 mod gangs;
 mod images;
@@ -72,6 +73,11 @@ pub const BENCHMARKS: &[Benchmark] = &[
         name: "B7b",
         summary: "Short tasks in an image, and the pull of a new image",
         run: launch_rate::run_images,
+    },
+    Benchmark {
+        name: "B7c",
+        summary: "Arrays of short tasks through the built-in scheduler",
+        run: arrays::run,
     },
     Benchmark {
         name: "B8",

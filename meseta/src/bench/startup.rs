@@ -1,6 +1,6 @@
 //! B16: time from the start of `meseta local` to its first running task, size of the program, and costs of idle daemons.
 
-mod idle;
+pub(super) mod idle;
 
 use std::error::Error;
 use std::io::{BufRead as _, BufReader};

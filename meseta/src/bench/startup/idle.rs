@@ -2,9 +2,8 @@
 
 use std::error::Error;
 use std::fs;
-use std::io::BufReader;
 use std::path::Path;
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use libactor::Clock;
@@ -37,16 +36,8 @@ pub(super) fn measure(program: &Path, scale: Scale) -> Result<Metrics, Box<dyn E
 }
 
 fn measure_daemons(program: &Path, directory: &Path, time: Duration) -> Result<Metrics, Box<dyn Error>> {
-    let work_dir = |name: &str| format!("--work_dir={}", directory.join(name).display());
-    let common = ["--ip=127.0.0.1".to_owned(), "--port=0".to_owned()];
-    let arguments = [&["master".to_owned(), work_dir("master")], &common[..]].concat();
-    let (master, mut lines) = start_daemon(program, &arguments)?;
-    let pid = wait_for(&mut lines, LISTENING)?;
-    let arguments =
-        [&["agent".to_owned(), work_dir("agent"), format!("--master={pid}")], &common[..]].concat();
-    let (agent, mut lines) = start_daemon(program, &arguments)?;
-    wait_for(&mut lines, REGISTERED)?;
-    let (master, agent) = (master.0.id(), agent.0.id());
+    let daemons = Daemons::start(program, directory, &[])?;
+    let (master, agent) = (daemons.master.id(), daemons.agent.id());
     let before = (cpu_ticks(&process_tree(master)?)?, cpu_ticks(&process_tree(agent)?)?);
     let clock = Clock::real();
     runtime::block_on(async {
@@ -71,8 +62,39 @@ fn measure_daemons(program: &Path, directory: &Path, time: Duration) -> Result<M
     Ok(metrics)
 }
 
+/// A master and its registered agent.
+pub(crate) struct Daemons {
+    pub(crate) master: Daemon,
+    pub(crate) address: String,
+    agent: Daemon,
+}
+
+impl Daemons {
+    pub(crate) fn start(
+        program: &Path,
+        directory: &Path,
+        agent_flags: &[&str],
+    ) -> Result<Self, Box<dyn Error>> {
+        let (master, pid) = start_daemon(program, "master", directory, &[], LISTENING)?;
+        let (agent, _) = start_daemon(
+            program,
+            "agent",
+            directory,
+            &[&["--master", &pid], agent_flags].concat(),
+            REGISTERED,
+        )?;
+        Ok(Self { master, address: pid.trim_start_matches("master@").to_owned(), agent })
+    }
+}
+
 /// Daemon that is killed on drop.
-struct Daemon(Child);
+pub(crate) struct Daemon(Child);
+
+impl Daemon {
+    pub(crate) fn id(&self) -> u32 {
+        self.0.id()
+    }
+}
 
 impl Drop for Daemon {
     fn drop(&mut self) {
@@ -83,18 +105,23 @@ impl Drop for Daemon {
     }
 }
 
+/// Starts a daemon, and returns it with the word that follows `ready` in its log.
 fn start_daemon(
     program: &Path,
-    arguments: &[String],
-) -> Result<(Daemon, BufReader<ChildStderr>), Box<dyn Error>> {
-    let mut child = Command::new(program)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()?;
-    let lines = stderr_lines(&mut child)?;
-    Ok((Daemon(child), lines))
+    kind: &str,
+    directory: &Path,
+    flags: &[&str],
+    ready: &str,
+) -> Result<(Daemon, String), Box<dyn Error>> {
+    let mut command = Command::new(program);
+    command.args([kind, "--ip=127.0.0.1", "--port=0", "--work_dir"]).arg(directory.join(kind)).args(flags);
+    let mut daemon =
+        Daemon(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?);
+    let mut lines = stderr_lines(&mut daemon.0)?;
+    let word = wait_for(&mut lines, ready)?;
+    // A full pipe would block the daemon.
+    std::thread::spawn(move || std::io::copy(&mut lines, &mut std::io::sink()));
+    Ok((daemon, word))
 }
 
 /// Returns a process and all its descendants.
@@ -125,7 +152,7 @@ fn cpu_ticks(processes: &[u32]) -> Result<u64, Box<dyn Error>> {
     Ok(sum)
 }
 
-fn resident_mib(pid: u32) -> Result<f64, Box<dyn Error>> {
+pub(crate) fn resident_mib(pid: u32) -> Result<f64, Box<dyn Error>> {
     sum_mib(&fs::read_to_string(format!("/proc/{pid}/status"))?, &["VmRSS:"])
 }
 
