@@ -186,7 +186,7 @@ async fn run_apart(arguments: &[String]) -> Result<ExitCode, CommandError> {
             .all()
             .all(|(name, _)| !flags.is_set(name) || ["master", "context", "timeout"].contains(&name))
         {
-            super::print(&super::job::listing(&mut client.into()).await?.text());
+            super::print(&super::job::listing(&mut client.into(), false).await?.text());
             return Ok(ExitCode::SUCCESS);
         }
         return Err(usage(

@@ -57,7 +57,7 @@ impl Topic {
             Self::Agents => watch_list(async move || agents::listing(&mut client).await),
             Self::Jobs => {
                 let mut jobs = client.into();
-                watch_list(async move || job::listing(&mut jobs).await)
+                watch_list(async move || job::listing(&mut jobs, false).await)
             }
             Self::Frameworks => watch_list(async move || framework::listing(&mut client).await),
             Self::Roles => watch_list(async move || role::listing(&mut client).await),

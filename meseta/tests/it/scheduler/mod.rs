@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::{Meseta, TIMEOUT, start_agent_with, start_master, start_master_with, wait_until_gone};
 
@@ -158,4 +158,22 @@ fn scheduler_runs_apart_and_its_tasks_survive_it() {
         );
         assert_eq!(user.until("nap", |_| true)["tasks"].as_array().unwrap().len(), instances);
     }
+}
+
+#[test]
+fn sidecars_share_a_volume_and_end_with_their_task() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let (_agent, user) = (TidyAgent::start(directory.path(), &address, UNUSED_PORTS), JobsUser::of(&address));
+    let (path, volumes) = (directory.path().join("pod.json"), json!([{ "path": "box", "shared": "box" }]));
+    for (setup, status, result) in [("touch box/ready", 0, "1 succeeded"), ("exit 1", 1, "sidecar setup: ")] {
+        let sidecars = json!([
+            { "name": "setup", "init": true, "command": setup, "volumes": volumes },
+            { "name": "proxy", "command": "sleep 600" },
+        ]);
+        let file = json!({ "name": "pod", "type": "batch", "command": "ls box/ready", "volumes": volumes, "sidecars": sidecars });
+        std::fs::write(&path, file.to_string()).unwrap();
+        user.expect(&["submit", "--wait", path.to_str().unwrap()], status, result);
+    }
+    wait_until_gone(&format!("MESOS_SANDBOX={}", directory.path().display()));
 }
