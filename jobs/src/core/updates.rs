@@ -49,7 +49,7 @@ impl Instance {
         self.exit_status = status.exit_status;
         if let (Some(Reason::MaxCompletionTimeReached), Some(limit)) = (status.reason, &spec.time_limit) {
             (self.message, self.exit_status) = (format!("timed out after {limit}"), Some(TIMED_OUT));
-        } else if !self.failed && (status.reason != Some(Reason::Reconciliation) || has_ended(status.state)) {
+        } else if status.reason != Some(Reason::Reconciliation) || has_ended(status.state) {
             self.message = message_of(status);
         }
     }
@@ -62,10 +62,7 @@ impl Jobs {
         let has_ended = has_ended(status.state);
         match self.task_keys.get(&main.into()).cloned() {
             Some(key) if sidecar.is_empty() => self.update_task(&key, &status),
-            Some(key) if status.state == TaskState::Failed => {
-                let task = self.tables.tasks.edit(&key);
-                (task.failed, task.message) = (true, format!("sidecar {sidecar}: {}", message_of(&status)));
-            }
+            // The failure of a sidecar ends the main task, whose message names it.
             Some(_) => {}
             None if has_ended => drop(self.tables.abandoned.remove(status.task_id.as_str())),
             None if matches!(status.state, TaskState::Unreachable | TaskState::Killing) => {}
