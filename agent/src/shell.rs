@@ -23,6 +23,7 @@ use crate::edge::access;
 use crate::edge::api::Api;
 use crate::edge::containers;
 use crate::edge::executor_identity;
+use crate::edge::libprocess::AgentWire;
 use crate::edge::limits::{MAX_PENDING_REQUESTS, MAX_SNAPSHOT_REQUESTS};
 use crate::edge::metrics::AgentMetrics;
 use crate::edge::pipes::{self, Pipes};
@@ -182,6 +183,7 @@ pub fn start<C: Containerizer>(node: &Node, options: AgentOptions<C>) -> Result<
     sandbox_gc.register_metrics(node.metrics());
     options.containerizer.register_metrics(node.metrics());
     let edge = AgentEdge {
+        wire: AgentWire::new(&api, &sandboxes, &machine),
         sandbox_gc,
         containerizer: options.containerizer,
         store,
@@ -226,6 +228,7 @@ struct RecoveryTime {
 }
 
 struct AgentEdge<C> {
+    wire: Arc<AgentWire>,
     containerizer: C,
     sandbox_gc: Arc<Collector>,
     store: Box<dyn Store>,
@@ -298,6 +301,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
     }
 
     fn execute(&mut self, output: Output, me: &Me) {
+        let Some(output) = self.wire.execute(output) else { return };
         match output {
             Output::ToMaster { to, call } => {
                 let is_update = matches!(call, AgentCall::Update { .. });

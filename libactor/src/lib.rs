@@ -134,6 +134,8 @@ pub use error::{AskError, BindError, SendError, SpawnError};
 pub use filter::{Delivery, Filter, Verdict};
 pub use group::ActorGroup;
 #[cfg(feature = "http")]
+pub use http::libprocess;
+#[cfg(feature = "http")]
 pub use http::{HttpBody, HttpRequest, HttpResponse};
 pub use identity::{Identity, VerifiedIdentity, VerifiedNode};
 pub use libactor_macros::{actor, main, message, test};

@@ -169,14 +169,10 @@ pub const HTTP_URI_BYTES: usize = 65_534;
 pub const HTTP_AHEAD_BYTES: usize = 64 << 10;
 /// Maximum length of a JSONP function name, in bytes.
 pub const MAX_JSONP_BYTES: usize = 128;
-/// Maximum number of libprocess clients that a node remembers in order to log one warning for each. There are no warnings
-/// about further ones.
-pub const LIBPROCESS_SENDERS: usize = 1000;
-/// Interval after which the warning about a libprocess client is repeated.
-pub const LIBPROCESS_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
-/// Maximum number of replies to libprocess clients that are being sent. Further ones are dropped: clients repeat their
-/// messages.
-pub const LIBPROCESS_REPLIES: usize = 64;
+/// Maximum number of connections of an endpoint to libprocess peers without a link. Replies to unknown clients open them.
+pub const LIBPROCESS_UNLINKED_PEERS: usize = 1024;
+/// Time after which a connection to a libprocess peer without a link is closed, if nothing is sent.
+pub const LIBPROCESS_IDLE: Duration = Duration::from_secs(15);
 /// Maximum duration of a change of the log level.
 pub const MAX_LOG_LEVEL_CHANGE: Duration = Duration::from_secs(365 * 86_400);
 

@@ -23,6 +23,7 @@ struct PidParts {
     address: SocketAddr,
     /// The actor that got this address when it was spawned, so that messages within its node need no lookup by name.
     actor: Weak<ActorEntry>,
+    is_libprocess: bool,
 }
 
 /// Error for a text that is not a [`Pid`].
@@ -36,12 +37,12 @@ pub struct ParsePidError {
 impl Pid {
     /// Creates an address from the name of an actor and the address of its node.
     pub fn new(name: impl Into<Arc<str>>, address: SocketAddr) -> Self {
-        Self(Arc::new(PidParts { name: name.into(), address, actor: Weak::new() }))
+        Self(Arc::new(PidParts { name: name.into(), address, actor: Weak::new(), is_libprocess: false }))
     }
 
     /// Creates the address of an actor that is being spawned.
     pub(crate) fn of_actor(name: &str, address: SocketAddr, actor: Weak<ActorEntry>) -> Self {
-        Self(Arc::new(PidParts { name: name.into(), address, actor }))
+        Self(Arc::new(PidParts { name: name.into(), address, actor, is_libprocess: false }))
     }
 
     /// Returns the actor that got this address, if it still has the name.
@@ -53,6 +54,28 @@ impl Pid {
     /// must be impossible to guess. No actor can have such a name, and no message can come from one.
     pub fn stream(id: &str, node: SocketAddr) -> Self {
         Self::new(format!("http({id})"), node)
+    }
+
+    /// Creates the address of an actor that speaks libprocess. It has the same text form as that of a native actor, but is
+    /// never equal to one: a sender of libprocess cannot pose as a peer that has shown a certificate.
+    pub fn libprocess(name: impl Into<Arc<str>>, address: SocketAddr) -> Self {
+        Self(Arc::new(PidParts { name: name.into(), address, actor: Weak::new(), is_libprocess: true }))
+    }
+
+    /// Reads the address of an actor that speaks libprocess.
+    pub fn parse_libprocess(text: &str) -> Option<Self> {
+        let (name, address) = text.trim().split_once('@')?;
+        let address = address.parse().ok()?;
+        (valid_name(name) && stream_id(name).is_none()).then(|| Self::libprocess(name, address))
+    }
+
+    /// Returns whether the actor speaks libprocess.
+    pub fn is_libprocess(&self) -> bool {
+        self.0.is_libprocess
+    }
+
+    fn key(&self) -> (&str, SocketAddr, bool) {
+        (self.name(), self.address(), self.is_libprocess())
     }
 
     /// Returns the ID of a stream, or `None` for an actor.
@@ -78,7 +101,7 @@ impl Pid {
 
 impl PartialEq for Pid {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || (self.name(), self.address()) == (other.name(), other.address())
+        Arc::ptr_eq(&self.0, &other.0) || self.key() == other.key()
     }
 }
 
@@ -92,13 +115,13 @@ impl PartialOrd for Pid {
 
 impl Ord for Pid {
     fn cmp(&self, other: &Self) -> Ordering {
-        (self.name(), self.address()).cmp(&(other.name(), other.address()))
+        self.key().cmp(&other.key())
     }
 }
 
 impl Hash for Pid {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.name(), self.address()).hash(state);
+        self.key().hash(state);
     }
 }
 

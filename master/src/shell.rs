@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::core::allocator::Hierarchical;
 use crate::core::{Change, Input, Master, MasterConfig, Output};
+use crate::edge::libprocess::MasterWire;
 use crate::edge::measured_allocator::MeasuredAllocator;
 use crate::edge::metrics::MasterMetrics;
 use crate::edge::mirror::Mirror;
@@ -79,10 +80,12 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
     let api = Api::new(site, true, max_event_subscribers);
     let now = site.node.clock().now();
     let whitelist = config.whitelist.clone();
+    let wire = MasterWire::new(&api, &config);
     let mut machine = Master::new(config, seed, now, Box::new(allocator));
     machine.recover(now, state);
     *lock(&api.live.timeline) = Timeline::new(&machine, now);
     let edge = MasterEdge {
+        wire,
         give_up,
         registry,
         metrics,
@@ -103,6 +106,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
 }
 
 struct MasterEdge {
+    wire: Arc<MasterWire>,
     give_up: EndProcess,
     registry: Box<dyn Registry>,
     metrics: Arc<Mutex<MasterMetrics>>,
@@ -169,19 +173,34 @@ impl Edge<Master> for MasterEdge {
                     return self.api.streams.send(id, &event);
                 }
                 let substitute = Substitute::of_event(&event);
-                if let Err(error) = me.tell(&to, event) {
+                let sent = if to.is_libprocess() {
+                    self.wire.send_to_scheduler(&to, &event)
+                } else {
+                    me.tell(&to, event)
+                };
+                if let Err(error) = sent {
                     self.undelivered(to, &error, substitute);
                 }
             }
             Output::ToAgent { to, mut event } => {
                 let substitute = Substitute::of_agent_event(&event);
+                if let Some(reason) = MasterWire::refusal(&to, &event) {
+                    return self.reject_tasks(&to, substitute, reason);
+                }
                 if let Err(reason) = self.api.secrets.add_to(&mut event) {
                     return self.reject_tasks(&to, substitute, &reason);
                 }
-                if let Err(error) = me.tell(&to, event) {
+                let sent = if to.is_libprocess() {
+                    self.wire.send_to_agent(&to, &event)
+                } else {
+                    me.tell(&to, event)
+                };
+                if let Err(error) = sent {
                     self.undelivered(to, &error, substitute);
                 }
             }
+            Output::Link { pid } if pid.is_libprocess() => self.wire.link(&pid),
+            Output::Unlink { pid } if pid.is_libprocess() => self.wire.unlink(&pid),
             Output::Link { pid } => match pid.stream_id() {
                 None => me.link(&pid),
                 Some(_) => self.api.streams.link(pid),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::Pid;
-use libactor::login::JwtKey;
+use libactor::login::{CramKey, JwtKey};
 use protocol::AgentInfo;
 use protocol::access::Acls;
 
@@ -47,6 +47,8 @@ pub struct AgentConfig {
     pub executor_environment: Vec<(String, String)>,
     /// Signs the tokens with which executors log in. Without it, executors need none.
     pub executor_key: Option<JwtKey>,
+    /// The login for a master of Apache Mesos.
+    pub credential: Option<CramKey>,
     /// `--acls`: what principals may do.
     pub acls: Arc<Acls>,
 }
@@ -92,6 +94,7 @@ impl AgentConfig {
             switch_user: true,
             executor_environment: Vec::new(),
             executor_key: None,
+            credential: None,
             acls: Arc::default(),
         }
     }

@@ -8,6 +8,7 @@
 //! | `routes`, `api` | the HTTP endpoints, and what their handlers share |
 //! | `executor_identity`, `socket_owners` | check who may act for an executor |
 //! | `executor_api`, `streams` | the executor API over HTTP: calls, and event streams |
+//! | [`libprocess`] | masters and executors that speak the protocol of Apache Mesos |
 //! | `pipes` | executors connected by an inherited socket |
 //! | `operator` | the operator API |
 //! | `containers` | its calls on nested and standalone containers |
@@ -26,6 +27,7 @@ mod executor_api;
 pub(crate) mod executor_identity;
 mod images;
 pub(crate) mod inspector;
+pub mod libprocess;
 pub(crate) mod limits;
 pub mod metrics;
 mod operator;

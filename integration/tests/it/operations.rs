@@ -1,8 +1,6 @@
 //! ACCEPT and SHUTDOWN calls as frameworks of Mesos make them, and what operators see of their tasks.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener};
-use std::time::Duration;
+use std::net::SocketAddr;
 
 use integration::cluster::{Cluster, ClusterConfig};
 use serde_json::{Value, json};
@@ -103,32 +101,4 @@ fn every_task_and_operation_of_a_call_is_handled_by_itself() {
     };
     let framework = std::iter::repeat_with(disconnected).flatten().next().expect("an endless iterator");
     assert_eq!(framework["unregistered_time"], 0.0);
-}
-
-#[test]
-fn scheduler_of_an_old_driver_gets_an_error() {
-    let cluster = Cluster::start(ClusterConfig { agents: 0, ..ClusterConfig::default() }).unwrap();
-    let scheduler = TcpListener::bind("127.0.0.1:0").unwrap();
-    let from = format!("scheduler-1@{}", scheduler.local_addr().unwrap());
-    let path = "/master/mesos.internal.RegisterFrameworkMessage";
-    let response =
-        Connection::open(cluster.master(0)).request("POST", path, &[("Libprocess-From", &from)], b"");
-    assert_eq!(response.status, 202);
-    let (mut stream, _) = scheduler.accept().unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-    let mut received = Vec::new();
-    while !received.ends_with(b"\r\n0\r\n\r\n") {
-        let mut bytes = [0; 1024];
-        let length = stream.read(&mut bytes).unwrap();
-        assert_ne!(length, 0, "the message must be complete");
-        received.extend_from_slice(&bytes[..length]);
-    }
-    stream.write_all(b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n").unwrap();
-    let text = String::from_utf8_lossy(&received);
-    assert!(
-        text.starts_with("POST /scheduler-1/mesos.internal.FrameworkErrorMessage HTTP/1.1\r\n"),
-        "{text}"
-    );
-    assert!(text.contains(&format!("Libprocess-From: master@{}\r\n", cluster.master(0))), "{text}");
-    assert!(text.contains("scheduler HTTP API (v1)"), "{text}");
 }

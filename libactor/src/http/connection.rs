@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::HttpLimits;
-use super::head::{Framing, RequestError, end_of_head, validate};
+use super::head::{Framing, RequestError, end_of_head, libprocess_message, validate};
 use crate::limits::{HTTP_AHEAD_BYTES, HTTP_LINGER};
 use crate::net::Stream;
 use crate::net::activity::Activity;
@@ -60,14 +60,27 @@ pub(crate) struct HttpIo {
     rejection: Option<RequestError>,
     /// Reason for closing the connection, if the client caused it.
     fault: Option<&'static str>,
+    /// The next request is a libprocess message, which ends the work of the HTTP server.
+    pub(super) has_message: bool,
 }
 
 impl HttpIo {
-    pub(crate) fn new(stream: Stream, activity: Arc<Activity>, limits: Arc<HttpLimits>) -> Self {
+    /// Returns the socket, and the bytes that were read but not used.
+    pub(super) fn into_parts(self) -> (Stream, BytesMut) {
+        (self.stream, self.buffer)
+    }
+
+    pub(crate) fn new(
+        stream: Stream,
+        buffer: BytesMut,
+        activity: Arc<Activity>,
+        limits: Arc<HttpLimits>,
+    ) -> Self {
         Self {
             stream,
             activity,
-            buffer: BytesMut::new(),
+            buffer,
+            has_message: false,
             phase: ReadPhase::Head { searched: 0 },
             blank: 0,
             over: false,
@@ -177,6 +190,10 @@ impl HttpIo {
         }
         if let Some(end) = end_of_head(&self.buffer, searched) {
             self.blank = 0;
+            if libprocess_message(&self.buffer[..end]).is_some() {
+                self.has_message = true;
+                return self.rejected();
+            }
             match validate(&self.buffer[..end]) {
                 Ok(Framing::Length(body)) => self.phase = ReadPhase::Rest(body.saturating_add(end as u64)),
                 Ok(Framing::Chunks) => self.phase = ReadPhase::Raw,
@@ -290,7 +307,7 @@ impl hyper::rt::Read for HttpIo {
         mut out: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if this.rejection.is_some() {
+        if this.rejection.is_some() || this.has_message {
             return this.rejected();
         }
         loop {

@@ -3,6 +3,7 @@
 use hyper::{StatusCode, Uri};
 
 use super::HttpResponse;
+use crate::Pid;
 use crate::limits::{HTTP_HEAD_FIELDS, HTTP_URI_BYTES};
 
 /// How the length of a request is determined.
@@ -106,6 +107,50 @@ pub(crate) fn validate(head: &[u8]) -> Result<Framing, RequestError> {
         return Err(RequestError::bad("Invalid path: expecting '/path?name=value', percent-encoded"));
     }
     framing(request.headers, request.version)
+}
+
+/// The head of a libprocess message.
+pub(super) struct MessageHead {
+    pub(super) from: Pid,
+    pub(super) to: String,
+    pub(super) name: String,
+    pub(super) framing: Framing,
+    pub(super) keeps_alive: bool,
+}
+
+/// Headers of browsers and proxies. These speak for others, so that the owner of their socket proves nothing.
+const RELAY_HEADERS: [&str; 5] = ["origin", "forwarded", "x-forwarded-for", "x-real-ip", "via"];
+
+/// Reads the head of a libprocess message at the start of the bytes. Returns `None` for all other requests, and incomplete heads.
+pub(super) fn libprocess_message(bytes: &[u8]) -> Option<MessageHead> {
+    if !bytes.starts_with(b"POST ") {
+        return None;
+    }
+    let mut fields = [httparse::EMPTY_HEADER; HTTP_HEAD_FIELDS];
+    let mut request = httparse::Request::new(&mut fields);
+    request.parse(bytes).ok().filter(httparse::Status::is_complete)?;
+    let find = |name: &str| request.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
+    let text = |name: &str| std::str::from_utf8(find(name)?.value).ok();
+    let from = text("libprocess-from").or_else(|| text("user-agent")?.strip_prefix("libprocess/"))?;
+    if RELAY_HEADERS.iter().any(|name| find(name).is_some()) {
+        return None;
+    }
+    let [to, name] = super::path::segments(request.path?).ok()?.try_into().ok()?;
+    let keeps_alive = match text("connection") {
+        Some(value) => !value.eq_ignore_ascii_case("close"),
+        None => request.version == Some(1),
+    };
+    let framing = framing(request.headers, request.version).ok()?;
+    Some(MessageHead { from: Pid::parse_libprocess(from)?, to, name, framing, keeps_alive })
+}
+
+/// Reads the line before a chunk. Returns its length and that of the chunk, or `None` if the line is incomplete.
+pub(super) fn chunk_size(bytes: &[u8]) -> Result<Option<(usize, u64)>, RequestError> {
+    match httparse::parse_chunk_size(bytes) {
+        Ok(httparse::Status::Complete(lengths)) => Ok(Some(lengths)),
+        Ok(httparse::Status::Partial) if bytes.len() < 256 => Ok(None),
+        _ => Err(RequestError::bad("Invalid chunk: expecting its length in hexadecimal digits")),
+    }
 }
 
 /// Whether the request line has three words, the last of which is a version.

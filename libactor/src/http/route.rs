@@ -7,8 +7,7 @@ use hyper::Uri;
 use super::head::RequestError;
 use super::message::NOT_FOUND;
 use super::path::{self, BadPath};
-use super::serve::HttpServer;
-use super::{Handler, HttpRequest, HttpResponse, Method, StatusCode, builtin, libprocess};
+use super::{Handler, HttpRequest, HttpResponse, Method, StatusCode, builtin};
 use crate::Node;
 use crate::actor::ActorEntry;
 
@@ -42,16 +41,6 @@ pub(crate) fn segments(method: &Method, uri: &Uri) -> Result<Vec<String>, Reques
         ),
         BadPath::Nowhere => RequestError::new(StatusCode::NOT_FOUND, NOT_FOUND),
     })
-}
-
-/// Routes the request and returns the response.
-pub(crate) async fn answer(server: &HttpServer, segments: &[String], request: HttpRequest) -> HttpResponse {
-    if let Some(sender) = libprocess::sender(&request)
-        && let [actor, name] = segments
-    {
-        return server.libprocess.receive(&server.node, &request, sender, actor, name);
-    }
-    serve_route(&server.node, segments, request).await
 }
 
 /// Calls the endpoint that serves a path, unless the node rejects the sender.

@@ -17,17 +17,17 @@ use tokio::time::{Instant, timeout};
 
 use super::connection::HttpIo;
 use super::gzip::{self, DecompressError};
-use super::head::RequestError;
-use super::libprocess::Libprocess;
+use super::head::{RequestError, libprocess_message};
+use super::libprocess::Inbound;
 use super::respond::{ResponseBody, ResponseOptions, respond};
 use super::stream::Streams;
 use super::{
     CallName, HttpLimits, HttpRequest, HttpResponse, RequestStream, Sniffed, StatusCode, path, route,
 };
 use crate::incident::Incident;
-use crate::limits::{HTTP_LINGER, HTTP_STREAMS_BYTES, SLOW_CHECK_INTERVAL, is_too_slow};
-use crate::net::Stream;
+use crate::limits::{HTTP_LINGER, HTTP_STREAMS_BYTES, SLOW_CHECK_INTERVAL, SMALL_FRAME_BYTES, is_too_slow};
 use crate::net::activity::{Activity, RequestGuard};
+use crate::net::{AcceptedConnection, Stream};
 use crate::security::{Exchange, HttpHead, RemoteClient};
 use crate::{Counter, Identity, Node};
 
@@ -36,9 +36,8 @@ pub(crate) struct HttpServer {
     pub(crate) node: Node,
     limits: Arc<HttpLimits>,
     requests: Counter,
-    pub(super) libprocess: Libprocess,
     /// Limits the total size of request bodies in memory, in bytes.
-    memory: Arc<Semaphore>,
+    pub(super) memory: Arc<Semaphore>,
     pub(crate) streams: Arc<Streams>,
 }
 
@@ -54,7 +53,6 @@ impl HttpServer {
         Arc::new(Self {
             limits: Arc::new(limits.clone()),
             requests: metrics.counter("libactor/http_requests"),
-            libprocess: Libprocess::new(metrics),
             memory,
             streams: Streams::new(metrics, HTTP_STREAMS_BYTES),
             node: node.clone(),
@@ -63,15 +61,40 @@ impl HttpServer {
 
     /// Serves a connection until it ends.
     pub(crate) async fn serve(self: Arc<Self>, sniffed: Sniffed) {
-        let Sniffed { stream, client: peer, connection: client } = sniffed;
-        let (address, peer) = (peer.address, Arc::new(peer));
-        let activity = Arc::<Activity>::default();
-        if !client.becomes_http(activity.clone()) {
-            self.node.report_incident(Incident::BadHttp, &format_args!("{address}: too many connections"));
-            return self.reject_connection(stream).await;
+        let Sniffed { stream, client: peer, connection } = sniffed;
+        let (peer, connection) = (Arc::new(peer), Arc::new(connection));
+        let mut buffer = BytesMut::with_capacity(SMALL_FRAME_BYTES);
+        if let Stream::Plain(socket) = &stream {
+            // The next read reports an error again, or the end of the connection.
+            let _ = socket.try_read_buf(&mut buffer);
         }
-        let io = HttpIo::new(stream, activity.clone(), self.limits.clone());
-        let (server, client) = (self.clone(), Arc::new(client));
+        let activity = Arc::<Activity>::default();
+        let mut next = Some((stream, buffer));
+        while let Some((stream, buffer)) = next {
+            next = if libprocess_message(&buffer).is_some() {
+                Inbound::new(&self, &peer, stream, buffer).serve(&connection).await
+            } else if connection.becomes_http(activity.clone()) {
+                let io = HttpIo::new(stream, buffer, activity.clone(), self.limits.clone());
+                Box::pin(self.serve_requests(io, activity.clone(), peer.clone(), &connection)).await
+            } else {
+                self.node.report_incident(
+                    Incident::BadHttp,
+                    &format_args!("{}: too many connections", peer.address),
+                );
+                return Box::pin(self.reject_connection(stream)).await;
+            };
+        }
+    }
+
+    /// Serves requests. Returns the connection with its unused bytes if a libprocess message follows.
+    async fn serve_requests(
+        self: &Arc<Self>,
+        io: HttpIo,
+        activity: Arc<Activity>,
+        peer: Arc<RemoteClient>,
+        client: &Arc<AcceptedConnection>,
+    ) -> Option<(Stream, BytesMut)> {
+        let (server, address) = (self.clone(), peer.address);
         let requests = client.clone();
         let service = service_fn(move |request| {
             requests.received();
@@ -84,15 +107,21 @@ impl HttpServer {
         let served = tokio::select! {
             served = std::future::poll_fn(|cx| connection.poll_without_shutdown(cx)) => served,
             () = client.must_close() => {
-                return self.node.report_incident(Incident::TooManyConnections, &address);
+                self.node.report_incident(Incident::TooManyConnections, &address);
+                return None;
             }
         };
+        let io = connection.into_parts().io;
+        if io.has_message {
+            return Some(io.into_parts());
+        }
         if let Err(error) = served {
             tracing::debug!("connection to {address} closed: {error}");
         }
-        if let Some(fault) = connection.into_parts().io.end().await {
+        if let Some(fault) = io.end().await {
             self.node.report_incident(Incident::BadHttp, &format_args!("{address}: {fault}"));
         }
+        None
     }
 
     /// Responds that there are too many connections.
@@ -132,7 +161,7 @@ async fn handle(
         Ok((segments, mut request, _room)) => {
             identity = request.identity.clone();
             request.call = call.clone();
-            route::answer(&server, &segments, request).await
+            route::serve_route(&server.node, &segments, request).await
         }
         Err(NotRead::Unauthenticated(response)) => response,
         Err(NotRead::Invalid(rejection)) => {
@@ -248,12 +277,12 @@ async fn read(
     Ok((segments, request, [permit, more]))
 }
 
-fn too_large(server: &HttpServer) -> RequestError {
+pub(super) fn too_large(server: &HttpServer) -> RequestError {
     let text = format!("The body is longer than {} bytes: split the request", server.limits.body_bytes);
     RequestError::new(StatusCode::PAYLOAD_TOO_LARGE, text)
 }
 
-fn no_room() -> RequestError {
+pub(super) fn no_room() -> RequestError {
     let text = "Not enough memory for the body: try again later";
     RequestError::new(StatusCode::SERVICE_UNAVAILABLE, text)
 }

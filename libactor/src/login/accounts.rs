@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::cram::CramKey;
 use super::encoding::decode_base64;
 use super::failures::{Attempt, Failures};
 use super::secret::{PasswordHash, PasswordHasher, SecretHash};
@@ -53,6 +54,7 @@ struct Inner {
 
 struct StoredPassword {
     hash: PasswordHash,
+    cram: CramKey,
     role: String,
 }
 
@@ -106,7 +108,8 @@ impl Accounts {
     pub fn set_passwords(&self, accounts: impl IntoIterator<Item = PasswordAccount>) {
         let stored = |account: PasswordAccount| {
             let hash = self.hasher.hash(&account.principal, &account.password);
-            (account.principal, StoredPassword { hash, role: account.role })
+            let cram = CramKey::new(&account.principal, &account.password);
+            (account.principal, StoredPassword { hash, cram, role: account.role })
         };
         let passwords = accounts.into_iter().map(stored).collect();
         lock(&self.inner).passwords = passwords;
@@ -149,6 +152,34 @@ impl Accounts {
         }
         inner.failures.record_failure(source, attempt, now);
         Err(LoginError::Rejected)
+    }
+
+    /// Checks the response to a challenge of CRAM-MD5, which must be used only once. Failures count as those of passwords.
+    ///
+    /// # Errors
+    /// The response is wrong, or its source has failed too often.
+    pub fn log_in_with_cram(
+        &self,
+        challenge: &[u8],
+        response: &[u8],
+        source: IpAddr,
+        now: Time,
+    ) -> Result<Identity, LoginError> {
+        let response = String::from_utf8_lossy(response);
+        let (principal, _) = response.rsplit_once(' ').unwrap_or_default();
+        let mut inner = lock(&self.inner);
+        if let Some(retry_after) = inner.failures.delay(source, Attempt::Password(principal), now) {
+            return Err(LoginError::TooManyFailures { retry_after });
+        }
+        let is_right =
+            |stored: &&StoredPassword| SecretHash::of(&response).matches(&stored.cram.respond(challenge));
+        let Some(role) = inner.passwords.get(principal).filter(is_right).map(|stored| stored.role.clone())
+        else {
+            inner.failures.record_failure(source, Attempt::Password(principal), now);
+            return Err(LoginError::Rejected);
+        };
+        inner.failures.record_success(source, principal, now);
+        Ok(Identity::verified(role, Some(principal.to_owned())))
     }
 
     #[cfg(test)]

@@ -17,6 +17,7 @@
 //! logged in from this address has a count of its own there: only guesses of its own password can delay it.
 
 mod accounts;
+mod cram;
 mod encoding;
 mod failures;
 mod jwt;
@@ -29,6 +30,7 @@ mod tests;
 mod token;
 
 pub use accounts::{Accounts, LoginError, PasswordAccount, TokenAccount};
+pub use cram::CramKey;
 pub use jwt::JwtKey;
 pub use key_fingerprint::KeyFingerprint;
 pub use sealing::SealingKey;

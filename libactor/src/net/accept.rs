@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::frame::DIAL_MAGIC;
@@ -13,9 +13,17 @@ use super::{AcceptedConnection, Stream, inbound};
 use crate::Node;
 use crate::http::HttpServer;
 use crate::incident::Incident;
-use crate::limits::{FIRST_BYTE_TIMEOUT, HANDSHAKE_TIMEOUT};
+use crate::limits::{FIRST_BYTE_TIMEOUT, HANDSHAKE_TIMEOUT, MAX_CONNECTIONS};
 use crate::security::tls::{self, Protocol, Secured};
 use crate::security::{RemoteClient, local};
+
+/// Listens with a long backlog: all agents connect to a new master at once, and each dropped attempt costs a second.
+pub(crate) fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(MAX_CONNECTIONS as u32)
+}
 
 /// Accepts connections as long as the node runs. Passes HTTP connections to `http`.
 pub(crate) async fn accept(node: Node, listener: TcpListener, http: Arc<HttpServer>) {

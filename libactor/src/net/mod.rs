@@ -27,7 +27,7 @@ mod room;
 mod stream;
 mod writer;
 
-pub(crate) use accept::{Sniffed, accept};
+pub(crate) use accept::{Sniffed, accept, listen};
 pub(crate) use connections::{AcceptedConnection, Connections};
 pub(crate) use outbox::{Limit, Outbox, Refused};
 pub(crate) use peer::Peer;

@@ -3,7 +3,8 @@
 use std::sync::{Arc, RwLock};
 
 use super::{Node, NodeConfig};
-use crate::http::{HttpLimits, HttpRequest, HttpResponse, LibprocessHandler, LibprocessMessage};
+use crate::http::{HttpLimits, HttpRequest, HttpResponse};
+use crate::libprocess::Receivers;
 use crate::sync::{read, write};
 
 /// Returns the rejection of a request whose sender may not use the endpoint.
@@ -11,14 +12,14 @@ type HttpAuthorizer = Arc<dyn Fn(&HttpRequest) -> Option<HttpResponse> + Send + 
 
 pub(super) struct HttpHooks {
     delegate: RwLock<Option<String>>,
-    libprocess: RwLock<Option<LibprocessHandler>>,
+    libprocess: Receivers,
     authorize: RwLock<Option<HttpAuthorizer>>,
 }
 
 impl HttpHooks {
     pub(super) fn new(config: &NodeConfig) -> Self {
         let delegate = RwLock::new(config.delegate.clone());
-        Self { delegate, libprocess: RwLock::default(), authorize: RwLock::default() }
+        Self { delegate, libprocess: Receivers::default(), authorize: RwLock::default() }
     }
 }
 
@@ -28,18 +29,8 @@ impl Node {
         *write(&self.0.hooks.delegate) = Some(actor.to_owned());
     }
 
-    /// Sets the replies to messages of libprocess, which are not supported. The function gets each message and returns
-    /// the reply, whose `to` names an actor at the address of the sender.
-    pub fn reply_to_libprocess(
-        &self,
-        reply: impl Fn(&LibprocessMessage) -> Option<LibprocessMessage> + Send + Sync + 'static,
-    ) {
-        *write(&self.0.hooks.libprocess) = Some(Arc::new(reply));
-    }
-
-    pub(crate) fn libprocess_reply(&self, message: &LibprocessMessage) -> Option<LibprocessMessage> {
-        let reply = read(&self.0.hooks.libprocess).clone();
-        reply.and_then(|reply| reply(message))
+    pub(crate) fn libprocess_receivers(&self) -> &Receivers {
+        &self.0.hooks.libprocess
     }
 
     pub(crate) fn delegate(&self) -> Option<String> {

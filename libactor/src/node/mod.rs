@@ -178,7 +178,7 @@ impl Node {
         }
         let listen = config.listen;
         let rejected = |source| BindError::Listen { address: listen, source };
-        let listener = TcpListener::bind(listen).await.map_err(rejected)?;
+        let listener = net::listen(listen).map_err(rejected)?;
         let bound = listener.local_addr().map_err(rejected)?;
         let address = advertised_address(config.advertise, bound).await;
         let metrics = Metrics::default();

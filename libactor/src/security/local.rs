@@ -34,9 +34,14 @@ pub(crate) fn owner_of(peer: SocketAddr, own: SocketAddr) -> Option<SocketOwner>
 
 /// Whether the process that listens at an address is on this host, and belongs to root or the user of this process.
 pub(crate) fn is_trusted_listener(address: SocketAddr) -> bool {
+    user_of_listener(address).is_some_and(is_trusted_user)
+}
+
+/// Returns the user who listens at an address of this host.
+pub(crate) fn user_of_listener(address: SocketAddr) -> Option<u32> {
     let any = match address.ip().to_canonical() {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
     };
-    user_of(address, SocketAddr::new(any, 0)).is_some_and(is_trusted_user)
+    user_of(address, SocketAddr::new(any, 0))
 }

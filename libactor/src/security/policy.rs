@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use super::{CertifiedIdentity, local};
 #[cfg(feature = "http")]
 use crate::http::{HeaderMap, HttpResponse, Method, StatusCode};
+use crate::login::Accounts;
 use crate::{Identity, Pid};
 
 /// The other end of a connection, as far as the node has verified it.
@@ -70,6 +71,16 @@ pub struct Exchange<'a> {
 
 /// Rules of a closed node.
 pub trait Policy: Send + Sync + 'static {
+    /// Returns whether a client may send libprocess messages. By default, it must be identified by its connection.
+    fn accepts_libprocess(&self, client: &RemoteClient) -> bool {
+        client.identity() != Identity::Anonymous
+    }
+
+    /// Returns the accounts with which clients of libprocess log in.
+    fn accounts(&self) -> Option<&Accounts> {
+        None
+    }
+
     /// Whether a node with this role may send messages with this name.
     fn accepts(&self, role: &str, message: &str) -> bool;
 

@@ -264,7 +264,7 @@ async fn libprocess_messages_are_accepted_and_dropped() {
         assert_eq!(ask(&node, message("/master/mesos.internal.NoSuchMessage", "")).await.status, 404);
         let odd = "User-Agent: libprocess/nobody\r\n";
         assert_eq!(ask(&node, message("/master/mesos.internal.NoSuchMessage", odd)).await.status, 404);
-        assert_eq!(metric(&node, "dropped_libprocess_messages"), 2.0);
+        assert_eq!(metric(&node, "dropped_unknown_message"), 2.0);
         node.shutdown().await;
     })
     .await;

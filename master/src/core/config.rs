@@ -82,6 +82,10 @@ pub struct MasterConfig {
     pub weights: BTreeMap<Role, u64>,
     /// What principals may do (`--acls`).
     pub acls: Arc<Acls>,
+    /// Whether drivers that speak libprocess must log in. If absent, all must but those of the master's user on its host.
+    pub authenticate_frameworks: Option<bool>,
+    /// Whether agents that speak libprocess must log in, with the same default.
+    pub authenticate_agents: Option<bool>,
 }
 
 /// Limits on what a master accepts, so that no client can make it grow without end.
@@ -141,6 +145,8 @@ impl Default for MasterConfig {
             allocator: AllocatorConfig::default(),
             weights: BTreeMap::new(),
             acls: Arc::default(),
+            authenticate_frameworks: None,
+            authenticate_agents: None,
         }
     }
 }

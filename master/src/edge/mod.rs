@@ -16,7 +16,7 @@
 //! | [`web`] | the web interface |
 //! | [`routes`] | the routes of all endpoints |
 //! | [`access`], [`view_rights`], [`can_i`] | permissions of clients |
-//! | [`libprocess`] | replies to schedulers that use Mesos's older protocol |
+//! | [`libprocess`] | drivers and agents of Apache Mesos |
 //! | [`masters`] | endpoints of the replica: members and registry |
 //! | [`metrics`], [`framework_metrics`], [`measured_allocator`] | metrics |
 //! | [`undelivered`] | messages that could not be sent |

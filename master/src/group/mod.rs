@@ -42,7 +42,7 @@ use crate::edge::leader::Leader;
 use crate::edge::process_info::ProcessInfo;
 use crate::edge::secret_values::SecretValues;
 use crate::edge::store::{self, Revisions};
-use crate::edge::{MasterContext, libprocess, masters};
+use crate::edge::{MasterContext, masters};
 use crate::replication::{self, Input, Leadership, Parcel, Replica};
 use crate::shell::NAME;
 use access::AccessPublisher;
@@ -78,8 +78,6 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let (end, ended) = watch::channel(None);
     let process_info = ProcessInfo { version, flags, started_at: node.clock().now(), log_file };
     let own = node.address().to_string();
-    let pid = node.pid(NAME);
-    node.reply_to_libprocess(move |message| libprocess::reply(&pid, message));
     let feeder: Arc<Feeder<Input>> = Arc::default();
     let requests = masters::requests(feeder.clone(), node.metrics().gauge("masters/open_questions"));
     let requests = Arc::new(requests);

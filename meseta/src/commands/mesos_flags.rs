@@ -4,9 +4,6 @@
 
 use crate::flags::{Flag, FlagGroup, FlagKind};
 
-/// Reason for flags that let nodes connect without a login.
-const ALWAYS_CERTIFICATES: &str =
-    "Agents and frameworks always need a certificate, unless the master is started with --insecure";
 /// Advice for flags that load or select modules.
 pub const NO_MODULES: &str =
     "Meseta loads no modules; remove the flag, and check that you can do without them";
@@ -48,9 +45,6 @@ pub const SECURITY: FlagGroup = FlagGroup {
 pub const MASTER_SECURITY: FlagGroup = FlagGroup {
     title: "Security settings of Mesos's masters that need their default, or do nothing",
     flags: &[
-        Flag::ineffective_switch("authenticate_frameworks", ALWAYS_CERTIFICATES).aliases(&["authenticate"]),
-        Flag::ineffective_switch("authenticate_agents", ALWAYS_CERTIFICATES)
-            .aliases(&["authenticate_slaves"]),
         Flag::unsupported("authenticators", &["crammd5"], NO_MODULES),
         Flag::unsupported("http_framework_authenticators", &["basic"], NO_MODULES),
         Flag::fixed_switch(
@@ -67,11 +61,6 @@ pub const AGENT_SECURITY: FlagGroup = FlagGroup {
     title: "Security settings of Mesos's agents that must have their default",
     flags: &[
         Flag::unsupported("authenticatee", &["crammd5"], NO_MODULES),
-        Flag::unsupported(
-            "credential",
-            &[],
-            "Agents join with a token instead of a password; use --join_token, then remove the flag",
-        ),
         Flag::unsupported(
             "secret_resolver",
             &[],

@@ -65,6 +65,18 @@ pub const MASTER: FlagGroup = FlagGroup {
             FlagKind::Switch,
             "Whether frameworks must log in to use the scheduler API (default: true)",
         ),
+        Flag::new(
+            "authenticate_frameworks",
+            FlagKind::Switch,
+            "Whether drivers of Apache Mesos must log in with --credentials (default: all but those of this user on this host)",
+        )
+        .aliases(&["authenticate"]),
+        Flag::new(
+            "authenticate_agents",
+            FlagKind::Switch,
+            "Whether agents of Apache Mesos must log in with --credentials (default: all but those of this user on this host)",
+        )
+        .aliases(&["authenticate_slaves"]),
     ],
 };
 
@@ -85,5 +97,11 @@ pub const AGENT: FlagGroup = FlagGroup {
             "File with the secret that signs the tokens of executors (default: one in the work directory)",
         )
         .aliases(&["executor_secret_key"]),
+        Flag::new(
+            "mesos_masters",
+            FlagKind::Switch,
+            "Also follow masters of Apache Mesos, which are trusted by their address (default: with --credential or --insecure)",
+        ),
+        Flag::new("credential", FlagKind::Text("FILE"), "File with the login for masters of Apache Mesos"),
     ],
 };

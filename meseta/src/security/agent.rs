@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use libactor::Node;
 use libactor::detect::Leader;
-use libactor::login::JwtKey;
+use libactor::login::{CramKey, JwtKey};
 use libactor::security::{NodeRole, read_certificate, write_private};
 use protocol::access::messages::AGENT;
 use tokio::sync::watch;
@@ -15,11 +15,29 @@ use super::audit::AuditLog;
 use super::policy::DaemonPolicy;
 use super::{RENEWAL_INTERVAL, directory};
 use crate::commands::{CommandError, daemon};
-use crate::flags::Flags;
+use crate::flags::{FlagError, Flags};
 use crate::runtime::ListenConfig;
 
 /// Minimum length of the secret in `--jwt_secret_key`.
 const MIN_SECRET_BYTES: usize = 16;
+
+/// Returns whether the agent may follow masters of Apache Mesos on other hosts.
+pub fn accepts_mesos(flags: &Flags) -> bool {
+    match flags.is_set("mesos_masters") {
+        true => flags.switch("mesos_masters"),
+        false => flags.switch("insecure") || flags.text("credential").is_some_and(|file| !file.is_empty()),
+    }
+}
+
+/// Reads the login for masters of Apache Mesos.
+pub fn credential(flags: &Flags) -> Result<Option<CramKey>, FlagError> {
+    let Some(location) = flags.text("credential").filter(|file| !file.is_empty()) else { return Ok(None) };
+    match super::credentials::read_credential(location).as_deref() {
+        Ok([only]) => Ok(Some(CramKey::new(&only.principal, &only.secret))),
+        Ok(_) => Err(flags.invalid("credential", "the file must contain exactly one principal")),
+        Err(error) => Err(flags.invalid("credential", error.to_string())),
+    }
+}
 
 /// Protects the node that an agent is about to open. Returns the key that signs the tokens of executors.
 ///

@@ -58,6 +58,11 @@ pub fn read_credentials(location: &str) -> Result<Vec<Credential>, CredentialsEr
     })
 }
 
+/// Reads the file of `--credential`, whose JSON has no list around the principal.
+pub fn read_credential(location: &str) -> Result<Vec<Credential>, CredentialsError> {
+    read(location, |text| Ok(vec![serde_json::from_str(text).map_err(|error| json_mistake(&error))?]))
+}
+
 fn path(location: &str) -> &Path {
     Path::new(location.strip_prefix("file://").unwrap_or(location))
 }

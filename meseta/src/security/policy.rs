@@ -202,6 +202,15 @@ impl fmt::Debug for DaemonPolicy {
 }
 
 impl Policy for DaemonPolicy {
+    // The edges of masters and agents identify the senders.
+    fn accepts_libprocess(&self, client: &RemoteClient) -> bool {
+        !self.requires_https || client.is_trusted()
+    }
+
+    fn accounts(&self) -> Option<&Accounts> {
+        Some(&self.accounts)
+    }
+
     fn accepts(&self, role: &str, message: &str) -> bool {
         messages::may_send(role, message)
     }

@@ -12,6 +12,7 @@
 //! | either ([`Resources::parse`]) | the value of `--resources` | |
 
 mod arithmetic;
+pub mod created;
 mod disk;
 mod entries;
 mod find;

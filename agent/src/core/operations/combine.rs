@@ -1,44 +1,9 @@
 //! Combines the resources of the flags with the reservations and volumes that operations have created.
 
-use std::sync::Arc;
-
-use protocol::resources::{Disk, Resource, Resources};
+use protocol::resources::created::combine;
+use protocol::resources::{Resource, Resources};
 
 use crate::core::state::Agent;
-
-/// Returns the part of an agent's resources that operations have created: dynamic reservations and persistent volumes.
-pub(in crate::core) fn changed(total: &Resources) -> Resources {
-    total.filtered(|one| one.is_dynamically_reserved() || one.volume().is_some())
-}
-
-/// Replaces a part of the configured resources by the reservations and volumes that operations have created from them.
-/// Also returns those for which there is no room.
-fn combine(configured: Resources, changed: Resources) -> (Resources, Resources) {
-    let (mut total, mut missing) = (configured, Resources::new());
-    // On a disk that has become smaller, data is more important than reserved space.
-    let (volumes, reserved): (Vec<_>, Vec<_>) = changed.into_iter().partition(|one| one.volume().is_some());
-    for one in volumes.into_iter().chain(reserved) {
-        let original = Resources::from_iter([original(&one)]);
-        let one = Resources::from_iter([one]);
-        if total.contains(&original) {
-            total = total - original + one;
-        } else {
-            missing += &one;
-        }
-    }
-    (total, missing)
-}
-
-/// Returns a resource as it was configured.
-fn original(changed: &Resource) -> Resource {
-    let mut original = changed.clone();
-    while original.is_dynamically_reserved() {
-        original.reservations.pop();
-    }
-    let source = changed.disk.as_ref().and_then(|disk| disk.source.clone());
-    original.disk = source.map(|source| Arc::new(Disk { source: Some(source), volume: None }));
-    original
-}
 
 impl Agent {
     /// Returns the total resources of the agent for new configured ones. Reservations and volumes without room remain

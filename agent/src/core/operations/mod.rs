@@ -13,7 +13,7 @@
 mod combine;
 mod volumes;
 
-pub(in crate::core) use combine::changed;
+pub(in crate::core) use protocol::resources::created::changed;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

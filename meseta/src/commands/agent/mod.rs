@@ -18,7 +18,7 @@ use agent::checkpoint::OpenCheckpoint;
 use agent::containerizer::isolation::gpu::GpuSettings;
 use agent::containerizer::{ProcessConfig, ProcessContainerizer, make_room_to_start};
 use agent::core::AgentConfig;
-use agent::edge::probe;
+use agent::edge::{libprocess, probe};
 use agent::shell::{AgentHandle, AgentOptions};
 use libactor::Node;
 use libactor::detect::{self, Address, Leader};
@@ -129,9 +129,9 @@ async fn run(
     tracing::info!(work_dir = %work_dir.path().display(), resources = %config.info.resources, "listening on {}", config.pid);
     sandbox::configure(&flags, &config.info.resources, &mut containers)?;
     let process = ProcessInfo::new(&flags, "agent");
-    let master = agent::shell::detect(&node, masters)?;
-    security::agent::keep_certificate(&node, policy, work_dir.path(), master.clone())?;
-    let handle = start(&node, config, containers, checkpoint, master, process)?;
+    let masters = libprocess::detect::start(&node, masters, security::agent::accepts_mesos(&flags))?;
+    security::agent::keep_certificate(&node, policy, work_dir.path(), masters.native)?;
+    let handle = start(&node, config, containers, checkpoint, masters.any, process)?;
     oversubscription.start(&handle, node.clock());
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     runtime::raise_open_file_limit();
@@ -220,6 +220,7 @@ fn agent_config(
     };
     let mut config = AgentConfig::new(node.pid(ACTOR), info, protocol::wire::API_VERSION);
     config.acls = daemon::acls(flags)?;
+    config.credential = security::agent::credential(flags)?;
     flags.assign_duration("registration_backoff_factor", &mut config.registration_backoff_factor);
     flags.assign_duration("executor_registration_timeout", &mut config.executor_registration_timeout);
     flags.assign_duration("executor_shutdown_grace_period", &mut config.executor_shutdown_grace_period);

@@ -33,6 +33,8 @@ pub fn master_config(flags: &Flags) -> Result<MasterConfig, CommandError> {
         cluster: flags.text("cluster").map(Into::into),
         offer_timeout: flags.duration("offer_timeout"),
         acls: daemon::acls(flags)?,
+        authenticate_frameworks: requires_login(flags, "authenticate_frameworks")?,
+        authenticate_agents: requires_login(flags, "authenticate_agents")?,
         domain: daemon::domain(flags)?,
         require_agent_domain: flags.switch("require_agent_domain"),
         whitelist: whitelist(flags)?,
@@ -131,4 +133,13 @@ fn min_allocatable(flags: &Flags) -> Result<Vec<Quantities>, FlagError> {
             quantities.ok_or_else(invalid)
         })
         .collect()
+}
+
+/// Returns whether clients of libprocess must log in, if a flag decides that.
+fn requires_login(flags: &Flags, name: &'static str) -> Result<Option<bool>, FlagError> {
+    let required = flags.is_set(name).then(|| flags.switch(name));
+    if required == Some(true) && flags.switch("insecure") {
+        return Err(flags.invalid(name, "with --insecure, nobody has to log in; remove one of the two"));
+    }
+    Ok(required)
 }

@@ -36,6 +36,7 @@ mod executor_info;
 mod framework_info;
 mod ids;
 mod labels;
+pub mod libprocess;
 mod master_info;
 mod offer;
 mod offer_constraints;

@@ -112,7 +112,7 @@ fn differs<T>(place: &str) -> Result<T, CallError> {
     Err(CallError::Invalid(format!("'framework_id' differs from '{place}.framework_info.id'")))
 }
 
-fn accept(wire: call::Accept) -> Result<Call, CallError> {
+pub(super) fn accept(wire: call::Accept) -> Result<Call, CallError> {
     let tasks = |operation: &v1::offer::Operation| {
         let launch = operation.launch.as_ref().map_or(0, |launch| launch.task_infos.len());
         let group = operation.launch_group.as_ref().map_or(0, |group| group.task_group.tasks.len());
@@ -146,7 +146,7 @@ fn acknowledge(wire: call::Acknowledge) -> Result<Call, CallError> {
     Ok(Call::Acknowledge { agent_id: wire.agent_id.into(), task_id: wire.task_id.into(), uuid })
 }
 
-fn reconcile(wire: call::Reconcile) -> Result<Call, CallError> {
+pub(super) fn reconcile(wire: call::Reconcile) -> Result<Call, CallError> {
     few_enough("reconcile", "tasks", wire.tasks.len())?;
     let task = |task: call::reconcile::Task| ReconcileTask {
         task_id: task.task_id.into(),
@@ -156,7 +156,7 @@ fn reconcile(wire: call::Reconcile) -> Result<Call, CallError> {
 }
 
 /// Converts a resource request. Invalid resources are ignored, because allocators ignore all requests.
-fn request(wire: call::Request) -> Call {
+pub(super) fn request(wire: call::Request) -> Call {
     let request = |request: v1::Request| {
         let role = request.resources.iter().find_map(|one| one.allocation_info.as_ref()?.role.as_deref());
         // Mesos accepts invalid requests. The master rejects a gang with an empty member.

@@ -94,7 +94,7 @@ pub fn scheduler_event(event: &Event, context: &EventContext) -> v1::scheduler::
 /// Converts an exit status to the form of `waitpid`, which Mesos's clients decode with `WIFEXITED` and
 /// similar macros. The input is an exit status, or 128 + signal; an exit status above 128 is thus reported as
 /// a signal. A negative value means that the executor never started.
-fn wait_status(status: i32) -> i32 {
+pub(super) fn wait_status(status: i32) -> i32 {
     match status {
         0..=128 => status << 8,
         129..=192 => status - 128,

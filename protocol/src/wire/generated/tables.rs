@@ -2670,6 +2670,298 @@ static MESOS__V1__EXECUTOR__EVENT__SUBSCRIBED: Message = Message { name: "Subscr
     field!("container_id", 4, Optional, Kind::Message(&MESOS__V1__CONTAINERID), None, false),
 ] };
 impl WireMessage for super::v1::executor::event::Subscribed { const NAME: &'static str = "mesos.v1.executor.Event.Subscribed"; const TABLE: &'static Message = &MESOS__V1__EXECUTOR__EVENT__SUBSCRIBED; }
+static MESOS__V1__INTERNAL__ACKNOWLEDGEOPERATIONSTATUSMESSAGE: Message = Message { name: "AcknowledgeOperationStatusMessage", size: size_of::<super::v1::internal::AcknowledgeOperationStatusMessage>(), has_maps: false, required: 3, by_number: &[255, 0, 1], fields: &[
+    field!("status_uuid", 1, Required, Kind::Message(&MESOS__V1__UUID), None, false),
+    field!("operation_uuid", 2, Required, Kind::Message(&MESOS__V1__UUID), None, false),
+] };
+impl WireMessage for super::v1::internal::AcknowledgeOperationStatusMessage { const NAME: &'static str = "mesos.v1.internal.AcknowledgeOperationStatusMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__ACKNOWLEDGEOPERATIONSTATUSMESSAGE; }
+static MESOS__V1__INTERNAL__APPLYOPERATIONMESSAGE: Message = Message { name: "ApplyOperationMessage", size: size_of::<super::v1::internal::ApplyOperationMessage>(), has_maps: true, required: 6, by_number: &[255, 0, 1, 2], fields: &[
+    field!("framework_id", 1, Optional, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("operation_info", 2, Required, Kind::Message(&MESOS__V1__OFFER__OPERATION), None, false),
+    field!("operation_uuid", 3, Required, Kind::Message(&MESOS__V1__UUID), None, false),
+] };
+impl WireMessage for super::v1::internal::ApplyOperationMessage { const NAME: &'static str = "mesos.v1.internal.ApplyOperationMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__APPLYOPERATIONMESSAGE; }
+static MESOS__V1__INTERNAL__ARCHIVEDFRAMEWORK: Message = Message { name: "ArchivedFramework", size: size_of::<super::v1::internal::ArchivedFramework>(), has_maps: true, required: 1, by_number: &[255, 0, 1, 2], fields: &[
+    field!("framework_info", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+    field!("pid", 2, Optional, Kind::String, None, false),
+    field!("tasks", 3, Repeated, Kind::Message(&MESOS__V1__TASK), None, false),
+] };
+impl WireMessage for super::v1::internal::ArchivedFramework { const NAME: &'static str = "mesos.v1.internal.ArchivedFramework"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__ARCHIVEDFRAMEWORK; }
+static MESOS__V1__INTERNAL__AUTHENTICATEMESSAGE: Message = Message { name: "AuthenticateMessage", size: size_of::<super::v1::internal::AuthenticateMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("pid", 1, Required, Kind::String, None, false),
+] };
+impl WireMessage for super::v1::internal::AuthenticateMessage { const NAME: &'static str = "mesos.v1.internal.AuthenticateMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__AUTHENTICATEMESSAGE; }
+static MESOS__V1__INTERNAL__AUTHENTICATIONCOMPLETEDMESSAGE: Message = Message { name: "AuthenticationCompletedMessage", size: size_of::<super::v1::internal::AuthenticationCompletedMessage>(), has_maps: false, required: 0, by_number: &[255], fields: &[
+] };
+impl WireMessage for super::v1::internal::AuthenticationCompletedMessage { const NAME: &'static str = "mesos.v1.internal.AuthenticationCompletedMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__AUTHENTICATIONCOMPLETEDMESSAGE; }
+static MESOS__V1__INTERNAL__AUTHENTICATIONERRORMESSAGE: Message = Message { name: "AuthenticationErrorMessage", size: size_of::<super::v1::internal::AuthenticationErrorMessage>(), has_maps: false, required: 0, by_number: &[255, 0], fields: &[
+    field!("error", 1, Optional, Kind::String, None, false),
+] };
+impl WireMessage for super::v1::internal::AuthenticationErrorMessage { const NAME: &'static str = "mesos.v1.internal.AuthenticationErrorMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__AUTHENTICATIONERRORMESSAGE; }
+static MESOS__V1__INTERNAL__AUTHENTICATIONFAILEDMESSAGE: Message = Message { name: "AuthenticationFailedMessage", size: size_of::<super::v1::internal::AuthenticationFailedMessage>(), has_maps: false, required: 0, by_number: &[255], fields: &[
+] };
+impl WireMessage for super::v1::internal::AuthenticationFailedMessage { const NAME: &'static str = "mesos.v1.internal.AuthenticationFailedMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__AUTHENTICATIONFAILEDMESSAGE; }
+static MESOS__V1__INTERNAL__AUTHENTICATIONMECHANISMSMESSAGE: Message = Message { name: "AuthenticationMechanismsMessage", size: size_of::<super::v1::internal::AuthenticationMechanismsMessage>(), has_maps: false, required: 0, by_number: &[255, 0], fields: &[
+    field!("mechanisms", 1, Repeated, Kind::String, None, false),
+] };
+impl WireMessage for super::v1::internal::AuthenticationMechanismsMessage { const NAME: &'static str = "mesos.v1.internal.AuthenticationMechanismsMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__AUTHENTICATIONMECHANISMSMESSAGE; }
+static MESOS__V1__INTERNAL__AUTHENTICATIONSTARTMESSAGE: Message = Message { name: "AuthenticationStartMessage", size: size_of::<super::v1::internal::AuthenticationStartMessage>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
+    field!("mechanism", 1, Required, Kind::String, None, false),
+    field!("data", 2, Optional, Kind::Bytes, None, false),
+] };
+impl WireMessage for super::v1::internal::AuthenticationStartMessage { const NAME: &'static str = "mesos.v1.internal.AuthenticationStartMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__AUTHENTICATIONSTARTMESSAGE; }
+static MESOS__V1__INTERNAL__AUTHENTICATIONSTEPMESSAGE: Message = Message { name: "AuthenticationStepMessage", size: size_of::<super::v1::internal::AuthenticationStepMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("data", 1, Required, Kind::Bytes, None, false),
+] };
+impl WireMessage for super::v1::internal::AuthenticationStepMessage { const NAME: &'static str = "mesos.v1.internal.AuthenticationStepMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__AUTHENTICATIONSTEPMESSAGE; }
+static MESOS__V1__INTERNAL__CHECKPOINTRESOURCESMESSAGE: Message = Message { name: "CheckpointResourcesMessage", size: size_of::<super::v1::internal::CheckpointResourcesMessage>(), has_maps: false, required: 0, by_number: &[255, 0], fields: &[
+    field!("resources", 1, Repeated, Kind::Message(&MESOS__V1__RESOURCE), None, false),
+] };
+impl WireMessage for super::v1::internal::CheckpointResourcesMessage { const NAME: &'static str = "mesos.v1.internal.CheckpointResourcesMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__CHECKPOINTRESOURCESMESSAGE; }
+static MESOS__V1__INTERNAL__DEACTIVATEFRAMEWORKMESSAGE: Message = Message { name: "DeactivateFrameworkMessage", size: size_of::<super::v1::internal::DeactivateFrameworkMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+] };
+impl WireMessage for super::v1::internal::DeactivateFrameworkMessage { const NAME: &'static str = "mesos.v1.internal.DeactivateFrameworkMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__DEACTIVATEFRAMEWORKMESSAGE; }
+static MESOS__V1__INTERNAL__DRAINSLAVEMESSAGE: Message = Message { name: "DrainSlaveMessage", size: size_of::<super::v1::internal::DrainSlaveMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("config", 1, Required, Kind::Message(&MESOS__V1__DRAINCONFIG), None, false),
+] };
+impl WireMessage for super::v1::internal::DrainSlaveMessage { const NAME: &'static str = "mesos.v1.internal.DrainSlaveMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__DRAINSLAVEMESSAGE; }
+static MESOS__V1__INTERNAL__EXECUTORREGISTEREDMESSAGE: Message = Message { name: "ExecutorRegisteredMessage", size: size_of::<super::v1::internal::ExecutorRegisteredMessage>(), has_maps: true, required: 31, by_number: &[255, 255, 0, 1, 2, 3, 4], fields: &[
+    field!("executor_info", 2, Required, Kind::Message(&MESOS__V1__EXECUTORINFO), None, false),
+    field!("framework_id", 3, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("framework_info", 4, Required, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+    field!("slave_id", 5, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("slave_info", 6, Required, Kind::Message(&MESOS__V1__AGENTINFO), None, false),
+] };
+impl WireMessage for super::v1::internal::ExecutorRegisteredMessage { const NAME: &'static str = "mesos.v1.internal.ExecutorRegisteredMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__EXECUTORREGISTEREDMESSAGE; }
+static MESOS__V1__INTERNAL__EXECUTORREREGISTEREDMESSAGE: Message = Message { name: "ExecutorReregisteredMessage", size: size_of::<super::v1::internal::ExecutorReregisteredMessage>(), has_maps: false, required: 3, by_number: &[255, 0, 1], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("slave_info", 2, Required, Kind::Message(&MESOS__V1__AGENTINFO), None, false),
+] };
+impl WireMessage for super::v1::internal::ExecutorReregisteredMessage { const NAME: &'static str = "mesos.v1.internal.ExecutorReregisteredMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__EXECUTORREREGISTEREDMESSAGE; }
+static MESOS__V1__INTERNAL__EXECUTORTOFRAMEWORKMESSAGE: Message = Message { name: "ExecutorToFrameworkMessage", size: size_of::<super::v1::internal::ExecutorToFrameworkMessage>(), has_maps: false, required: 15, by_number: &[255, 0, 1, 2, 3], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("framework_id", 2, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("executor_id", 3, Required, Kind::Message(&MESOS__V1__EXECUTORID), None, false),
+    field!("data", 4, Required, Kind::Bytes, None, false),
+] };
+impl WireMessage for super::v1::internal::ExecutorToFrameworkMessage { const NAME: &'static str = "mesos.v1.internal.ExecutorToFrameworkMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__EXECUTORTOFRAMEWORKMESSAGE; }
+static MESOS__V1__INTERNAL__EXITEDEXECUTORMESSAGE: Message = Message { name: "ExitedExecutorMessage", size: size_of::<super::v1::internal::ExitedExecutorMessage>(), has_maps: false, required: 15, by_number: &[255, 0, 1, 2, 3], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("framework_id", 2, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("executor_id", 3, Required, Kind::Message(&MESOS__V1__EXECUTORID), None, false),
+    field!("status", 4, Required, Kind::Int32, None, false),
+] };
+impl WireMessage for super::v1::internal::ExitedExecutorMessage { const NAME: &'static str = "mesos.v1.internal.ExitedExecutorMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__EXITEDEXECUTORMESSAGE; }
+static MESOS__V1__INTERNAL__FRAMEWORKERRORMESSAGE: Message = Message { name: "FrameworkErrorMessage", size: size_of::<super::v1::internal::FrameworkErrorMessage>(), has_maps: false, required: 1, by_number: &[255, 255, 0], fields: &[
+    field!("message", 2, Required, Kind::String, None, false),
+] };
+impl WireMessage for super::v1::internal::FrameworkErrorMessage { const NAME: &'static str = "mesos.v1.internal.FrameworkErrorMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__FRAMEWORKERRORMESSAGE; }
+static MESOS__V1__INTERNAL__FRAMEWORKREGISTEREDMESSAGE: Message = Message { name: "FrameworkRegisteredMessage", size: size_of::<super::v1::internal::FrameworkRegisteredMessage>(), has_maps: false, required: 3, by_number: &[255, 0, 1], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("master_info", 2, Required, Kind::Message(&MESOS__V1__MASTERINFO), None, false),
+] };
+impl WireMessage for super::v1::internal::FrameworkRegisteredMessage { const NAME: &'static str = "mesos.v1.internal.FrameworkRegisteredMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__FRAMEWORKREGISTEREDMESSAGE; }
+static MESOS__V1__INTERNAL__FRAMEWORKREREGISTEREDMESSAGE: Message = Message { name: "FrameworkReregisteredMessage", size: size_of::<super::v1::internal::FrameworkReregisteredMessage>(), has_maps: false, required: 3, by_number: &[255, 0, 1], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("master_info", 2, Required, Kind::Message(&MESOS__V1__MASTERINFO), None, false),
+] };
+impl WireMessage for super::v1::internal::FrameworkReregisteredMessage { const NAME: &'static str = "mesos.v1.internal.FrameworkReregisteredMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__FRAMEWORKREREGISTEREDMESSAGE; }
+static MESOS__V1__INTERNAL__FRAMEWORKTOEXECUTORMESSAGE: Message = Message { name: "FrameworkToExecutorMessage", size: size_of::<super::v1::internal::FrameworkToExecutorMessage>(), has_maps: false, required: 15, by_number: &[255, 0, 1, 2, 3], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("framework_id", 2, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("executor_id", 3, Required, Kind::Message(&MESOS__V1__EXECUTORID), None, false),
+    field!("data", 4, Required, Kind::Bytes, None, false),
+] };
+impl WireMessage for super::v1::internal::FrameworkToExecutorMessage { const NAME: &'static str = "mesos.v1.internal.FrameworkToExecutorMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__FRAMEWORKTOEXECUTORMESSAGE; }
+static MESOS__V1__INTERNAL__KILLTASKMESSAGE: Message = Message { name: "KillTaskMessage", size: size_of::<super::v1::internal::KillTaskMessage>(), has_maps: false, required: 3, by_number: &[255, 0, 1, 2], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("task_id", 2, Required, Kind::Message(&MESOS__V1__TASKID), None, false),
+    field!("kill_policy", 3, Optional, Kind::Message(&MESOS__V1__KILLPOLICY), None, false),
+] };
+impl WireMessage for super::v1::internal::KillTaskMessage { const NAME: &'static str = "mesos.v1.internal.KillTaskMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__KILLTASKMESSAGE; }
+static MESOS__V1__INTERNAL__LAUNCHTASKSMESSAGE: Message = Message { name: "LaunchTasksMessage", size: size_of::<super::v1::internal::LaunchTasksMessage>(), has_maps: true, required: 1, by_number: &[255, 0, 255, 1, 255, 2, 3], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("tasks", 3, Repeated, Kind::Message(&MESOS__V1__TASKINFO), None, false),
+    field!("filters", 5, Optional, Kind::Message(&MESOS__V1__FILTERS), None, false),
+    field!("offer_ids", 6, Repeated, Kind::Message(&MESOS__V1__OFFERID), None, false),
+] };
+impl WireMessage for super::v1::internal::LaunchTasksMessage { const NAME: &'static str = "mesos.v1.internal.LaunchTasksMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__LAUNCHTASKSMESSAGE; }
+static MESOS__V1__INTERNAL__LOSTSLAVEMESSAGE: Message = Message { name: "LostSlaveMessage", size: size_of::<super::v1::internal::LostSlaveMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+] };
+impl WireMessage for super::v1::internal::LostSlaveMessage { const NAME: &'static str = "mesos.v1.internal.LostSlaveMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__LOSTSLAVEMESSAGE; }
+static MESOS__V1__INTERNAL__MASTERSLAVECONNECTION: Message = Message { name: "MasterSlaveConnection", size: size_of::<super::v1::internal::MasterSlaveConnection>(), has_maps: false, required: 0, by_number: &[255, 0], fields: &[
+    field!("total_ping_timeout_seconds", 1, Optional, Kind::Double, None, false),
+] };
+impl WireMessage for super::v1::internal::MasterSlaveConnection { const NAME: &'static str = "mesos.v1.internal.MasterSlaveConnection"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__MASTERSLAVECONNECTION; }
+static MESOS__V1__INTERNAL__PINGSLAVEMESSAGE: Message = Message { name: "PingSlaveMessage", size: size_of::<super::v1::internal::PingSlaveMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("connected", 1, Required, Kind::Bool, None, false),
+] };
+impl WireMessage for super::v1::internal::PingSlaveMessage { const NAME: &'static str = "mesos.v1.internal.PingSlaveMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__PINGSLAVEMESSAGE; }
+static MESOS__V1__INTERNAL__PONGSLAVEMESSAGE: Message = Message { name: "PongSlaveMessage", size: size_of::<super::v1::internal::PongSlaveMessage>(), has_maps: false, required: 0, by_number: &[255], fields: &[
+] };
+impl WireMessage for super::v1::internal::PongSlaveMessage { const NAME: &'static str = "mesos.v1.internal.PongSlaveMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__PONGSLAVEMESSAGE; }
+static MESOS__V1__INTERNAL__RECONCILETASKSMESSAGE: Message = Message { name: "ReconcileTasksMessage", size: size_of::<super::v1::internal::ReconcileTasksMessage>(), has_maps: true, required: 1, by_number: &[255, 0, 1, 2], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("statuses", 2, Repeated, Kind::Message(&MESOS__V1__TASKSTATUS), None, false),
+    field!("framework", 3, Optional, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+] };
+impl WireMessage for super::v1::internal::ReconcileTasksMessage { const NAME: &'static str = "mesos.v1.internal.ReconcileTasksMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__RECONCILETASKSMESSAGE; }
+static MESOS__V1__INTERNAL__RECONNECTEXECUTORMESSAGE: Message = Message { name: "ReconnectExecutorMessage", size: size_of::<super::v1::internal::ReconnectExecutorMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+] };
+impl WireMessage for super::v1::internal::ReconnectExecutorMessage { const NAME: &'static str = "mesos.v1.internal.ReconnectExecutorMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__RECONNECTEXECUTORMESSAGE; }
+static MESOS__V1__INTERNAL__REGISTEREXECUTORMESSAGE: Message = Message { name: "RegisterExecutorMessage", size: size_of::<super::v1::internal::RegisterExecutorMessage>(), has_maps: false, required: 3, by_number: &[255, 0, 1], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("executor_id", 2, Required, Kind::Message(&MESOS__V1__EXECUTORID), None, false),
+] };
+impl WireMessage for super::v1::internal::RegisterExecutorMessage { const NAME: &'static str = "mesos.v1.internal.RegisterExecutorMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__REGISTEREXECUTORMESSAGE; }
+static MESOS__V1__INTERNAL__REGISTERFRAMEWORKMESSAGE: Message = Message { name: "RegisterFrameworkMessage", size: size_of::<super::v1::internal::RegisterFrameworkMessage>(), has_maps: true, required: 1, by_number: &[255, 0], fields: &[
+    field!("framework", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+] };
+impl WireMessage for super::v1::internal::RegisterFrameworkMessage { const NAME: &'static str = "mesos.v1.internal.RegisterFrameworkMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__REGISTERFRAMEWORKMESSAGE; }
+static MESOS__V1__INTERNAL__REGISTERSLAVEMESSAGE: Message = Message { name: "RegisterSlaveMessage", size: size_of::<super::v1::internal::RegisterSlaveMessage>(), has_maps: false, required: 1, by_number: &[255, 0, 2, 1, 3, 4], fields: &[
+    field!("slave", 1, Required, Kind::Message(&MESOS__V1__AGENTINFO), None, false),
+    field!("checkpointed_resources", 3, Repeated, Kind::Message(&MESOS__V1__RESOURCE), None, false),
+    field!("version", 2, Optional, Kind::String, None, false),
+    field!("agent_capabilities", 4, Repeated, Kind::Message(&MESOS__V1__AGENTINFO__CAPABILITY), None, false),
+    field!("resource_version_uuid", 5, Optional, Kind::Message(&MESOS__V1__UUID), None, false),
+] };
+impl WireMessage for super::v1::internal::RegisterSlaveMessage { const NAME: &'static str = "mesos.v1.internal.RegisterSlaveMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__REGISTERSLAVEMESSAGE; }
+static MESOS__V1__INTERNAL__REREGISTEREXECUTORMESSAGE: Message = Message { name: "ReregisterExecutorMessage", size: size_of::<super::v1::internal::ReregisterExecutorMessage>(), has_maps: true, required: 3, by_number: &[255, 0, 1, 2, 3], fields: &[
+    field!("executor_id", 1, Required, Kind::Message(&MESOS__V1__EXECUTORID), None, false),
+    field!("framework_id", 2, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("tasks", 3, Repeated, Kind::Message(&MESOS__V1__TASKINFO), None, false),
+    field!("updates", 4, Repeated, Kind::Message(&MESOS__V1__INTERNAL__STATUSUPDATE), None, false),
+] };
+impl WireMessage for super::v1::internal::ReregisterExecutorMessage { const NAME: &'static str = "mesos.v1.internal.ReregisterExecutorMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__REREGISTEREXECUTORMESSAGE; }
+static MESOS__V1__INTERNAL__REREGISTERFRAMEWORKMESSAGE: Message = Message { name: "ReregisterFrameworkMessage", size: size_of::<super::v1::internal::ReregisterFrameworkMessage>(), has_maps: true, required: 3, by_number: &[255, 255, 0, 1], fields: &[
+    field!("framework", 2, Required, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+    field!("failover", 3, Required, Kind::Bool, None, false),
+] };
+impl WireMessage for super::v1::internal::ReregisterFrameworkMessage { const NAME: &'static str = "mesos.v1.internal.ReregisterFrameworkMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__REREGISTERFRAMEWORKMESSAGE; }
+static MESOS__V1__INTERNAL__REREGISTERSLAVEMESSAGE: Message = Message { name: "ReregisterSlaveMessage", size: size_of::<super::v1::internal::ReregisterSlaveMessage>(), has_maps: true, required: 1, by_number: &[255, 255, 0, 3, 2, 5, 6, 1, 4, 7, 8], fields: &[
+    field!("slave", 2, Required, Kind::Message(&MESOS__V1__AGENTINFO), None, false),
+    field!("checkpointed_resources", 7, Repeated, Kind::Message(&MESOS__V1__RESOURCE), None, false),
+    field!("executor_infos", 4, Repeated, Kind::Message(&MESOS__V1__EXECUTORINFO), None, false),
+    field!("tasks", 3, Repeated, Kind::Message(&MESOS__V1__TASK), None, false),
+    field!("frameworks", 8, Repeated, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+    field!("completed_frameworks", 5, Repeated, Kind::Message(&MESOS__V1__INTERNAL__ARCHIVEDFRAMEWORK), None, false),
+    field!("version", 6, Optional, Kind::String, None, false),
+    field!("agent_capabilities", 9, Repeated, Kind::Message(&MESOS__V1__AGENTINFO__CAPABILITY), None, false),
+    field!("resource_version_uuid", 10, Optional, Kind::Message(&MESOS__V1__UUID), None, false),
+] };
+impl WireMessage for super::v1::internal::ReregisterSlaveMessage { const NAME: &'static str = "mesos.v1.internal.ReregisterSlaveMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__REREGISTERSLAVEMESSAGE; }
+static MESOS__V1__INTERNAL__RESCINDRESOURCEOFFERMESSAGE: Message = Message { name: "RescindResourceOfferMessage", size: size_of::<super::v1::internal::RescindResourceOfferMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("offer_id", 1, Required, Kind::Message(&MESOS__V1__OFFERID), None, false),
+] };
+impl WireMessage for super::v1::internal::RescindResourceOfferMessage { const NAME: &'static str = "mesos.v1.internal.RescindResourceOfferMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__RESCINDRESOURCEOFFERMESSAGE; }
+static MESOS__V1__INTERNAL__RESOURCEOFFERSMESSAGE: Message = Message { name: "ResourceOffersMessage", size: size_of::<super::v1::internal::ResourceOffersMessage>(), has_maps: false, required: 0, by_number: &[255, 0, 1], fields: &[
+    field!("offers", 1, Repeated, Kind::Message(&MESOS__V1__OFFER), None, false),
+    field!("pids", 2, Repeated, Kind::String, None, false),
+] };
+impl WireMessage for super::v1::internal::ResourceOffersMessage { const NAME: &'static str = "mesos.v1.internal.ResourceOffersMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__RESOURCEOFFERSMESSAGE; }
+static MESOS__V1__INTERNAL__RESOURCEREQUESTMESSAGE: Message = Message { name: "ResourceRequestMessage", size: size_of::<super::v1::internal::ResourceRequestMessage>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("requests", 2, Repeated, Kind::Message(&MESOS__V1__REQUEST), None, false),
+] };
+impl WireMessage for super::v1::internal::ResourceRequestMessage { const NAME: &'static str = "mesos.v1.internal.ResourceRequestMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__RESOURCEREQUESTMESSAGE; }
+static MESOS__V1__INTERNAL__REVIVEOFFERSMESSAGE: Message = Message { name: "ReviveOffersMessage", size: size_of::<super::v1::internal::ReviveOffersMessage>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("roles", 2, Repeated, Kind::String, None, false),
+] };
+impl WireMessage for super::v1::internal::ReviveOffersMessage { const NAME: &'static str = "mesos.v1.internal.ReviveOffersMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__REVIVEOFFERSMESSAGE; }
+static MESOS__V1__INTERNAL__RUNTASKGROUPMESSAGE: Message = Message { name: "RunTaskGroupMessage", size: size_of::<super::v1::internal::RunTaskGroupMessage>(), has_maps: true, required: 7, by_number: &[255, 0, 1, 2, 255, 3], fields: &[
+    field!("framework", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+    field!("executor", 2, Required, Kind::Message(&MESOS__V1__EXECUTORINFO), None, false),
+    field!("task_group", 3, Required, Kind::Message(&MESOS__V1__TASKGROUPINFO), None, false),
+    field!("launch_executor", 5, Optional, Kind::Bool, None, false),
+] };
+impl WireMessage for super::v1::internal::RunTaskGroupMessage { const NAME: &'static str = "mesos.v1.internal.RunTaskGroupMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__RUNTASKGROUPMESSAGE; }
+static MESOS__V1__INTERNAL__RUNTASKMESSAGE: Message = Message { name: "RunTaskMessage", size: size_of::<super::v1::internal::RunTaskMessage>(), has_maps: true, required: 6, by_number: &[255, 0, 1, 3, 2, 255, 4], fields: &[
+    field!("framework_id", 1, Optional, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("framework", 2, Required, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+    field!("task", 4, Required, Kind::Message(&MESOS__V1__TASKINFO), None, false),
+    field!("pid", 3, Optional, Kind::String, None, false),
+    field!("launch_executor", 6, Optional, Kind::Bool, None, false),
+] };
+impl WireMessage for super::v1::internal::RunTaskMessage { const NAME: &'static str = "mesos.v1.internal.RunTaskMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__RUNTASKMESSAGE; }
+static MESOS__V1__INTERNAL__SHUTDOWNEXECUTORMESSAGE: Message = Message { name: "ShutdownExecutorMessage", size: size_of::<super::v1::internal::ShutdownExecutorMessage>(), has_maps: false, required: 0, by_number: &[255, 0, 1], fields: &[
+    field!("executor_id", 1, Optional, Kind::Message(&MESOS__V1__EXECUTORID), None, false),
+    field!("framework_id", 2, Optional, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+] };
+impl WireMessage for super::v1::internal::ShutdownExecutorMessage { const NAME: &'static str = "mesos.v1.internal.ShutdownExecutorMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__SHUTDOWNEXECUTORMESSAGE; }
+static MESOS__V1__INTERNAL__SHUTDOWNFRAMEWORKMESSAGE: Message = Message { name: "ShutdownFrameworkMessage", size: size_of::<super::v1::internal::ShutdownFrameworkMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+] };
+impl WireMessage for super::v1::internal::ShutdownFrameworkMessage { const NAME: &'static str = "mesos.v1.internal.ShutdownFrameworkMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__SHUTDOWNFRAMEWORKMESSAGE; }
+static MESOS__V1__INTERNAL__SHUTDOWNMESSAGE: Message = Message { name: "ShutdownMessage", size: size_of::<super::v1::internal::ShutdownMessage>(), has_maps: false, required: 0, by_number: &[255, 0], fields: &[
+    field!("message", 1, Optional, Kind::String, None, false),
+] };
+impl WireMessage for super::v1::internal::ShutdownMessage { const NAME: &'static str = "mesos.v1.internal.ShutdownMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__SHUTDOWNMESSAGE; }
+static MESOS__V1__INTERNAL__SLAVEREGISTEREDMESSAGE: Message = Message { name: "SlaveRegisteredMessage", size: size_of::<super::v1::internal::SlaveRegisteredMessage>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("connection", 2, Optional, Kind::Message(&MESOS__V1__INTERNAL__MASTERSLAVECONNECTION), None, false),
+] };
+impl WireMessage for super::v1::internal::SlaveRegisteredMessage { const NAME: &'static str = "mesos.v1.internal.SlaveRegisteredMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__SLAVEREGISTEREDMESSAGE; }
+static MESOS__V1__INTERNAL__SLAVEREREGISTEREDMESSAGE: Message = Message { name: "SlaveReregisteredMessage", size: size_of::<super::v1::internal::SlaveReregisteredMessage>(), has_maps: true, required: 1, by_number: &[255, 0, 1, 2], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("reconciliations", 2, Repeated, Kind::Message(&MESOS__V1__INTERNAL__RECONCILETASKSMESSAGE), None, false),
+    field!("connection", 3, Optional, Kind::Message(&MESOS__V1__INTERNAL__MASTERSLAVECONNECTION), None, false),
+] };
+impl WireMessage for super::v1::internal::SlaveReregisteredMessage { const NAME: &'static str = "mesos.v1.internal.SlaveReregisteredMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__SLAVEREREGISTEREDMESSAGE; }
+static MESOS__V1__INTERNAL__STATUSUPDATE: Message = Message { name: "StatusUpdate", size: size_of::<super::v1::internal::StatusUpdate>(), has_maps: false, required: 25, by_number: &[255, 0, 1, 2, 3, 4, 5, 6], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("executor_id", 2, Optional, Kind::Message(&MESOS__V1__EXECUTORID), None, false),
+    field!("slave_id", 3, Optional, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("status", 4, Required, Kind::Message(&MESOS__V1__TASKSTATUS), None, false),
+    field!("timestamp", 5, Required, Kind::Double, None, false),
+    field!("uuid", 6, Optional, Kind::Bytes, None, false),
+    field!("latest_state", 7, Optional, Kind::Enum(&MESOS__V1__TASKSTATE), None, false),
+] };
+impl WireMessage for super::v1::internal::StatusUpdate { const NAME: &'static str = "mesos.v1.internal.StatusUpdate"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__STATUSUPDATE; }
+static MESOS__V1__INTERNAL__STATUSUPDATEACKNOWLEDGEMENTMESSAGE: Message = Message { name: "StatusUpdateAcknowledgementMessage", size: size_of::<super::v1::internal::StatusUpdateAcknowledgementMessage>(), has_maps: false, required: 15, by_number: &[255, 0, 1, 2, 3], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("framework_id", 2, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("task_id", 3, Required, Kind::Message(&MESOS__V1__TASKID), None, false),
+    field!("uuid", 4, Required, Kind::Bytes, None, false),
+] };
+impl WireMessage for super::v1::internal::StatusUpdateAcknowledgementMessage { const NAME: &'static str = "mesos.v1.internal.StatusUpdateAcknowledgementMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__STATUSUPDATEACKNOWLEDGEMENTMESSAGE; }
+static MESOS__V1__INTERNAL__STATUSUPDATEMESSAGE: Message = Message { name: "StatusUpdateMessage", size: size_of::<super::v1::internal::StatusUpdateMessage>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
+    field!("update", 1, Required, Kind::Message(&MESOS__V1__INTERNAL__STATUSUPDATE), None, false),
+    field!("pid", 2, Optional, Kind::String, None, false),
+] };
+impl WireMessage for super::v1::internal::StatusUpdateMessage { const NAME: &'static str = "mesos.v1.internal.StatusUpdateMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__STATUSUPDATEMESSAGE; }
+static MESOS__V1__INTERNAL__UNREGISTERFRAMEWORKMESSAGE: Message = Message { name: "UnregisterFrameworkMessage", size: size_of::<super::v1::internal::UnregisterFrameworkMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+] };
+impl WireMessage for super::v1::internal::UnregisterFrameworkMessage { const NAME: &'static str = "mesos.v1.internal.UnregisterFrameworkMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__UNREGISTERFRAMEWORKMESSAGE; }
+static MESOS__V1__INTERNAL__UNREGISTERSLAVEMESSAGE: Message = Message { name: "UnregisterSlaveMessage", size: size_of::<super::v1::internal::UnregisterSlaveMessage>(), has_maps: false, required: 1, by_number: &[255, 0], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+] };
+impl WireMessage for super::v1::internal::UnregisterSlaveMessage { const NAME: &'static str = "mesos.v1.internal.UnregisterSlaveMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__UNREGISTERSLAVEMESSAGE; }
+static MESOS__V1__INTERNAL__UPDATEFRAMEWORKMESSAGE: Message = Message { name: "UpdateFrameworkMessage", size: size_of::<super::v1::internal::UpdateFrameworkMessage>(), has_maps: true, required: 1, by_number: &[255, 0, 1, 2], fields: &[
+    field!("framework_id", 1, Required, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("pid", 2, Optional, Kind::String, None, false),
+    field!("framework_info", 3, Optional, Kind::Message(&MESOS__V1__FRAMEWORKINFO), None, false),
+] };
+impl WireMessage for super::v1::internal::UpdateFrameworkMessage { const NAME: &'static str = "mesos.v1.internal.UpdateFrameworkMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__UPDATEFRAMEWORKMESSAGE; }
+static MESOS__V1__INTERNAL__UPDATEOPERATIONSTATUSMESSAGE: Message = Message { name: "UpdateOperationStatusMessage", size: size_of::<super::v1::internal::UpdateOperationStatusMessage>(), has_maps: false, required: 4, by_number: &[255, 0, 1, 2, 3, 4], fields: &[
+    field!("framework_id", 1, Optional, Kind::Message(&MESOS__V1__FRAMEWORKID), None, false),
+    field!("slave_id", 2, Optional, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("status", 3, Required, Kind::Message(&MESOS__V1__OPERATIONSTATUS), None, false),
+    field!("latest_status", 4, Optional, Kind::Message(&MESOS__V1__OPERATIONSTATUS), None, false),
+    field!("operation_uuid", 5, Optional, Kind::Message(&MESOS__V1__UUID), None, false),
+] };
+impl WireMessage for super::v1::internal::UpdateOperationStatusMessage { const NAME: &'static str = "mesos.v1.internal.UpdateOperationStatusMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__UPDATEOPERATIONSTATUSMESSAGE; }
+static MESOS__V1__INTERNAL__UPDATESLAVEMESSAGE: Message = Message { name: "UpdateSlaveMessage", size: size_of::<super::v1::internal::UpdateSlaveMessage>(), has_maps: false, required: 1, by_number: &[255, 0, 2, 255, 255, 1, 255, 3], fields: &[
+    field!("slave_id", 1, Required, Kind::Message(&MESOS__V1__AGENTID), None, false),
+    field!("update_oversubscribed_resources", 5, Optional, Kind::Bool, None, false),
+    field!("oversubscribed_resources", 2, Repeated, Kind::Message(&MESOS__V1__RESOURCE), None, false),
+    field!("resource_version_uuid", 7, Optional, Kind::Message(&MESOS__V1__UUID), None, false),
+] };
+impl WireMessage for super::v1::internal::UpdateSlaveMessage { const NAME: &'static str = "mesos.v1.internal.UpdateSlaveMessage"; const TABLE: &'static Message = &MESOS__V1__INTERNAL__UPDATESLAVEMESSAGE; }
 static MESOS__V1__MAINTENANCE__CLUSTERSTATUS: Message = Message { name: "ClusterStatus", size: size_of::<super::v1::maintenance::ClusterStatus>(), has_maps: false, required: 0, by_number: &[255, 0, 1], fields: &[
     field!("draining_machines", 1, Repeated, Kind::Message(&MESOS__V1__MAINTENANCE__CLUSTERSTATUS__DRAININGMACHINE), None, false),
     field!("down_machines", 2, Repeated, Kind::Message(&MESOS__V1__MACHINEID), None, false),
@@ -3619,6 +3911,60 @@ pub(crate) static CODECS: &[super::tests::Codec] = &[
     super::tests::Codec::of::<super::v1::executor::event::LaunchGroup>(),
     super::tests::Codec::of::<super::v1::executor::event::Message>(),
     super::tests::Codec::of::<super::v1::executor::event::Subscribed>(),
+    super::tests::Codec::of::<super::v1::internal::AcknowledgeOperationStatusMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ApplyOperationMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ArchivedFramework>(),
+    super::tests::Codec::of::<super::v1::internal::AuthenticateMessage>(),
+    super::tests::Codec::of::<super::v1::internal::AuthenticationCompletedMessage>(),
+    super::tests::Codec::of::<super::v1::internal::AuthenticationErrorMessage>(),
+    super::tests::Codec::of::<super::v1::internal::AuthenticationFailedMessage>(),
+    super::tests::Codec::of::<super::v1::internal::AuthenticationMechanismsMessage>(),
+    super::tests::Codec::of::<super::v1::internal::AuthenticationStartMessage>(),
+    super::tests::Codec::of::<super::v1::internal::AuthenticationStepMessage>(),
+    super::tests::Codec::of::<super::v1::internal::CheckpointResourcesMessage>(),
+    super::tests::Codec::of::<super::v1::internal::DeactivateFrameworkMessage>(),
+    super::tests::Codec::of::<super::v1::internal::DrainSlaveMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ExecutorRegisteredMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ExecutorReregisteredMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ExecutorToFrameworkMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ExitedExecutorMessage>(),
+    super::tests::Codec::of::<super::v1::internal::FrameworkErrorMessage>(),
+    super::tests::Codec::of::<super::v1::internal::FrameworkRegisteredMessage>(),
+    super::tests::Codec::of::<super::v1::internal::FrameworkReregisteredMessage>(),
+    super::tests::Codec::of::<super::v1::internal::FrameworkToExecutorMessage>(),
+    super::tests::Codec::of::<super::v1::internal::KillTaskMessage>(),
+    super::tests::Codec::of::<super::v1::internal::LaunchTasksMessage>(),
+    super::tests::Codec::of::<super::v1::internal::LostSlaveMessage>(),
+    super::tests::Codec::of::<super::v1::internal::MasterSlaveConnection>(),
+    super::tests::Codec::of::<super::v1::internal::PingSlaveMessage>(),
+    super::tests::Codec::of::<super::v1::internal::PongSlaveMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ReconcileTasksMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ReconnectExecutorMessage>(),
+    super::tests::Codec::of::<super::v1::internal::RegisterExecutorMessage>(),
+    super::tests::Codec::of::<super::v1::internal::RegisterFrameworkMessage>(),
+    super::tests::Codec::of::<super::v1::internal::RegisterSlaveMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ReregisterExecutorMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ReregisterFrameworkMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ReregisterSlaveMessage>(),
+    super::tests::Codec::of::<super::v1::internal::RescindResourceOfferMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ResourceOffersMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ResourceRequestMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ReviveOffersMessage>(),
+    super::tests::Codec::of::<super::v1::internal::RunTaskGroupMessage>(),
+    super::tests::Codec::of::<super::v1::internal::RunTaskMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ShutdownExecutorMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ShutdownFrameworkMessage>(),
+    super::tests::Codec::of::<super::v1::internal::ShutdownMessage>(),
+    super::tests::Codec::of::<super::v1::internal::SlaveRegisteredMessage>(),
+    super::tests::Codec::of::<super::v1::internal::SlaveReregisteredMessage>(),
+    super::tests::Codec::of::<super::v1::internal::StatusUpdate>(),
+    super::tests::Codec::of::<super::v1::internal::StatusUpdateAcknowledgementMessage>(),
+    super::tests::Codec::of::<super::v1::internal::StatusUpdateMessage>(),
+    super::tests::Codec::of::<super::v1::internal::UnregisterFrameworkMessage>(),
+    super::tests::Codec::of::<super::v1::internal::UnregisterSlaveMessage>(),
+    super::tests::Codec::of::<super::v1::internal::UpdateFrameworkMessage>(),
+    super::tests::Codec::of::<super::v1::internal::UpdateOperationStatusMessage>(),
+    super::tests::Codec::of::<super::v1::internal::UpdateSlaveMessage>(),
     super::tests::Codec::of::<super::v1::maintenance::ClusterStatus>(),
     super::tests::Codec::of::<super::v1::maintenance::cluster_status::DrainingMachine>(),
     super::tests::Codec::of::<super::v1::maintenance::Schedule>(),

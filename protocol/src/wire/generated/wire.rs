@@ -19,6 +19,9 @@ pub mod mesos {
         pub mod executor {
             include!("mesos.v1.executor.rs");
         }
+        pub mod internal {
+            include!("mesos.v1.internal.rs");
+        }
         pub mod maintenance {
             include!("mesos.v1.maintenance.rs");
         }

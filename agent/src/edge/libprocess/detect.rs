@@ -1,0 +1,147 @@
+//! Detection of a leading master of Apache Mesos. Its masters announce their leader only in ZooKeeper, so they are asked over HTTP.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use libactor::detect::{self, Address, Leader};
+use libactor::libprocess::{is_same_host, is_trusted_listener};
+use libactor::{Node, Pid, SpawnError};
+use protocol::messages::MASTERS;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// Time in which masters of Meseta usually respond. Masters of Mesos are only searched after it.
+const HEAD_START: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_RESPONSE_BYTES: u64 = 16 << 10;
+
+/// The leading master, as it changes.
+#[derive(Debug)]
+pub struct DetectedMasters {
+    /// The leader of either kind.
+    pub any: watch::Receiver<Option<Leader>>,
+    /// The leader if it is a master of Meseta.
+    pub native: watch::Receiver<Option<Leader>>,
+}
+
+/// Starts to detect the leader among masters of Meseta or of Mesos. The latter cannot prove who they are: they are followed if the
+/// operator `accepts_mesos`, or if they run as a trusted user of this host.
+///
+/// # Errors
+/// The node runs a detector already, or is shutting down.
+pub fn start(node: &Node, masters: Vec<Address>, accepts_mesos: bool) -> Result<DetectedMasters, SpawnError> {
+    let mut detector = crate::shell::detect(node, masters.clone())?;
+    let search = MasterSearch {
+        masters,
+        accepts_mesos,
+        any: watch::Sender::new(None),
+        native: watch::Sender::new(None),
+    };
+    let (node, detected) =
+        (node.clone(), DetectedMasters { any: search.any.subscribe(), native: search.native.subscribe() });
+    tokio::task::spawn_local(async move {
+        for round in 1.. {
+            // The detector ends meanwhile: a master of Mesos would log each of its connections as an error.
+            let Some(leader) = search.follow_native(detector).await else { return };
+            search.follow_mesos(leader).await;
+            // An error means that the node is shutting down.
+            let Ok(next) =
+                detect::spawn(&node, &format!("detector({round})"), MASTERS, search.masters.clone())
+            else {
+                return;
+            };
+            detector = next;
+        }
+    });
+    Ok(detected)
+}
+
+struct MasterSearch {
+    masters: Vec<Address>,
+    accepts_mesos: bool,
+    any: watch::Sender<Option<Leader>>,
+    native: watch::Sender<Option<Leader>>,
+}
+
+impl MasterSearch {
+    /// Reports the leaders that the detector finds. Returns when there is none, but one of Mesos.
+    async fn follow_native(&self, mut detector: watch::Receiver<Option<Leader>>) -> Option<SocketAddr> {
+        loop {
+            let leader = detector.borrow_and_update().clone();
+            self.native.send_replace(leader.clone());
+            self.any.send_replace(leader.clone());
+            tokio::select! {
+                changed = detector.changed() => changed.ok()?,
+                address = self.wait_for_mesos(), if leader.is_none() => return Some(address),
+            }
+        }
+    }
+
+    async fn wait_for_mesos(&self) -> SocketAddr {
+        sleep(HEAD_START).await;
+        let mut has_warned = false;
+        loop {
+            for master in &self.masters {
+                match timeout(REQUEST_TIMEOUT, async {
+                    mesos_leader(*detect::resolve(master).await.ok()?.first()?).await
+                })
+                .await
+                {
+                    Ok(Some(leader)) if self.accepts(leader) => return leader,
+                    Ok(Some(leader)) if !std::mem::replace(&mut has_warned, true) => tracing::warn!(
+                        %leader,
+                        "ignoring a master of Apache Mesos, which cannot prove its identity; accept it with --mesos_masters"
+                    ),
+                    _ => {}
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn accepts(&self, leader: SocketAddr) -> bool {
+        self.accepts_mesos || is_trusted_listener(leader)
+    }
+
+    /// Reports a leader of Mesos, and returns when it does not lead any more.
+    async fn follow_mesos(&self, leader: SocketAddr) {
+        let pid = Pid::libprocess("master", leader);
+        tracing::info!(%pid, "master of Apache Mesos detected; the connection is not encrypted");
+        self.any.send_replace(Some(Leader { pid, epoch: 0 }));
+        // A busy master must not lose its agents, whose return would add to its load.
+        let patience = REQUEST_TIMEOUT * 12;
+        while timeout(patience, mesos_leader(leader)).await == Ok(Some(leader)) && self.accepts(leader) {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns the leader that a master names, if this is a master of Mesos.
+async fn mesos_leader(master: SocketAddr) -> Option<SocketAddr> {
+    get(master, "/version")
+        .await
+        .filter(|page| page.contains("\"build_time\"") && !page.contains("meseta_version"))?;
+    let response = get(master, "/master/redirect").await?.to_ascii_lowercase();
+    let location = response.lines().find_map(|line| line.strip_prefix("location:"))?;
+    let leader: Address = location.split_once("//")?.1.trim().trim_end_matches('/').parse().ok()?;
+    let addresses = detect::resolve(&leader).await.unwrap_or_default();
+    // The name of the host may be unknown here, or stand for another address than that at which the master listens.
+    let is_own_host =
+        addresses.is_empty() || addresses.iter().any(|address| is_same_host(address.ip(), master.ip()));
+    if is_own_host { Some(SocketAddr::new(master.ip(), leader.port)) } else { addresses.first().copied() }
+}
+
+/// Returns a response with its head.
+async fn get(server: SocketAddr, path: &str) -> Option<String> {
+    let mut stream = TcpStream::connect(server).await.ok()?;
+    stream
+        .write_all(format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n").as_bytes())
+        .await
+        .ok()?;
+    let mut response = String::new();
+    stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response).await.ok()?;
+    Some(response)
+}

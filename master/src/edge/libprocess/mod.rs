@@ -1,0 +1,169 @@
+//! Serves scheduler drivers and agents of Apache Mesos, which speak libprocess. Their messages become the same inputs as those of
+//! native peers. This edge only stores what the conversion needs, and the logins ([`login`]).
+
+mod agents;
+mod login;
+mod peers;
+
+use std::sync::{Arc, Mutex, Weak};
+
+use libactor::libprocess::{DropReason, Endpoint, Handling, ReceivedMessage, Receiver};
+use libactor::sync::lock;
+use libactor::{Pid, SendError, Time};
+use protocol::access::{Level, Subject};
+use protocol::messages::{Call, Event};
+use protocol::wire::convert::EventContext;
+use protocol::wire::convert::libprocess::schedulers::{self, DriverContext};
+use protocol::wire::convert::libprocess::{self as convert, Packet, pack, short_name};
+use protocol::wire::v1::internal;
+
+use super::{Api, LARGE_BODIES};
+use crate::core::{Input, MasterConfig};
+use crate::shell::NAME;
+use peers::WirePeers;
+
+/// The libprocess endpoint of a leading master.
+pub(crate) struct MasterWire {
+    endpoint: Endpoint,
+    /// The address of the endpoint, as messages contain it.
+    pid: String,
+    api: Arc<Api>,
+    authenticate_frameworks: Option<bool>,
+    authenticate_agents: Option<bool>,
+    peers: Mutex<WirePeers>,
+    challenges: Mutex<login::Challenges>,
+}
+
+impl MasterWire {
+    pub(crate) fn new(api: &Arc<Api>, config: &MasterConfig) -> Arc<Self> {
+        Arc::new_cyclic(|me: &Weak<Self>| Self {
+            endpoint: Endpoint::new(&api.node, NAME, me.clone()),
+            pid: config.pid.clone(),
+            api: api.clone(),
+            authenticate_frameworks: config.authenticate_frameworks,
+            authenticate_agents: config.authenticate_agents,
+            peers: Mutex::default(),
+            challenges: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn link(&self, pid: &Pid) {
+        lock(&self.peers).set_unlinked(pid, None);
+        self.endpoint.link(pid);
+    }
+
+    pub(crate) fn unlink(&self, pid: &Pid) {
+        lock(&self.peers).set_unlinked(pid, Some(self.now()));
+        self.endpoint.unlink(pid);
+    }
+
+    pub(crate) fn send_to_scheduler(&self, to: &Pid, event: &Event) -> Result<(), SendError> {
+        let mut peers = lock(&self.peers);
+        let Some(driver) = peers.get(to).and_then(|peer| peer.driver.as_mut()) else {
+            return Err(SendError::Stopped(to.clone()));
+        };
+        if let Event::Subscribed { framework_id, .. } = event {
+            driver.framework_id = framework_id.clone();
+        }
+        let driver = driver.clone();
+        drop(peers);
+        self.send(to, schedulers::write_event(event, &driver, &self.pid))
+    }
+
+    fn send(&self, to: &Pid, packet: Option<Packet>) -> Result<(), SendError> {
+        packet.map_or(Ok(()), |packet| self.endpoint.send(to, &packet.name, &packet.body))
+    }
+
+    /// Replies to a message that its sender repeats if the reply is lost.
+    fn reply(&self, to: &Pid, packet: &Packet) {
+        self.endpoint.post(to, &packet.name, &packet.body);
+    }
+
+    fn now(&self) -> Time {
+        self.api.node.clock().now()
+    }
+
+    async fn feed(&self, input: Input) {
+        // An error means that the term has not begun or is over. Peers repeat their registrations.
+        let _ = self.api.feeder.feed(input).await;
+    }
+
+    async fn receive_from_scheduler(&self, message: &ReceivedMessage) -> Result<(), DropReason> {
+        let result = self.scheduler_input(message).await;
+        // A driver would repeat a rejected subscription forever. A subscribed one must survive what others send in its name.
+        if let Err(DropReason::Invalid(reason) | DropReason::Forbidden(reason)) = &result
+            && schedulers::SUBSCRIPTIONS.contains(&short_name(&message.name))
+            && !lock(&self.peers).is_linked(&message.from)
+        {
+            self.reply(&message.from, &pack(&internal::FrameworkErrorMessage { message: reason.clone() }));
+        }
+        self.feed(result?).await;
+        Ok(())
+    }
+
+    async fn scheduler_input(&self, message: &ReceivedMessage) -> Result<Input, DropReason> {
+        let from = message.from.clone();
+        let subject = match self.identify(message, self.authenticate_frameworks) {
+            Some(identity) => Subject::new(identity.role(), identity.principal()),
+            None if self.authenticate_frameworks == Some(false) => {
+                Subject { level: Some(Level::Framework), principal: None }
+            }
+            // The start of the sentence is that of Mesos.
+            None => {
+                return Err(DropReason::Forbidden(format!(
+                    "Framework at {from} is not authenticated: {}",
+                    login::ADVICE
+                )));
+            }
+        };
+        let (call, fails_over) = decode(message, schedulers::read_call).await?;
+        match &call.call {
+            Call::Subscribe { framework, .. } => {
+                let (mut peers, reconnects) = (lock(&self.peers), framework.id.is_some() && !fails_over);
+                let known =
+                    peers.get(&from).and_then(|peer| Some(peer.driver.as_ref()?.framework_id.clone()));
+                let framework_id = framework.id.clone().or(known).unwrap_or_else(|| "".into());
+                if reconnects && peers.has_other_driver(&framework_id, &from) {
+                    // Source: Mesos.
+                    return Err(DropReason::Forbidden("Framework failed over".to_owned()));
+                }
+                peers.add(&from, self.now())?.driver =
+                    Some(DriverContext { framework_id, format: EventContext::of(framework), reconnects });
+            }
+            Call::UpdateFramework { framework, .. } => {
+                if let Some(driver) = lock(&self.peers).get(&from).and_then(|peer| peer.driver.as_mut()) {
+                    driver.format = EventContext::of(framework);
+                }
+            }
+            _ => {}
+        }
+        Ok(Input::Scheduler { from, subject, call })
+    }
+}
+
+/// Decodes a message; a large one on another thread.
+async fn decode<T: Send + 'static>(
+    message: &ReceivedMessage,
+    read: impl FnOnce(&str, &[u8]) -> Result<Option<T>, String> + Send + 'static,
+) -> Result<T, DropReason> {
+    let (name, body) = (message.name.clone(), message.body.clone());
+    let decoded = LARGE_BODIES.read(body.len(), move || read(short_name(&name), &body)).await;
+    decoded.transpose().map_err(DropReason::Invalid)?.flatten().ok_or(DropReason::Unknown)
+}
+
+impl Receiver for MasterWire {
+    fn receive(&self, message: ReceivedMessage) -> Handling<'_, Result<(), DropReason>> {
+        Box::pin(async move {
+            match short_name(&message.name) {
+                name if convert::agents::NAMES.contains(&name) => self.receive_from_agent(&message).await,
+                name if name.starts_with("Authenticat") => self.authenticate(&message),
+                _ => self.receive_from_scheduler(&message).await,
+            }
+        })
+    }
+
+    fn exited(&self, pid: Pid, timed_out: bool) -> Handling<'_, ()> {
+        lock(&self.peers).exited(&pid, self.now());
+        Box::pin(self.feed(if timed_out { Input::Unresponsive { pid } } else { Input::Exited { pid } }))
+    }
+}
