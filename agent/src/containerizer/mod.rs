@@ -33,6 +33,7 @@ mod namespace;
 pub mod network;
 mod nofollow;
 mod plugins;
+pub mod plugin;
 mod process_tree;
 pub mod provisioner;
 mod syscalls;

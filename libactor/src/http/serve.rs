@@ -227,7 +227,13 @@ async fn read(
         None => Identity::Trusted,
         Some(policy) => {
             let head = HttpHead { method: &parts.method, path: &segments, headers: &parts.headers };
-            policy.authenticate(&head, client).map_err(NotRead::Unauthenticated)?
+            match policy.authenticate(&head, client) {
+                Err(response) if response.status == StatusCode::UNAUTHORIZED => {
+                    let identity = async { policy.reconsider(&head, client)?.await.ok()? }.await;
+                    identity.ok_or(NotRead::Unauthenticated(response))?
+                }
+                result => result.map_err(NotRead::Unauthenticated)?,
+            }
         }
     };
     if server.node.security().rejects(&identity) {

@@ -76,6 +76,17 @@ pub trait Policy: Send + Sync + 'static {
         client.identity() != Identity::Anonymous
     }
 
+    /// Starts a slow check of a request to which [`Policy::authenticate`] has responded with 401, for example by another program.
+    #[cfg(feature = "http")]
+    fn reconsider(
+        &self,
+        request: &HttpHead<'_>,
+        client: &RemoteClient,
+    ) -> Option<tokio::task::JoinHandle<Option<Identity>>> {
+        let _ = (request, client);
+        None
+    }
+
     /// Returns the accounts with which clients of libprocess log in.
     fn accounts(&self) -> Option<&Accounts> {
         None

@@ -183,6 +183,7 @@ impl Isolators {
                 (Err(reason), None) => isolators.disabled.push((kind.name, reason)),
             }
         }
+        isolators.enabled.extend(context.settings.plugins.isolators());
         Ok(isolators)
     }
 

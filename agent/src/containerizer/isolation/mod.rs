@@ -11,6 +11,7 @@
 //! | [`gpu`] | exclusive assignment of GPUs |
 //! | [`links`] | links to persistent volumes, without root |
 //! | [`namespaces`] | PID and IPC namespaces |
+//! | [`plugins`] | programs of the operator |
 //! | [`ports`] | ports on which containers listen |
 //! | [`posix`] | no limits |
 //! | [`privileges`] | capabilities, `no_new_privs` |
@@ -36,6 +37,7 @@ pub mod links;
 pub mod namespaces;
 mod parent_paths;
 pub mod plan;
+pub mod plugins;
 pub mod ports;
 pub mod posix;
 pub mod privileges;
@@ -203,6 +205,7 @@ pub struct IsolationSettings {
     pub namespaces: namespaces::NamespaceSettings,
     pub filesystem: filesystem::FilesystemSettings,
     pub capabilities: privileges::CapabilitySettings,
+    pub plugins: plugins::PluginSettings,
     pub disk: disk::DiskSettings,
     pub ports: ports::PortsSettings,
 }
