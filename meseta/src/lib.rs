@@ -45,7 +45,7 @@ pub fn main(plugins: Plugins) -> ExitCode {
     PLUGINS.get_or_init(|| plugins);
     let arguments: Vec<String> =
         std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect();
-    let (command, arguments) = match commands::grammar::resolve(arguments) {
+    let (command, arguments) = match commands::grammar::resolve(commands::old_names::expand(arguments)) {
         Ok(resolved) => resolved,
         Err(problem) => {
             commands::print_error("", &problem);

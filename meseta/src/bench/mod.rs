@@ -106,4 +106,9 @@ pub const BENCHMARKS: &[Benchmark] = &[
         run: startup::run,
     },
     Benchmark { name: "B17", summary: "Messages between nodes, with and without TLS", run: encryption::run },
+    Benchmark {
+        name: "B20",
+        summary: "Agents of Apache Mesos register and run tasks over libprocess",
+        run: masters::serve_mesos,
+    },
 ];

@@ -6,7 +6,7 @@ use crate::flags::{Flag, FlagGroup, FlagKind};
 
 /// Advice for flags that load or select modules.
 pub const NO_MODULES: &str =
-    "Meseta loads no modules; remove the flag, and check that you can do without them";
+    "Meseta loads no modules; remove the flag, and see docs/plugins.md for what replaces them";
 
 /// Flag for the fault domain of both daemons.
 pub const DOMAIN: Flag = Flag::new(
@@ -31,14 +31,11 @@ pub const PERMISSIONS: FlagGroup = FlagGroup {
 /// Security settings of both daemons.
 pub const SECURITY: FlagGroup = FlagGroup {
     title: "Security settings of Mesos that must have their default",
-    flags: &[
-        Flag::unsupported("http_authenticators", &["basic"], NO_MODULES),
-        Flag::unsupported(
-            "firewall_rules",
-            &[],
-            "No endpoint can be disabled yet; block its path in a proxy, then remove the flag",
-        ),
-    ],
+    flags: &[Flag::unsupported(
+        "firewall_rules",
+        &[],
+        "No endpoint can be disabled yet; block its path in a proxy, then remove the flag",
+    )],
 };
 
 /// Security settings of masters.
@@ -64,7 +61,7 @@ pub const AGENT_SECURITY: FlagGroup = FlagGroup {
         Flag::unsupported(
             "secret_resolver",
             &[],
-            "Secrets are not supported yet; remove the flag, and pass them to the tasks in another way",
+            "The masters store secrets; add them with 'meseta secret', then remove the flag",
         ),
         Flag::fixed_switch(
             "http_executor_domain_sockets",
@@ -87,7 +84,6 @@ pub const COMMON: FlagGroup = FlagGroup {
         Flag::ineffective_switch("initialize_driver_logging", "Drivers log as their program configures it"),
         Flag::unsupported("modules", &[], NO_MODULES),
         Flag::unsupported("modules_dir", &[], NO_MODULES),
-        Flag::unsupported("hooks", &[], NO_MODULES),
         Flag::unsupported("master_detector", &[], NO_MODULES),
         Flag::unsupported(
             "ip_discovery_command",

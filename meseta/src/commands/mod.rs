@@ -30,8 +30,10 @@ mod man;
 pub mod master;
 mod masters;
 mod mesos_flags;
+mod migrate;
 mod node;
 mod offer;
+pub mod old_names;
 mod ps;
 mod quota;
 pub mod role;
@@ -106,6 +108,8 @@ pub const COMMANDS: &[&Command] = &[
     &scheduler::COMMAND,
     &context::COMMAND,
     &config::COMMAND,
+    &migrate::COMMAND,
+    &old_names::RESOLVE,
     &completion::COMMAND,
     &man::COMMAND,
     &completion::CANDIDATES,

@@ -25,6 +25,11 @@ pub const LOGINS: FlagGroup = FlagGroup {
             "File with the names and passwords of HTTP clients, as of Mesos",
         ),
         Flag::new(
+            "http_authenticators",
+            FlagKind::Text("PROGRAM,..."),
+            "Programs that check the logins of HTTP clients, after passwords and tokens ('basic')",
+        ),
+        Flag::new(
             "authenticate_http_readonly",
             FlagKind::Switch,
             "Whether clients must log in to read the state (default: true)",

@@ -33,6 +33,10 @@ pub struct Flags {
     pub arguments: Vec<String>,
     /// Parts of the configuration that have no effect, each with the reason. Daemons log them.
     pub warnings: Vec<String>,
+    /// The unsupported flags, if [`FlagSources::lists_refusals`].
+    pub refusals: Option<Vec<FlagError>>,
+    /// Values that were read from a file, as they were given.
+    references: BTreeMap<&'static str, String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -54,8 +58,14 @@ impl Flags {
         arguments: &[String],
         sources: &FlagSources,
     ) -> Result<Self, FlagError> {
-        let mut flags =
-            Self { values: BTreeMap::new(), declared, arguments: Vec::new(), warnings: Vec::new() };
+        let mut flags = Self {
+            values: BTreeMap::new(),
+            declared,
+            arguments: Vec::new(),
+            warnings: Vec::new(),
+            refusals: sources.lists_refusals.then(Vec::new),
+            references: BTreeMap::new(),
+        };
         flags.read_command_line(command, positional, arguments)?;
         flags.read_environment(sources)?;
         flags.read_config_file(command, sources)?;
@@ -65,6 +75,7 @@ impl Flags {
                 for directory in &sources.directories {
                     flags.read_directory(command, directory, false)?;
                 }
+                sources.etc.iter().try_for_each(|etc| flags.read_packaged_files(command, etc))?;
             }
         }
         for flag in flags.declared() {
@@ -175,6 +186,8 @@ impl Flags {
             }
             return Ok(());
         }
+        self.references.remove(flag.name);
+        self.references.extend(value_file(flag, &value).map(|_| (flag.name, value.clone())));
         let text = match value_file(flag, &value) {
             None => value,
             Some(path) => read_value(path).map_err(|error| FlagError::File {
@@ -191,7 +204,10 @@ impl Flags {
             && !mesos.is_harmless(&text)
         {
             if mesos.is_rejected {
-                return Err(FlagError::Unsupported { name: flag.name, origin, advice: flag.help });
+                let refusal = FlagError::Unsupported { name: flag.name, origin, advice: flag.help };
+                let Some(refusals) = &mut self.refusals else { return Err(refusal) };
+                refusals.push(refusal);
+                return Ok(());
             }
             self.warnings.push(format!("flag '--{}' ({origin}) has no effect. {}", flag.name, flag.help));
         }
@@ -226,6 +242,25 @@ impl Flags {
     /// Returns whether a flag was set by the user, also if to its default value.
     pub fn is_set(&self, name: &str) -> bool {
         self.values.get(name).is_some_and(|value| value.origin != DEFAULT)
+    }
+
+    /// Replaces or removes a value of Mesos's configuration, and records the reason as a warning.
+    pub fn translate(&mut self, name: &'static str, text: Option<String>, reason: &str) {
+        self.references.remove(name);
+        self.values.remove(name);
+        self.warnings.push(match &text {
+            Some(text) => format!("using --{name}={text}: {reason}"),
+            None => format!("--{name} is left out: {reason}"),
+        });
+        self.values.extend(text.map(|text| (name, FlagValue { text, origin: "translated".to_owned() })));
+    }
+
+    /// Returns the arguments that set all flags which are set and have a function.
+    pub fn as_arguments(&self) -> Vec<String> {
+        let set =
+            self.declared().filter(|flag| self.is_set(flag.name) && !matches!(flag.kind, FlagKind::Mesos(_)));
+        let value = |name| self.references.get(name).unwrap_or(&self.values[name].text);
+        set.map(|flag| format!("--{}={}", flag.name, value(flag.name))).collect()
     }
 
     /// Returns the source of a flag's value, such as `command line`.
@@ -338,6 +373,8 @@ fn value_file<'a>(flag: &Flag, value: &'a str) -> Option<&'a Path> {
         // The value of an unsupported flag is not needed, and its file may not be readable.
         FlagKind::Mesos(_) if !flag.is_switch() => None,
         FlagKind::Resources | FlagKind::Acls if value.starts_with('/') => Some(Path::new(value)),
+        // These flags name a file anyway, and its content must not appear in logs and pages.
+        _ if flag.name.contains("credential") || flag.name == "jwt_secret_key" => None,
         _ => value.strip_prefix("file://").map(Path::new),
     }
 }

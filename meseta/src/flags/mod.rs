@@ -14,6 +14,7 @@ mod config_file;
 mod error;
 mod flag;
 mod load;
+mod packaged;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ mod usage;
 pub use error::{FlagError, most_similar};
 pub use flag::{Flag, FlagGroup, FlagKind, parse_weights};
 pub use load::{Flags, Positional};
+pub use packaged::shell_words;
 pub use sources::FlagSources;
 #[cfg(test)]
 pub use usage::WIDTH;

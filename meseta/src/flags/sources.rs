@@ -97,6 +97,10 @@ pub struct FlagSources {
     /// Whether the command is a daemon, whose environment is made for it: unknown variables are probably mistakes, and those
     /// of libprocess apply.
     pub is_daemon: bool,
+    /// The directory with `mesos/zk` and `default/mesos*`. `--flags_dir` replaces these too.
+    pub etc: Option<PathBuf>,
+    /// Whether unsupported flags are listed in [`Flags::refusals`] instead of being an error.
+    pub lists_refusals: bool,
 }
 
 impl FlagSources {
@@ -111,7 +115,7 @@ impl FlagSources {
     pub fn of_daemon(name: &str, directories: &[&str]) -> Self {
         let directories = directories.iter().map(PathBuf::from).collect();
         let config_file = Some(format!("/etc/meseta/{name}.toml").into());
-        Self { directories, config_file, is_daemon: true, ..Self::of_process() }
+        Self { directories, config_file, is_daemon: true, etc: Some("/etc".into()), ..Self::of_process() }
     }
 }
 
@@ -142,7 +146,10 @@ impl Flags {
         Ok(())
     }
 
-    fn read_libprocess_variables(&mut self, environment: &BTreeMap<String, String>) -> Result<(), FlagError> {
+    pub(super) fn read_libprocess_variables(
+        &mut self,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<(), FlagError> {
         for (variable, name) in LIBPROCESS_VARIABLES {
             if let (Some(value), Some((flag, _))) = (environment.get(variable), self.find(name)) {
                 self.set(flag, value.clone(), format!("environment variable {variable}"))?;

@@ -16,6 +16,7 @@ pub mod access;
 pub mod admission;
 pub mod agent;
 pub mod audit;
+mod authenticators;
 pub mod command_line;
 mod credentials;
 mod join_tokens;

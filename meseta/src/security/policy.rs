@@ -12,6 +12,7 @@ use protocol::access::Level;
 use protocol::access::messages::{self, EXECUTOR, LOCAL_USER};
 
 use super::audit::AuditLog;
+use super::authenticators::Authenticators;
 use super::credentials::{Credential, read_credentials};
 use super::realm::Realm;
 use crate::flags::{FlagError, Flags};
@@ -40,6 +41,7 @@ pub struct DaemonPolicy {
     pub accounts: Accounts,
     /// Sessions of the web interface. Only a master creates any.
     pub sessions: Arc<BrowserSessions>,
+    authenticators: Option<Arc<Authenticators>>,
     /// Verifies the tokens of executors.
     executors: Option<JwtKey>,
     clock: Clock,
@@ -54,7 +56,7 @@ impl DaemonPolicy {
     /// A file with passwords is not valid.
     pub fn from_flags(flags: &Flags, component: &'static str) -> Result<Option<Arc<Self>>, FlagError> {
         match flags.switch("insecure") {
-            true => Ok(None),
+            true => Authenticators::from_flags(flags).map(|_| None),
             false => Self::new(flags, component, None).map(|policy| Some(Arc::new(policy))),
         }
     }
@@ -88,6 +90,7 @@ impl DaemonPolicy {
             requires_https: flags.switch("require_https"),
             accounts,
             sessions: Arc::default(),
+            authenticators: Authenticators::from_flags(flags)?,
             executors,
             clock: Clock::real(),
             audit: OnceLock::new(),
@@ -118,6 +121,11 @@ impl DaemonPolicy {
             let reason = "The session or link has expired, or the link was used before: log in again.\n";
             let identity = self.sessions.log_in(login, self.clock.now());
             return identity.ok_or_else(|| HttpResponse::text(StatusCode::UNAUTHORIZED, reason));
+        }
+        if let Some(programs) = &self.authenticators
+            && let Some(identity) = programs.recall(login, client.address.ip(), self.clock.now())
+        {
+            return Ok(identity);
         }
         let error = match self.accounts.log_in(login, client.address.ip(), self.clock.now()) {
             Ok(identity) => return Ok(identity),
@@ -205,6 +213,15 @@ impl Policy for DaemonPolicy {
     // The edges of masters and agents identify the senders.
     fn accepts_libprocess(&self, client: &RemoteClient) -> bool {
         !self.requires_https || client.is_trusted()
+    }
+
+    fn reconsider(
+        &self,
+        request: &HttpHead<'_>,
+        client: &RemoteClient,
+    ) -> Option<tokio::task::JoinHandle<Option<Identity>>> {
+        let login = request.headers.get("authorization")?.to_str().ok()?;
+        self.authenticators.clone()?.check(login, client.address.ip(), self.clock.now())
     }
 
     fn accounts(&self) -> Option<&Accounts> {

@@ -153,7 +153,7 @@ fn daemons_with_security_settings_do_not_start() {
         ("AUTHORIZERS", "org_apache_authorizer"),
         ("ROOT_SUBMISSIONS", "false"),
     ];
-    let of_agent = [("CREDENTIAL", "/etc/credential")];
+    let of_agent = [("AUTHENTICATEE", "org_apache_authenticatee")];
     let all = common.iter().chain(&of_master).map(|setting| (&master[..], setting));
     for (arguments, (name, value)) in all.chain(of_agent.iter().map(|setting| (&agent[..], setting))) {
         let variable = format!("MESOS_{name}");

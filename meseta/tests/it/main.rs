@@ -15,6 +15,7 @@ mod masters;
 mod monitoring;
 mod pods;
 mod scheduler;
+mod migration;
 mod secrets;
 mod security;
 mod signals;

@@ -47,7 +47,7 @@ impl Meseta {
         Self::start_as(command, arguments, &[])
     }
 
-    fn start_as(mut command: Command, arguments: &[&str], environment: &[(&str, &str)]) -> Self {
+    pub(crate) fn start_as(mut command: Command, arguments: &[&str], environment: &[(&str, &str)]) -> Self {
         command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("MESOS_")) {
             command.env_remove(name);

@@ -83,6 +83,8 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("raft::", &["master/src/replication"]),
     ("protobuf::", &["master/src/replication/convert.rs"]),
     ("slog::", &["master/src/replication/drain.rs"]),
+    ("md5::", &["libactor/src/login/cram.rs"]),
+    ("jni::", &["libmesos/src"]),
     ("sled::", &["libactor/journal/src"]),
     ("regex_automata::", &["master/src/core/allocator/constraints.rs", "jobs/src/spec/constraint.rs"]),
     ("toml::", &["jobs/src/spec/parse.rs", "meseta/src"]),

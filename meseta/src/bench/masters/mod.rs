@@ -1,7 +1,8 @@
-//! Benchmarks of masters and their replicated registry: B4, B5, B5b, B10.
+//! Benchmarks of masters and their replicated registry: B4, B5, B5b, B10, B20.
 
 mod commits;
 mod failover;
+mod mesos_fleet;
 mod processes;
 mod registration;
 mod simulated_agents;
@@ -25,6 +26,10 @@ pub(super) fn fail_over(scale: Scale) -> Results {
 
 pub(super) fn commit(scale: Scale) -> Results {
     with_directory(|directory| commits::run(scale, directory))
+}
+
+pub(super) fn serve_mesos(scale: Scale) -> Results {
+    with_directory(|directory| mesos_fleet::run(scale, directory))
 }
 
 /// Runs a benchmark with an empty directory and removes it afterwards. The directory is beside the program, because the

@@ -27,6 +27,7 @@ pub(super) fn settings(flags: &Flags, work_dir: &Path) -> Result<ProcessConfig, 
     let settings = &mut config.settings;
     settings.filesystem.private_tmp = flags.switch("private_tmp");
     settings.namespaces.no_shared_pid = flags.switch("disallow_sharing_agent_pid_namespace");
+    settings.plugins = super::plugins::settings(flags)?;
     settings.namespaces.no_shared_ipc = flags.switch("disallow_sharing_agent_ipc_namespace");
     let shm = flags.parsed::<ByteSize>("default_container_shm_size");
     settings.namespaces.shm_bytes = shm.map(|size| size.bytes());

@@ -7,7 +7,7 @@ const NO_IP6: &str = "Statuses of containers on the host's network have the one 
 const IN_WORK_DIR: &str = "Networks and volumes of containers are always recorded in the work directory";
 const NO_PORT_MAPPING: &str = "There is no isolator network/port_mapping; the network 'bridge' maps ports";
 const NO_BANDWIDTH: &str = "The network bandwidth of containers can't be limited yet; remove the flag";
-const NO_AUTHENTICATION: &str = "Agents do not authenticate with masters";
+const NO_AUTHENTICATION: &str = "Each attempt to register includes the login";
 const NO_PERF: &str = "Containers have no perf statistics; remove the flag";
 const NO_PROVIDERS: &str =
     "Resource providers are not supported yet, so their resources would be missing; remove the flag";
@@ -122,6 +122,16 @@ pub(super) const OTHERS: FlagGroup = FlagGroup {
         Flag::ineffective_switch("systemd_enable_support", SYSTEMD),
         Flag::ineffective("systemd_runtime_directory", SYSTEMD),
         Flag::unsupported("resource_provider_config_dir", &[], NO_PROVIDERS),
+        Flag::unsupported("egress_rate_per_cpu", &[], NO_BANDWIDTH),
+        Flag::unsupported("minimum_egress_rate_limit", &[], NO_BANDWIDTH),
+        Flag::unsupported("maximum_egress_rate_limit", &[], NO_BANDWIDTH),
+        Flag::unsupported("egress_ceil_limit", &[], NO_BANDWIDTH),
+        Flag::unsupported("egress_burst", &[], NO_BANDWIDTH),
+        Flag::unsupported("ingress_rate_per_cpu", &[], NO_BANDWIDTH),
+        Flag::unsupported("minimum_ingress_rate_limit", &[], NO_BANDWIDTH),
+        Flag::unsupported("maximum_ingress_rate_limit", &[], NO_BANDWIDTH),
+        Flag::unsupported("ingress_ceil_limit", &[], NO_BANDWIDTH),
+        Flag::unsupported("ingress_burst", &[], NO_BANDWIDTH),
         Flag::unsupported("disk_profile_adaptor", &[], NO_PROVIDERS),
     ],
 };

@@ -8,6 +8,7 @@ mod identity;
 mod images;
 mod mesos_flags;
 mod oversubscription;
+mod plugins;
 mod recovery;
 mod sandbox;
 
@@ -62,6 +63,7 @@ fn run_agent(arguments: &[String]) -> Result<ExitCode, CommandError> {
 pub fn load_flags(arguments: &[String]) -> Result<Flags, FlagError> {
     let sources = FlagSources::of_daemon("agent", &["/etc/mesos-agent", "/etc/mesos-slave"]);
     Flags::load("agent", flags::FLAGS, Positional::None, arguments, &sources)
+        .map(|flags| super::old_names::adapt("agent", flags))
 }
 
 /// Checks the flags as the start of an agent does, as far as that is possible without a change to the host.
@@ -72,6 +74,7 @@ pub(super) fn check_flags(arguments: &[String]) -> Result<Flags, CommandError> {
     oversubscription::Settings::read(&flags)?;
     containers::settings(&flags, Path::new(flags.required("work_dir")?))?;
     cgroups::settings(&flags)?;
+    security::agent::credential(&flags)?;
     daemon::domain(&flags)?;
     daemon::acls(&flags)?;
     environment::parse_variables(&flags, "executor_environment_variables")?;

@@ -50,6 +50,7 @@ pub const SECTIONS: &[(&str, &[Examples])] = &[
         ("agent", ["agent --master=10.0.0.1:5050 --work_dir=/var/lib/meseta/agent", "agent --config=agent.toml --attributes=rack:r1"]),
         ("jobs", ["jobs --master=10.0.0.1:5050", "jobs --port=4400 --credentials=/etc/meseta/passwords"]),
         ("config", ["config check agent new.toml", "config show master"]),
+        ("migrate", ["migrate /etc", "migrate mesos-agent"]),
     ]),
     ("Other commands", &[
         ("completion", ["completion bash > /etc/bash_completion.d/meseta", "completion fish > ~/.config/fish/completions/meseta.fish"]),

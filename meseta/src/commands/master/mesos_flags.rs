@@ -1,7 +1,7 @@
 //! Flags of Mesos that masters do not need or do not support, and those that have another meaning.
 
 use super::super::mesos_flags::NO_MODULES;
-use super::super::zookeeper;
+use super::super::zookeeper::{self, quoted};
 use super::membership::{Bootstrap, Membership};
 use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
 
@@ -14,8 +14,9 @@ pub const MESOS: FlagGroup = FlagGroup {
         Flag::ineffective("registry_store_timeout", "A leader that loses the majority steps down by itself"),
         Flag::fixed_switch("registry_strict", false, "It must be false, as in Mesos; remove it"),
         Flag::ineffective_switch("log_auto_initialize", "An empty work directory is always initialized"),
-        Flag::ineffective("authentication_v0_timeout", "Clients are not authenticated"),
+        Flag::ineffective("authentication_v0_timeout", "A login may always take 15 seconds"),
         Flag::ineffective_switch("publish_per_framework_metrics", "The metrics have a fixed set of names"),
+        Flag::unsupported("hooks", &[], "Only agents have hooks: see docs/plugins.md, then remove the flag"),
         Flag::unsupported("master_contender", &[], NO_MODULES),
         Flag::unsupported(
             "max_executors_per_agent",
@@ -44,36 +45,15 @@ pub fn reject_unsupported(flags: &Flags, membership: &Membership) -> Result<(), 
 
 /// Returns the whole command that replaces one with `--zk`. Mesos's masters mostly run on the hosts of ZooKeeper.
 fn without_zookeeper(flags: &Flags, url: &str) -> String {
-    let port = flags.text("port").unwrap_or("5050");
-    let hosts = zookeeper::hosts(url).filter(|hosts| !hosts.is_empty());
-    let hosts = hosts.unwrap_or_else(|| vec!["HOST1", "HOST2", "HOST3"]);
-    let peers: Vec<String> =
-        hosts.iter().enumerate().map(|(index, host)| format!("{}={host}:{port}", index + 1)).collect();
-    let own_names = ["advertise_ip", "ip", "hostname"].map(|name| flags.text(name));
-    let own = hosts.iter().position(|host| own_names.contains(&Some(host)));
-    let id = match own {
-        Some(index) => (index + 1).to_string(),
-        None if hosts.len() == 1 => "1".to_owned(),
-        None => "N".to_owned(),
-    };
+    let (id, peers) = zookeeper::members(flags, url);
     let others =
         flags.all().filter(|(name, _)| flags.is_set(name) && !["zk", "quorum", "id", "peers"].contains(name));
     let others: String =
         others.map(|(name, value)| format!(" {}", quoted(&format!("--{name}={value}")))).collect();
-    let peers = peers.join(",");
     format!(
         "Meseta does not use ZooKeeper; list all masters with --peers={peers} and select this one with --id. The whole command, \
          if the masters run on these hosts: meseta master --id={id} --peers={peers}{others}"
     )
-}
-
-/// Returns an argument as a shell needs it.
-fn quoted(argument: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "-_=./:,@%+".contains(letter);
-    match argument.chars().all(is_plain) {
-        true => argument.to_owned(),
-        false => format!("'{}'", argument.replace('\'', r"'\''")),
-    }
 }
 
 /// Returns a warning for the number of masters that a new cluster has, if it is even.

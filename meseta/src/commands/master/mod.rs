@@ -66,6 +66,7 @@ fn load_flags(arguments: &[String]) -> Result<Flags, FlagError> {
         arguments,
         &FlagSources::of_daemon("master", &["/etc/mesos-master"]),
     )
+    .map(|flags| super::old_names::adapt("master", flags))
 }
 
 /// Checks the flags as the start of a master does, without a change to the host.

@@ -34,6 +34,7 @@ pub(super) const FLAGS: &[FlagGroup] = &[
     security_flags::AGENT,
     mesos_flags::CONTAINERS,
     mesos_flags::OTHERS,
+    super::plugins::FLAGS,
     COMMON,
     SECURITY,
     AGENT_SECURITY,

@@ -1,0 +1,235 @@
+//! B20: simulated agents of Apache Mesos and a driver, which speak libprocess with a master in another process. Each agent has its own
+//! connection to the master; a hundred share an address.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::{Arc, Mutex, Weak};
+
+use libactor::libprocess::{DropReason, Endpoint, Handling, ReceivedMessage, Receiver};
+use libactor::sync::lock;
+use libactor::{Clock, Node, NodeConfig, Pid};
+use protocol::messages::AgentCall;
+use protocol::wire::convert::libprocess::{Packet, masters, pack, short_name, unpack};
+use protocol::wire::v1::{self, internal};
+use protocol::wire::{API_VERSION, convert};
+use protocol::{
+    AgentInfo, CommandInfo, FrameworkInfo, Source, StatusUpdate, Task, TaskInfo, TaskState, TaskStatus, Uuid,
+};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::super::{Measurement, Results, STALL_TIMEOUT, Scale};
+use super::processes::Masters;
+use super::simulated_agents;
+use crate::commands::CommandError;
+use crate::master_client::{MasterClient, Request};
+use crate::runtime;
+
+/// Variable with the address of an empty master to measure instead, for example one of Apache Mesos.
+const OTHER_MASTER: &str = "MESETA_BENCH_MASTER";
+const AGENTS_PER_NODE: usize = 100;
+const LAUNCHED_TASKS: usize = 5;
+const REPORTED_TASKS: usize = 10;
+
+/// An agent, or the driver.
+struct FleetMember {
+    endpoint: Endpoint,
+    master: Pid,
+    info: Mutex<AgentInfo>,
+    /// Gets a permit for each registration and each acknowledgement.
+    progress: Arc<Semaphore>,
+}
+
+pub(super) fn run(scale: Scale, directory: &Path) -> Results {
+    let count = if matches!(scale, Scale::Quick) { 1000 } else { 10_000 };
+    runtime::raise_open_file_limit();
+    let other = std::env::var(OTHER_MASTER).ok().map(|text| text.parse::<SocketAddr>()).transpose()?;
+    let mut own = Masters::start(directory, usize::from(other.is_none()))?;
+    let master = other.unwrap_or_else(|| own.addresses[0]);
+    runtime::block_on(async {
+        wait_for_leader(&own).await?;
+        let progress = Arc::new(Semaphore::new(0));
+        let mut agents = fleet(count + 1, master, &progress).await?;
+        let driver = agents.pop().ok_or("the fleet is empty")?;
+        let measure =
+            async |metric: String, steps: usize, senders: &[Arc<FleetMember>], packets: Vec<Packet>| {
+                let clock = Clock::real();
+                let start = clock.now();
+                for (sender, packet) in senders.iter().zip(&packets) {
+                    sender.endpoint.link(&sender.master);
+                    sender.send(packet);
+                    tokio::task::coop::consume_budget().await;
+                }
+                timeout(STALL_TIMEOUT * 5, progress.acquire_many(steps as u32)).await??.forget();
+                Ok::<_, CommandError>(Measurement::new(
+                    "B20",
+                    format!("{count} agents"),
+                    metric,
+                    clock.now().since(start).as_secs_f64(),
+                    "s",
+                ))
+            };
+        let packets = agents.iter().map(|agent| agent.registration()).collect();
+        let mut results = vec![measure("all agents registered".into(), count, &agents, packets).await?];
+        let packets = vec![pack(&internal::RegisterFrameworkMessage {
+            framework: convert::framework_info_to_wire(&FrameworkInfo::new("bench")),
+        })];
+        let tasks = count * LAUNCHED_TASKS;
+        results.push(
+            measure(
+                format!("{tasks} tasks running and acknowledged"),
+                tasks,
+                std::slice::from_ref(&driver),
+                packets,
+            )
+            .await?,
+        );
+        if other.is_none() {
+            own.kill(0)?;
+            own.start_master(0)?;
+            wait_for_leader(&own).await?;
+            let packets = agents.iter().map(|agent| agent.reregistration()).collect();
+            results.push(
+                measure(
+                    format!("reregistered with {} tasks", count * REPORTED_TASKS),
+                    count,
+                    &agents,
+                    packets,
+                )
+                .await?,
+            );
+        }
+        Ok(results)
+    })
+}
+
+async fn wait_for_leader(masters: &Masters) -> Result<(), CommandError> {
+    if !masters.addresses.is_empty() {
+        MasterClient::new(vec![masters.address_list()], STALL_TIMEOUT)
+            .ask_leader(&Request::Get("/roles"))
+            .await?;
+    }
+    Ok(())
+}
+
+async fn fleet(
+    count: usize,
+    master: SocketAddr,
+    progress: &Arc<Semaphore>,
+) -> Result<Vec<Arc<FleetMember>>, CommandError> {
+    let mut members = Vec::new();
+    for first in (0..count).step_by(AGENTS_PER_NODE) {
+        let node = Node::bind(NodeConfig { connect_timeout: STALL_TIMEOUT, ..NodeConfig::default() }).await?;
+        members.extend((first..count.min(first + AGENTS_PER_NODE)).map(|index| {
+            Arc::new_cyclic(|me: &Weak<FleetMember>| FleetMember {
+                endpoint: Endpoint::new(&node, &format!("slave({index})"), me.clone()),
+                master: Pid::libprocess("master", master),
+                info: Mutex::new(simulated_agents::info(index)),
+                progress: progress.clone(),
+            })
+        }));
+    }
+    Ok(members)
+}
+
+fn tasks(agent: &str, count: usize) -> impl Iterator<Item = TaskInfo> {
+    let resources: protocol::Resources = "cpus:0.5;mem:64".parse().expect("the resources are valid");
+    (0..count).map(move |number| {
+        TaskInfo::command(
+            format!("{agent}-{number}"),
+            agent.into(),
+            resources.clone(),
+            CommandInfo::shell("true"),
+        )
+    })
+}
+
+impl FleetMember {
+    fn send(&self, packet: &Packet) {
+        self.endpoint.post(&self.master, &packet.name, &packet.body);
+    }
+
+    fn registration(&self) -> Packet {
+        pack(&internal::RegisterSlaveMessage {
+            version: Some(API_VERSION.into()),
+            ..masters::registration(&lock(&self.info))
+        })
+    }
+
+    fn reregistration(&self) -> Packet {
+        let (info, framework) =
+            (lock(&self.info), FrameworkInfo { id: Some("earlier".into()), ..FrameworkInfo::new("bench") });
+        let all = tasks(info.id.as_ref().map_or("", |id| id.as_str()), REPORTED_TASKS);
+        let all: Vec<Task> = all.map(|task| Task::new("earlier".into(), &task, TaskState::Running)).collect();
+        pack(&internal::ReregisterSlaveMessage {
+            version: Some(API_VERSION.into()),
+            ..masters::reregistration(&info, &[], &all, &[framework])
+        })
+    }
+
+    fn handle(&self, message: &ReceivedMessage) -> Result<(), String> {
+        match short_name(&message.name) {
+            "SlaveRegisteredMessage" => {
+                lock(&self.info).id =
+                    Some(unpack::<internal::SlaveRegisteredMessage>(&message.body)?.slave_id.into());
+                self.progress.add_permits(1);
+            }
+            "SlaveReregisteredMessage" | "StatusUpdateAcknowledgementMessage" => self.progress.add_permits(1),
+            "PingSlaveMessage" => {
+                self.endpoint.post(&message.from, &pack(&internal::PongSlaveMessage {}).name, &[])
+            }
+            "RunTaskMessage" => {
+                let internal::RunTaskMessage { framework, task, .. } = unpack(&message.body)?;
+                let (agent_id, mut status) = (
+                    task.agent_id.into(),
+                    TaskStatus::new(task.task_id.into(), TaskState::Running, Source::Executor),
+                );
+                (status.uuid, status.agent_id) = (Some(Uuid::from_random(1)), Some(Clone::clone(&agent_id)));
+                let update = StatusUpdate {
+                    framework_id: framework.id.unwrap_or_default().into(),
+                    latest_state: status.state,
+                    status,
+                };
+                masters::write_call(&AgentCall::Update(update), &agent_id, &self.endpoint.pid().to_string())
+                    .inspect(|packet| self.send(packet));
+            }
+            "ResourceOffersMessage" => {
+                for offer in unpack::<internal::ResourceOffersMessage>(&message.body)?.offers {
+                    let tasks = tasks(&offer.agent_id.value, LAUNCHED_TASKS)
+                        .map(|task| convert::task_info_to_wire(&task, false))
+                        .collect();
+                    let filters = Some(v1::Filters { refuse_seconds: Some(3600.0) });
+                    self.send(&pack(&internal::LaunchTasksMessage {
+                        framework_id: offer.framework_id,
+                        tasks,
+                        filters,
+                        offer_ids: vec![offer.id],
+                    }));
+                }
+            }
+            "StatusUpdateMessage" => {
+                let internal::StatusUpdate { framework_id, slave_id, status, uuid, .. } =
+                    unpack::<internal::StatusUpdateMessage>(&message.body)?.update;
+                let (slave_id, uuid) = slave_id.zip(uuid).ok_or("a task has failed")?;
+                self.send(&pack(&internal::StatusUpdateAcknowledgementMessage {
+                    slave_id,
+                    framework_id,
+                    task_id: status.task_id,
+                    uuid,
+                }));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Receiver for FleetMember {
+    fn receive(&self, message: ReceivedMessage) -> Handling<'_, Result<(), DropReason>> {
+        Box::pin(std::future::ready(self.handle(&message).map_err(DropReason::Invalid)))
+    }
+
+    fn exited(&self, _: Pid, _: bool) -> Handling<'_, ()> {
+        Box::pin(async {})
+    }
+}

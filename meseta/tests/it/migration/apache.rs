@@ -1,0 +1,67 @@
+//! Runs the scenarios with the master, the agent and the C++ driver of Apache Mesos 1.11, and with pesos.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+
+pub(super) const PROGRAM: &str = env!("CARGO_BIN_EXE_meseta");
+pub(super) const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../integration/tests/clients");
+
+/// Runs a command, and returns its output as an error if it fails.
+pub(super) fn output_of(command: &mut Command) -> Result<String, String> {
+    let output = command.output().map_err(|error| error.to_string())?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+/// Installs a client beside the program, unless it is there.
+pub(super) fn install(script: &str, name: &str) -> Option<PathBuf> {
+    let folder = Path::new(PROGRAM).with_file_name("clients").join(name);
+    if !folder.join("complete").exists()
+        && let Err(output) = output_of(Command::new(format!("{CLIENTS}/{script}")).arg(&folder))
+    {
+        println!("SKIPPED: all tests with {name}: {}", output.lines().last().unwrap_or_default());
+        return None;
+    }
+    Some(folder)
+}
+
+fn run(scenario: &str) {
+    static PACKAGES: OnceLock<Option<PathBuf>> = OnceLock::new();
+    let Some(packages) = PACKAGES.get_or_init(|| install("apache/install.sh", "mesos-1.11.0")) else {
+        return;
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = Command::new(packages.join("python"));
+    command
+        .args(["-B", &format!("{CLIENTS}/apache/scenarios.py"), PROGRAM, scenario])
+        .current_dir(&directory);
+    if let Err(output) = output_of(command.env("PYTHONPATH", packages).env("LD_LIBRARY_PATH", packages)) {
+        panic!("{output}");
+    }
+}
+
+#[test]
+fn drivers_of_mesos_log_in_fail_over_and_survive_their_agent() {
+    run("drivers");
+}
+
+#[test]
+fn pesos_runs_tasks() {
+    run("pesos");
+}
+
+#[test]
+fn agent_of_mesos_serves_our_master() {
+    run("agent_of_mesos");
+}
+
+#[test]
+fn our_agent_serves_a_master_of_mesos() {
+    run("master_of_mesos");
+}
+
+#[test]
+fn tasks_survive_the_move_to_our_master_and_back() {
+    run("migration");
+}

@@ -1,0 +1,93 @@
+//! `meseta migrate`, and links with the names of Mesos's programs.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::apache::PROGRAM;
+use crate::support::{Meseta, get};
+
+pub(super) fn write(root: &Path, name: &str, text: &str) -> String {
+    let path = root.join(name);
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+    std::fs::write(&path, text).unwrap();
+    path.display().to_string()
+}
+
+fn assert_migrates(argument: &str, code: i32, expected: &[&str]) {
+    let (status, output, errors) = Meseta::start(&["migrate", argument]).wait();
+    let text = [output, errors].concat().join("\n");
+    assert_eq!(status.code(), Some(code), "{text}");
+    expected.iter().for_each(|part| assert!(text.contains(part), "{part}: {text}"));
+    assert!(!text.contains("zk://"), "{text}");
+}
+
+#[test]
+fn files_of_the_packages_become_command_lines() {
+    let root = tempfile::tempdir().unwrap();
+    for (name, text) in [
+        ("etc/mesos/zk", "zk://10.0.0.1:2181,10.0.0.2:2181,10.0.0.3:2181/mesos\n"),
+        ("etc/default/mesos", "LOGS=/var/log/mesos # comment\nULIMIT=\"-n 8192\"\n"),
+        ("etc/default/mesos-master", "ZK=`cat /etc/mesos/zk`\nIP=10.0.0.2\nexport MESOS_AUTHENTICATE=true\n"),
+        ("etc/mesos-master/quorum", "2"),
+        ("etc/mesos-slave/attributes/rack", "r1"),
+        ("etc/mesos-slave/?no-switch_user", ""),
+    ] {
+        write(root.path(), name, text);
+    }
+    let expected = [
+        " --id=2 ",
+        " --peers=1=10.0.0.1:5050,2=10.0.0.2:5050,3=10.0.0.3:5050",
+        " --authenticate_frameworks=true",
+        " --log_dir=/var/log/mesos",
+        " --master=10.0.0.1:5050,10.0.0.2:5050,10.0.0.3:5050",
+        " --attributes=rack:r1",
+        " --switch_user=false",
+        "ULIMIT is ignored",
+    ];
+    assert_migrates(root.path().to_str().unwrap(), 0, &expected);
+    write(root.path(), "etc/default/mesos", "MESOS_ACLS=$(cat acls)");
+    assert_migrates(root.path().to_str().unwrap(), 2, &["MESOS_ACLS: the value needs a shell"]);
+}
+
+#[test]
+fn migration_lists_every_refusal() {
+    let line = "MESOS_FIREWALL_RULES=a /usr/sbin/mesos-slave --master=zk://a:2181/mesos --resources='cpus(prod):8;mem:1' --modules=b";
+    assert_migrates(
+        line,
+        1,
+        &[
+            "ACTION NEEDED: flag '--firewall_rules'",
+            "ACTION NEEDED: flag '--modules'",
+            " '--resources=cpus(prod):8;mem:1'",
+        ],
+    );
+}
+
+#[test]
+fn links_behave_like_the_programs_of_mesos() {
+    let root = tempfile::tempdir().unwrap();
+    let start = |name: &str, line: String| {
+        std::os::unix::fs::symlink(PROGRAM, root.path().join(name)).unwrap();
+        Meseta::start_as(Command::new(root.path().join(name)), &line.split(' ').collect::<Vec<_>>(), &[])
+    };
+    let (work, credentials) = (root.path().display(), write(root.path(), "credentials", "ann hidden-secret"));
+    let mut master = start(
+        "mesos-master",
+        format!(
+            "--ip=127.0.0.1 --port=0 --zk=zk://localhost:2181/mesos --quorum=1 --work_dir={work}/m --cluster=main --authenticate \
+         --authenticators=crammd5 --credentials=file://{credentials} --acls={{}} --roles=a,b --weights=a=2"
+        ),
+    );
+    let address = master.wait_for("listening on master@");
+    let mut agent = start("mesos-slave.sh", format!("--master={address} --port=0 --work_dir={work}/a"));
+    agent.wait_for("registered agent_id=");
+    assert!(!get(&address, "/flags").contains("hidden-secret"));
+    assert_eq!(start("mesos-resolve", address.clone()).wait().1, [address.as_str()]);
+    let (_, output, errors) = start(
+        "mesos-execute",
+        format!("--master={address} --name=t --command=uname --checkpoint --kill_after=5mins"),
+    )
+    .wait();
+    assert_eq!(output, ["Linux"], "{errors:?}");
+    assert!(start("mesos-local", "--num_slaves=1 --run=true".to_owned()).wait().0.success());
+}

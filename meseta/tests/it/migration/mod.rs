@@ -1,0 +1,6 @@
+//! The move from Apache Mesos: its protocol, its Java bindings, its configuration, and what replaces its modules.
+
+mod apache;
+mod configuration;
+mod plugins;
+mod wire;

@@ -1,0 +1,53 @@
+//! The example plug-ins, and plug-ins that fail.
+
+use std::os::unix::fs::{PermissionsExt, symlink};
+
+use super::configuration::write;
+use crate::support::{Meseta, get_with, start_agent_with, start_master, start_master_with};
+
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/plugins");
+
+#[test]
+fn plugins_take_part_in_containers_and_their_failures_spare_the_agent() {
+    let root = tempfile::tempdir().unwrap();
+    let script = "#!/bin/sh\ncase $(cat) in *task-crash*) kill -9 $$;; *task-hang*) sleep 600;; *task-junk*) echo junk;; esac\n";
+    let faulty = write(root.path(), "faulty", script);
+    std::fs::set_permissions(&faulty, PermissionsExt::from_mode(0o755)).unwrap();
+    let (_master, address) = start_master(root.path());
+    let flags = [
+        format!("--hooks=/bin/false,{EXAMPLES}/hook.sh"),
+        format!("--isolator_programs={faulty},{EXAMPLES}/isolator.py"),
+        format!("--logger_programs={EXAMPLES}/logger.py"),
+    ];
+    let mut agent = start_agent_with(root.path(), &address, &flags.each_ref().map(String::as_str), &[]);
+    let run = |name: &str| {
+        let command = "--command=test $HOST_KERNEL = $(uname -r) && nice";
+        Meseta::start(&["run", &format!("--master={address}"), &format!("--name=task-{name}"), command])
+            .wait()
+    };
+    for (name, reason) in [("crash", "SIGKILL"), ("hang", "no exit within"), ("junk", "expected value")] {
+        let (status, _, errors) = run(name);
+        assert!(!status.success() && errors.concat().contains(reason), "{errors:?}");
+    }
+    let (_, output, errors) = run("good");
+    assert_eq!(output, ["19"], "{errors:?}");
+    agent.wait_for("task-good stdout: '19'");
+}
+
+#[test]
+fn authenticator_grants_its_role_and_no_more() {
+    let root = tempfile::tempdir().unwrap();
+    let program = root.path().join("authenticator.py");
+    symlink(format!("{EXAMPLES}/authenticator.py"), &program).unwrap();
+    write(root.path(), "keys", "ann viewer 27042f4e6eca7d0b2a7ee4026df2ecfa51d3339e6d122aa099118ecd8563bad9");
+    let flag = format!("--http_authenticators=basic,/bin/false,{}", program.display());
+    let (mut master, address) = start_master_with(root.path(), &[&flag]);
+    master.wait_for("master machine started");
+    let status = |path, login| {
+        get_with(&address, path, &format!("Authorization: Basic {login}\r\n"))[9..12].to_owned()
+    };
+    // The logins are ann:right and ann:wrong.
+    assert_eq!(status("/slaves", "YW5uOnJpZ2h0"), "200");
+    assert_eq!(status("/tokens", "YW5uOnJpZ2h0"), "403");
+    assert_eq!(status("/slaves", "YW5uOndyb25n"), "401");
+}
