@@ -171,6 +171,8 @@ pub const HTTP_AHEAD_BYTES: usize = 64 << 10;
 pub const MAX_JSONP_BYTES: usize = 128;
 /// Maximum number of connections of an endpoint to libprocess peers without a link. Replies to unknown clients open them.
 pub const LIBPROCESS_UNLINKED_PEERS: usize = 1024;
+/// Maximum number of these connections to one host, so that it cannot exclude others.
+pub const LIBPROCESS_UNLINKED_PEERS_OF_HOST: usize = 128;
 /// Time after which a connection to a libprocess peer without a link is closed, if nothing is sent.
 pub const LIBPROCESS_IDLE: Duration = Duration::from_secs(15);
 /// Maximum duration of a change of the log level.

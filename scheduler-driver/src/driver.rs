@@ -204,7 +204,7 @@ impl SchedulerDriver {
         self.handle.error()
     }
 
-    /// Makes a call that is given as a value, for schedulers that are state machines. The driver subscribes, updates and removes the
+    /// Makes a call that is given as a value, for schedulers that are state machines. The driver subscribes and removes the
     /// framework by itself, and ignores such calls with a warning.
     pub fn call(&self, call: Call) -> Status {
         self.handle.call(Input::Call(call))

@@ -23,6 +23,7 @@
 mod containers;
 mod context;
 pub mod docker;
+pub mod extension;
 mod files;
 mod http;
 pub mod image;
@@ -33,7 +34,6 @@ mod namespace;
 pub mod network;
 mod nofollow;
 mod plugins;
-pub mod plugin;
 mod process_tree;
 pub mod provisioner;
 mod syscalls;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use agent::containerizer::plugin::Plugin;
+use agent::containerizer::extension::Plugin;
 use libactor::login::SecretHash;
 use libactor::sync::lock;
 use libactor::{Identity, Time};

@@ -54,7 +54,15 @@ impl Session {
             Call::AcknowledgeOperation { operation_id, .. } if self.implicit_acknowledgements => {
                 tracing::warn!(%operation_id, "ignoring an acknowledgement: acknowledgements are implicit");
             }
-            Call::Subscribe { .. } | Call::UpdateFramework { .. } | Call::Teardown => {
+            Call::UpdateFramework { mut framework, suppressed_roles, offer_constraints } => {
+                // Later subscriptions repeat the new description.
+                framework.id.clone_from(&self.framework.id);
+                self.framework = framework.clone();
+                self.suppressed_roles = suppressed_roles.clone();
+                self.offer_constraints = offer_constraints.clone();
+                self.send(Call::UpdateFramework { framework, suppressed_roles, offer_constraints }, out);
+            }
+            Call::Subscribe { .. } | Call::Teardown => {
                 tracing::warn!("ignoring a call that only the driver makes");
             }
             call => {

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{IsolationError, Isolator, LaunchPlan, NewContainer, RecoveredContainer};
-use crate::containerizer::plugin::{Plugin, RunningPlugin};
+use crate::containerizer::extension::{Plugin, RunningPlugin};
 
 /// Time in which a logger can deliver the last output of a container.
 const LOGGER_GRACE: Duration = Duration::from_secs(10);

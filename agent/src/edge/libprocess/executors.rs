@@ -40,6 +40,16 @@ impl AgentWire {
     pub(super) async fn receive_from_executor(&self, message: &ReceivedMessage) -> Result<(), DropReason> {
         let identity = match (&message.identity, message.client.user.zip(message.client.socket)) {
             (Identity::Trusted, _) => Identity::Trusted,
+            _ if self
+                .api
+                .flags
+                .get("authenticate_http_executors")
+                .is_some_and(|value| value == "true" || value == "1") =>
+            {
+                return Err(DropReason::Forbidden(
+                    "--authenticate_http_executors excludes executors without a token".to_owned(),
+                ));
+            }
             (_, Some((user, socket))) => Identity::verified(LOCAL_USER, Some(format!("{user}/{socket}"))),
             (_, None) => {
                 return Err(DropReason::Forbidden(

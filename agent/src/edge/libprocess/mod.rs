@@ -84,7 +84,7 @@ impl Receiver for AgentWire {
         })
     }
 
-    // The random name of the scheduler protects these.
+    // Under a master of Mesos, drivers send these without a link. The sender must know the scheduler's address.
     fn accepts_any_user(&self, name: &str) -> bool {
         short_name(name) == "FrameworkToExecutorMessage"
     }

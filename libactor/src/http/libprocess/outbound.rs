@@ -1,6 +1,6 @@
 //! Connections to libprocess peers: one per address, which carries the messages and the links.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, Weak};
@@ -14,7 +14,10 @@ use tokio::time::timeout;
 use super::Receiver;
 use super::inbound::read_some;
 use crate::incident::Incident;
-use crate::limits::{LIBPROCESS_IDLE, LIBPROCESS_UNLINKED_PEERS, PEER_QUEUE_BYTES, WRITE_TIMEOUT};
+use crate::limits::{
+    LIBPROCESS_IDLE, LIBPROCESS_UNLINKED_PEERS, LIBPROCESS_UNLINKED_PEERS_OF_HOST, PEER_QUEUE_BYTES,
+    WRITE_TIMEOUT,
+};
 use crate::login::LoginError;
 use crate::sync::{lock, write};
 use crate::{Identity, Node, Pid, SendError};
@@ -33,10 +36,18 @@ struct Dialer {
 
 #[derive(Default)]
 struct DialedPeers {
-    peers: HashMap<SocketAddr, DialedPeer>,
+    peers: BTreeMap<SocketAddr, DialedPeer>,
     /// Number of the peers that have links.
     linked: usize,
     is_closed: bool,
+}
+
+impl DialedPeers {
+    fn has_room_without_link(&self, host: IpAddr) -> bool {
+        let of_host = self.peers.range(SocketAddr::new(host, 0)..=SocketAddr::new(host, u16::MAX));
+        self.peers.len() - self.linked < LIBPROCESS_UNLINKED_PEERS
+            && of_host.filter(|(_, peer)| peer.links.is_empty()).count() < LIBPROCESS_UNLINKED_PEERS_OF_HOST
+    }
 }
 
 #[derive(Default)]
@@ -71,7 +82,7 @@ impl Endpoint {
         let (mut table, address) = (lock(&self.0.table), to.address());
         let has_room = match table.peers.get(&address) {
             Some(peer) => peer.queue.len() < PEER_QUEUE_BYTES,
-            None => table.peers.len() - table.linked < LIBPROCESS_UNLINKED_PEERS,
+            None => table.has_room_without_link(address.ip()),
         };
         if !has_room {
             self.0.node.report_incident(Incident::PeerQueueFull, &format_args!("'{name}' to '{to}'"));

@@ -46,7 +46,7 @@ fn files_of_the_packages_become_command_lines() {
     ];
     assert_migrates(root.path().to_str().unwrap(), 0, &expected);
     write(root.path(), "etc/default/mesos", "MESOS_ACLS=$(cat acls)");
-    assert_migrates(root.path().to_str().unwrap(), 2, &["MESOS_ACLS: the value needs a shell"]);
+    assert_migrates(root.path().to_str().unwrap(), 64, &["MESOS_ACLS: the value needs a shell"]);
 }
 
 #[test]

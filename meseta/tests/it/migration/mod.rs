@@ -2,5 +2,6 @@
 
 mod apache;
 mod configuration;
+mod java;
 mod plugins;
 mod wire;

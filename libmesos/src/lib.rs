@@ -1,0 +1,33 @@
+//! `libmesos.so`: the native methods of Mesos's Java bindings. A framework loads it with `MESOS_NATIVE_JAVA_LIBRARY`, and then speaks
+//! Meseta's own protocol, with encryption and with detection of the leading master.
+//!
+//! | module | classes of `org.apache.mesos` |
+//! |---|---|
+//! | `scheduler` | `MesosSchedulerDriver` |
+//! | `adapter` | `v1.scheduler.V0Mesos`, `v1.scheduler.V1Mesos` |
+//! | `executor_driver` | `MesosExecutorDriver` |
+//! | `state` | `state.ZooKeeperState`, `state.LogState`, `state.Variable` |
+//! | `log` | `Log` with its reader and writer |
+//!
+//! Messages cross the border as protobuf, so any version of the jar works, also with a shaded protobuf.
+
+#[macro_use]
+mod java;
+
+mod adapter;
+mod executor_driver;
+mod log;
+mod masters;
+mod scheduler;
+mod session;
+mod state;
+mod store;
+
+use jni::objects::JObject;
+
+natives! { "MesosNativeLibrary";
+    "_1version"(env, _class) -> JObject<'j> {
+        let version = [1_i64, 11, 0].map(Into::into);
+        Ok(env.new_object("org/apache/mesos/MesosNativeLibrary$Version", "(JJJ)V", &version)?)
+    }
+}
