@@ -31,19 +31,23 @@ const MAX_BODY_BYTES: usize = 4096;
 const REVOCATION_PERIOD: Duration = Duration::from_secs(2 * 366 * 24 * 3600);
 
 /// Changes with their paths and help texts.
-pub(super) const CHANGES: [(&str, Endpoint, &str); 4] = [
-    ("/tokens/create", Endpoint::CreateToken, "creates a token. Body: principal, role, lifetime_secs, uses"),
-    ("/tokens/revoke", Endpoint::RevokeToken, "revokes a token. Body: id"),
+pub(super) const CHANGES: [(&str, TokenEndpoint, &str); 4] = [
+    (
+        "/tokens/create",
+        TokenEndpoint::CreateToken,
+        "creates a token. Body: principal, role, lifetime_secs, uses",
+    ),
+    ("/tokens/revoke", TokenEndpoint::RevokeToken, "revokes a token. Body: id"),
     (
         "/tokens/rotate",
-        Endpoint::RotateJoinTokens,
+        TokenEndpoint::RotateJoinTokens,
         "replaces the join tokens in the work directories of the masters",
     ),
-    ("/nodes/revoke", Endpoint::RevokeNode, "rejects the certificates of a node. Body: name"),
+    ("/nodes/revoke", TokenEndpoint::RevokeNode, "rejects the certificates of a node. Body: name"),
 ];
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Endpoint {
+pub(super) enum TokenEndpoint {
     CreateToken,
     RevokeToken,
     RotateJoinTokens,
@@ -80,16 +84,16 @@ pub(super) async fn list(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
 }
 
 /// Handles one of [`CHANGES`].
-pub(super) async fn change(api: Arc<Api>, request: HttpRequest, change: Endpoint) -> HttpResponse {
+pub(super) async fn change(api: Arc<Api>, request: HttpRequest, change: TokenEndpoint) -> HttpResponse {
     let now = UnixTime(api.node.clock().now().as_nanos());
     let plan = |body: &[u8]| match change {
-        Endpoint::CreateToken => plan_token(&api, parse_body(body)?, now),
-        Endpoint::RevokeToken => {
+        TokenEndpoint::CreateToken => plan_token(&api, parse_body(body)?, now),
+        TokenEndpoint::RevokeToken => {
             let RevokeToken { id } = parse_body(body)?;
             Ok((AccessChange::RevokeToken { id: id.clone() }, json!({ "id": id })))
         }
-        Endpoint::RotateJoinTokens => Ok((AccessChange::RotateJoinTokens, json!({}))),
-        Endpoint::RevokeNode => {
+        TokenEndpoint::RotateJoinTokens => Ok((AccessChange::RotateJoinTokens, json!({}))),
+        TokenEndpoint::RevokeNode => {
             let RevokeNode { name } = parse_body(body)?;
             let (name, until) = (valid_name("name", name)?, after(now, REVOCATION_PERIOD));
             let response = json!({ "name": name, "until": until.as_secs_f64() });

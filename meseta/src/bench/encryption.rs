@@ -33,17 +33,17 @@ impl Request for Sync {
     type Reply = ();
 }
 
-struct Receiver;
+struct UpdateSink;
 
-impl Actor for Receiver {
+impl Actor for UpdateSink {
     type Context = Context<Self>;
 }
 
-impl Receive<Update> for Receiver {
+impl Receive<Update> for UpdateSink {
     fn receive(&mut self, _: Update, _: Option<Pid>, _: &mut Context<Self>) {}
 }
 
-impl Answer<Sync> for Receiver {
+impl Answer<Sync> for UpdateSink {
     fn answer(&mut self, _: Sync, _: Option<Pid>, reply: Reply<()>, _: &mut Context<Self>) {
         reply.send(());
     }
@@ -101,10 +101,10 @@ fn measure(encrypted: bool, messages: u32, requests: u32) -> Result<(f64, Vec<Du
     let server = thread::Builder::new().name("receiver".into()).spawn(move || {
         runtime::block_on(async {
             let node = bind(other).await?;
-            let install = |install: &mut libactor::Install<Receiver>| {
+            let install = |install: &mut libactor::Install<UpdateSink>| {
                 install.message::<Update>().request::<Sync>();
             };
-            let pid = node.spawn_with("receiver", |_| Receiver, install).map_err(io::Error::other)?;
+            let pid = node.spawn_with("receiver", |_| UpdateSink, install).map_err(io::Error::other)?;
             // An error means that the other thread has failed.
             let _ = ready.send(pid);
             let _ = stopped.await;

@@ -58,6 +58,8 @@ fn command_line_wins_over_environment_over_files_over_defaults() {
     }
     let environment = [("MESOS_PORT", "2"), ("MESOS_SLAVE_PING_TIMEOUT", "2mins")];
     let sources = FlagSources {
+        etc: None,
+        lists_refusals: false,
         config_file: None,
         environment: environment.map(|(name, value)| (name.into(), value.into())).into(),
         directories: vec![directory.path().into(), "/nonexistent".into()],

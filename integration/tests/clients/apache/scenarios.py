@@ -1,7 +1,7 @@
 """Meseta together with Apache Mesos 1.11. usage: scenarios.py MESETA SCENARIO, in an empty directory"""
 import glob, os, sys, traceback
 os.environ['LIBPROCESS_IP'] = '127.0.0.1'
-from harness import Framework, daemons, meseta, mesos, pb, wait_for
+from harness import Framework, daemons, meseta, mesos, pb, scalar, wait_for
 
 
 def write(name, text):
@@ -46,6 +46,7 @@ def use_agent(master):
     wait_for('the volume', has_volume)
     framework.kill('custom')
     assert [agent['reserved_resources']['db']['disk'] for agent in master.state()['slaves']] == [100]
+    return framework
 
 
 def agent_of_mesos():
@@ -59,7 +60,14 @@ def agent_of_mesos():
 def master_of_mesos():
     master = mesos('master', **CLOSED)
     meseta('agent', master=master.address, credential=CREDENTIAL)
-    use_agent(master)
+    framework, resources = use_agent(master), [scalar('cpus', 0.2), scalar('mem', 64)]
+    task = lambda name, offer: dict(name=name, task_id=dict(value=name), slave_id=offer.slave_id, resources=resources, command=dict(value='true'))
+    executor = dict(type='DEFAULT', executor_id=dict(value='pod'), framework_id=framework.id, resources=resources + [scalar('disk', 32)])
+    framework.accept(lambda offer: [
+        dict(type='LAUNCH', launch=dict(task_infos=[task('command', offer)])),
+        dict(type='LAUNCH_GROUP', launch_group=dict(executor=executor, task_group=dict(tasks=[task('member', offer)]))),
+    ], lambda offer: any(resource.name == 'disk' for resource in offer.resources))
+    wait_for('the tasks', lambda: map(framework.states.get, ['command', 'member']) == [pb.TASK_FINISHED] * 2)
 
 
 def migration():

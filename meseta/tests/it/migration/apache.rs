@@ -15,6 +15,7 @@ pub(super) fn output_of(command: &mut Command) -> Result<String, String> {
 }
 
 /// Installs a client beside the program, unless it is there.
+#[allow(clippy::print_stdout, reason = "skipped tests are reported")]
 pub(super) fn install(script: &str, name: &str) -> Option<PathBuf> {
     let folder = Path::new(PROGRAM).with_file_name("clients").join(name);
     if !folder.join("complete").exists()
