@@ -27,9 +27,10 @@ import { column, list, twoLines } from '../parts/list.js';
 import { taskList } from '../parts/task-list.js';
 import { logsOfTasks } from '../parts/task-logs.js';
 
-const hasEnded = ({ state }) => ['succeeded', 'failed', 'stopped'].includes(state);
+const hasEnded = ({ state }) => ['succeeded', 'failed', 'stopping', 'stopped'].includes(state);
 
 function progress({ kind, desired, running, succeeded }) {
+  if (kind === 'scheduled') return running ? `${number(running)} running` : quiet('–');
   const [done, word] = kind === 'batch' ? [succeeded, 'done'] : [running, 'running'];
   return h('div.gauge', h('div', number(done), quiet(` / ${number(desired)} ${word}`)), meter(done, desired));
 }
@@ -51,7 +52,12 @@ function actions(job) {
     action(label, { title: `${label} ${name}?`, text, danger, done: `${name} ${done}.`, run: () => post(path, { name }) });
   return [
     scaleAction(job),
-    change('Restart', 'jobs/restart', 'New tasks replace all tasks of the job.', 'is restarting'),
+    job.kind === 'service' &&
+      job.state === 'paused' &&
+      change('Promote', 'jobs/promote', 'The update continues with all other instances.', 'is updating'),
+    job.kind === 'scheduled' && !hasEnded(job)
+      ? change('Run', 'jobs/trigger', 'A run starts now, in addition to the scheduled ones.', 'has started')
+      : change('Restart', 'jobs/restart', 'New tasks replace all tasks of the job.', 'is restarting'),
     job.versions.length > 1 &&
       change('Roll back', 'jobs/rollback', 'The job returns to its previous version.', 'is rolling back'),
     !hasEnded(job) &&
@@ -91,6 +97,7 @@ function details(job) {
     Pending: job.pending,
     Failed: job.failed,
     User: job.user,
+    'Service ports': job.service_ports.join(', '),
     Versions: job.versions
       .slice(-5)
       .reverse()
@@ -99,10 +106,26 @@ function details(job) {
   });
 }
 
+function runList(page, query) {
+  return list(page, {
+    label: 'Runs',
+    query,
+    rowsOf: ({ runs }) => runs,
+    sort: '-submitted_at',
+    none: 'This job has not run yet.',
+    columns: [
+      column('Run', 'name', ({ name, message }) => twoLines(name, message)),
+      column('State', 'state', ({ state }) => badge(state)),
+      column('Started', '-submitted_at', (run) => time(run.submitted_at), 'numeric'),
+      column('Ended', '-ended_at', (run) => time(run.ended_at), 'numeric minor'),
+    ],
+  });
+}
+
 export async function detail(page, ...path) {
   const name = path.join('/');
   const [query, filter] = [endpoint('/jobs/status', { name }), { job: name }];
-  await load(page, query);
+  const { kind } = await load(page, query);
   const title = (job) =>
     heading(name, {
       state: badge(job.state),
@@ -112,7 +135,7 @@ export async function detail(page, ...path) {
   const why = ({ state, message, pending }) =>
     message &&
     notice(
-      state === 'failed' ? 'bad' : 'warn',
+      state === 'failed' ? 'bad' : pending > 0 ? 'warn' : 'info',
       (pending > 0 || state === 'failed') && h('b', 'Why is this not running?'),
       h('p', message),
     );
@@ -132,6 +155,7 @@ export async function detail(page, ...path) {
         taskList(page, filter),
         columns(card('Details', live(page, [query], details)), card('Timeline', live(page, [query], events))),
       ],
+      runs: kind === 'scheduled' && (() => runList(page, query)),
       logs: () => logsOfTasks(page, filter),
       definition: () => live(page, [query], ({ spec }) => h('pre.card', JSON.stringify(spec, null, 2))),
     }),

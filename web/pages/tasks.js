@@ -79,7 +79,7 @@ function overview(page, query, task) {
   return [
     live(page, [query], why),
     columns(output('stdout'), output('stderr')),
-    !task.ended && usageFigures(page, task.agent_id, task.amounts, isOwn),
+    !task.ended && usageFigures(page, task.agent_id, task.definition.executor_id ? [] : task.amounts, isOwn),
     columns(card('Details', live(page, [query], details)), card('Timeline', live(page, [query], states))),
   ];
 }

@@ -5,11 +5,11 @@ import { h, update } from '../lib/dom.js';
 import { bytes, number, sum } from '../lib/format.js';
 import { endpoint, watch } from '../lib/live.js';
 import { notice } from './basics.js';
-import { chart, figure } from './charts.js';
+import { chart, figure, meter } from './charts.js';
 
 const MAX_POINTS = 1800;
 
-/** Shows the sums over those executors of an agent that pass a filter. `amounts` are their resources. */
+/** Shows the sums over those executors of an agent that pass a filter. Their resources are optional. */
 export function usageFigures(page, agentId, [cpus, mem], filter = () => true) {
   const element = h('div.live');
   const charts = [
@@ -34,8 +34,14 @@ export function usageFigures(page, agentId, [cpus, mem], filter = () => true) {
     previous = current;
     const values = [rates.length || !current.size ? sum(rates) : null, sum([...current.values()].map(({ rss }) => rss))];
     const one = ({ title, format, total, points }, index) => {
-      if (values[index] !== null && points.push({ at: now(), used: values[index], total }) > MAX_POINTS) points.shift();
-      return figure(title, points.length ? format(points.at(-1).used) : '…', `of ${format(total)}`, chart(title, points, format));
+      if (values[index] !== null && points.push({ at: now(), used: values[index] }) > MAX_POINTS) points.shift();
+      return figure(
+        title,
+        points.length ? format(points.at(-1).used) : '…',
+        total ? `of ${format(total)}` : 'by all tasks of the executor',
+        total > 0 && meter(points.at(-1)?.used, total),
+        chart(title, points, format),
+      );
     };
     update(element, h('div.figures', charts.map(one)));
   });

@@ -101,6 +101,54 @@ describe('the web interface', () => {
     await act(page, 'Kill', {}, row(page, /sleeper-b.*Running/));
   });
 
+  it('runs a shell in the container of a task', async (test) => {
+    const page = await open(test, serverPage());
+    await click(page, 'link', 'Terminal');
+    await shows(page, '.terminal', /[#$]/);
+    await page.keyboard.type('cat conf/*; (echo ü$((6 * 7)); exec sleep 1000)\n');
+    await shows(page, '.terminal', /a=1.*ü42/);
+    await page.keyboard.press('Control+c');
+    await shows(page, '.terminal', /\^C.*[#$]/);
+    await page.keyboard.type('exit\n');
+    await shows(page, 'footer', 'The shell has ended');
+  });
+
+  it('scales and stops a service, and runs a scheduled job', async (test) => {
+    const submit = (name, text) => {
+      writeFileSync(`${cluster.directory}/job.toml`, `name = "${name}"\nresources = { cpus = 0.1, mem = "32MB" }\n${text}`);
+      return cluster.command('submit', `${cluster.directory}/job.toml`);
+    };
+    await submit('shop/api', 'type = "service"\ncommand = "sleep 1000"');
+    await submit('yearly', 'type = "scheduled"\ncommand = "echo counted"\nschedule = { cron = "0 0 1 1 *" }');
+    const page = await open(test, '#/jobs');
+    await act(page, 'Scale', { Instances: '2' });
+    await shows(page, 'tr', '2 / 2 running');
+    await click(page, 'link', 'shop/api');
+    await shows(page, '.choices', 'Running 2');
+    assert.deepEqual(await accessibilityProblems(page), []);
+    await act(page, 'Stop');
+    await shows(page, '.title', 'Stopped');
+    await visit(page, '#/jobs/yearly?tab=runs');
+    await act(page, 'Run');
+    await shows(page, 'tr', 'Succeeded');
+    await click(page, 'link', 'Logs');
+    await shows(page, '[role=log]', 'counted');
+  });
+
+  it('finds a framework that holds offers, and removes it', async (test) => {
+    const body = JSON.stringify({ type: 'SUBSCRIBE', subscribe: { framework_info: { user: 'nobody', name: MARKUP } } });
+    const events = await fetch(`http://${cluster.address}/api/v1/scheduler`, {
+      method: 'POST',
+      headers: { 'Content-Type': 'application/json' },
+      body,
+    });
+    const page = await open(test, '#/offers');
+    await click(page, 'link', MARKUP);
+    await act(page, 'Tear down');
+    await shows(page, '.title', 'Completed');
+    assert.match(await events.text(), /OFFERS/);
+  });
+
   it('emulates a terminal whose output arrives in any pieces', async (test) => {
     const cases = [
       ['abcdef\r\n1\r\n2', 'ef|1|2'],
@@ -212,6 +260,15 @@ describe('the web interface', () => {
         assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${hash} is too wide`);
       }
     }
+  });
+
+  it('pages through a long list', async (test) => {
+    const weights = Array.from({ length: 120 }, (_, index) => ({ role: `team-${index}`, weight: 2 }));
+    await fetch(`http://${cluster.address}/weights`, { method: 'PUT', body: JSON.stringify(weights) });
+    const page = await open(test, '#/roles?search=team');
+    await click(page, 'button', 'Next');
+    await shows(page, 'tbody tr:first-child', 'team-100');
+    await shows(page, 'footer', '101–120 of 120');
   });
 
   it('takes an agent through a drain and a maintenance', async (test) => {

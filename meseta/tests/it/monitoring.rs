@@ -1,6 +1,6 @@
 //! The dashboard and the alert rules in `docs/monitoring/`.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -50,7 +50,7 @@ fn prometheus_accepts_the_alerts_and_the_queries_of_the_dashboard() {
         std::fs::write(&file, text).unwrap();
         match Command::new("promtool").args(["check", "rules"]).arg(file.path()).output() {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                return println!("SKIPPED: promtool is not installed");
+                return writeln!(std::io::stderr().lock(), "SKIPPED: promtool is not installed").unwrap();
             }
             output => assert!(output.as_ref().unwrap().status.success(), "{output:?}"),
         }

@@ -1,5 +1,6 @@
 //! The web interface in Chromium. The scripts in `tests/browser/` start clusters of real processes.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
@@ -34,7 +35,6 @@ fn install_packages() -> Result<PathBuf, String> {
     Ok(directory.join("node_modules"))
 }
 
-#[allow(clippy::print_stdout, reason = "a skipped test reports the reason")]
 fn run(script: &str) {
     // A browser uses all processors of a small machine.
     static BROWSER: Mutex<()> = Mutex::new(());
@@ -42,7 +42,7 @@ fn run(script: &str) {
     let (chromium, packages) = match find_program("chromium").and_then(|path| Ok((path, install_packages()?)))
     {
         Ok(tools) => tools,
-        Err(reason) => return println!("SKIPPED: {script}: {reason}"),
+        Err(reason) => return writeln!(std::io::stderr().lock(), "SKIPPED: {script}: {reason}").unwrap(),
     };
     let mut node = Command::new("node");
     node.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(script));

@@ -77,6 +77,6 @@ impl Capacity {
     /// Returns the used part of a resource in percent, or `None` if there is none of it.
     pub(super) fn percent(&self, index: usize) -> Option<u64> {
         let total = self.total.0[index];
-        (total > 0).then(|| self.used.0[index].saturating_mul(100).div_ceil(total))
+        self.used.0[index].saturating_mul(100).saturating_add(total / 2).checked_div(total)
     }
 }
