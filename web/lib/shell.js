@@ -3,7 +3,8 @@
 import { call, post, request, toBase64 } from './api.js';
 
 const PATH = 'agents/containers';
-const COMMAND = 'if command -v bash >/dev/null; then exec bash; else exec sh; fi';
+/** Without a locale, bash drops all letters outside of ASCII. */
+const COMMAND = 'export LANG="${LANG:-C.UTF-8}"; if command -v bash >/dev/null; then exec bash; else exec sh; fi';
 /** Pasted text is split into records, and these into requests of about this length. */
 const [CHUNK, BODY_LENGTH] = [/.{1,2048}/gsu, 16_384];
 
@@ -47,7 +48,16 @@ export class Shell {
     if (!this.container_id.parent) throw new Error('The agent has not reported the container of this task.');
     const launch = call('LAUNCH_NESTED_CONTAINER_SESSION', {
       container_id: this.container_id,
-      command: { shell: true, value: COMMAND, environment: { variables: [{ name: 'TERM', value: 'xterm-256color' }] } },
+      command: {
+        shell: true,
+        value: COMMAND,
+        environment: {
+          variables: [
+            { name: 'TERM', value: 'xterm-256color' },
+            { name: 'COLORFGBG', value: '15;0' },
+          ],
+        },
+      },
       container: { type: 'MESOS', tty_info: { window_size } },
     });
     const response = await post(PATH, launch, this.agent, this.signal);

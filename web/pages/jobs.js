@@ -20,6 +20,7 @@ import {
   tabs,
   time,
   timeline,
+  withTimes,
 } from '../parts/basics.js';
 import { allocationFigures, meter } from '../parts/charts.js';
 import { action, field } from '../parts/dialog.js';
@@ -137,14 +138,14 @@ export async function detail(page, ...path) {
     notice(
       state === 'failed' ? 'bad' : pending > 0 ? 'warn' : 'info',
       (pending > 0 || state === 'failed') && h('b', 'Why is this not running?'),
-      h('p', message),
+      h('p', withTimes(message)),
     );
   const events = ({ events }) =>
     timeline(
       events
         .slice(-12)
         .reverse()
-        .map(({ at, message }) => ({ at, title: message })),
+        .map(({ at, message }) => ({ at, title: withTimes(message) })),
     );
   return [
     live(page, [query], title),

@@ -45,7 +45,15 @@ function waitingRows(frameworks, tasks, jobs, answers) {
   };
   const waiting = jobs.filter((job) => job.state === 'pending' || (job.pending > 0 && job.message));
   const rows = [
-    ...waiting.slice(0, 5).map((job) => row([link(['jobs', job.name], job.name), quiet(' job')], job.message, badge('pending'))),
+    ...waiting
+      .slice(0, 5)
+      .map((job) =>
+        row(
+          [link(['jobs', job.name], job.name), quiet(' job')],
+          job.message,
+          h('span.badge.warn', job.pending > 1 ? `${number(job.pending)} pending` : 'Pending'),
+        ),
+      ),
     ...frameworks.map(({ id, name }, index) =>
       row([link(['frameworks', id], name), quiet(' framework')], reason(answers[index]), badge('waiting')),
     ),

@@ -40,6 +40,12 @@ export function time(seconds) {
   return h('time', { datetime: utc, title: `${utc.slice(0, 19).replace('T', ' ')} UTC` }, localTime(seconds));
 }
 
+/** Shows the times in a message of the master as local ones. */
+export const withTimes = (text) =>
+  text
+    .split(/(\d{4}-\d\d-\d\dT[\d:.]+Z)/)
+    .map((part, index) => (index % 2 && Date.parse(part) ? time(Date.parse(part) / 1000) : part));
+
 export function heading(title, { state, text, actions } = {}) {
   return h('div.heading', h('div', h('div.title', h('h1', title), state), text && h('p', text)), h('div.actions', actions));
 }

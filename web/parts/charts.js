@@ -102,7 +102,7 @@ export function allocationFigures(page, filter) {
     const one = ({ title, format }, index) => {
       const points = samples.map(([at, amounts]) => ({ at, used: amounts[index] }));
       const isShown = index < 2 || points.some(({ used }) => used > 0);
-      return isShown && figure(title, format(points.at(-1)?.used ?? 0), 'allocated to tasks', chart(title, points, format));
+      return isShown && figure(title, format(points.at(-1)?.used ?? 0), 'allocated', chart(title, points, format));
     };
     return samples.length > 0 && h('div.figures', RESOURCES.map(one));
   });

@@ -3,7 +3,7 @@
 import { debounce, h, update } from '../lib/dom.js';
 import { RESOURCES, number, sum, words } from '../lib/format.js';
 import { successiveSignals, watch } from '../lib/live.js';
-import { button, empty, link, problem, quiet, toggle } from './basics.js';
+import { button, empty, link, problem, quiet, toggle, withTimes } from './basics.js';
 import { icon } from './icons.js';
 
 const compare = new Intl.Collator('en', { numeric: true }).compare;
@@ -20,7 +20,8 @@ export const amountColumns = (...names) =>
     return names.includes(name) && column(title, `-${name}`, cell, `numeric ${index < 2 ? 'minor' : 'extra'}`);
   }).filter(Boolean);
 
-export const twoLines = (first, second) => h('div.lines', h('div', first), second && h('div.quiet', { title: second }, second));
+export const twoLines = (first, second) =>
+  h('div.lines', h('div', first), second && h('div.quiet', { title: second }, withTimes(second)));
 
 export function table(label, columns, rows, order, onSort) {
   const header = ({ title, sort, kind }) => {

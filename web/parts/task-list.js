@@ -13,7 +13,7 @@ export function killAction(task) {
   if (task.ended || !may('run_tasks')) return null;
   return action('Kill', {
     title: `Kill ${task.name || task.id}?`,
-    text: `The task on ${task.host} receives SIGTERM, and SIGKILL after its grace period. Its ${task.job ? 'job' : 'framework'} may start another one.`,
+    text: `The task ${task.id} on ${task.host} receives SIGTERM, and SIGKILL after its grace period. Its ${task.job ? 'job' : 'framework'} may start another one.`,
     danger: true,
     done: 'The task is being killed.',
     run: () => post('tasks/kill', { framework_id: task.framework_id, task_id: task.id }),

@@ -11,8 +11,8 @@ export async function logsOfTasks(page, filter) {
   const { rows: tasks } = await load(page, query);
   const task = tasks.find(({ id }) => id === page.parameters.task) ?? tasks.find(({ ended }) => !ended) ?? tasks[0];
   if (!task) return h('div.card', empty('No task has started yet.'));
-  const option = ({ id, name, host, state }) =>
-    h('option', { value: id, selected: id === task.id }, `${name} on ${host} (${words(state).toLowerCase()})`);
+  const option = ({ id, host, state }) =>
+    h('option', { value: id, selected: id === task.id }, `${id} on ${host} (${words(state).toLowerCase()})`);
   const onchange = ({ target }) => location.replace(address(page.path, { ...page.parameters, task: target.value }));
   return logViewer(
     page,

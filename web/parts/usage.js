@@ -32,7 +32,10 @@ export function usageFigures(page, agentId, [cpus, mem], filter = () => true) {
       return timestamp > before?.timestamp ? Math.max(0, seconds - before.seconds) / (timestamp - before.timestamp) : [];
     });
     previous = current;
-    const values = [rates.length || !current.size ? sum(rates) : null, sum([...current.values()].map(({ rss }) => rss))];
+    const values = [
+      rates.length || !current.size ? Math.round(100 * sum(rates)) / 100 : null,
+      sum([...current.values()].map(({ rss }) => rss)),
+    ];
     const one = ({ title, format, total, points }, index) => {
       if (values[index] !== null && points.push({ at: now(), used: values[index] }) > MAX_POINTS) points.shift();
       return figure(

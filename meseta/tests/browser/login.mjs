@@ -57,6 +57,15 @@ describe('a closed cluster', () => {
     await shows(page, 'tr', /bob.*Drain agent.*Accepted/);
   });
 
+  it('works over HTTPS, and on a phone', async (test) => {
+    const options = { ...REMOTE, ignoreHTTPSErrors: true, viewport: { width: 360, height: 740 } };
+    const page = await openPage(test, browser, (await cluster.command('ui')).replace('http:', 'https:'), options);
+    await click(page, 'button', 'Menu');
+    await click(page, 'link', 'Masters');
+    await click(page, 'link', 'Flags');
+    await shows(page, 'tr', '--hostnamemaster');
+  });
+
   it('accepts a link once', async (test) => {
     const link = await cluster.command('ui');
     const page = await openPage(test, browser, link, REMOTE);

@@ -117,7 +117,7 @@ export async function openPage(test, browser, url, options) {
   page.setDefaultTimeout(TIMEOUT_MS);
   page.on('pageerror', (error) => problems.push(error.stack));
   page.on('console', (message) => /Content Security Policy|Trusted/.test(message.text()) && problems.push(message.text()));
-  page.on('request', (request) => /^(blob:)?http:\/\/127\.0\.0\.1:/.test(request.url()) || problems.push(request.url()));
+  page.on('request', (request) => /^(blob:)?https?:\/\/127\.0\.0\.1:/.test(request.url()) || problems.push(request.url()));
   test.after(async () => {
     await page.close();
     assert.deepEqual(problems, []);
