@@ -2,8 +2,9 @@
 
 import { loadUser, logIn } from './lib/api.js';
 import { h, replace } from './lib/dom.js';
-import { successiveSignals } from './lib/live.js';
+import { connect, successiveSignals } from './lib/live.js';
 import { SECTIONS, address, parse } from './lib/routes.js';
+import * as overview from './pages/overview.js';
 import { empty, heading, problem } from './parts/basics.js';
 import { showFrame, showSection } from './parts/frame.js';
 
@@ -30,6 +31,7 @@ async function showPage(event) {
   main.setAttribute('aria-busy', 'true');
   const content = await render(section, page, ids).catch((error) => [heading(section.title), problem(error.message)]);
   if (page.signal.aborted) return;
+  connect();
   const changesTab = document.activeElement.closest('.tabs');
   replace(main, content);
   main.removeAttribute('aria-busy');
@@ -41,7 +43,7 @@ async function showPage(event) {
 }
 
 async function render(section, page, ids) {
-  const module = section && (await import(`./pages/${section.name}.js`));
+  const module = section?.name === 'overview' ? overview : section && (await import(`./pages/${section.name}.js`));
   const view = ids.length ? module?.detail : module?.index;
   return view ? view(page, ...ids) : [heading('Page not found'), empty('Check the address, or choose a page in the menu.')];
 }

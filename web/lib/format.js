@@ -1,6 +1,7 @@
 // Numbers, sizes and durations as texts.
 
-export const number = new Intl.NumberFormat('en', { maximumFractionDigits: 2 }).format;
+// Intl.NumberFormat would load the data of its locale before the first page.
+export const number = (amount) => String(Math.round(100 * amount) / 100).replace(/\B(?=(\d{3})+\b)/g, ',');
 export const count = (amount, noun) => `${number(amount)} ${noun}${amount === 1 ? '' : 's'}`;
 export const sum = (numbers) => numbers.reduce((total, one) => total + one, 0);
 

@@ -62,7 +62,8 @@ function schedule(milliseconds) {
   timer = setTimeout(connect, milliseconds);
 }
 
-async function connect() {
+/** Opens the stream for the current queries. This happens by itself, but only after the browser has drawn the page. */
+export async function connect() {
   for (const [key, topic] of topics) if (!topic.listeners.size) topics.delete(key);
   // Browsers have six connections to a host for all their tabs, so hidden tabs must not hold one.
   const queries = document.hidden || !topics.size ? undefined : `[${[...topics.keys()]}]`;
