@@ -1,11 +1,15 @@
 //! Finds the tasks of all frameworks by the names that people type.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use jobs::report::TaskReport;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::commands::CommandError;
+use crate::commands::job::JobsClient;
 use crate::commands::leader::get;
-use crate::exit::{not_found, usage};
+use crate::exit::{self, not_found, usage};
 use crate::flags::{Flag, FlagKind};
 use crate::master_client::{MasterClient, TaskSandbox, query};
 use crate::output::Listing;
@@ -44,6 +48,26 @@ impl TaskEntry {
         ACTIVE_STATES.contains(&self.state.as_str())
     }
 
+    fn is_named(&self, name: &str) -> bool {
+        self.id == name || self.job.as_deref() == Some(name) || self.details["name"] == name
+    }
+
+    fn of_history(job: &str, task: TaskReport) -> Self {
+        let TaskReport { id, state, framework_id, agent_id, host, message, started_at, ended_at, .. } = task;
+        Self {
+            sandbox: format!("/frameworks/{framework_id}/executors/{id}/runs/latest"),
+            details: json!({ "host": host, "message": message, "started_at": started_at, "ended_at": ended_at }),
+            executor_id: id.clone(),
+            job: Some(job.to_owned()),
+            agent_address: None,
+            container_id: Value::Null,
+            id,
+            state,
+            framework_id,
+            agent_id,
+        }
+    }
+
     /// Returns the state as tables show it.
     pub fn short_state(&self) -> String {
         match self.state.as_str() {
@@ -57,6 +81,7 @@ impl TaskEntry {
         TaskSandbox {
             framework_id: self.framework_id.clone(),
             task_id: self.id.clone(),
+            agent_id: self.agent_id.clone(),
             agent: self.agent_address.clone().filter(|_| self.is_active()),
             path: self.sandbox.clone(),
         }
@@ -113,6 +138,9 @@ pub async fn find(
     let mut tasks =
         search(client, TaskSelector { name: Some(name), framework, all: true, ..TaskSelector::default() })
             .await?;
+    if all || !tasks.iter().any(|task| task.is_active() && task.is_named(name)) {
+        add_history(client, name, framework, &mut tasks).await?;
+    }
     if !all && tasks.iter().any(TaskEntry::is_active) {
         tasks.retain(TaskEntry::is_active);
     }
@@ -123,6 +151,34 @@ pub async fn find(
         true => Err(not_found(format!("unknown task '{name}'; 'meseta ps --all' lists all tasks"))),
         false => Ok(tasks),
     }
+}
+
+/// Adds the tasks that only the history of jobs has: a master forgets ended tasks sooner, and does not know the names of runs.
+async fn add_history(
+    client: &MasterClient,
+    name: &str,
+    framework: Option<&str>,
+    tasks: &mut Vec<TaskEntry>,
+) -> Result<(), CommandError> {
+    // The tasks of other frameworks must not depend on the scheduler of jobs.
+    let mut jobs = JobsClient::from(if tasks.is_empty() { client.clone() } else { client.without_retries() });
+    let history: BTreeMap<String, Vec<TaskReport>> = match jobs.get("/jobs/tasks", name).await {
+        Err(error) if !tasks.is_empty() || exit::status_of(&error) == exit::NOT_FOUND => return Ok(()),
+        history => history?,
+    };
+    if history.contains_key(name) && framework.is_none() {
+        // The name of a job does not stand for the start of other jobs' tasks.
+        tasks.retain(|task| task.is_named(name));
+    }
+    let known: BTreeSet<String> = tasks.iter().map(|task| task.id.clone()).collect();
+    let is_wanted =
+        |task: &TaskReport| !known.contains(&task.id) && framework.is_none_or(|id| task.framework_id == id);
+    for (job, reports) in history {
+        tasks.extend(reports.into_iter().filter(is_wanted).map(|task| TaskEntry::of_history(&job, task)));
+    }
+    let start = |task: &TaskEntry| task.details["started_at"].as_f64().unwrap_or(f64::MAX);
+    tasks.sort_by(|one, other| start(other).total_cmp(&start(one)));
+    Ok(())
 }
 
 /// Returns the only active task that a name means, or else the newest one that has ended.

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::{ApiCall, views};
 use crate::core::{JobOrigin, Refusal, Submission, parent_of};
+use crate::launch::task_id_start;
 use crate::limits::MAX_NAME_BYTES;
 use crate::spec::{JobKind, JobSpec, SCHEMA};
 
@@ -39,6 +40,7 @@ impl ApiCall<'_> {
             (&Method::GET, ["summary"]) => {
                 HttpResponse::json(&views::summary(self.jobs, self.known(name)?, true))
             }
+            (&Method::GET, ["tasks"]) => self.tasks_by_job(name),
             (&Method::GET, ["schema"]) => HttpResponse::new(StatusCode::OK, "application/json", SCHEMA),
             (&Method::GET, ["endpoints"]) => {
                 let active = self
@@ -79,6 +81,20 @@ impl ApiCall<'_> {
             views::summary(self.jobs, name, waiting <= MAX_EXPLANATIONS)
         });
         HttpResponse::json(&std::collections::BTreeMap::from([("jobs", summaries.collect::<Vec<_>>())]))
+    }
+
+    /// Responds with the tasks of a job and its runs, or with those whose IDs start with the name.
+    fn tasks_by_job(&self, name: &str) -> HttpResponse {
+        let found = self.jobs.tables().jobs.keys().filter_map(|job| {
+            let is_named = job == name || parent_of(job) == Some(name);
+            let may_have_task =
+                name.strip_prefix(&task_id_start(job)).is_some_and(|rest| rest.starts_with('.'));
+            let mut tasks = ((is_named || may_have_task) && self.is_visible(job))
+                .then(|| views::details(self.jobs, job).tasks)?;
+            tasks.retain(|task| is_named || task.id.starts_with(name));
+            Some((job, tasks))
+        });
+        HttpResponse::json(&found.collect::<std::collections::BTreeMap<_, _>>())
     }
 
     fn read_file(&self, file: Option<&str>) -> Result<Submission, Refusal> {

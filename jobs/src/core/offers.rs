@@ -175,7 +175,7 @@ impl Jobs {
         job.launched += 1;
         let task_id = format!(
             "{}.{}.{}-{}",
-            name.replace('/', "_").replace(':', "-"),
+            crate::launch::task_id_start(name),
             version.spec.index(position),
             job.tag,
             job.launched

@@ -39,6 +39,11 @@ pub(crate) struct TaskContext<'a> {
     pub(crate) peers: Option<&'a Peers>,
 }
 
+/// Returns the first part of the IDs of a job's tasks.
+pub(crate) fn task_id_start(job: &str) -> String {
+    job.replace('/', "_").replace(':', "-")
+}
+
 /// Returns the scalar resources of the main task, and then those of the sidecars and their executor.
 pub(crate) fn sizes(spec: &JobSpec) -> Vec<Resources> {
     let sidecars = spec.sidecars.iter().map(|sidecar| sidecar.resources.resources());

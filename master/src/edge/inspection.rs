@@ -8,7 +8,7 @@ use std::time::Duration;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::{Node, Pid, message};
 use protocol::access::launch::user_of;
-use protocol::access::{Action, ActionKind, Level, Subject, decide};
+use protocol::access::{Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
 use protocol::{AgentId, Task, TaskId};
 use tokio::sync::{Semaphore, mpsc};
@@ -86,9 +86,14 @@ async fn answer(
     if subject.principal.is_none() && subject.level != Some(Level::Admin) {
         return Err((StatusCode::FORBIDDEN, "403 Forbidden. Reading from agents needs a login".to_owned()));
     }
-    let in_sandbox = || {
+    let in_sandbox = async || {
         let path = request.query.get("path").map_or("", String::as_str);
-        let location = locate(find_task(api, snapshot, request, &subject)?, path);
+        let location = match find_task(api, snapshot, request, &subject) {
+            Err((StatusCode::GONE, _)) if request.query.contains_key("agent_id") => {
+                locate_forgotten(api, snapshot, request, &subject, path).await?
+            }
+            task => locate(task?, path),
+        };
         Ok::<_, Refusal>((AgentReader::new(api, snapshot, &location.agent_id, &subject)?, location))
     };
     match kind {
@@ -97,7 +102,7 @@ async fn answer(
             Ok(HttpResponse::new(StatusCode::OK, JSON, agent.read(InspectionTarget::Usage).await?.body))
         }
         InspectionKind::Browse => {
-            let (agent, location) = in_sandbox()?;
+            let (agent, location) = in_sandbox().await?;
             Ok(HttpResponse::new(
                 StatusCode::OK,
                 JSON,
@@ -105,14 +110,14 @@ async fn answer(
             ))
         }
         InspectionKind::Read => {
-            let (agent, location) = in_sandbox()?;
+            let (agent, location) = in_sandbox().await?;
             let (offset, length) = (number(request, "offset")?, number(request, "length")?);
             let part = agent.read(InspectionTarget::File { location, offset, length }).await?;
             Ok(HttpResponse::new(StatusCode::OK, BYTES, part.body)
                 .with_header("x-file-size", &part.size.to_string()))
         }
         InspectionKind::Download => {
-            let (agent, location) = in_sandbox()?;
+            let (agent, location) = in_sandbox().await?;
             agent.download(location).await
         }
     }
@@ -163,6 +168,35 @@ fn locate(task: &Task, path: &str) -> SandboxLocation {
         container_id: run.map(|run| run.value.as_str().into()),
         path: format!("{}/{path}", task_directory(task, container.as_ref())).trim_matches('/').to_owned(),
     }
+}
+
+/// Locates a file of a task that this master no longer lists, and whose executor had the same ID. Its user is unknown too, so
+/// the subject needs the permissions for all users.
+async fn locate_forgotten(
+    api: &Api,
+    snapshot: &Snapshot,
+    request: &HttpRequest,
+    subject: &Subject,
+    path: &str,
+) -> Result<SandboxLocation, Refusal> {
+    for kind in [ActionKind::ViewFramework, ActionKind::ViewTask, ActionKind::AccessSandbox] {
+        Requirement::all(kind).check(&api.acls, subject).map_err(|reason| (StatusCode::FORBIDDEN, reason))?;
+    }
+    let task_id = required(request, "task_id")?;
+    let in_pod = SandboxLocation {
+        agent_id: required(request, "agent_id")?.into(),
+        framework_id: required(request, "framework_id")?.into(),
+        executor_id: task_id.into(),
+        container_id: None,
+        path: format!("tasks/{task_id}/stdout"),
+    };
+    let probe = InspectionTarget::File { location: in_pod.clone(), offset: None, length: None };
+    let path = match AgentReader::new(api, snapshot, &in_pod.agent_id, subject)?.read(probe).await {
+        Ok(_) => format!("tasks/{task_id}/{path}"),
+        Err((StatusCode::NOT_FOUND, _)) => path.to_owned(),
+        Err(refusal) => return Err(refusal),
+    };
+    Ok(SandboxLocation { path, ..in_pod })
 }
 
 /// Reads from one agent for one client.

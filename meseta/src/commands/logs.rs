@@ -111,6 +111,7 @@ async fn follow(
     first: Vec<TaskEntry>,
 ) -> Result<Option<u8>, CommandError> {
     let key = |task: &TaskEntry| (task.agent_id.clone(), task.sandbox().path);
+    let identity = |task: &TaskEntry| [&task.agent_id, &task.framework_id, &task.id].map(String::clone);
     let (mut followed, mut known, mut misses) = (first, None::<BTreeSet<_>>, 0);
     loop {
         // Asked first: a job may launch and end its last task between the two requests. The next one reports any error.
@@ -121,7 +122,7 @@ async fn follow(
                 let mut sandboxes: BTreeSet<_> = followed.iter().map(key).collect();
                 // A task may start and end between two requests.
                 let is_new = |task: &TaskEntry| {
-                    known.as_ref().map_or(task.is_active(), |known| !known.contains(&key(task)))
+                    known.as_ref().map_or(task.is_active(), |known| !known.contains(&identity(task)))
                 };
                 for task in tasks.iter().filter(|task| is_new(task) && sandboxes.insert(key(task))) {
                     output.follow(task.sandbox(), None);
@@ -137,7 +138,7 @@ async fn follow(
                 if active.is_empty() && !has_jobs {
                     return Ok(None);
                 }
-                (known, misses) = (Some(all), 0);
+                (known, misses) = (Some(tasks.iter().map(identity).collect()), 0);
             }
             Err(error) => {
                 misses += 1;

@@ -48,6 +48,7 @@ pub struct FileEntry {
 pub struct TaskSandbox {
     pub framework_id: String,
     pub task_id: String,
+    pub agent_id: String,
     /// Address of the agent as `ip:port`. Absent: only the master is asked.
     pub agent: Option<String>,
     /// Virtual path of the sandbox on the agent.
@@ -159,7 +160,11 @@ impl SandboxClient {
         parameters: &[(&str, &str)],
         timeout: Duration,
     ) -> Result<Option<ureq::http::Response<Body>>, ExitError> {
-        let task = [("framework_id", sandbox.framework_id.as_str()), ("task_id", &sandbox.task_id)];
+        let task = [
+            ("framework_id", sandbox.framework_id.as_str()),
+            ("task_id", &sandbox.task_id),
+            ("agent_id", &sandbox.agent_id),
+        ];
         let response = self.open_at_leader(&query(endpoint, &[&task, parameters].concat()), timeout);
         response.inspect_err(|_| self.agents.retain(|_, works| *works))
     }

@@ -211,7 +211,8 @@ impl JobRun<'_> {
     /// Copies the output of a task from its first state on. The sandbox exists then, unless the task could not be started.
     fn copy_output(&mut self, status: &TaskStatus) {
         let job = self.job.job.lock();
-        let (Some(framework_id), Some((_, agent))) = (&self.framework_id, job.agent(&status.task_id)) else {
+        let (Some(framework_id), Some((agent_id, agent))) = (&self.framework_id, job.agent(&status.task_id))
+        else {
             return;
         };
         let executor_id = status.executor_id.as_ref().map_or(status.task_id.as_str(), |id| id.as_str());
@@ -220,7 +221,13 @@ impl JobRun<'_> {
         if !matches!(status.state, TaskState::Staging | TaskState::Unreachable) {
             let (framework_id, task_id) = (framework_id.to_string(), status.task_id.to_string());
             self.output.follow(
-                TaskSandbox { framework_id, task_id, agent: Some(agent.to_owned()), path: sandbox },
+                TaskSandbox {
+                    framework_id,
+                    task_id,
+                    agent_id: agent_id.to_string(),
+                    agent: Some(agent.to_owned()),
+                    path: sandbox,
+                },
                 None,
             );
         }

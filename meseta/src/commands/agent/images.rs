@@ -19,7 +19,7 @@ pub(super) const IMAGES: FlagGroup = FlagGroup {
         Flag::new(
             "image_providers",
             FlagKind::Text("NAME"),
-            "'docker' for Docker and OCI images, which need no daemon, or 'none'",
+            "Either 'docker' for Docker and OCI images, which need no daemon, or 'none'",
         )
         .default_value("docker"),
         Flag::new(

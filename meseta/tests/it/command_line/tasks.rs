@@ -169,3 +169,19 @@ fn detached_task_is_a_job_for_all_commands() {
     let _namesake = place.task("away", "sleep 1000");
     assert_eq!(place.succeed("kill away"), "task away is killed");
 }
+
+#[test]
+fn tasks_that_the_master_has_forgotten_are_read_by_the_history_of_their_job() {
+    let acls = r#"--acls={"access_sandboxes":[{"principals":{"values":["mia"]},"users":{"type":"NONE"}}]}"#;
+    let place = Workplace::start_with(&["--max_completed_tasks_per_framework=1", acls], &[]);
+    place.succeed("submit --name=tick --every=100h -- echo tock");
+    wait_until("the first run has ended", || place.succeed("status tick").contains("1 succeeded"));
+    place.succeed("submit --name=sim --array=0-2 --wait -- printenv MESETA_INDEX");
+    place.succeed("submit --name=sim2 --wait -- echo other");
+    wait_until("only one task is left", || place.succeed("ps -a -o name").lines().count() == 1);
+    assert_eq!(place.succeed("logs sim --no-prefix"), "0\n1\n2");
+    assert_eq!(place.succeed("cp sim.1:stdout -"), "1");
+    assert_eq!([place.succeed("logs tick"), place.succeed("cp tick:1:stdout -")], ["tock"; 2]);
+    place.log_in("mia", "viewer");
+    place.fail("logs sim --context=mia", 77, "access_sandboxes");
+}
