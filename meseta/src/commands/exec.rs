@@ -21,7 +21,7 @@ use crate::tasks::{self, FRAMEWORK_FLAG, TaskEntry};
 
 pub const COMMAND: Command = Command {
     name: "exec",
-    synopsis: "[-it] [flags] TASK -- PROGRAM [ARGUMENT...]",
+    synopsis: "[-it] [flags] TASK [--] PROGRAM [ARGUMENT...]",
     actions: &[],
     summary: "run a command in the container of a task, and exit with its status",
     flags: &[SESSION_FLAGS, CONNECTION_FLAGS],
@@ -33,7 +33,7 @@ pub const ATTACH: Command = Command {
     name: "attach",
     synopsis: "TASK [flags]",
     actions: &[],
-    summary: "connect to the output of a task, and to its terminal if it has one",
+    summary: "connect to the output or the terminal of a task",
     flags: &[ATTACH_FLAGS, CONNECTION_FLAGS],
     hidden: false,
     run: attach,
@@ -84,7 +84,9 @@ const NOT_STARTED: u8 = 127;
 const MAX_RESULT_BYTES: u64 = 1 << 20;
 
 fn exec(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
+    let (own, program) = arguments.split_at(super::grammar::own_arguments(&COMMAND, arguments).len());
+    let mut flags = load_flags(&COMMAND, own)?;
+    flags.arguments.extend_from_slice(program.strip_prefix(&["--".to_owned()]).unwrap_or(program));
     let [name, program, ..] = &flags.arguments[..] else {
         return Err(usage("expected a task and a program, such as 'meseta exec -it web -- sh'"));
     };

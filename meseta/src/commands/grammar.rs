@@ -183,6 +183,7 @@ pub fn positionals(command: &Command, words: &[String]) -> Vec<usize> {
 pub fn own_arguments<'a>(command: &Command, words: &'a [String]) -> &'a [String] {
     let program = match command.name {
         "run" => positionals(command, words).first().copied(),
+        "exec" => positionals(command, words).get(1).copied(),
         _ => None,
     };
     &words[..program.or_else(|| words.iter().position(|word| word == "--")).unwrap_or(words.len())]

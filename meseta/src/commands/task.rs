@@ -23,6 +23,8 @@ pub const COMMAND: Command = Command {
         ("logs TASK...", "Print output, as 'meseta logs'"),
         ("cp TASK:PATH [FILE]", "Copy files, as 'meseta cp'"),
         ("kill TASK...", "Kill tasks, as 'meseta kill'"),
+        ("exec TASK PROGRAM", "Run a command in its container, as 'meseta exec'"),
+        ("attach TASK", "Connect to its terminal, as 'meseta attach'"),
         ("run PROGRAM", "Run a task, as 'meseta run'"),
         ("why TASK", "Explain its state, as 'meseta why'"),
     ],

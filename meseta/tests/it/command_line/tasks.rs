@@ -162,6 +162,7 @@ fn detached_task_is_a_job_for_all_commands() {
     let place = Workplace::start();
     place.succeed("run --detach --name=away sleep 1000");
     wait_until("the task runs", || place.succeed("ps away").contains("running"));
+    assert_eq!(place.succeed("task exec away echo -h --version"), "-h --version");
     place.fail("kill away typo", 66, "unknown task 'typo'");
     assert!(place.succeed("jobs").contains("running"));
     assert!(place.succeed("__complete -- job stop a").starts_with("away"));

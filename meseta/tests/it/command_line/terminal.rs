@@ -86,10 +86,16 @@ fn full_screen_view_browses_reads_kills_and_drains() {
     window.press("/id=web\r", "Tasks: 1, matching");
     window.press("\r", "99\n100\n");
     window.press("e", "oops");
-    window.press("qx", "Kill task web?");
+    window.press("qs", "echo status");
+    window.press("cat stderr\r", "oops");
+    window.press("exit\r", "Tasks: 1");
+    window.press("x", "Kill task web?");
     window.press("y", "task web is killed");
     window.press("2", "Agents: 1");
     window.press("dy", "drained");
+    place.succeed("submit --name=later -- true");
+    window.press("3", "Jobs: 1");
+    window.press("xy", "job later is being stopped");
     window.press("q", "status 0");
 }
 
