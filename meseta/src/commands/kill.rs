@@ -6,11 +6,11 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::job::{self, JobsClient};
-use super::leader::{CONNECTION_FLAGS, client, load_flags, post};
+use super::leader::{CONNECTION_FLAGS, client, get, load_flags, post};
 use super::{Command, CommandError, print, print_error, printable};
 use crate::exit::{self, usage};
 use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
-use crate::master_client::MasterClient;
+use crate::master_client::{MasterClient, query};
 use crate::output::Progress;
 use crate::runtime;
 use crate::tasks::{self, FRAMEWORK_FLAG, TaskEntry};
@@ -132,7 +132,18 @@ async fn wait(flags: &Flags, client: &mut MasterClient, task: &TaskEntry) -> Res
 
 /// Describes the end of a task, or returns `None` while it is active.
 async fn outcome(client: &mut MasterClient, task: &TaskEntry) -> Result<Option<String>, CommandError> {
-    let now = tasks::find_one(client, &task.id, Some(&task.framework_id)).await?;
+    // Asked first: a new leader lists the task only after its agent has reregistered.
+    let agents =
+        get(client, &query("/slaves", &[("slave_id", &task.agent_id)]), "cannot read the agent").await?;
+    let selector = tasks::TaskSelector {
+        name: Some(&task.id),
+        framework: Some(&task.framework_id),
+        all: true,
+        ..Default::default()
+    };
+    let Some(now) = tasks::search(client, selector).await?.into_iter().find(|now| now.id == task.id) else {
+        return Ok(agents["slaves"][0].is_object().then(|| "has ended".to_owned()));
+    };
     let is_replaced =
         !task.container_id.is_null() && !now.container_id.is_null() && now.container_id != task.container_id;
     Ok(match now.state.as_str() {
