@@ -81,7 +81,7 @@ impl HttpServer {
                     Incident::BadHttp,
                     &format_args!("{}: too many connections", peer.address),
                 );
-                return Box::pin(self.reject_connection(stream)).await;
+                return Box::pin(self.reject_connection(stream, !buffer.is_empty())).await;
             };
         }
     }
@@ -125,7 +125,7 @@ impl HttpServer {
     }
 
     /// Responds that there are too many connections.
-    async fn reject_connection(&self, mut stream: Stream) {
+    async fn reject_connection(&self, mut stream: Stream, has_read: bool) {
         let text = format!(
             "The maximum of {} connections is reached: close some, or try again later",
             self.limits.connections
@@ -134,7 +134,7 @@ impl HttpServer {
         let mut sink = [0; 4096];
         let said = async {
             // Reads received bytes, because unread ones would reset the connection.
-            if stream.read(&mut sink).await? == 0 {
+            if !has_read && stream.read(&mut sink).await? == 0 {
                 return Ok(());
             }
             stream.write_all(rejection.as_bytes()).await?;

@@ -10,9 +10,9 @@ use crate::flags::{FlagSources, Flags, Positional, shell_words};
 
 pub const COMMAND: Command = Command {
     name: "migrate",
-    synopsis: "[DIRECTORY | [MESOS_NAME=VALUE...] mesos-master|mesos-agent [flags]]",
+    synopsis: "[DIRECTORY | OLD COMMAND LINE]",
     actions: &[],
-    summary: "translate files or a command line of Apache Mesos to commands of Meseta",
+    summary: "translate the configuration of Apache Mesos",
     flags: &[],
     hidden: false,
     run,

@@ -14,7 +14,7 @@ pub const RESOLVE: Command = Command {
     name: "resolve",
     synopsis: "MASTERS",
     actions: &[],
-    summary: "print the address of the leading master, as mesos-resolve does",
+    summary: "print the address of the leading master",
     flags: &[FlagGroup {
         title: "Flags",
         flags: &[Flag::new("timeout", FlagKind::Duration, "Time to wait for a leader").default_value("5secs")],
