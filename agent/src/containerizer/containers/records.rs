@@ -220,6 +220,14 @@ mod tests {
     }
 
     #[test]
+    fn record_of_a_version_without_pods_is_read() {
+        let mut older = serde_json::to_value(record("a")).unwrap();
+        let fields = ["container_id", "boot_id", "pid", "began", "sandbox", "resources", "states"];
+        older.as_object_mut().unwrap().retain(|name, _| fields.contains(&name.as_str()));
+        assert_eq!(serde_json::from_str::<ContainerRecord>(&older.to_string()).unwrap(), record("a"));
+    }
+
+    #[test]
     fn records_survive_a_restart() {
         let runtime_dir = tempfile::tempdir().unwrap();
         let records = ContainerRecords::open(runtime_dir.path()).unwrap();
