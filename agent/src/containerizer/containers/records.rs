@@ -12,6 +12,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use nix::fcntl::{FallocateFlags, fallocate};
 use protocol::{ContainerId, Resources};
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,8 @@ use crate::containerizer::isolation::States;
 const FILE_NAME: &str = "containers";
 /// Number of obsolete lines that the file may hold before it is rewritten. Not in Mesos.
 const MAX_STALE_LINES: usize = 1024;
+/// Space reserved for further lines, so that a few containers can be recorded while the disk is full. Not in Mesos.
+const RESERVED_BYTES: i64 = 16 << 10;
 
 /// Record of one container, written before the first instruction of its executor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +151,13 @@ impl Log {
         }
         self.length += text.len() as u64;
         self.lines += 1;
+        // Not all file systems can do this, and the line is written in any case.
+        let _ = fallocate(
+            &self.file,
+            FallocateFlags::FALLOC_FL_KEEP_SIZE,
+            self.length.cast_signed(),
+            RESERVED_BYTES,
+        );
         Ok(())
     }
 

@@ -228,7 +228,11 @@ async fn wait_until_empty(events: &Path) -> io::Result<()> {
 }
 
 fn remove_if_empty(path: &Path) -> io::Result<()> {
-    if is_empty(&fs::read_to_string(path.join("cgroup.events"))?) { remove_tree(path) } else { Ok(()) }
+    if fs::remove_dir(path).is_err() && is_empty(&fs::read_to_string(path.join("cgroup.events"))?) {
+        remove_tree(path)
+    } else {
+        Ok(())
+    }
 }
 
 /// Removes a cgroup together with the child cgroups that its processes have created.

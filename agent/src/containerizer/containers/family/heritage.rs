@@ -185,7 +185,9 @@ pub(in super::super) fn inherit(
     // A monitor adopts them.
     launch.adopts_orphans &= origin.kind == ContainerKind::Executor && info.tty_info.is_none();
 
-    let of_task = command.environment.0.iter().filter(|_| spec.command_executor);
+    // A command executor has the ID of its task.
+    let task_id = ("MESOS_TASK_ID".to_owned(), spec.executor.executor_id.to_string());
+    let of_task = [&task_id].into_iter().chain(&command.environment.0).filter(|_| spec.command_executor);
     let is_public = |name: &String| !PRIVATE_VARIABLES.contains(&name.as_str()) && !secrets.contains(name);
     Ok(Heritage {
         origin,

@@ -39,7 +39,7 @@ fn session_in_an_image_is_confined_like_its_task() {
         &json!({"User": "1000", "WorkingDir": "/srv", "Env": ["A=b"]}),
         &[TarLayer::busybox()],
     );
-    let describe = r#"id -u; pwd; echo $A; grep -E "^(Cap|Sec|NoNew)" /proc/self/status; for kind in user mnt pid net ipc uts; do readlink /proc/self/ns/$kind; done"#;
+    let describe = r#"id -u; pwd; echo $A $MESOS_TASK_ID; grep -E "^(Cap|Sec|NoNew)" /proc/self/status; for kind in user mnt pid net ipc uts; do readlink /proc/self/ns/$kind; done"#;
     let task = in_image("app", &format!("({describe}) >/tmp/new; mv /tmp/new /tmp/own; exec sleep 600"));
     let task = task.with("health_check", health_check("command", json!({"value": "test -e /tmp/own"})));
     test.launch("app", task.with("container.tty_info", json!({})));
