@@ -112,8 +112,9 @@ async fn request(target: &Target) -> Result<Head, String> {
 
 async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, target: &Target) -> Result<Head, String> {
     let Target { path, address, .. } = target;
+    // With `Via`, a daemon on this host does not take the probe of an executor of root for a request of root.
     let request = format!(
-        "GET {path} HTTP/1.1\r\nHost: {address}\r\nUser-Agent: meseta\r\nAccept: */*\r\nConnection: close\r\n\r\n"
+        "GET {path} HTTP/1.1\r\nHost: {address}\r\nUser-Agent: meseta\r\nVia: 1.1 meseta\r\nAccept: */*\r\nConnection: close\r\n\r\n"
     );
     let failed = |error: std::io::Error| format!("no response from {address}: {error}");
     stream.write_all(request.as_bytes()).await.map_err(failed)?;

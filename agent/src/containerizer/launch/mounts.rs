@@ -71,18 +71,36 @@ pub(super) fn mount_all(
     let copies = open_sources(plan, sandbox, user, user, surroundings)?;
     for (request, copy) in plan.mounts.iter().zip(copies) {
         let failed = |source| MountError::Target { path: request.target.clone(), source };
+        // A mount point within a volume may be in a directory of the host.
+        let encloses =
+            |other: &Mount| other.target != request.target && request.target.starts_with(&other.target);
+        let is_foreign = plan
+            .mounts
+            .iter()
+            .any(|other| (other.parent_sandbox.is_some() || other.checks_access) && encloses(other));
+        let open = |create| as_user(user.filter(|_| is_foreign), || bases.open(&request.target, create));
         match copy {
             Some(copy) => {
                 let create =
                     if is_directory(&copy).map_err(failed)? { Create::Directories } else { Create::File };
-                let path_fd = bases.open(&request.target, create).map_err(failed)?;
+                let path_fd = open(create).map_err(failed)?;
                 syscalls::attach_mount(copy.as_fd(), path_fd.as_fd()).map_err(failed)?;
                 bases.0.push((request.target.clone(), copy));
             }
-            None => mount_file_system(request, &bases).map_err(failed)?,
+            None => open(Create::Directories)
+                .and_then(|point| mount_file_system(request, &point))
+                .map_err(failed)?,
         }
     }
     Ok(())
+}
+
+/// Opens a path with the rights of a user, or else with those of the agent.
+fn as_user(user: Option<&Account>, open: impl FnOnce() -> io::Result<OwnedFd>) -> io::Result<OwnedFd> {
+    match user {
+        Some(user) => user.with_access(open),
+        None => open(),
+    }
 }
 
 /// Returns a detached mount for each mount of the plan that has a source. `user` needs access to the paths of the host, and
@@ -119,15 +137,16 @@ fn clone_from_parent(
     let copy = || {
         let own = File::open("/proc/self/ns/mnt")?;
         surroundings.join(CloneFlags::CLONE_NEWNS)?;
-        let path_fd = match (path.strip_prefix(sandbox), user) {
-            (Ok(below), _) => {
-                nofollow::open_below(&nofollow::open_directory(sandbox)?, below, Create::Nothing)?
-            }
-            (Err(_), Some(user)) => user.with_access(|| nofollow::open_path(path))?,
-            (Err(_), None) => nofollow::open_path(path)?,
-        };
+        // The parent can mount any directory of the host here, within a user namespace of its own.
+        let path_fd = as_user(user, || match path.strip_prefix(sandbox) {
+            Ok(below) => nofollow::open_below(&nofollow::open_directory(sandbox)?, below, Create::Nothing),
+            Err(_) => nofollow::open_path(path),
+        })?;
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
         setns(own, CloneFlags::CLONE_NEWNS)?;
+        if user.is_some() {
+            syscalls::set_mount_attributes(copy.as_fd(), syscalls::MOUNT_NOSUID)?;
+        }
         if request.read_only {
             syscalls::set_mount_attributes(copy.as_fd(), syscalls::MOUNT_READ_ONLY)?;
         }
@@ -174,8 +193,7 @@ fn check_access(path_fd: &OwnedFd, read_only: bool) -> io::Result<()> {
 }
 
 /// Mounts a file system other than a bind mount.
-fn mount_file_system(request: &Mount, bases: &NoFollowBases) -> io::Result<()> {
-    let path_fd = bases.open(&request.target, Create::Directories)?;
+fn mount_file_system(request: &Mount, path_fd: &OwnedFd) -> io::Result<()> {
     let (flags, data) = options(request);
     let at = format!("/proc/self/fd/{}", path_fd.as_raw_fd());
     let name = request.source.as_deref().unwrap_or(Path::new("none"));

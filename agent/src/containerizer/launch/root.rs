@@ -89,15 +89,15 @@ pub(super) fn enter(
     let (uid, gid) = owners.container.ids();
     let (user, first) = ((uid.as_raw(), gid.as_raw()), (root.overlay.first_id, root.overlay.first_id));
     for path in &root.writable {
-        let made =
-            create(path, true, &[first]).and_then(|()| if root.read_only { bind(path, 0) } else { Ok(()) });
+        let made = create(path, true, &[first], task.is_none())
+            .and_then(|()| if root.read_only { bind(path, 0) } else { Ok(()) });
         made.during(format_args!("cannot create the volume '{}' of the image", path.display()))?;
     }
     for (request, source) in plan.mounts.iter().zip(sources) {
-        attach(request, source, &[first, user])
+        attach(request, source, &[first, user], task.is_none())
             .during(format_args!("cannot mount at '{}'", request.target.display()))?;
     }
-    let entered = create(&root.working_dir, true, &[user, first])
+    let entered = create(&root.working_dir, true, &[user, first], task.is_none())
         .and_then(|()| std::env::set_current_dir(&root.working_dir));
     entered.during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
     mount_proc(&null).during("cannot mount /proc")?;
@@ -242,8 +242,8 @@ fn mount_proc(null: &OwnedFd) -> io::Result<()> {
     Ok(())
 }
 
-fn attach(request: &Mount, source: Option<OwnedFd>, owners: &[(u32, u32)]) -> io::Result<()> {
-    create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners)?;
+fn attach(request: &Mount, source: Option<OwnedFd>, owners: &[(u32, u32)], is_root: bool) -> io::Result<()> {
+    create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners, is_root)?;
     let target = fs::canonicalize(&request.target)?;
     if target == Path::new("/") || target.starts_with("/proc") {
         return Err(io::Error::other("the path leads to the root directory or into /proc"));
@@ -264,7 +264,8 @@ fn attach(request: &Mount, source: Option<OwnedFd>, owners: &[(u32, u32)]) -> io
 }
 
 /// Creates a missing path as the first of these owners that may: root cannot write to a volume with mapped IDs.
-fn create(path: &Path, directory: bool, owners: &[(u32, u32)]) -> io::Result<()> {
+/// Unless the task `is_root`, root creates nothing in volumes, which may be directories of the host.
+fn create(path: &Path, directory: bool, owners: &[(u32, u32)], is_root: bool) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
     for part in missing.into_iter().rev() {
         let make = || {
@@ -277,7 +278,13 @@ fn create(path: &Path, directory: bool, owners: &[(u32, u32)]) -> io::Result<()>
             setfsgid(own.0);
             made.is_ok()
         };
-        if !owners.iter().any(make_as) {
+        let device = |path: &Path| fs::metadata(path).map(|about| about.dev());
+        let own = [device(Path::new("/"))?, device(Path::new("/dev"))?];
+        let may_use_root = is_root || own.contains(&device(part.parent().unwrap_or(part))?);
+        if !owners.iter().filter(|(uid, _)| may_use_root || *uid != 0).any(make_as) {
+            if !may_use_root {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
             make()?;
             // In a volume, a process of the host could have put another file in its place.
             let made = open_unfollowed(part)?;

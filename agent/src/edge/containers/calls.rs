@@ -100,8 +100,15 @@ fn launch(call_type: Type, call: LaunchContainer) -> Result<(v1::ContainerId, Ve
     let command = command.map_or(Ok(CommandInfo::argv("", [""; 0])), convert::command)?;
     let resources = convert::resources(&resources).map_err(|error| format!("Invalid resources: {error}"))?;
     let limits = ResourceLimits::from_wire(&limits, &resources)?;
-    let request =
-        ContainerRequest { id: container_id.clone().into(), kind, command, info, resources, limits };
+    let request = ContainerRequest {
+        id: container_id.clone().into(),
+        kind,
+        is_elevated: false,
+        command,
+        info,
+        resources,
+        limits,
+    };
     check(&request)?;
     Ok((container_id, Verb::Launch(request)))
 }

@@ -38,11 +38,12 @@ pub(super) async fn respond(
     accept: BodyFormat,
     input: Option<CallStream>,
 ) -> Result<HttpResponse, ErrorResponse> {
-    rights::check(api, client, &call).await?;
+    let is_elevated = rights::check(api, client, &call).await?;
     let ContainerCall { kind, id, verb } = call;
     let containers = api.containers.as_ref().ok_or_else(|| ContainerCallError::NotFound(id.clone()));
     match verb {
         Verb::Launch(mut request) => {
+            request.is_elevated = is_elevated;
             request.command.user.take_if(|_| !api.switches_user);
             let is_session = request.kind == ContainerKind::Session;
             let containers = containers.map_err(|_| super::operator::not_implemented(kind))?;

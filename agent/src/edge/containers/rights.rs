@@ -48,12 +48,12 @@ fn forbidden(reason: impl std::fmt::Display) -> ErrorResponse {
     ErrorResponse::new(StatusCode::FORBIDDEN, format!("403 Forbidden. {reason}"))
 }
 
-/// Checks that a client may make a call.
+/// Checks that a client may make a call. Returns whether it launches a container that the framework could not have launched.
 pub(super) async fn check(
     api: &Api,
     client: &ContainerClient,
     call: &ContainerCall,
-) -> Result<(), ErrorResponse> {
+) -> Result<bool, ErrorResponse> {
     let request = if let Verb::Launch(request) = &call.verb { Some(request) } else { None };
     // The container itself, or the closest one above it that exists.
     let first = if request.is_some() { call.id.parent() } else { Some(call.id.clone()) };
@@ -69,7 +69,8 @@ pub(super) async fn check(
         ContainerClient::Direct(subject) | ContainerClient::Relayed(subject) => {
             check_acls(api, subject, call, origin)?;
             if subject.level >= Some(Level::Operator) {
-                return Ok(());
+                let Some((request, parent)) = request.zip(origin) else { return Ok(false) };
+                return Ok(check_declared(api, request, parent).await.is_err());
             }
             let snapshot = api.snapshot().await?;
             let framework = origin.and_then(|origin| snapshot.frameworks.get(&origin.executor.as_ref()?.0));
@@ -81,8 +82,11 @@ pub(super) async fn check(
         }
     }
     match (request, origin) {
-        (None, _) => Ok(()),
-        (Some(request), Some(parent)) => check_declared(api, request, parent).await,
+        (_, Some(origin)) if origin.is_elevated => {
+            Err(forbidden("An operator has given the container more rights than its task has"))
+        }
+        (None, _) => Ok(false),
+        (Some(request), Some(parent)) => check_declared(api, request, parent).await.map(|()| false),
         (Some(_), None) => Err(ContainerCallError::NotFound(call.id.root()).into()),
     }
 }

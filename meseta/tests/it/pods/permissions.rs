@@ -108,3 +108,45 @@ fn session_in_mounts_that_a_user_has_made_gains_no_privileges() {
     }
     assert_eq!(cluster.exec("p.a", "grep NoNewPrivs /proc/self/status"), "NoNewPrivs:\t1");
 }
+
+#[test]
+fn executor_gains_nothing_from_containers_of_operators_or_volumes_of_its_parent() {
+    if !is_root() {
+        return;
+    }
+    let mut cluster = PodCluster::start(&[]);
+    fs::create_dir_all(cluster.path("host/private/inner")).unwrap();
+    fs::set_permissions(cluster.path("host/private"), fs::Permissions::from_mode(0o700)).unwrap();
+    let volume = format!("--volume={}:h:ro", cluster.path("host").display());
+    let command = "--command=echo token $MESOS_EXECUTOR_AUTHENTICATION_TOKEN; sleep 600";
+    let mut run = cluster.meseta(&["run", "--name=t", "--user=nobody", &volume, command]);
+    let (own, token) = (cluster.running("t"), run.wait_for("token "));
+    let of_operator = child(&own, "operator");
+    let fields = json!({ "container_id": of_operator, "command": { "value": "sleep 600", "user": "root" } });
+    assert_eq!(cluster.call("LAUNCH_NESTED_CONTAINER", fields).0, 200);
+
+    cluster.token = token;
+    let launch = |id: &Value, script: &str, volumes: &[(&str, &str)]| {
+        let volumes = volumes.iter().map(|(path, target)| {
+            let source =
+                json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "PARENT", "path": path } });
+            json!({ "mode": "RW", "container_path": target, "source": source })
+        });
+        let container = json!({ "type": "MESOS", "volumes": volumes.collect::<Value>() });
+        cluster.call(
+            "LAUNCH_NESTED_CONTAINER",
+            json!({ "container_id": id, "command": { "value": script }, "container": container }),
+        )
+    };
+    assert_eq!(
+        [launch(&child(&of_operator, "c"), "id", &[]).0, cluster.on("ATTACH_CONTAINER_OUTPUT", &of_operator)],
+        [403; 2]
+    );
+    assert_eq!(launch(&child(&own, "a"), "true", &[("h", "x")]), (200, String::new()));
+    let (_, reason) = launch(&child(&own, "b"), "true", &[("h/private/inner", "x")]);
+    assert!(reason.contains("Permission denied"), "{reason}");
+    // The agent creates `made` for root, as a directory of the host would be.
+    let (_, reason) =
+        launch(&child(&own, "c"), "true", &[("made/sub", "y"), ("made", "x"), ("stdout", "x/nologin")]);
+    assert!(reason.contains("x/nologin") && reason.contains("Permission denied"), "{reason}");
+}

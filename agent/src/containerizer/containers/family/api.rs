@@ -29,6 +29,8 @@ pub struct ContainerApi(pub(in crate::containerizer::containers) Weak<Inner>);
 pub(crate) struct ContainerRequest {
     pub(crate) id: ContainerId,
     pub(crate) kind: ContainerKind,
+    /// Whether only an operator may make this request.
+    pub(crate) is_elevated: bool,
     /// Without a user, it runs as that of the parent.
     pub(crate) command: CommandInfo,
     pub(crate) info: Option<ContainerInfo>,
@@ -195,7 +197,7 @@ fn describe(
     request: ContainerRequest,
     parent: Option<&Relative>,
 ) -> Result<(Arc<Relative>, ContainerSpec), ContainerCallError> {
-    let ContainerRequest { id, kind, mut command, info, resources, limits } = request;
+    let ContainerRequest { id, kind, is_elevated, mut command, info, resources, limits } = request;
     let variables = command.variables().map_err(|_| {
         Invalid("Only masters resolve references to secrets: pass the value of the secret instead".into())
     })?;
@@ -205,6 +207,7 @@ fn describe(
     let work_dir = &inner.config.work_dir;
     let sandbox = directories::path(parent.map_or(work_dir, |parent| &parent.sandbox), &id, kind);
     let executor = parent.and_then(|parent| parent.origin.executor.clone());
+    let is_elevated = is_elevated || parent.is_some_and(|parent| parent.origin.is_elevated);
     let user = command.user.clone().or_else(|| parent?.origin.user.clone());
     let spec = ContainerSpec {
         container_id: id.clone(),
@@ -218,7 +221,7 @@ fn describe(
         limits,
         container: info.as_ref().and_then(Carried::new),
     };
-    Ok((Relative::new(id, ContainerOrigin { kind, executor, user }, sandbox, resources), spec))
+    Ok((Relative::new(id, ContainerOrigin { kind, executor, user, is_elevated }, sandbox, resources), spec))
 }
 
 /// Checks that there is room for a new container.

@@ -271,7 +271,8 @@ pub(in super::super) async fn restore(
     let (mut running, mut ended) = (BTreeSet::new(), Vec::new());
     for record in &records {
         let id = &record.container_id;
-        let older = ContainerOrigin { kind: ContainerKind::Executor, executor: None, user: None };
+        let older =
+            ContainerOrigin { kind: ContainerKind::Executor, executor: None, user: None, is_elevated: false };
         let origin = record.heritage.as_ref().map_or(older, |heritage| heritage.origin.clone());
         let (kind, same_boot) = (origin.kind, record.boot_id == inner.records.boot_id);
         let is_wanted = match kind {

@@ -69,6 +69,9 @@ pub(crate) struct ContainerOrigin {
     pub(crate) executor: Option<(FrameworkId, ExecutorId)>,
     /// Absent for the agent's own user.
     pub(crate) user: Option<String>,
+    /// Whether an operator has given this container, or one above it, another user or privileges.
+    #[serde(default)]
+    pub(crate) is_elevated: bool,
 }
 
 /// How a container has ended.
@@ -198,7 +201,12 @@ impl Family {
 
     pub(super) fn add_executor(&self, spec: &ContainerSpec, sandbox: PathBuf) {
         let executor = Some((spec.framework_id.clone(), spec.executor.executor_id.clone()));
-        let origin = ContainerOrigin { kind: ContainerKind::Executor, executor, user: spec.user.clone() };
+        let origin = ContainerOrigin {
+            kind: ContainerKind::Executor,
+            executor,
+            user: spec.user.clone(),
+            is_elevated: false,
+        };
         let relative = Relative::new(spec.container_id.clone(), origin, sandbox, spec.resources.clone());
         lock(&self.relatives).insert(relative.id.clone(), relative);
     }
