@@ -15,6 +15,7 @@ mod shape;
 mod tests;
 mod views;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
@@ -25,6 +26,7 @@ use protocol::access::{Acls, Action, ActionKind, Level, Subject, decide};
 pub(crate) use marathon::EventBus;
 
 use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission};
+use crate::discovery::haproxy::claims;
 use crate::spec::JobSpec;
 
 /// The actors whose names start the paths, with their help texts.
@@ -97,10 +99,11 @@ impl<'a> ApiCall<'a> {
     }
 
     pub(crate) fn respond(mut self, events: &mut EventBus) -> HttpResponse {
-        if self.subject.level.is_none() {
+        let needed = if self.request.method.is_safe() { Level::Viewer } else { Level::Framework };
+        if self.subject.level < Some(needed) {
             return HttpResponse::text(
                 StatusCode::FORBIDDEN,
-                "Jobs need a login with at least the role viewer",
+                format!("This request needs a login with at least the role {needed}"),
             );
         }
         if self.request.body.len() > MAX_BODY_BYTES {
@@ -182,6 +185,26 @@ impl<'a> ApiCall<'a> {
         if own.is_none() || own == version.principal { Ok(()) } else { Err(denied()) }
     }
 
+    /// Checks that a job takes no host name or port at load balancers from a service that the client may not change.
+    fn may_route(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let wanted: BTreeSet<_> = claims(spec).collect();
+        let others =
+            self.jobs.tables().jobs.iter().filter(|(_, job)| !wanted.is_empty() && job.result.is_none());
+        for other in
+            others.filter(|(name, _)| self.may_change(name).is_err()).map(|(name, _)| self.jobs.current(name))
+        {
+            if let Some(claim) = claims(&other.spec)
+                .chain(other.service_ports.iter().map(u16::to_string))
+                .find(|claim| wanted.contains(claim))
+            {
+                return Err(Refusal::Forbidden(format!(
+                    "the host name or port '{claim}' belongs to a service of another principal"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     fn principal(&self) -> Option<String> {
         (self.subject.level != Some(Level::Admin))
             .then(|| self.subject.principal.as_deref().unwrap_or(ANONYMOUS).to_owned())
@@ -193,6 +216,7 @@ impl<'a> ApiCall<'a> {
         self.require(ActionKind::RegisterFramework, Some(role.as_str()))?;
         spec.validate()?;
         self.may_change(&spec.name)?;
+        self.may_route(&spec)?;
         if spec.has_data() {
             self.require(ActionKind::ReserveResources, Some(role.as_str()))?;
             self.require(ActionKind::CreateVolume, Some(role.as_str()))?;

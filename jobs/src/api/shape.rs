@@ -102,9 +102,9 @@ fn conform_object(
     for (name, field) in fields(value).filter(|(name, field)| !field.is_null() && !is_known(name)) {
         match template.get("*") {
             Some(example) => drop(
-                result.insert(name.clone(), conform(field, example, &format!("{path}/{name}"), ignored)?),
+                result.insert(name.clone(), conform(field, example, &format!("{path}/{name:.64}"), ignored)?),
             ),
-            None => ignored.push(format!("{path}/{name}")),
+            None => ignored.push(format!("{path}/{name:.64}")),
         }
     }
     Ok(result.into())

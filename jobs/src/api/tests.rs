@@ -205,6 +205,38 @@ fn repeated_request_takes_effect_once() {
     assert_eq!(client.cluster.launched.len(), 2);
 }
 
+#[test]
+fn small_requests_cause_little_work() {
+    let mut client = ApiClient::new();
+    for constraints in
+        [vec!["a LIKE .{99}".to_owned(); 10_000], vec![format!("a LIKE {}", "x".repeat(60_000))]]
+    {
+        let (_, reason) = client
+            .send("POST /jobs/plan", json!({ "file": json!({ "constraints": constraints }).to_string() }));
+        assert!(reason.contains("64 constraints of 1024 bytes"), "{reason}");
+    }
+    assert!(client.send("PUT /v2/apps", vec![app(); 2001].into()).1.contains("at most 2000 constraints"));
+    let file = format!("{}name='a..b'\ntype='batch'\ncommand='{}'", " ".repeat(500_000), "x".repeat(300_000));
+    client.expect(400, "POST /jobs/plan", json!({ "file": file }));
+    client.send(
+        "POST /v2/apps",
+        json!({ "id": "a", "secrets": { "k".repeat(100_000): { "source": "s", "odd": 1 } } }),
+    );
+    assert!(client.ignored.ends_with("k/odd"), "{}", client.ignored);
+}
+
+#[test]
+fn service_cannot_take_the_traffic_of_another_principal() {
+    let mut client = ApiClient::new();
+    let app =
+        |id: &str, label: &str, value: &str| json!({ "id": id, "cmd": "x", "labels": { label: value } });
+    client.expect(201, "POST /v2/apps", app("shop", "HAPROXY_0_VHOST", "shop.example"));
+    client.identity = Identity::verified("framework", Some("bob".into()));
+    client.expect(403, "POST /v2/apps", app("a", "HAPROXY_0_VHOST", "x,Shop.example"));
+    client.expect(403, "POST /v2/apps", app("a", "HAPROXY_0_PORT", "010000"));
+    client.expect(201, "POST /v2/apps", app("a", "HAPROXY_0_VHOST", "bob.example"));
+}
+
 /// Replaces a random part of a value.
 fn mutate(value: &mut Value, random: &mut Random) {
     let odd = json!([

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use crate::report::{ServiceEndpoints, ServicePort};
+use crate::spec::JobSpec;
 
 const SUPPORTED: [&str; 8] = ["GROUP", "VHOST", "PATH", "PORT", "MODE", "BALANCE", "STICKY", "ENABLED"];
 /// Labels that restrict access. A port with one of them is not served rather than served to everyone.
@@ -45,6 +46,21 @@ struct BackendPool<'a> {
     balance: &'a str,
     hosts: Vec<&'a str>,
     path: &'a str,
+}
+
+/// Returns the host names and ports that a job asks for at load balancers.
+pub(crate) fn claims(spec: &JobSpec) -> impl Iterator<Item = String> {
+    let is_claim =
+        |name: &str| name.starts_with("HAPROXY_") && (name.ends_with("_VHOST") || name.ends_with("_PORT"));
+    let values =
+        spec.labels.iter().filter(move |(name, _)| is_claim(name)).flat_map(|(_, value)| words(value));
+    let labeled = values
+        .map(|word| word.parse::<u16>().map_or_else(|_| word.to_ascii_lowercase(), |port| port.to_string()));
+    labeled.chain(spec.ports.iter().filter_map(|port| Some(port.service_port?.to_string())))
+}
+
+fn words(list: &str) -> impl Iterator<Item = &str> {
+    list.split([',', ' ']).filter(|word| !word.is_empty())
 }
 
 fn is_plain(text: &str, signs: &str) -> bool {
@@ -113,7 +129,7 @@ impl<'a> Routing<'a> {
             number > 0 && !self.pools.contains_key(&number),
             "PORT is invalid, or belongs to another service",
         )?;
-        let hosts: Vec<_> = label("VHOST", "").split([',', ' ']).filter(|host| !host.is_empty()).collect();
+        let hosts: Vec<_> = words(label("VHOST", "")).collect();
         let (path, balance, is_sticky) = (
             label("PATH", "/"),
             label("BALANCE", ALGORITHMS[0]),

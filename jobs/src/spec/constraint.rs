@@ -1,12 +1,33 @@
 //! Constraints on the agents of a job. Source of the operators: Marathon.
 
 use std::str::FromStr;
+use std::sync::Arc;
 
 use protocol::{AgentInfo, AttributeValue, Scalar};
 use regex_automata::meta::Regex;
+use regex_automata::util::syntax;
+use serde::{Deserialize, Deserializer, de};
+
+use super::Written;
+use crate::limits::MAX_LIST_ITEMS;
 
 /// Maximum size of a compiled regular expression, in bytes.
-const MAX_REGEX_BYTES: usize = 128 << 10;
+const MAX_REGEX_BYTES: usize = 32 << 10;
+/// Maximum length of a constraint, in bytes.
+const MAX_CONSTRAINT_BYTES: usize = 1024;
+
+/// Reads the constraints of a job. They are counted first, because each one may compile a regular expression.
+pub(super) fn read_list<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<Written<Constraint>>, D::Error> {
+    let texts = Vec::<String>::deserialize(deserializer)?;
+    if texts.len() > MAX_LIST_ITEMS || texts.iter().any(|text| text.len() > MAX_CONSTRAINT_BYTES) {
+        return Err(de::Error::custom(format!(
+            "a job can have {MAX_LIST_ITEMS} constraints of {MAX_CONSTRAINT_BYTES} bytes"
+        )));
+    }
+    texts.iter().map(|text| text.parse().map_err(de::Error::custom)).collect()
+}
 
 /// A constraint of the form `FIELD OPERATOR [VALUE]`, such as `hostname UNIQUE` or `rack LIKE r[12]`.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +54,7 @@ pub enum Rule {
 
 /// A regular expression with its source.
 #[derive(Clone, Debug)]
-pub struct Pattern(String, Regex);
+pub struct Pattern(String, Arc<Regex>);
 
 impl PartialEq for Pattern {
     fn eq(&self, other: &Self) -> bool {
@@ -79,9 +100,12 @@ impl FromStr for Constraint {
         };
         let pattern = || {
             let config = Regex::config().nfa_size_limit(Some(MAX_REGEX_BYTES));
-            let regex = Regex::builder().configure(config).build(&format!("^(?:{value})$"));
+            let regex = Regex::builder()
+                .configure(config.utf8_empty(false))
+                .syntax(syntax::Config::new().unicode(false).utf8(false))
+                .build(&format!("^(?:{value})$"));
             regex
-                .map(|regex| Pattern(value.to_owned(), regex))
+                .map(|regex| Pattern(value.to_owned(), regex.into()))
                 .map_err(|_| format!("'{value}' is not a valid regular expression, or too large"))
         };
         // Agents show numbers in this form.

@@ -64,6 +64,7 @@ pub struct JobSpec {
     /// Resources of each task.
     pub resources: TaskSize,
     /// Constraints on agents, such as "hostname UNIQUE", "rack GROUP_BY" or "os == linux".
+    #[serde(deserialize_with = "constraint::read_list")]
     pub constraints: Vec<Written<Constraint>>,
     /// Environment variables by name.
     pub env: BTreeMap<String, String>,

@@ -84,7 +84,7 @@ fn located(text: &str, line: Option<usize>, message: &str) -> String {
 
 /// Finds the line of a field such as `update.canaries`, or else that of its table.
 fn line_of(text: &str, field: &str) -> Option<usize> {
-    field.split('.').fold(None, |found: Option<usize>, name| {
+    field.split('.').filter(|name| !name.is_empty()).fold(None, |found: Option<usize>, name| {
         let has_key = |line: &str| {
             line.match_indices(name).any(|(at, _)| {
                 let is_start =

@@ -28,11 +28,13 @@ pub(crate) use events::EventBus;
 use super::ApiCall;
 use super::shape::ShapeError;
 use crate::core::{JobOrigin, Refusal};
-use crate::json::without_nulls;
+use crate::json::{items, without_nulls};
 use crate::limits::SERVICE_PORTS;
 
 /// The version of Marathon whose API this is. Clients parse it.
 const VERSION: &str = "1.11.24";
+/// Maximum number of constraints in a request. Each one may compile a regular expression.
+const MAX_CONSTRAINTS: usize = 2000;
 
 /// An error response.
 #[derive(Debug)]
@@ -112,6 +114,12 @@ fn resolve(group: &str, id: &str) -> Result<String, Fault> {
     Ok(name)
 }
 
+/// Counts the constraints of an app, a list of apps, or a group.
+fn count_constraints(body: &Value) -> usize {
+    let nested = [body, &body["apps"], &body["groups"]].into_iter().flat_map(items);
+    items(&body["constraints"]).len() + nested.map(count_constraints).sum::<usize>()
+}
+
 fn group_of(name: &str) -> &str {
     name.rsplit_once('/').map_or("", |(group, _)| group)
 }
@@ -176,10 +184,17 @@ impl ApiCall<'_> {
     }
 
     fn body(&self) -> Result<Value, Fault> {
-        serde_json::from_slice(&self.request.body).map(without_nulls).map_err(|error| Fault {
+        let body = serde_json::from_slice(&self.request.body).map(without_nulls).map_err(|error| Fault {
             rest: format!(r#","details":{}"#, json!(error.to_string())),
             ..Fault::new(StatusCode::BAD_REQUEST, "Invalid JSON")
-        })
+        })?;
+        if count_constraints(&body) > MAX_CONSTRAINTS {
+            return Err(Fault::invalid(
+                "/",
+                &format!("a request can have at most {MAX_CONSTRAINTS} constraints"),
+            ));
+        }
+        Ok(body)
     }
 
     fn switch(&self, name: &str, default: bool) -> bool {
