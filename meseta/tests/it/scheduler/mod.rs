@@ -58,7 +58,7 @@ struct TidyAgent(Option<Meseta>);
 impl TidyAgent {
     fn start(directory: &Path, masters: &str, ports: &str) -> Self {
         let resources = format!("--resources=cpus:8;mem:8192;disk:1024;ports:[{ports}]");
-        Self(Some(start_agent_with(directory, masters, &[&resources], &[])))
+        Self(Some(start_agent_with(directory, masters, &[&resources, "--gc_disk_headroom=0"], &[])))
     }
 }
 
