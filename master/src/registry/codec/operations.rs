@@ -146,9 +146,7 @@ pub(super) fn from_stored(stored: Stored) -> Decoded<Operation> {
             Operation::IdentifyMaster { id: MemberId(id), disk: DiskId(uuid(&disk)?), version }
         }
         Stored::CreateToken(token) => Operation::ChangeAccess(created(token)?),
-        Stored::RevokeToken(stored::TokenRef { id }) => {
-            Operation::ChangeAccess(AccessChange::RevokeToken { id })
-        }
+        Stored::RevokeToken(token) => Operation::ChangeAccess(AccessChange::RevokeToken { id: token.id }),
         Stored::UseToken(stored::UseToken { id, at }) => {
             Operation::ChangeAccess(AccessChange::UseToken { id, at: UnixTime(at) })
         }
