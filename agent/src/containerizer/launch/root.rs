@@ -88,16 +88,18 @@ pub(super) fn enter(
     mount_sys(plan).during("cannot mount /sys")?;
     let (uid, gid) = owners.container.ids();
     let (user, first) = ((uid.as_raw(), gid.as_raw()), (root.overlay.first_id, root.overlay.first_id));
+    let own: Option<Vec<u64>> =
+        task.map(|_| ["/", "/dev", CGROUPS].map(Path::new).into_iter().filter_map(device).collect());
     for path in &root.writable {
-        let made = create(path, true, &[first], task.is_none())
+        let made = create(path, true, &[first], own.as_deref())
             .and_then(|()| if root.read_only { bind(path, 0) } else { Ok(()) });
         made.during(format_args!("cannot create the volume '{}' of the image", path.display()))?;
     }
     for (request, source) in plan.mounts.iter().zip(sources) {
-        attach(request, source, &[first, user], task.is_none())
+        attach(request, source, &[first, user], own.as_deref())
             .during(format_args!("cannot mount at '{}'", request.target.display()))?;
     }
-    let entered = create(&root.working_dir, true, &[user, first], task.is_none())
+    let entered = create(&root.working_dir, true, &[user, first], own.as_deref())
         .and_then(|()| std::env::set_current_dir(&root.working_dir));
     entered.during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
     mount_proc(&null).during("cannot mount /proc")?;
@@ -106,6 +108,10 @@ pub(super) fn enter(
         mount_new("none", "/", flags, "").during("cannot make the image read-only")?;
     }
     Ok(())
+}
+
+fn device(path: &Path) -> Option<u64> {
+    fs::metadata(path).ok().map(|about| about.dev())
 }
 
 fn open_unfollowed(path: &Path) -> io::Result<File> {
@@ -242,8 +248,13 @@ fn mount_proc(null: &OwnedFd) -> io::Result<()> {
     Ok(())
 }
 
-fn attach(request: &Mount, source: Option<OwnedFd>, owners: &[(u32, u32)], is_root: bool) -> io::Result<()> {
-    create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners, is_root)?;
+fn attach(
+    request: &Mount,
+    source: Option<OwnedFd>,
+    owners: &[(u32, u32)],
+    own: Option<&[u64]>,
+) -> io::Result<()> {
+    create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners, own)?;
     let target = fs::canonicalize(&request.target)?;
     if target == Path::new("/") || target.starts_with("/proc") {
         return Err(io::Error::other("the path leads to the root directory or into /proc"));
@@ -264,8 +275,8 @@ fn attach(request: &Mount, source: Option<OwnedFd>, owners: &[(u32, u32)], is_ro
 }
 
 /// Creates a missing path as the first of these owners that may: root cannot write to a volume with mapped IDs.
-/// Unless the task `is_root`, root creates nothing in volumes, which may be directories of the host.
-fn create(path: &Path, directory: bool, owners: &[(u32, u32)], is_root: bool) -> io::Result<()> {
+/// For an ordinary user, root creates paths only on the `own` devices: volumes may be directories of the host.
+fn create(path: &Path, directory: bool, owners: &[(u32, u32)], own: Option<&[u64]>) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
     for part in missing.into_iter().rev() {
         let make = || {
@@ -278,9 +289,8 @@ fn create(path: &Path, directory: bool, owners: &[(u32, u32)], is_root: bool) ->
             setfsgid(own.0);
             made.is_ok()
         };
-        let device = |path: &Path| fs::metadata(path).map(|about| about.dev());
-        let own = [device(Path::new("/"))?, device(Path::new("/dev"))?];
-        let may_use_root = is_root || own.contains(&device(part.parent().unwrap_or(part))?);
+        let may_use_root =
+            own.is_none_or(|own| part.parent().and_then(device).is_some_and(|one| own.contains(&one)));
         if !owners.iter().filter(|(uid, _)| may_use_root || *uid != 0).any(make_as) {
             if !may_use_root {
                 return Err(io::ErrorKind::PermissionDenied.into());
