@@ -28,23 +28,26 @@ pub(super) fn prepare(path: &str, container: &NewContainer<'_>) -> Result<(PathB
     if below.as_os_str().is_empty() || below.starts_with("containers") {
         return Err("the path must be below the parent's sandbox, and not in 'containers'".to_owned());
     }
-    let create = || {
+    let create = |below: &Path, mode| {
         let base = nofollow::open_directory(sandbox)?;
-        match nofollow::open_below(&base, &below, Create::Nothing) {
+        match nofollow::open_below(&base, below, Create::Nothing) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             found => return found.map(drop),
         }
-        let directory = nofollow::open_below(&base, &below, Create::Directories)?;
+        let directory = nofollow::open_below(&base, below, Create::Directories)?;
         // The tasks of a pod may have different users. The trailing dot fails if a task has put a file there.
         fs::set_permissions(
             format!("/proc/self/fd/{}/.", directory.as_raw_fd()),
-            Permissions::from_mode(0o777),
+            Permissions::from_mode(mode),
         )
     };
     // The tasks of a pod start at the same time.
     static CREATING: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let _exclusive = libactor::sync::lock(&CREATING);
-    create().map_err(|error| format!("'{path}' in the parent's sandbox: {error}"))?;
+    let mut parts = below.ancestors().collect::<Vec<_>>().into_iter().rev().skip(1);
+    parts
+        .try_for_each(|part| create(part, if part == below { 0o777 } else { 0o755 }))
+        .map_err(|error| format!("'{path}' in the parent's sandbox: {error}"))?;
     Ok((sandbox.to_owned(), sandbox.join(below)))
 }
 
