@@ -27,7 +27,7 @@ use crate::storage::{PREFIX, RecordStorage};
 const FAILOVER_WAIT: Duration = Duration::from_secs(5);
 /// Interval in which the agents are listed while jobs are active.
 const AGENTS_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum age of the list of agents for plans and explanations.
+/// Maximum age of the list of agents for explanations. Plans and submissions always get a new one.
 const AGENTS_AGE: Duration = Duration::from_millis(200);
 
 /// Settings of the scheduler.
@@ -176,17 +176,19 @@ impl JobsService {
             return unavailable("too many requests are waiting");
         };
         let (mut destinations, mut listed) = (self.destination.subscribe(), self.agents_listed.subscribe());
-        let (clock, explains) = (
-            self.node.clock(),
-            matches!(request.path.as_str(), "/plan" | "/status" | "/list" | "/submit" | "/queue"),
-        );
+        let clock = self.node.clock();
+        let max_age = match request.path.as_str() {
+            "/plan" | "/submit" => Some(Duration::ZERO),
+            "/status" | "/list" | "/queue" => Some(AGENTS_AGE),
+            _ => None,
+        };
         let prepare = async {
             let is_known = |destination: &Destination| !matches!(destination, Destination::Nowhere(_));
             let is_here = destinations
                 .wait_for(is_known)
                 .await
                 .is_ok_and(|known| matches!(*known, Destination::Machine(_)));
-            if is_here && explains && *listed.borrow_and_update() + AGENTS_AGE < clock.now() {
+            if is_here && max_age.is_some_and(|age| *listed.borrow_and_update() + age <= clock.now()) {
                 self.agents_wanted.notify_one();
                 // The sender lives as long as the service.
                 let _ = listed.changed().await;
