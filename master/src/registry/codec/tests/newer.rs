@@ -43,8 +43,8 @@ fn newer_data_is_reported_with_the_version_to_run() {
     let cases: [(Vec<u8>, &str); 3] = [
         (entry(2, &[field(1, Number(1)), remove_master.clone()]), "an entry of the registry has format 2"),
         (
-            entry(1, &[field(1, Number(3)), remove_master.clone()]),
-            "an operation of the registry has version 3",
+            entry(1, &[field(1, Number(99)), remove_master.clone()]),
+            "an operation of the registry has version 99",
         ),
         (
             entry(1, &[field(1, Number(1)), field(99, Bytes(b"x"))]),
@@ -60,11 +60,11 @@ fn newer_data_is_reported_with_the_version_to_run() {
     // The version is reported even if nothing else can be decoded.
     let leader = field(5, Bytes(b"0.9.0"));
     let state =
-        [field(1, Number(3)), field(2, Bytes(&leader)), field(6, Bytes(&field(1, Number(1))))].concat();
+        [field(1, Number(99)), field(2, Bytes(&leader)), field(6, Bytes(&field(1, Number(1))))].concat();
     let error = decode_state(&state).unwrap_err().to_string();
-    assert!(error.starts_with("the registry's state has version 3, which this program"), "{error}");
+    assert!(error.starts_with("the registry's state has version 99, which this program"), "{error}");
     assert!(error.ends_with(": run version 0.9.0 or later"), "{error}");
-    let error = decode_state(&field(1, Number(3))).unwrap_err().to_string();
+    let error = decode_state(&field(1, Number(99))).unwrap_err().to_string();
     assert!(error.ends_with(": run the newest version that any master of this cluster has run"), "{error}");
 }
 
