@@ -1,21 +1,87 @@
 //! Identifiers: text with a type of its own for each kind, cheap to clone.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::resources::name;
+
+/// The text of an ID that ends with a counter. Such IDs are sorted by the counter first. They have long common prefixes, and a
+/// search in a large map would otherwise read dozens of texts.
+#[derive(Clone, Eq, Deserialize)]
+#[serde(from = "Arc<str>")]
+struct NumberedText {
+    /// Zero if the text ends with no number, or with one that is too large.
+    number: u64,
+    text: Arc<str>,
+}
+
+impl From<Arc<str>> for NumberedText {
+    fn from(text: Arc<str>) -> Self {
+        let prefix = text.trim_end_matches(|last: char| last.is_ascii_digit());
+        Self { number: text[prefix.len()..].parse().unwrap_or(0), text }
+    }
+}
+
+impl Deref for NumberedText {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.text
+    }
+}
+
+impl Ord for NumberedText {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.number.cmp(&other.number).then_with(|| name::compare(&self.text, &other.text))
+    }
+}
+
+impl PartialOrd for NumberedText {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for NumberedText {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Hash for NumberedText {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.text.hash(state);
+    }
+}
+
+impl Serialize for NumberedText {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self)
+    }
+}
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
+        id!($(#[$doc])* $name(Arc<str>));
+    };
+    ($(#[$doc:meta])* $name:ident($text:ty)) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(transparent)]
-        pub struct $name(Arc<str>);
+        pub struct $name($text);
 
         impl $name {
             /// Creates an ID without validating it. See [`crate::validate`].
             pub fn new(text: impl Into<Arc<str>>) -> Self {
-                Self(text.into())
+                Self(<$text>::from(text.into()))
             }
 
             /// Returns the ID as text.
@@ -26,13 +92,13 @@ macro_rules! id {
 
         impl From<&str> for $name {
             fn from(text: &str) -> Self {
-                Self(text.into())
+                Self::new(text)
             }
         }
 
         impl From<String> for $name {
             fn from(text: String) -> Self {
-                Self(text.into())
+                Self::new(text)
             }
         }
 
@@ -58,9 +124,9 @@ id!(
 );
 id!(
     /// The ID of an agent. It stays the same when the agent's process restarts. The master assigns it as `<master
-    /// id>-S<counter>`.
+    /// id>-S<counter>`. IDs are sorted by their counters.
     #[doc(alias = "SlaveID")]
-    AgentId
+    AgentId(NumberedText)
 );
 id!(
     /// The ID of a task, unique within its framework, which chooses it.
@@ -74,9 +140,10 @@ id!(
     ExecutorId
 );
 id!(
-    /// The ID of an offer, which can be used once. The master assigns it as `<master id>-O<counter>`.
+    /// The ID of an offer, which can be used once. The master assigns it as `<master id>-O<counter>`. IDs are sorted by
+    /// their counters.
     #[doc(alias = "OfferID")]
-    OfferId
+    OfferId(NumberedText)
 );
 id!(
     /// The ID of an operation on an offer. A framework chooses it to get the operation's status.
@@ -188,5 +255,20 @@ impl fmt::Display for Uuid {
 impl fmt::Debug for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agent_ids_are_sorted_by_their_counters_and_encoded_as_text() {
+        let texts = ["", "a-S0", "a-S99999999999999999999999", "é", "a-S02", "a-S2", "b-S2", "a-S10"];
+        let ids = texts.map(AgentId::from);
+        assert!(ids.is_sorted_by(|one, next| one < next && one != next));
+        let json = serde_json::to_string(&texts).unwrap();
+        assert_eq!(serde_json::to_string(&ids).unwrap(), json);
+        assert_eq!(serde_json::from_str::<Vec<AgentId>>(&json).unwrap(), ids);
     }
 }

@@ -101,7 +101,8 @@ impl AddAssign for Resources {
 /// Subtracts as much as there is: amounts do not become negative. Use [`Resources::contains`] to check before.
 impl SubAssign<&Resources> for Resources {
     fn sub_assign(&mut self, other: &Resources) {
-        if self.0.is_clone_of(&other.0) {
+        // Avoids a copy of shared entries that would all be removed.
+        if self == other {
             *self = Self::new();
             return;
         }

@@ -81,16 +81,19 @@ impl Resources {
     }
 
     /// Whether the set is empty.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Iterates over the entries in canonical order.
+    #[inline]
     pub fn iter(&self) -> std::slice::Iter<'_, Resource> {
         self.0.iter()
     }
 
     /// Returns the number of entries.
+    #[inline]
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -123,7 +126,7 @@ impl Resources {
 
     /// Returns the entries with this name, for all reservations.
     pub fn named(&self, name: &str) -> &[Resource] {
-        let begin = self.0.partition_point(|resource| &*resource.name < name);
+        let begin = self.0.partition_point(|resource| resource.name.bytes().lt(name.bytes()));
         let count = self.0[begin..].iter().take_while(|resource| &*resource.name == name).count();
         &self.0[begin..begin + count]
     }

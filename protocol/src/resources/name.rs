@@ -22,8 +22,13 @@ pub(super) fn intern(name: &str) -> Arc<str> {
 }
 
 /// Compares the texts of two names.
-pub(super) fn compare(a: &Arc<str>, b: &Arc<str>) -> Ordering {
-    if Arc::ptr_eq(a, b) { Ordering::Equal } else { a.cmp(b) }
+#[inline]
+pub(crate) fn compare(a: &Arc<str>, b: &Arc<str>) -> Ordering {
+    if Arc::ptr_eq(a, b) {
+        return Ordering::Equal;
+    }
+    // The well-known names differ in their first letters, which saves a call of `memcmp`.
+    a.bytes().next().cmp(&b.bytes().next()).then_with(|| a.cmp(b))
 }
 
 /// Checks that the text format can represent a name: it must not be empty or contain whitespace or punctuation of the
