@@ -181,10 +181,7 @@ fn total_guarantees(quotas: &BTreeMap<Role, Quota>) -> Amounts {
             let sum = needed.entry(name.clone()).or_default();
             *sum = (*sum).max(*amount);
         }
-        let mut ancestor = role.parent();
-        while let Some(other) = ancestor.take_if(|other| !quotas.contains_key(other)) {
-            ancestor = other.parent();
-        }
+        let ancestor = role.with_ancestors().skip(1).find(|other| quotas.contains_key(other));
         let sums = below.entry(ancestor).or_default();
         needed.into_iter().for_each(|(name, amount)| {
             let sum = sums.entry(name).or_default();

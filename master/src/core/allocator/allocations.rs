@@ -46,7 +46,7 @@ impl Hierarchical {
     fn client(&mut self, framework: u32, name: &Role) -> (u32, u32) {
         let role = self.tree.insert(name);
         let sorter = self.config.framework_sorter;
-        let state = self.roles.entry(role).or_insert_with(|| RoleState {
+        let state = self.roles.entry(role).get_or_insert_with(|| RoleState {
             sorter: Sorter::new(sorter),
             clients: Default::default(),
             gpus: Bits::default(),
@@ -59,7 +59,7 @@ impl Hierarchical {
         let Framework { id, clients, .. } = &mut self.frameworks[framework];
         let client = *clients.entry(role).or_insert_with(|| {
             let client = state.sorter.insert(id.clone(), UNIT_WEIGHT);
-            state.clients.insert(client, Client { framework, ..Client::default() });
+            *state.clients.entry(client) = Some(Client { framework, ..Client::default() });
             client
         });
         (role, client)
@@ -71,19 +71,19 @@ impl Hierarchical {
         let Some(&client) = self.frameworks[framework].clients.get(&role) else { return };
         let name = self.tree.name(role);
         let subscribed = |demand: &FrameworkDemand| demand.roles.contains(name);
-        let state = self.roles.get_mut(&role).expect("role slot must exist");
+        let state = &mut self.roles[role];
         if self.frameworks[framework].demand.as_ref().is_some_and(subscribed)
-            || state.clients[&client].agents > 0
+            || state.clients[client].agents > 0
         {
             return;
         }
         state.sorter.remove(client);
         state.gpus.remove(client);
-        state.clients.remove(&client);
+        *state.clients.entry(client) = None;
         self.frameworks[framework].clients.remove(&role);
-        if state.clients.is_empty() {
+        if state.sorter.is_empty() {
             self.tree.remove(role);
-            self.roles.remove(&role);
+            *self.roles.entry(role) = None;
         }
     }
 
@@ -102,7 +102,7 @@ impl Hierarchical {
             let demand = self.frameworks[slot].demand.as_ref();
             let subscribed = active && demand.is_some_and(|demand| demand.roles.contains(name));
             let wanted = subscribed && demand.is_some_and(|demand| !demand.suppressed.contains(name));
-            let state = self.roles.get_mut(&role).expect("role slot must exist");
+            let state = &mut self.roles[role];
             let wanted = wanted || (subscribed && state.claimants.contains(client));
             state.sorter.set_priority(client, demand.map_or(0, |demand| demand.priority));
             let more_gpus = gpus && !state.gpus.contains(client);
@@ -137,10 +137,10 @@ impl Hierarchical {
             self.use_quota(role, &held, &resources);
         }
         self.agents[agent].set_allocation(framework, role, resources, &self.names);
-        let state = self.roles.get_mut(&role).expect("role slot must exist");
+        let state = &mut self.roles[role];
         state.sorter.add(client, &after);
         self.tree.add(role, &after);
-        state.clients.get_mut(&client).expect("client slot must exist").agents += usize::from(!had);
+        state.clients[client].agents += usize::from(!had);
         self.subtract_released(framework, role, &before, has);
         self.wake(agent);
     }
@@ -163,11 +163,11 @@ impl Hierarchical {
     /// agent.
     pub(super) fn subtract_released(&mut self, framework: u32, role: u32, vector: &Vector, left: bool) {
         let client = self.frameworks[framework].clients[&role];
-        let state = self.roles.get_mut(&role).expect("role slot must exist");
+        let state = &mut self.roles[role];
         state.sorter.subtract(client, vector);
         self.tree.subtract(role, vector);
         if !left {
-            state.clients.get_mut(&client).expect("client slot must exist").agents -= 1;
+            state.clients[client].agents -= 1;
             self.forget_client(framework, role);
         }
     }

@@ -41,21 +41,21 @@ impl Hierarchical {
         }
         assert_eq!(totals, self.totals.sum, "the cluster's total must be the sum of its agents");
         self.tree.check(&self.totals);
-        for (role, state) in &self.roles {
+        for (role, state) in self.roles.iter() {
             state.sorter.check(&self.totals);
-            let sum = role_sums.get(role).copied().unwrap_or_default();
-            assert_eq!(self.tree.allocated(*role), sum, "a role's sum must equal that of its frameworks");
-            assert_eq!(self.tree.is_active(*role), state.sorter.any_active());
+            let sum = role_sums.get(&role).copied().unwrap_or_default();
+            assert_eq!(self.tree.allocated(role), sum, "a role's sum must equal that of its frameworks");
+            assert_eq!(self.tree.is_active(role), state.sorter.any_active());
             assert!(!state.sorter.is_empty(), "a role without frameworks must be removed");
-            for (client, holder) in &state.clients {
-                let sum = sums.get(&(*role, *client)).copied().unwrap_or_default();
+            for (client, holder) in state.clients.iter() {
+                let sum = sums.get(&(role, client)).copied().unwrap_or_default();
                 assert_eq!(
-                    *state.sorter.allocated(*client),
+                    *state.sorter.allocated(client),
                     sum,
                     "a framework's sum must equal its allocations"
                 );
                 let agents =
-                    self.agents.iter().filter_map(|(_, agent)| agent.allocation(holder.framework, *role));
+                    self.agents.iter().filter_map(|(_, agent)| agent.allocation(holder.framework, role));
                 assert_eq!(
                     holder.agents,
                     agents.count(),
@@ -70,7 +70,7 @@ impl Hierarchical {
         let mut filters = 0;
         for (agent, state) in self.agents.iter() {
             for (role, client, until) in state.filters.iter() {
-                assert!(self.roles[&role].clients[&client].filtered.contains(&agent));
+                assert!(self.roles[role].clients[client].filtered.contains(&agent));
                 assert!(
                     self.expiries.has(until, &Expiry { agent, role, client }),
                     "a filter must have an expiry"
@@ -79,10 +79,10 @@ impl Hierarchical {
             }
         }
         assert!(filters <= self.expiries.len());
-        for (role, state) in &self.roles {
-            for (client, holder) in &state.clients {
+        for (role, state) in self.roles.iter() {
+            for (client, holder) in state.clients.iter() {
                 let mut filtered = holder.filtered.iter().map(|agent| &self.agents[*agent].filters);
-                assert!(filtered.all(|filters| filters.iter().any(|one| (one.0, one.1) == (*role, *client))));
+                assert!(filtered.all(|filters| filters.iter().any(|one| (one.0, one.1) == (role, client))));
             }
         }
     }
@@ -103,15 +103,15 @@ impl Hierarchical {
             if !waits || candidate || self.wake_parked || (limited && self.wake_limited) {
                 continue;
             }
-            for (role, state) in &self.roles {
-                let name = self.tree.name(*role);
-                let part = self.part_for(agent, *role);
+            for (role, state) in self.roles.iter() {
+                let name = self.tree.name(role);
+                let part = self.part_for(agent, role);
                 let offer = part.as_ref().unwrap_or(&agent.free);
                 let is_enough = self.config.is_whole_allocatable(offer);
                 let filter_gpus = self.config.filter_gpu_resources;
                 let wanted = match agent.special.any() {
-                    true => state.pick_special((*role, name), agent, offer, &self.config, None).is_some(),
-                    false => state.pick(*role, agent, offer, is_enough, filter_gpus, &[]).is_some(),
+                    true => state.pick_special((role, name), agent, offer, &self.config, None).is_some(),
+                    false => state.pick(role, agent, offer, is_enough, filter_gpus, &[]).is_some(),
                 };
                 assert!(!wanted, "{} is parked although {name} can have it", agent.id);
             }

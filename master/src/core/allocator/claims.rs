@@ -36,8 +36,8 @@ impl Hierarchical {
             self.wake(agent);
             claimed.push(agent);
         }
-        let state = self.roles.get_mut(&role).expect("role slot must exist");
-        let holder = state.clients.get_mut(&client).expect("client slot must exist");
+        let state = &mut self.roles[role];
+        let holder = &mut state.clients[client];
         holder.claimed = claimed;
         if is_claimant {
             state.claimants.insert(client);
@@ -51,10 +51,8 @@ impl Hierarchical {
 
     /// Removes all claims of a client. Returns whether it was waiting for a gang.
     pub(super) fn drop_claims(&mut self, role: u32, client: u32) -> bool {
-        let state = self.roles.get_mut(&role).expect("role slot must exist");
-        for agent in
-            std::mem::take(&mut state.clients.get_mut(&client).expect("client slot must exist").claimed)
-        {
+        let state = &mut self.roles[role];
+        for agent in std::mem::take(&mut state.clients[client].claimed) {
             if self.agents.find(agent).is_some() {
                 self.agents[agent].claims.retain(|claim| (claim.role, claim.client) != (role, client));
             }

@@ -72,6 +72,11 @@ impl PlacementPolicy {
 
     /// Returns the sort key of an agent with these free resources. GPUs matter most, then CPUs, then memory.
     pub(in crate::core) fn key(self, free: &Resources) -> [u64; 3] {
+        self.key_of(Self::amounts(free))
+    }
+
+    /// Returns the GPUs, CPUs and memory in resources, in thousandths.
+    pub(in crate::core) fn amounts(free: &Resources) -> [u64; 3] {
         let mut amounts = [0; 3];
         for resource in free {
             match (&*resource.name, &resource.value) {
@@ -81,6 +86,11 @@ impl PlacementPolicy {
                 _ => {}
             }
         }
+        amounts
+    }
+
+    /// Returns the key for these [amounts](Self::amounts).
+    pub(in crate::core) fn key_of(self, amounts: [u64; 3]) -> [u64; 3] {
         match self {
             Self::Pack => amounts,
             Self::Spread => amounts.map(|amount| u64::MAX - amount),

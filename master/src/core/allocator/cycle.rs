@@ -94,8 +94,8 @@ impl Hierarchical {
                 }
                 let none_left =
                     self.agents[expiry.agent].filters.remove(expiry.role, expiry.client, Some(now));
-                let clients = self.roles.get_mut(&expiry.role).map(|role| &mut role.clients);
-                if let Some(client) = clients.and_then(|clients| clients.get_mut(&expiry.client))
+                let clients = self.roles.find_mut(expiry.role).map(|role| &mut role.clients);
+                if let Some(client) = clients.and_then(|clients| clients.find_mut(expiry.client))
                     && none_left
                 {
                     client.filtered.remove(&expiry.agent);
@@ -146,7 +146,7 @@ impl Hierarchical {
 
     /// Whether quotas leave a role nothing in this pass, on this agent and all like it.
     fn is_exhausted(&self, slot: u32, role: u32, pass: Pass) -> bool {
-        let state = &self.roles[&role];
+        let state = &self.roles[role];
         if pass == Pass::Guarantees {
             return self.quotas.guaranteed(state.quota) == Vector::default();
         }
@@ -166,7 +166,7 @@ impl Hierarchical {
         let offer = part.as_ref().unwrap_or(&agent.free);
         let is_checked = part.is_none() && self.own_minimums == 0 && agent.claims.is_empty();
         let is_enough = is_checked || self.config.is_whole_allocatable(offer);
-        let state = self.roles.get_mut(&role).expect("role slot must exist");
+        let state = &mut self.roles[role];
         if !is_enough && state.minimums.is_empty() && agent.claims.is_empty() && !agent.special.shared {
             return None;
         }
@@ -180,7 +180,7 @@ impl Hierarchical {
             Some((client, claimed)) => (client, Some(claimed)),
             None => (client?, special.or(part)),
         };
-        let holder = state.clients.get_mut(&client).expect("client slot must exist");
+        let holder = &mut state.clients[client];
         let (name, quota) = (name.clone(), state.quota);
         let agent = &mut self.agents[slot];
         holder.agents += usize::from(agent.allocation(holder.framework, role).is_none());
@@ -211,7 +211,7 @@ impl Hierarchical {
         if self.quotas.is_empty() {
             return None;
         }
-        let allowance = self.quotas.allowance(self.roles[&role].quota, self.quotas.free());
+        let allowance = self.quotas.allowance(self.roles[role].quota, self.quotas.free());
         (!allowance.contains(&agent.headroom)).then_some(allowance)
     }
 }

@@ -56,12 +56,12 @@ impl Hierarchical {
     /// Sets the description of an agent, and evaluates the constraints of all frameworks for it.
     pub(super) fn describe(&mut self, slot: u32, info: Arc<AgentInfo>) {
         let (mut exclusions, home) = (Exclusions::default(), self.config.region.as_deref());
-        for (role, state) in &self.roles {
-            let name = self.tree.name(*role);
+        for (role, state) in self.roles.iter() {
+            let name = self.tree.name(role);
             for (client, framework) in &state.constrained {
                 let demand = self.frameworks[*framework].demand.as_ref();
                 let excluded = demand.is_some_and(|demand| demand.excludes(name, &info, home));
-                exclusions.set(*role, *client, excluded);
+                exclusions.set(role, *client, excluded);
             }
         }
         let agent = &mut self.agents[slot];
@@ -87,7 +87,7 @@ impl Hierarchical {
         if demand.map(rules) == before.map(rules) {
             return;
         }
-        let constrained = &mut self.roles.get_mut(&role).expect("role slot must exist").constrained;
+        let constrained = &mut self.roles[role].constrained;
         match demand {
             Some(_) => constrained.insert(client, framework),
             None => constrained.remove(&client),
@@ -105,9 +105,9 @@ impl Hierarchical {
     /// Checks that the stored exclusions are those that the constraints demand.
     pub(super) fn check_exclusions(&self) {
         let home = self.config.region.as_deref();
-        for (role, state) in &self.roles {
-            let name = self.tree.name(*role);
-            for (client, holder) in &state.clients {
+        for (role, state) in self.roles.iter() {
+            let name = self.tree.name(role);
+            for (client, holder) in state.clients.iter() {
                 let demand = self.frameworks[holder.framework].demand.as_ref();
                 let demand = demand.filter(|demand| demand.roles.contains(name));
                 for (_, agent) in self.agents.iter() {
@@ -116,7 +116,7 @@ impl Hierarchical {
                         .as_ref()
                         .zip(demand)
                         .is_some_and(|(info, one)| one.excludes(name, info, home));
-                    let excluded = agent.exclusions.of(*role).is_some_and(|bits| bits.contains(*client));
+                    let excluded = agent.exclusions.of(role).is_some_and(|bits| bits.contains(client));
                     assert_eq!(excluded, expected, "constraints of {} for {}", holder.framework, agent.id);
                 }
             }

@@ -23,7 +23,7 @@ use super::filters::{Expiries, Expiry};
 use super::minimums::Minimums;
 use super::quota::Quotas;
 use super::role_tree::RoleTree;
-use super::slots::Slots;
+use super::slots::{BySlot, Slots};
 use super::sorter::Sorter;
 use super::special::ClientsByKinds;
 use super::vector::{Names, Totals};
@@ -43,7 +43,7 @@ pub struct Hierarchical {
     pub(super) frameworks: Slots<Framework>,
     pub(super) framework_slots: BTreeMap<FrameworkId, u32>,
     /// Indexed by the slots of [`Hierarchical::tree`].
-    pub(super) roles: BTreeMap<u32, RoleState>,
+    pub(super) roles: BySlot<RoleState>,
     pub(super) tree: RoleTree,
     pub(super) quotas: Quotas,
     pub(super) expiries: Expiries,
@@ -75,7 +75,7 @@ pub(super) struct Framework {
 pub(super) struct RoleState {
     pub(super) sorter: Sorter<FrameworkId>,
     /// Indexed by the slots of the sorter.
-    pub(super) clients: BTreeMap<u32, Client>,
+    pub(super) clients: BySlot<Client>,
     /// Clients that can have agents with GPUs.
     pub(super) gpus: Bits,
     /// Clients that wait for a gang.
@@ -114,7 +114,7 @@ impl Hierarchical {
             agent_slots: BTreeMap::new(),
             frameworks: Slots::default(),
             framework_slots: BTreeMap::new(),
-            roles: BTreeMap::new(),
+            roles: BySlot::default(),
             expiries: Expiries::default(),
             expiries_bound: 0,
             candidates: Bits::default(),
@@ -296,8 +296,8 @@ impl Allocator for Hierarchical {
 
     fn set_quotas(&mut self, quotas: &BTreeMap<Role, Quota>) {
         self.quotas = Quotas::new(quotas, &mut self.names);
-        for (role, state) in &mut self.roles {
-            state.quota = self.quotas.slot_of(self.tree.name(*role));
+        for (role, state) in self.roles.iter_mut() {
+            state.quota = self.quotas.slot_of(self.tree.name(role));
         }
         for slot in self.agent_slots.values() {
             let agent = &mut self.agents[*slot];
@@ -401,11 +401,11 @@ impl Hierarchical {
         }
         let role = self.tree.slot(role).expect("a subscribed role must have a slot");
         let client = self.frameworks[framework].clients[&role];
-        let clients = &mut self.roles.get_mut(&role).expect("role slot must exist").clients;
+        let clients = &mut self.roles[role].clients;
         for forgotten in self.agents[agent].filters.add(role, client, rejected, until) {
-            clients.get_mut(&forgotten).expect("the client of a filter must exist").filtered.remove(&agent);
+            clients[forgotten].filtered.remove(&agent);
         }
-        clients.get_mut(&client).expect("client slot must exist").filtered.insert(agent);
+        clients[client].filtered.insert(agent);
         self.expiries.add(until, Expiry { agent, role, client });
         self.wake(agent);
         if self.expiries.len() > self.expiries_bound.max(1024) {
@@ -428,16 +428,16 @@ impl Hierarchical {
     fn drop_agent_filters(&mut self, slot: u32) {
         let filters = std::mem::take(&mut self.agents[slot].filters);
         for (role, client, _) in filters.iter() {
-            let role = self.roles.get_mut(&role).expect("the role of a filter must exist");
-            role.clients.get_mut(&client).expect("the client of a filter must exist").filtered.remove(&slot);
+            let role = &mut self.roles[role];
+            role.clients[client].filtered.remove(&slot);
         }
     }
 
     /// Removes all filters of a framework in a role.
     pub(super) fn drop_client_filters(&mut self, framework: u32, role: u32) {
         let Some(&client) = self.frameworks[framework].clients.get(&role) else { return };
-        let state = self.roles.get_mut(&role).expect("role slot must exist");
-        let filtered = &mut state.clients.get_mut(&client).expect("client slot must exist").filtered;
+        let state = &mut self.roles[role];
+        let filtered = &mut state.clients[client].filtered;
         for agent in std::mem::take(filtered) {
             self.agents[agent].filters.remove(role, client, None);
             self.wake(agent);

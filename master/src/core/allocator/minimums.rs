@@ -49,7 +49,7 @@ impl Hierarchical {
         let name = self.tree.name(role);
         let demand = self.frameworks[framework].demand.as_ref().filter(|demand| demand.roles.contains(name));
         let minimum = demand.and_then(|demand| demand.minimums.get(name));
-        let minimums = &mut self.roles.get_mut(&role).expect("role slot must exist").minimums.0;
+        let minimums = &mut self.roles[role].minimums.0;
         if minimums.get(&client) == minimum {
             return;
         }

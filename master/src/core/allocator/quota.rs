@@ -87,13 +87,7 @@ impl Quotas {
         if self.is_empty() {
             return None;
         }
-        let mut role = role.clone();
-        loop {
-            if let Some(slot) = self.slots.get(&role) {
-                return Some(*slot);
-            }
-            role = role.parent()?;
-        }
+        role.with_ancestors().find_map(|role| self.slots.get(&role).copied())
     }
 
     /// Adds to what a role uses.

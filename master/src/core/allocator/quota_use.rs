@@ -11,7 +11,7 @@ impl Hierarchical {
     /// Records that an allocation to a role has changed. Reserved resources count for the role of their reservation, whether they
     /// are allocated or not.
     pub(super) fn use_quota(&mut self, role: u32, before: &Resources, after: &Resources) {
-        if let Some(quota) = self.roles.get(&role).and_then(|state| state.quota) {
+        if let Some(quota) = self.roles.find(role).and_then(|state| state.quota) {
             self.quotas.subtract(Some(quota), &self.names.unreserved(before));
             self.quotas.add(Some(quota), &self.names.unreserved(after));
         }
@@ -52,7 +52,7 @@ impl Hierarchical {
                 used.entry(slot).or_default().add(&amounts);
             }
             for allocation in &agent.allocations {
-                if let Some(slot) = self.roles[&allocation.role].quota {
+                if let Some(slot) = self.roles[allocation.role].quota {
                     used.entry(slot).or_default().add(&self.names.unreserved(&allocation.resources));
                 }
             }

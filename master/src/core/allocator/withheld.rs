@@ -80,7 +80,7 @@ impl Hierarchical {
         };
         let needs_capability = self.config.filter_gpu_resources && agent.gpus;
         agent.active
-            && (!needs_capability || self.roles[&role].gpus.contains(client))
+            && (!needs_capability || self.roles[role].gpus.contains(client))
             && !agent.exclusions.of(role).is_some_and(|clients| clients.contains(client))
     }
 
@@ -110,14 +110,14 @@ impl Hierarchical {
         let mut active = self.roles.iter().filter(|(_, state)| state.sorter.any_active());
         active.any(|(role, state)| {
             let mut except = Bits::default();
-            if let Some(client) = self.frameworks[holder].clients.get(role) {
+            if let Some(client) = self.frameworks[holder].clients.get(&role) {
                 except.insert(*client);
             }
-            let offer = (grant.resources.clone() + agent.free.clone()).allocatable_to(self.tree.name(*role));
+            let offer = (grant.resources.clone() + agent.free.clone()).allocatable_to(self.tree.name(role));
             state
-                .pick_special((*role, self.tree.name(*role)), agent, &offer, &self.config, Some(&except))
+                .pick_special((role, self.tree.name(role)), agent, &offer, &self.config, Some(&except))
                 .is_some()
-                || state.pick_claim(*role, agent, &offer, None).is_some()
+                || state.pick_claim(role, agent, &offer, None).is_some()
         })
     }
 }

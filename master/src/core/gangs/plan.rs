@@ -51,6 +51,8 @@ struct AgentSupply {
     info: Arc<AgentInfo>,
     /// Free and held resources that no gang claims yet.
     free: Resources,
+    /// [`PlacementPolicy::amounts`] of the free resources. Each gang sorts all agents by them.
+    amounts: [u64; 3],
     claimed: Resources,
     /// Whether the claims exceed the free and held resources.
     overdrawn: bool,
@@ -65,6 +67,7 @@ impl Inventory {
             AgentSupply {
                 id: agent.id.clone(),
                 info: agent.info.clone(),
+                amounts: PlacementPolicy::amounts(&free),
                 free,
                 claimed: Resources::new(),
                 overdrawn: false,
@@ -109,6 +112,7 @@ impl Inventory {
             let agent = &mut self.agents[*at];
             agent.overdrawn |= !agent.free.contains(claim);
             agent.free -= claim;
+            agent.amounts = PlacementPolicy::amounts(&agent.free);
             agent.claimed += claim;
             (agent.id.clone(), claim.clone())
         };
@@ -168,7 +172,7 @@ impl Planner<'_> {
     fn sorted(&self, mut agents: Vec<usize>, policy: PlacementPolicy) -> Vec<usize> {
         agents.sort_by_cached_key(|at| {
             let agent = &self.inventory.agents[*at];
-            (!self.gang.claims.contains_key(&agent.id), policy.key(&agent.free))
+            (!self.gang.claims.contains_key(&agent.id), policy.key_of(agent.amounts))
         });
         agents
     }
@@ -229,6 +233,12 @@ impl Planner<'_> {
             return None;
         }
         let (agent, role) = (&self.inventory.agents[at], &self.gang.role);
+        if reach == Reach::Free
+            && agent.amounts.iter().zip(PlacementPolicy::amounts(member)).any(|(free, wanted)| *free < wanted)
+        {
+            self.inventory.count_steps(1);
+            return None;
+        }
         let mut supply = self.supply(agent, reach);
         if supply.iter().any(|one| one.reservations.len() > 1) {
             let accepted = SpecialResources::accepted_by(&self.master.frameworks()[self.id].info);
