@@ -144,6 +144,8 @@ pub const HTTP_STREAMS_BYTES: usize = 512 << 20;
 /// Chunk size of a large body, in bytes. A connection sends one chunk before other connections have their
 /// turn: copying it to a socket takes some tens of microseconds.
 pub const SHARED_CHUNK_BYTES: usize = 64 << 10;
+/// Number of such chunks after which another thread writes the rest of a response.
+pub const BULK_CHUNKS: u64 = 2;
 /// Size up to which a shared body has a `Content-Length`, in bytes, if it is complete before the first head
 /// is sent.
 pub const SHARED_SMALL_BYTES: usize = 1 << 20;

@@ -16,9 +16,7 @@ pub(crate) fn stats() -> BTreeMap<&'static str, f64> {
     stats.extend(averages.filter_map(|(name, value)| Some((name, value.parse().ok()?))));
     let memory = text("/proc/meminfo");
     for (name, line) in [("mem_total_bytes", "MemTotal:"), ("mem_free_bytes", "MemFree:")] {
-        let value = memory.lines().find_map(|found| found.strip_prefix(line));
-        let kibibytes = value.and_then(|value| value.trim().strip_suffix(" kB")?.trim().parse::<f64>().ok());
-        stats.extend(kibibytes.map(|value| (name, value * 1024.0)));
+        stats.extend(size_in(&memory, line).map(|bytes| (name, bytes as f64)));
     }
     let processors = text("/proc/stat");
     let processors = processors.lines().filter(|line| {
@@ -32,6 +30,12 @@ pub(crate) fn stats() -> BTreeMap<&'static str, f64> {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn stats() -> BTreeMap<&'static str, f64> {
     BTreeMap::new()
+}
+
+/// Returns the size in a line of a file in `/proc`, in bytes.
+pub(crate) fn size_in(text: &str, label: &str) -> Option<u64> {
+    let value = text.lines().find_map(|line| line.strip_prefix(label))?;
+    Some(value.strip_suffix(" kB")?.trim().parse::<u64>().ok()? << 10)
 }
 
 /// Publishes the statistics as metrics.

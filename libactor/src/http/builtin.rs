@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 
-use super::{HttpRequest, HttpResponse, StatusCode, page, path};
+use super::{HttpRequest, HttpResponse, StatusCode, page, path, profiler};
 use crate::node::LogLevelError;
 use crate::{Node, system};
 
 /// Paths and their help texts.
-pub(super) const ROUTES: [(&str, &str); 8] = [
+pub(super) const ROUTES: [(&str, &str); 11] = [
     ("/help", "lists the endpoints; /help/{actor} lists those of one actor"),
     (
         "/__processes__",
@@ -22,6 +22,9 @@ pub(super) const ROUTES: [(&str, &str); 8] = [
     ("/health", "returns 200 while the node runs"),
     ("/system/stats.json", "returns load and memory of the host"),
     ("/logging/toggle", "sets the log level temporarily: ?level=1&duration=10secs"),
+    ("/profiler/start", "starts a profile"),
+    ("/profiler/stop", "returns the CPU time of each thread and the messages of each actor since the start"),
+    ("/memory-profiler/statistics", "returns the memory of this process"),
 ];
 
 /// Handles a request of any method to an endpoint, with the segments of its path.
@@ -43,6 +46,9 @@ pub(crate) fn find(segments: &[String]) -> Option<Endpoint> {
         ["health"] => |_, _, _| HttpResponse::empty(StatusCode::OK),
         ["system", "stats.json"] => |_, _, _| stats(),
         ["logging", "toggle"] => |node, _, request| toggle(node, request),
+        ["profiler", "start"] => |node, _, _| profiler::start(node),
+        ["profiler", "stop"] => |node, _, _| profiler::stop(node),
+        ["memory-profiler", "statistics"] => |_, _, _| profiler::memory(),
         _ => return None,
     })
 }

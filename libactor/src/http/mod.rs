@@ -9,6 +9,8 @@
 //! | `/version`, `/health` | version of the program; status 200 while it runs |
 //! | `/system/stats.json` | load and memory of the host |
 //! | `/logging/toggle?level=1&duration=10secs` | sets the log level temporarily; without a query, shows it |
+//! | `/profiler/start`, `/profiler/stop` | CPU time of the threads and messages of the actors between the two requests |
+//! | `/memory-profiler/statistics` | memory of the process |
 //! | `/` | the delegate's route `/index.html`, or else a page with links to all of these |
 //!
 //! Paths that do not start with the name of an actor are served by the delegate
@@ -31,6 +33,7 @@
 
 mod browser;
 mod builtin;
+mod bulk;
 mod connection;
 mod event_streams;
 mod gzip;
@@ -40,6 +43,7 @@ mod limits;
 mod message;
 mod page;
 mod path;
+mod profiler;
 mod readers;
 mod relay;
 mod request_stream;

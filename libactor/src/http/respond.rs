@@ -196,6 +196,7 @@ impl Body for ResponseBody {
     ) -> Poll<Option<Result<Frame<Bytes>, std::io::Error>>> {
         let this = &mut *self;
         if matches!(this.form, Form::Full(_) | Form::Shared { .. }) && std::mem::take(&mut this.gave) {
+            this.activity.count_chunk();
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }

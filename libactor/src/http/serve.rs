@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -22,7 +23,7 @@ use super::libprocess::Inbound;
 use super::respond::{ResponseBody, ResponseOptions, respond};
 use super::stream::Streams;
 use super::{
-    CallName, HttpLimits, HttpRequest, HttpResponse, RequestStream, Sniffed, StatusCode, path, route,
+    CallName, HttpLimits, HttpRequest, HttpResponse, RequestStream, Sniffed, StatusCode, bulk, path, route,
 };
 use crate::incident::Incident;
 use crate::limits::{HTTP_LINGER, HTTP_STREAMS_BYTES, SLOW_CHECK_INTERVAL, SMALL_FRAME_BYTES, is_too_slow};
@@ -95,7 +96,7 @@ impl HttpServer {
         client: &Arc<AcceptedConnection>,
     ) -> Option<(Stream, BytesMut)> {
         let (server, address) = (self.clone(), peer.address);
-        let requests = client.clone();
+        let (requests, progress) = (client.clone(), activity.clone());
         let service = service_fn(move |request| {
             requests.received();
             let serving = RequestGuard::new(activity.clone());
@@ -104,14 +105,30 @@ impl HttpServer {
         let buffer = self.limits.head_bytes.max(64 << 10).saturating_add(1 << 10);
         let mut connection =
             http1::Builder::new().title_case_headers(true).max_buf_size(buffer).serve_connection(io, service);
-        let served = tokio::select! {
-            served = std::future::poll_fn(|cx| connection.poll_without_shutdown(cx)) => served,
+        let serving = async move {
+            loop {
+                let (is_bulk, progress) = (progress.is_bulk(), progress.clone());
+                // Ends without a result when the connection must move to the other thread.
+                let phase = Box::pin(async move {
+                    let served = std::future::poll_fn(|cx| match connection.poll_without_shutdown(cx) {
+                        Poll::Pending if progress.is_bulk() != is_bulk => Poll::Ready(None),
+                        polled => polled.map(Some),
+                    });
+                    (served.await, connection)
+                });
+                match if is_bulk { bulk::run(phase).await } else { phase.await } {
+                    (Some(served), ended) => return (served, ended.into_parts().io),
+                    (None, moved) => connection = moved,
+                }
+            }
+        };
+        let (served, io) = tokio::select! {
+            ended = serving => ended,
             () = client.must_close() => {
                 self.node.report_incident(Incident::TooManyConnections, &address);
                 return None;
             }
         };
-        let io = connection.into_parts().io;
         if io.has_message {
             return Some(io.into_parts());
         }

@@ -71,15 +71,18 @@ async fn sniff(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
             return node.report_incident(Incident::TooManyConnections, &address);
         }
     };
+    // The futures are boxed, so that no connection needs the memory of the largest protocol.
     match first {
         Ok(Some(first)) if first == DIAL_MAGIC[0] => {
-            inbound::serve(node, Stream::Plain(stream), address, None, connection).await;
+            Box::pin(inbound::serve(node, Stream::Plain(stream), address, None, connection)).await;
         }
-        Ok(Some(tls::FIRST_BYTE)) => serve_tls(node, Accepted { stream, address, connection }, http).await,
+        Ok(Some(tls::FIRST_BYTE)) => {
+            Box::pin(serve_tls(node, Accepted { stream, address, connection }, http)).await
+        }
         // HTTP methods start with a letter. An invalid method gets an HTTP error response.
         Ok(Some(first)) if first.is_ascii_alphabetic() => {
             let client = client_of(&node, &stream, address, &None, false);
-            http.serve(Sniffed { stream: Stream::Plain(stream), client, connection }).await;
+            Box::pin(http.serve(Sniffed { stream: Stream::Plain(stream), client, connection })).await;
         }
         Ok(Some(_)) => node.report_incident(Incident::BadPreface, &address),
         Ok(None) => {}

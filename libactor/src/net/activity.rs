@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::task::AtomicWaker;
 use tokio::time::Instant;
 
+use crate::limits::BULK_CHUNKS;
 use crate::sync::lock;
 
 /// State of an HTTP connection.
@@ -25,6 +26,8 @@ pub(crate) struct Activity {
     stalled: AtomicBool,
     /// Whether the client may stop reading the latest response for any time.
     may_pause: AtomicBool,
+    /// Number of full chunks that the current response has sent, unless it is a stream.
+    chunks: AtomicU64,
     stream: Mutex<Option<Streaming>>,
     /// Woken at the end of the response, for which the reader waits.
     reader: AtomicWaker,
@@ -72,6 +75,15 @@ impl Activity {
     /// Records that the response is a stream. `end` is called if the client disconnects.
     pub(crate) fn streams(&self, stalled: Duration, end: impl Fn() + Send + 'static) {
         *lock(&self.stream) = Some(Streaming { stalled, cut: None, end: Box::new(end) });
+    }
+
+    pub(crate) fn count_chunk(&self) {
+        self.chunks.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Whether the current response is long enough for the thread that writes such responses.
+    pub(crate) fn is_bulk(&self) -> bool {
+        self.chunks.load(Ordering::Acquire) >= BULK_CHUNKS
     }
 
     pub(crate) fn allow_pauses(&self) {
@@ -141,6 +153,7 @@ impl Drop for RequestGuard {
     fn drop(&mut self) {
         *lock(&self.0.stream) = None;
         self.0.body.store(false, Ordering::Release);
+        self.0.chunks.store(0, Ordering::Release);
         self.0.ended.fetch_add(1, Ordering::AcqRel);
         self.0.serving.store(false, Ordering::Release);
         self.0.reader.wake();

@@ -4,6 +4,7 @@
 //! Source of the binary structures: Linux `include/uapi/linux/{netlink,sock_diag,inet_diag}.h`. Connections of other hosts
 //! cannot be checked like this.
 
+use std::cell::Cell;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -71,7 +72,15 @@ pub(crate) fn may_claim(
 /// # Errors
 /// The kernel does not report the owners of sockets.
 pub(crate) fn owner_of(socket: SocketAddr, other: SocketAddr) -> io::Result<Option<SocketOwner>> {
-    Ok(owner(&open()?, socket, other)?.flatten())
+    thread_local! {
+        /// Opening a socket takes longer than a request, and a new master gets thousands of connections at once.
+        static NETLINK: Cell<Option<OwnedFd>> = const { Cell::new(None) };
+    }
+    let netlink = NETLINK.take().map_or_else(open, Ok)?;
+    // An error closes the socket, so that no reply is mistaken for that of the next request.
+    let found = owner(&netlink, socket, other)?;
+    NETLINK.set(Some(netlink));
+    Ok(found.flatten())
 }
 
 fn open() -> io::Result<OwnedFd> {

@@ -388,6 +388,8 @@ impl Node {
     /// Runs a task on the node's runtime until it ends or the node has shut down.
     pub(crate) fn spawn_task(&self, task: impl Future<Output = ()> + Send + 'static) {
         let closed = self.0.closed.clone();
+        // Without a box, each future around the task would have room for two copies of it.
+        let task = Box::pin(task);
         self.0.tasks.spawn_on(
             async move {
                 // Tasks that must clean up end by themselves when the node closes; this ends all others.

@@ -167,6 +167,31 @@ async fn every_node_serves_the_builtin_endpoints() {
 }
 
 #[tokio::test]
+async fn profile_reports_the_busy_thread_and_memory() {
+    local(async {
+        let node = Node::bind(libactor::NodeConfig::default()).await.unwrap();
+        let json = async |path| serde_json::from_str::<serde_json::Value>(&get(&node, path).await.1).unwrap();
+        let memory = json("/memory-profiler/statistics").await;
+        assert!(memory["resident_bytes"].as_u64() > Some(1 << 20), "{memory}");
+        assert_eq!(get(&node, "/profiler/stop").await.0, 400);
+        let own = std::fs::read_link("/proc/thread-self").unwrap();
+        let own = format!("/{}", own.file_name().unwrap().display());
+        // The requests are the work of this thread. The kernel counts it in ticks.
+        for _ in 0..1000 {
+            assert_eq!(get(&node, "/profiler/start").await.0, 200);
+            assert_eq!(get(&node, "/profiler/start").await.0, 400);
+            let profile = json("/profiler/stop").await;
+            let mut threads = profile["cpu_microseconds"].as_object().unwrap().iter();
+            if threads.any(|(name, time)| name.ends_with(&own) && time.as_u64() > Some(0)) {
+                return;
+            }
+        }
+        panic!("no profile has the CPU time of this thread");
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn log_level_is_changed_temporarily() {
     local(async {
         let clock = libactor::Clock::manual(libactor::Time::default());
