@@ -248,7 +248,10 @@ impl LocalCluster {
             id: None,
         };
         let config = AgentConfig::new(node.pid(super::agent::ACTOR), info, protocol::wire::API_VERSION);
-        let containers = ProcessConfig::new(&work_dir)?;
+        let containers = ProcessConfig {
+            is_unused_path: flags.text("work_dir").is_none(),
+            ..ProcessConfig::new(&work_dir)?
+        };
         let master = agent::shell::detect(&node, vec![self.master.address().into()])?;
         let handle = super::agent::start(
             &node,

@@ -102,6 +102,9 @@ pub struct ProcessConfig {
     pub isolation: String,
     /// `--isolation` of the previous agent process, if it was different and its containers still run.
     pub previous_isolation: Option<String>,
+    /// Whether no agent has ever used the path of the work directory. The start then skips the search of all processes of the
+    /// host for orphans. An empty directory does not prove that: an operator may have erased it.
+    pub is_unused_path: bool,
     pub settings: IsolationSettings,
     pub provisioner: ProvisionerSettings,
     pub fetcher: FetcherSettings,
@@ -125,6 +128,7 @@ impl ProcessConfig {
             cgroups_root: "meseta".to_owned(),
             isolation: "auto".to_owned(),
             previous_isolation: None,
+            is_unused_path: false,
             settings: IsolationSettings::default(),
             provisioner: ProvisionerSettings::default(),
             fetcher: FetcherSettings::default(),

@@ -59,7 +59,9 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     let count = others.len();
     tear_down_leftovers(&inner, others, &requested, &mut found).await;
     let sandboxes = sandboxes(&running);
-    let processes = {
+    let processes = if inner.config.is_unused_path {
+        0
+    } else {
         let inner = inner.clone();
         run_blocking(move || orphans::kill(&inner.config.work_dir, &sandboxes)).await
     };

@@ -52,17 +52,21 @@ pub(crate) fn create(work_dir: &Path, relative: &Path) -> Result<PathBuf, Sandbo
 /// Creates the directories above a sandbox. Users of tasks can pass them, whatever the agent's umask is, because
 /// tasks use the absolute path of their sandbox.
 fn create_parents(work_dir: &Path, relative: &Path) -> io::Result<()> {
-    fs::create_dir_all(work_dir)?;
-    let mut directory = work_dir.to_owned();
-    for name in relative.parent().into_iter().flat_map(Path::components) {
-        directory.push(name);
-        match fs::create_dir(&directory) {
-            Ok(()) => fs::set_permissions(&directory, fs::Permissions::from_mode(PARENT_MODE))?,
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(error),
+    let Some(parent) = relative.parent().filter(|parent| *parent != Path::new("")) else {
+        return fs::create_dir_all(work_dir);
+    };
+    let directory = work_dir.join(parent);
+    // From the bottom up, because the upper directories usually exist.
+    let created = fs::create_dir(&directory).or_else(|error| match error.kind() {
+        io::ErrorKind::NotFound => create_parents(work_dir, parent).and_then(|()| fs::create_dir(&directory)),
+        _ => Err(error),
+    });
+    match created {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => {
+            created.and_then(|()| fs::set_permissions(&directory, fs::Permissions::from_mode(PARENT_MODE)))
         }
     }
-    Ok(())
 }
 
 #[cfg(test)]
