@@ -121,12 +121,13 @@ pub(crate) fn become_subreaper() -> Result<(), Errno> {
     nix::sys::prctl::set_child_subreaper(true)
 }
 
-/// Asks a task to terminate: sends SIGTERM to the process group of its first process, and to descendants that have left
-/// the group.
+/// Asks a task to terminate: sends its stop signal, or else SIGTERM, to the process group of its first process, and to
+/// descendants that have left the group.
 ///
 /// It finds descendants by the kernel's lists of children only. A scan of all processes of the host would make it slow
 /// to kill many tasks.
-pub(crate) fn terminate(first: i32, scope: &TaskScope) {
+pub(crate) fn terminate(first: i32, scope: &TaskScope, stop_signal: Option<i32>) {
+    let signal = stop_signal.and_then(|number| number.try_into().ok()).unwrap_or(Signal::SIGTERM);
     let mut pending = match scope {
         TaskScope::AllDescendants => children(own_pid()),
         TaskScope::Marked(_) => children(first),
@@ -140,9 +141,9 @@ pub(crate) fn terminate(first: i32, scope: &TaskScope) {
         }
         pending.extend(children(pid).into_iter().filter(|pid| !visited.contains(pid)));
     }
-    signal_group(first, Signal::SIGTERM);
+    signal_group(first, signal);
     for pid in outside_group {
-        let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
+        let _ = kill(Pid::from_raw(pid), signal);
     }
 }
 

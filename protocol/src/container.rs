@@ -44,6 +44,9 @@ pub struct ImageCommand {
     pub cmd: Vec<String>,
     /// Whether the container is of type DOCKER, whose arguments never include the name of the program.
     pub docker: bool,
+    /// Number of the `STOPSIGNAL` of the image, which a kill sends in place of SIGTERM.
+    #[serde(default)]
+    pub stop_signal: Option<i32>,
 }
 
 impl ImageCommand {
@@ -142,7 +145,8 @@ mod tests {
             ("e 1", "c 2", true, "p", "a", Some("p a")),
             ("", "", false, "", "", None),
         ] {
-            let image = ImageCommand { entrypoint: words(entrypoint), cmd: words(cmd), docker };
+            let image =
+                ImageCommand { entrypoint: words(entrypoint), cmd: words(cmd), docker, stop_signal: None };
             let expected =
                 expected.map(|text| Command::Argv { path: text[..1].into(), arguments: words(text) });
             assert_eq!(

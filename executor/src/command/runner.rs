@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::{Clock, Time};
+use protocol::container::TaskRuntime;
 use protocol::{Capability, CheckStatus, Reason, Source, TaskInfo, TaskState, TaskStatus};
 use tokio::sync::{Notify, mpsc};
 
@@ -307,7 +308,11 @@ impl Runner {
         }
         let since = self.clock.now();
         task.termination = Some(Termination { reason, since, kill_at: Some(since + grace) });
-        process::terminate(task.process.pid, &self.scope);
+        let stop_signal = match &self.context.runtime {
+            TaskRuntime::Image(image) => image.stop_signal,
+            TaskRuntime::Host | TaskRuntime::Docker { .. } => None,
+        };
+        process::terminate(task.process.pid, &self.scope, stop_signal);
     }
 
     /// Terminates the task within the grace period from now on, also if it is terminating already: the executor itself

@@ -23,6 +23,7 @@ use super::description::DockerContainer;
 use super::{PROCESS_FILE, boot_id, first_process};
 use crate::containerizer::context::During;
 use crate::containerizer::http::{Reply, SocketClient};
+use crate::containerizer::image::manifest::RuntimeDefaults;
 use crate::containerizer::network::describe_address;
 use crate::containerizer::process_tree::identity;
 use crate::containerizer::syscalls;
@@ -240,10 +241,8 @@ impl DockerContainer {
 
 /// Passes signals on until a process exits. SIGTERM becomes the stop signal of the container.
 fn forward_signals((pid, start_time): (i32, u64), signals: &SignalFd, details: &Value) -> io::Result<()> {
-    let name = details["Config"]["StopSignal"].as_str().unwrap_or_default();
-    let stop = name
-        .parse::<i32>()
-        .map_or_else(|_| format!("SIG{}", name.trim_start_matches("SIG")).parse(), Signal::try_from);
+    let defaults = serde_json::from_value::<RuntimeDefaults>(details["Config"].clone());
+    let stop = defaults.ok().and_then(|defaults| defaults.stop_signal());
     let process = syscalls::open_process(pid);
     if !identity::is_running(pid, start_time) {
         return Ok(());

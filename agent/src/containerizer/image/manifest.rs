@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -94,9 +95,17 @@ pub(crate) struct RuntimeDefaults {
     pub(crate) working_dir: Option<String>,
     pub(crate) user: Option<String>,
     pub(crate) volumes: Option<BTreeMap<String, Value>>,
+    stop_signal: Option<String>,
 }
 
 impl RuntimeDefaults {
+    /// Returns the `STOPSIGNAL`, which is a name or a number. Real-time signals are not supported.
+    pub(crate) fn stop_signal(&self) -> Option<Signal> {
+        let name = self.stop_signal.as_ref()?.to_uppercase();
+        let by_name = |_| format!("SIG{}", name.trim_start_matches("SIG")).parse();
+        name.parse::<i32>().map_or_else(by_name, Signal::try_from).ok()
+    }
+
     pub(crate) fn variables(&self) -> Vec<(String, String)> {
         let pairs = self.env.iter().flatten().filter_map(|entry| entry.split_once('='));
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()

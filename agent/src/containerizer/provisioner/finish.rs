@@ -151,7 +151,8 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), St
     }
     let [entrypoint, cmd] = [&provision.defaults.entrypoint, &provision.defaults.cmd]
         .map(|words| words.clone().unwrap_or_default());
-    let image = ImageCommand { entrypoint, cmd, docker: provision.docker_type };
+    let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
+    let image = ImageCommand { entrypoint, cmd, docker: provision.docker_type, stop_signal };
     match &mut launch.command {
         Some(command) => *command = image.resolve(command)?,
         None => launch

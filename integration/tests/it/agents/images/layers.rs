@@ -119,3 +119,15 @@ fn pulls_and_changes_to_an_image_cannot_fill_the_disk() {
         Some(protocol::Reason::ContainerLimitationDisk)
     );
 }
+
+#[test]
+fn kill_sends_the_stop_signal_of_the_image() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    test.registry.push("server", &json!({"StopSignal": "SIGUSR2"}), &[TarLayer::busybox()]);
+    let task = in_image("server", "trap 'echo graceful; exit' USR2; touch /ready; sleep 600 & wait");
+    let check = super::health_check("command", json!({"value": "test -e /ready"}));
+    test.launch("server", task.with("health_check", check));
+    test.running("server", true);
+    test.kill("server");
+    assert!(test.output("server", "stdout").contains("graceful"));
+}
