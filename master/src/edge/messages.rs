@@ -1,5 +1,5 @@
 //! Converts the content of snapshots into messages of the operator API. Total, allocated and offered resources of
-//! agents are in the older format with `role`, as in Mesos.
+//! agents have both `reservations` and the older `role`, as in Mesos.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ pub(crate) fn agent(view: &AgentView, usage: &AgentUsage) -> get_agents::Agent {
         pid: Some(view.pid.to_string()),
         registered_time: Some(time(view.registered_at)),
         reregistered_time: view.reregistered_at.map(time),
-        total_resources: convert::resources_to_wire(&view.info.resources, None, false),
+        total_resources: convert::resources_to_endpoint(&view.info.resources, None),
         allocated_resources: by_role(&usage.used),
         offered_resources: by_role(&usage.offered),
         capabilities: capabilities(),
@@ -144,7 +144,7 @@ pub(crate) fn quantities(resources: &Resources) -> Vec<v1::Resource> {
 /// Converts resources with the roles to which they are allocated.
 pub(crate) fn by_role(resources: &BTreeMap<Role, Resources>) -> Vec<v1::Resource> {
     let all = resources.iter();
-    all.flat_map(|(role, resources)| convert::resources_to_wire(resources, Some(role), false)).collect()
+    all.flat_map(|(role, resources)| convert::resources_to_endpoint(resources, Some(role))).collect()
 }
 
 /// Returns the role for which a task's resources were offered.

@@ -16,9 +16,9 @@ pub(crate) fn message<M: WireMessage>(message: &M) -> impl Serialize + use<M> {
     raw(wire::encode(wire::Format::Json, message))
 }
 
-/// Returns complete resources in the older format.
+/// Returns complete resources with the fields of both formats.
 pub(crate) fn resources(resources: &Resources, allocated_to: Option<&Role>) -> impl Serialize + use<> {
-    list(&convert::resources_to_wire(resources, allocated_to, false))
+    list(&convert::resources_to_endpoint(resources, allocated_to))
 }
 
 /// Returns complete resources with the roles to which they are allocated.

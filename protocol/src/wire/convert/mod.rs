@@ -69,7 +69,7 @@ pub use master_info::master_info_to_wire;
 pub use offer::{inverse_offer_to_wire, offer_to_wire, weight_to_wire};
 pub use offer_constraints::{offer_constraints, offer_constraints_to_wire};
 pub use operation::{operation_state_to_wire, resource_change, resource_change_to_wire};
-pub use resources::{allocated_to, resources, resources_to_wire};
+pub use resources::{allocated_to, resources, resources_to_endpoint, resources_to_wire};
 pub use scheduler_call::scheduler_call;
 pub use scheduler_event::{EventContext, scheduler_event};
 pub use task::task_to_wire;

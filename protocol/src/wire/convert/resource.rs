@@ -266,7 +266,8 @@ pub(super) fn allocation_to_wire(role: &Role) -> v1::resource::AllocationInfo {
     v1::resource::AllocationInfo { role: Some(role.to_string()) }
 }
 
-fn reservation_to_wire(reservation: &Reservation) -> v1::resource::ReservationInfo {
+/// Converts a reservation to the refined format.
+pub(super) fn reservation_to_wire(reservation: &Reservation) -> v1::resource::ReservationInfo {
     let kind = match reservation.kind {
         ReservationKind::Static => Kind::Static,
         ReservationKind::Dynamic => Kind::Dynamic,

@@ -1,6 +1,6 @@
 //! Conversion of resources.
 
-use super::resource::{resource, resource_to_wire};
+use super::resource::{reservation_to_wire, resource, resource_to_wire};
 use crate::limits::MAX_RESOURCES;
 use crate::resources::check_unique;
 use crate::wire::v1;
@@ -48,4 +48,15 @@ pub fn resources_to_wire(
     refined: bool,
 ) -> Vec<v1::Resource> {
     resources.iter().map(|resource| resource_to_wire(resource, allocated_to, refined)).collect()
+}
+
+/// Converts resources for operators: to the refined format, with the fields of the older one if that can express
+/// the resource. Source: Mesos `ResourceFormat::ENDPOINT`.
+pub fn resources_to_endpoint(resources: &Resources, allocated_to: Option<&Role>) -> Vec<v1::Resource> {
+    let both = |resource: &Resource| {
+        let mut wire = resource_to_wire(resource, allocated_to, false);
+        wire.reservations = resource.reservations.iter().map(reservation_to_wire).collect();
+        wire
+    };
+    resources.iter().map(both).collect()
 }
