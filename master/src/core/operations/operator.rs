@@ -44,7 +44,12 @@ impl Master {
             return rejected(RejectionKind::Conflict, format!("{needed} is not available on agent {id}"));
         }
         if let Err(reason) = change.apply(&agent.info.resources) {
-            return rejected(RejectionKind::Conflict, reason);
+            // The space is available, so the volume itself is invalid: its ID is in use, for example.
+            let is_invalid = matches!(change, ResourceChange::Create { .. });
+            return rejected(
+                if is_invalid { RejectionKind::Invalid } else { RejectionKind::Conflict },
+                reason,
+            );
         }
         for offer_id in self.offers_with(id, &(unused - agent.offered.clone()), &needed) {
             self.rescind(turn, &offer_id);
