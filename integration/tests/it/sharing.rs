@@ -134,7 +134,9 @@ fn quotas_are_set_shown_and_removed_over_http() {
         invalid[field] = value;
         assert!(set(invalid).text().contains("QuotaInfo must not"), "{field}");
     }
+    assert_eq!(set(cpus(99.0)).status, 409);
     assert_eq!(set(cpus(2.0)).status, 200);
+    assert!(set(cpus(3.0)).text().contains("already has quota"));
     assert_eq!(send(master, "PUT", "/weights", &json!([{ "role": "ops/a", "weight": 2.0 }])).status, 200);
     assert_eq!(get(master, "/quota")["infos"][0]["guarantee"][0]["scalar"]["value"], 2.0);
     let roles = get(master, "/roles")["roles"].as_array().unwrap().clone();

@@ -21,11 +21,10 @@ impl Master {
         force: bool,
     ) {
         let valid = quotas.iter().try_for_each(|(role, quota)| self.validate_quota(role, quota));
-        let possible = valid.and_then(|()| self.check_quotas(&quotas, force));
-        let allowed = possible
-            .map_err(|reason| {
-                Response::Rejected(RejectionKind::Invalid, format!("Invalid QuotaConfig: {reason}"))
-            })
+        let allowed = valid
+            .map_err(|reason| (RejectionKind::Invalid, reason))
+            .and_then(|()| self.check_quotas(&quotas, force))
+            .map_err(|(kind, reason)| Response::Rejected(kind, format!("Invalid QuotaConfig: {reason}")))
             .and_then(|()| self.requests.check_limit(RequestKind::Quotas));
         match allowed {
             Ok(()) => {
@@ -104,12 +103,16 @@ impl Master {
     }
 
     /// Checks that no role uses more than its new limit, and that the cluster has what is guaranteed.
-    fn check_quotas(&self, quotas: &BTreeMap<Role, Quota>, force: bool) -> Result<(), String> {
+    fn check_quotas(
+        &self,
+        quotas: &BTreeMap<Role, Quota>,
+        force: bool,
+    ) -> Result<(), (RejectionKind, String)> {
         let mut all = self.registry.quotas.clone();
         all.extend(quotas.iter().map(|(role, quota)| (role.clone(), quota.clone())));
         all.retain(|_, quota| *quota != Quota::default());
         if all.len() > MAX_QUOTAS {
-            return Err(format!("at most {MAX_QUOTAS} roles can have quotas"));
+            return Err((RejectionKind::Invalid, format!("at most {MAX_QUOTAS} roles can have quotas")));
         }
         if force {
             return Ok(());
@@ -119,11 +122,12 @@ impl Master {
             let used = uses.remove(role).unwrap_or_default();
             let exceeds = |(name, limit): (&String, &Scalar)| used.get(name).is_some_and(|used| used > limit);
             if quota.limits.iter().any(exceeds) {
-                return Err(format!(
+                let reason = format!(
                     "role '{role}' uses {}, which is more than the limits {}. With 'force', it keeps that and gets nothing more",
                     text(&used),
                     text(&quota.limits)
-                ));
+                );
+                return Err((RejectionKind::Invalid, reason));
             }
         }
         let (guaranteed, total) = (total_guarantees(&all), self.total_for_guarantees());
@@ -131,11 +135,12 @@ impl Master {
             |(name, amount): (&String, &Scalar)| total.get(name).copied().unwrap_or_default() < *amount;
         let raises = quotas.values().any(|quota| !quota.guarantees.is_empty());
         if raises && guaranteed.iter().any(missing) {
-            return Err(format!(
+            let reason = format!(
                 "the guarantees of all roles are {}, but the cluster has only {}. Use 'force' if more agents will join",
                 text(&guaranteed),
                 text(&total)
-            ));
+            );
+            return Err((RejectionKind::Conflict, reason));
         }
         Ok(())
     }
@@ -158,14 +163,11 @@ impl Master {
         uses
     }
 
-    /// Returns the resources that can be guaranteed: all but static reservations.
+    /// Returns the resources that can be guaranteed. Reservations count, because they meet the guarantees of their roles.
     fn total_for_guarantees(&self) -> Amounts {
-        use protocol::resources::ReservationKind::Static;
         let mut total = Amounts::new();
         for agent in self.agents().values() {
-            let is_static =
-                |one: &protocol::Resource| one.reservations.first().is_some_and(|one| one.kind == Static);
-            add(&mut total, &agent.info.resources, |resource| !is_static(resource));
+            add(&mut total, &agent.info.resources, |_| true);
         }
         total
     }

@@ -30,7 +30,13 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
             return HttpResponse::new(StatusCode::OK, "application/json", json);
         }
         Method::POST => match wire::decode_object::<QuotaRequest>(&request.body) {
-            Ok(quota) => set(quota),
+            Ok(quota) => {
+                let action = Action::on(ActionKind::UpdateQuota, quota.role());
+                if let Some(rejection) = forbid(&api.acls, &subject(&request), action) {
+                    return rejection;
+                }
+                set(api, quota).await
+            }
             Err(error) => {
                 let body = String::from_utf8_lossy(&request.body);
                 Err(format!("Failed to parse set quota request JSON '{body}': {}", error.reason()))
@@ -79,8 +85,7 @@ pub(super) fn status(snapshot: &Snapshot, acls: &Acls, subject: &Subject) -> Quo
         principal: None,
         guarantee: quota.guarantees.iter().map(|(name, amount)| scalar(name, *amount)).collect(),
     };
-    let guaranteed = visible().filter(|(_, quota)| !quota.guarantees.is_empty());
-    QuotaStatus { infos: guaranteed.map(info).collect(), configs: visible().map(config).collect() }
+    QuotaStatus { infos: visible().map(info).collect(), configs: visible().map(config).collect() }
 }
 
 fn scalar(name: &str, amount: Scalar) -> v1::Resource {
@@ -114,7 +119,7 @@ fn amounts(wire: impl IntoIterator<Item = (String, value::Scalar)>) -> Result<Am
 }
 
 /// Converts the call SET_QUOTA to a request for the master.
-pub(super) fn set(quota: QuotaRequest) -> Result<OperatorRequest, String> {
+pub(super) async fn set(api: &Api, quota: QuotaRequest) -> Result<OperatorRequest, String> {
     let invalid = |reason: String| format!("Failed to validate set quota request: {reason}");
     let role = Role::from(quota.role());
     protocol::validate::role(&role)
@@ -143,6 +148,11 @@ pub(super) fn set(quota: QuotaRequest) -> Result<OperatorRequest, String> {
     }
     if guarantees.is_empty() {
         return Err(invalid("QuotaInfo with empty 'guarantee'".to_owned()));
+    }
+    let snapshot = api.view.snapshot().await;
+    if snapshot.is_some_and(|snapshot| snapshot.quotas.contains_key(&role)) {
+        // Source: Mesos.
+        return Err(invalid(format!("Cannot set quota for role '{role}' which already has quota")));
     }
     let quotas = BTreeMap::from([(role, Quota { limits: guarantees.clone(), guarantees })]);
     Ok(OperatorRequest::UpdateQuotas { quotas, force: quota.force() })

@@ -142,18 +142,24 @@ async fn answer(api: &Arc<Api>, subject: Subject, call: Call, format: Format) ->
 }
 
 async fn change_quotas(api: &Api, subject: Subject, call: Call) -> HttpResponse {
-    let change = match call.r#type() {
+    let kind = call.r#type();
+    let change = match kind {
         Type::UpdateQuota => quotas::update(call.update_quota.unwrap_or_default()),
-        Type::SetQuota => quotas::set(call.set_quota.unwrap_or_default().quota_request),
+        Type::SetQuota => quotas::set(api, call.set_quota.unwrap_or_default().quota_request).await,
         _ => {
             let removed = quotas::remove(api, &call.remove_quota.unwrap_or_default().role).await;
             removed.map_err(|reason| format!("Failed to remove quota: {reason}"))
         }
     };
-    match change {
+    let mut response = match change {
         Ok(change) => request_change(api, subject, change).await,
         Err(reason) => bad_request(reason),
+    };
+    // Only the older call reports a cluster that is too small as a conflict. Source: Mesos.
+    if kind == Type::UpdateQuota && response.status == StatusCode::CONFLICT {
+        response.status = StatusCode::BAD_REQUEST;
     }
+    response
 }
 
 /// Converts a call that changes an agent.
