@@ -59,6 +59,8 @@ impl Master {
                 kept.push((id, offer.role, amounts));
             }
         }
+        // Most frameworks cannot use agents with GPUs, which would then be kept free in vain.
+        kept.sort_by_key(|(_, _, amounts)| amounts.contains_key("gpus"));
         for (role, quota) in changed {
             for (name, guarantee) in &quota.guarantees {
                 let mut has = amount(&uses, role, name);
