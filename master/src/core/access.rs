@@ -122,6 +122,10 @@ impl Master {
                     }
                 }
             }
+            OperatorRequest::ReplaceReservations { agent_id, steps } => steps.iter().try_for_each(|step| {
+                let (agent_id, change) = (agent_id.clone(), step.clone());
+                self.authorize_operator(subject, &OperatorRequest::ChangeResources { agent_id, change })
+            }),
             OperatorRequest::UpdateWeights { weights } => {
                 if weights.is_empty() {
                     return check(Action::all(ActionKind::UpdateWeight));

@@ -91,6 +91,8 @@ pub enum OperatorRequest {
     StopMaintenance { machines: Vec<MachineId> },
     /// Changes free resources of an agent: reserves them, or creates and destroys volumes.
     ChangeResources { agent_id: AgentId, change: ResourceChange },
+    /// Replaces reservations of free resources, with all steps of [`ResourceChange::between`] or none.
+    ReplaceReservations { agent_id: AgentId, steps: Vec<ResourceChange> },
     /// Sets weights of roles in thousandths. Other roles keep theirs.
     UpdateWeights { weights: BTreeMap<Role, u64> },
     /// Sets quotas of roles. An empty quota removes the role's; other roles keep theirs. `force` skips the checks against the

@@ -49,6 +49,10 @@ impl Master {
                 let response = self.change_by_operator(turn, &agent_id, change);
                 turn.respond(request_id, response);
             }
+            OperatorRequest::ReplaceReservations { agent_id, steps } => {
+                let response = self.replace_reservations(turn, &agent_id, steps);
+                turn.respond(request_id, response);
+            }
             OperatorRequest::UpdateWeights { weights } => self.update_weights(turn, request_id, weights),
             OperatorRequest::UpdateQuotas { quotas, force } => {
                 self.update_quotas(turn, request_id, quotas, force);

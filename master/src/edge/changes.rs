@@ -74,15 +74,22 @@ pub(crate) async fn change_resources(
     let form = request.form();
     let Some(id) = form.get("slaveId") else { return missing_parameter("slaveId") };
     let Some(list) = form.get(field) else { return missing_parameter(field) };
-    let change = wire::decode_list(list.as_bytes())
-        .map_err(|error| {
-            format!("Error in parsing '{field}' query parameter in the request body: {}", error.reason())
-        })
-        .and_then(|list| resources::request(id, resources::on_list(kind, list)));
+    let change = parse_resources(field, list).and_then(|list| match form.get("source") {
+        Some(source) if kind == Type::ReserveResources => {
+            resources::reserve(id, &parse_resources("source", source)?, list)
+        }
+        _ => resources::request(id, resources::on_list(kind, list)),
+    });
     match change {
         Ok(change) => operator::request_change(api, subject(&request), change).await,
         Err(reason) => bad_request(reason),
     }
+}
+
+fn parse_resources(field: &str, json: &str) -> Result<Vec<wire::v1::Resource>, String> {
+    wire::decode_list(json.as_bytes()).map_err(|error| {
+        format!("Error in parsing '{field}' query parameter in the request body: {}", error.reason())
+    })
 }
 
 fn only_post(request: &HttpRequest) -> Option<HttpResponse> {

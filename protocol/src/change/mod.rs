@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MAX_CHANGED_RESOURCES_BYTES;
-use crate::resources::{Disk, DiskSource, Resource, Resources, Scalar, Value};
+use crate::resources::{Disk, DiskSource, Reservation, Resource, Resources, Scalar, Value};
 use crate::validate::{excerpt, resources_size};
 use crate::{OperationKind, Role};
 
@@ -65,6 +65,28 @@ pub struct Conversion {
 }
 
 impl ResourceChange {
+    /// Returns the changes that replace the reservations of `source` by those of `target`, one level at a time. Outer
+    /// reservations that both have remain. The changes are not validated.
+    ///
+    /// # Errors
+    /// The resources of one side have different reservations, or the sides do not differ in exactly these.
+    pub fn between(source: &Resources, target: &Resources) -> Result<Vec<Self>, String> {
+        let (old, new) = (common_reservations(source)?, common_reservations(target)?);
+        let with = |stack: &[Reservation]| -> Resources {
+            source.iter().map(|one| Resource { reservations: stack.to_vec(), ..one.clone() }).collect()
+        };
+        if old == new || with(new) != *target {
+            return Err(
+                "'source' and 'resources' must differ in their reservations, and in nothing else".to_owned()
+            );
+        }
+        let kept = old.iter().zip(new).take_while(|(before, after)| before == after).count();
+        let removed =
+            (kept..old.len()).rev().map(|level| Self::Unreserve { resources: with(&old[..=level]) });
+        let added = (kept..new.len()).map(|level| Self::Reserve { resources: with(&new[..=level]) });
+        Ok(removed.chain(added).collect())
+    }
+
     /// Returns the kind of operation that makes the change.
     pub fn kind(&self) -> OperationKind {
         match self {
@@ -176,6 +198,16 @@ impl ResourceChange {
             Self::Unreserve { .. } | Self::Destroy { .. } | Self::Grow { .. } | Self::Shrink { .. } => Ok(()),
         }
     }
+}
+
+fn common_reservations(resources: &Resources) -> Result<&[Reservation], String> {
+    let first = resources.iter().next().ok_or("The operation contains no resources")?;
+    if resources.iter().any(|one| one.reservations != first.reservations) {
+        return Err(
+            "All entries of 'source', and all of 'resources', must have the same reservations".to_owned()
+        );
+    }
+    Ok(first.reservations.as_slice())
 }
 
 fn check_reserver(resource: &Resource, principal: Option<&str>, role: Option<&Role>) -> Result<(), String> {

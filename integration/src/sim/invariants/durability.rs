@@ -85,6 +85,7 @@ impl RegistryDurability {
             | OperatorRequest::KillTask { .. }
             | OperatorRequest::UpdateQuotas { .. }
             | OperatorRequest::ChangeResources { .. }
+            | OperatorRequest::ReplaceReservations { .. }
             | OperatorRequest::UpdateSchedule { .. }
             | OperatorRequest::StartMaintenance { .. }
             | OperatorRequest::StopMaintenance { .. } => {}

@@ -3,6 +3,7 @@
 use protocol::messages::AgentOperation;
 use protocol::{AgentId, OfferId, ResourceChange, Resources};
 
+use crate::core::limits::MAX_OPERATIONS_PER_AGENT;
 use crate::core::turn::Turn;
 use crate::core::{Master, RejectionKind, Response};
 
@@ -63,6 +64,51 @@ impl Master {
             }
             Err(reason) => rejected(RejectionKind::Conflict, reason),
         }
+    }
+
+    /// Replaces reservations within one turn, so that no framework is offered the resources between the steps.
+    pub(in crate::core) fn replace_reservations(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: &AgentId,
+        steps: Vec<ResourceChange>,
+    ) -> Response {
+        if let Err((kind, reason)) = self.check_steps(turn.subject.principal.as_deref(), id, &steps) {
+            return Response::Rejected(kind, reason);
+        }
+        for step in steps {
+            let response = self.change_by_operator(turn, id, step);
+            if !matches!(response, Response::Accepted) {
+                return response;
+            }
+        }
+        Response::Accepted
+    }
+
+    /// Checks that no step fails after an earlier one was applied.
+    fn check_steps(
+        &self,
+        principal: Option<&str>,
+        id: &AgentId,
+        steps: &[ResourceChange],
+    ) -> Result<(), (RejectionKind, String)> {
+        let invalid = |reason: String| (RejectionKind::Invalid, reason);
+        let conflict = |reason: String| (RejectionKind::Conflict, reason);
+        let agent =
+            self.agents.get(id).ok_or_else(|| invalid("No agent found with specified ID".to_owned()))?;
+        steps.iter().try_for_each(|step| step.validate(principal, None)).map_err(invalid)?;
+        if agent.operations.len() + steps.len() > MAX_OPERATIONS_PER_AGENT {
+            return Err(conflict(format!("Agent {id} has too many pending or unacknowledged operations")));
+        }
+        let mut total = agent.info.resources.clone();
+        for step in steps {
+            let needed = step.conversion().map_err(invalid)?.consumed;
+            if !(total.clone() - agent.used.clone()).contains(&needed) {
+                return Err(conflict(format!("{needed} is not available on agent {id}")));
+            }
+            total = step.apply(&total).map_err(conflict)?;
+        }
+        Ok(())
     }
 
     /// Returns the offers of an agent that hold needed resources which are not free.

@@ -1,7 +1,8 @@
 //! Calls about changes of an agent's resources: reservations and persistent volumes.
 
 use bytes::Bytes;
-use protocol::wire::convert::{operation_state_to_wire, resource_change, resource_change_to_wire};
+use protocol::ResourceChange;
+use protocol::wire::convert::{self, operation_state_to_wire, resource_change, resource_change_to_wire};
 use protocol::wire::v1::master::{Call, call::Type};
 use protocol::wire::v1::offer::{Operation, operation};
 use protocol::wire::v1::{self, AgentId, Resource};
@@ -79,11 +80,7 @@ pub(super) fn change(call: Call) -> Result<OperatorRequest, String> {
         }
         Type::ReserveResources => {
             let call = call.reserve_resources.unwrap_or_default();
-            let mut operation = on_list(kind, call.resources);
-            if let Some(reserve) = &mut operation.reserve {
-                reserve.source = call.source;
-            }
-            (Some(call.agent_id), operation)
+            return reserve(&call.agent_id.value, &call.source, call.resources);
         }
         Type::UnreserveResources => {
             let call = call.unreserve_resources.unwrap_or_default();
@@ -100,6 +97,22 @@ pub(super) fn change(call: Call) -> Result<OperatorRequest, String> {
     };
     let AgentId { value } = agent_id.ok_or("Expecting 'agent_id' to be present")?;
     request(&value, operation)
+}
+
+/// Returns the request to reserve resources. If `source` is not empty, their reservations replace those of `source`.
+///
+/// # Errors
+/// The reason for the client.
+pub(crate) fn reserve(
+    agent_id: &str,
+    source: &[Resource],
+    target: Vec<Resource>,
+) -> Result<OperatorRequest, String> {
+    if source.is_empty() {
+        return request(agent_id, on_list(Type::ReserveResources, target));
+    }
+    let steps = ResourceChange::between(&convert::resources(source)?, &convert::resources(&target)?)?;
+    Ok(OperatorRequest::ReplaceReservations { agent_id: agent_id.into(), steps })
 }
 
 /// Returns the operation of a call that has only a list of resources or volumes.

@@ -67,7 +67,7 @@ pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Op
             let reserve = wire.reserve.ok_or_else(missing)?;
             if !reserve.source.is_empty() {
                 return Err(
-                    "'source' of RESERVE is not supported yet: unreserve the resources first".to_owned()
+                    "'source' of RESERVE is only for operators: unreserve the resources first".to_owned()
                 );
             }
             let (resources, role) = read(&reserve.resources)?;
