@@ -6,10 +6,17 @@ use crate::flags::Flags;
 pub fn members(flags: &Flags, url: &str) -> (String, String) {
     let port = flags.text("port").unwrap_or("5050");
     let hosts = hosts(url).filter(|hosts| !hosts.is_empty());
-    let hosts = hosts.unwrap_or_else(|| vec!["HOST1", "HOST2", "HOST3"]);
+    let mut hosts = hosts.unwrap_or_else(|| vec!["HOST1", "HOST2", "HOST3"]);
+    let own_names = ["advertise_ip", "ip", "hostname"].map(|name| flags.text(name));
+    // A master rejects a loopback address in --peers if it uses another one.
+    if let Some(local) = hosts.iter().position(|host| ["localhost", "127.0.0.1"].contains(host))
+        && let Some(name) =
+            own_names.into_iter().flatten().find(|name| *name != "0.0.0.0" && !name.contains(':'))
+    {
+        hosts[local] = name;
+    }
     let peers: Vec<String> =
         hosts.iter().enumerate().map(|(index, host)| format!("{}={host}:{port}", index + 1)).collect();
-    let own_names = ["advertise_ip", "ip", "hostname"].map(|name| flags.text(name));
     let own = hosts.iter().position(|host| own_names.contains(&Some(host)));
     let id = match own {
         Some(index) => (index + 1).to_string(),
