@@ -62,15 +62,15 @@ class Daemon(object):
 def meseta(kind, **flags):
     flags = dict(dict(ip='127.0.0.1', port=0, work_dir=os.path.abspath('work-%d' % next(numbers))), **flags)
     if kind == 'agent':
-        flags.update(resources=RESOURCES, executor_reregistration_timeout='15secs')
+        flags = dict(dict(resources=RESOURCES, executor_reregistration_timeout='15secs'), **flags)
     return Daemon([sys.argv[1], kind] + ['--%s=%s' % flag for flag in flags.items()], 'listening on')
 
 
 def mesos(kind, port='0', **flags):
     work = os.path.abspath('work-%d' % next(numbers))
+    flags = dict(dict(resources=RESOURCES, allocation_interval='100ms'), **flags)
     flags.update(work_dir=work, runtime_dir=work + '/run', fetcher_cache_dir=work + '/cache', registry='in_memory', hostname='127.0.0.1',
-                 num_slaves=str(int(kind == 'agent')), resources=RESOURCES, launcher='posix', launcher_dir=HERE,
-                 systemd_enable_support='false', allocation_interval='100ms')
+                 num_slaves=str(int(kind == 'agent')), launcher='posix', launcher_dir=HERE, systemd_enable_support='false')
     variables = dict((('MESOS_' + name.upper(), value) for name, value in flags.items()), LIBPROCESS_PORT=port)
     return Daemon([sys.executable, HERE + '/daemon.py'], 'started on', variables)
 

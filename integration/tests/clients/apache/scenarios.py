@@ -1,6 +1,7 @@
 """Meseta together with Apache Mesos 1.11. usage: scenarios.py MESETA SCENARIO, in an empty directory"""
 import glob, os, sys, traceback
 os.environ['LIBPROCESS_IP'] = '127.0.0.1'
+from comparison import compare_offers, compare_operations, compare_operator_calls, compare_quotas
 from harness import Framework, daemons, meseta, mesos, pb, scalar, wait_for
 
 

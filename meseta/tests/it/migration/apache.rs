@@ -66,3 +66,23 @@ fn our_agent_serves_a_master_of_mesos() {
 fn tasks_survive_the_move_to_our_master_and_back() {
     run("migration");
 }
+
+#[test]
+fn offers_match_those_of_mesos() {
+    run("compare_offers");
+}
+
+#[test]
+fn operations_match_those_of_mesos() {
+    run("compare_operations");
+}
+
+#[test]
+fn operator_calls_match_those_of_mesos() {
+    run("compare_operator_calls");
+}
+
+#[test]
+fn quotas_match_those_of_mesos() {
+    run("compare_quotas");
+}
