@@ -20,6 +20,8 @@ pub struct BrowserAccess {
     /// Host names under which browsers can use this node. IP addresses, `localhost` and names without dots are always
     /// allowed, because no other site can have them.
     pub hosts: Vec<String>,
+    /// The name of this host. Browsers can use it too, but pages on its other ports are foreign: tasks may serve them.
+    pub own_name: String,
     /// Whether pages of any site can read responses with JSONP.
     pub jsonp: bool,
 }
@@ -66,7 +68,7 @@ impl BrowserAccess {
         let name = name_of(host);
         let local = !name.contains('.') || name.to_ascii_lowercase().ends_with(".localhost");
         let address = name.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();
-        local || address || self.lists(name)
+        local || address || self.lists(name) || is_same_name(name, &self.own_name)
     }
 
     /// An origin is `SCHEME://HOST[:PORT]`, or `null` for pages without one.
@@ -76,9 +78,12 @@ impl BrowserAccess {
     }
 
     fn lists(&self, name: &str) -> bool {
-        let name = name.trim_end_matches('.');
-        self.hosts.iter().any(|listed| listed.trim_end_matches('.').eq_ignore_ascii_case(name))
+        self.hosts.iter().any(|listed| is_same_name(listed, name))
     }
+}
+
+fn is_same_name(one: &str, other: &str) -> bool {
+    one.trim_end_matches('.').eq_ignore_ascii_case(other.trim_end_matches('.'))
 }
 
 fn forbidden<T>(text: String) -> Result<T, RequestError> {
@@ -125,7 +130,11 @@ mod tests {
 
     #[test]
     fn pages_of_other_sites_are_rejected_and_other_clients_are_not() {
-        let access = BrowserAccess { hosts: vec!["mesos.corp.example".to_owned()], jsonp: false };
+        let access = BrowserAccess {
+            hosts: vec!["mesos.corp.example".to_owned()],
+            own_name: "m1.example".into(),
+            jsonp: false,
+        };
         let allowed = [
             // curl, pymesos and libprocess.
             "POST host=10.0.0.1:5050; user-agent=curl/8.5.0",
@@ -133,6 +142,7 @@ mod tests {
             "POST host=; user-agent=libprocess/scheduler@10.0.0.2:1",
             "POST ",
             // The node's own pages.
+            "POST host=m1.example:5050; origin=http://m1.example:5050",
             "GET host=10.0.0.1:5050; user-agent=Mozilla/5.0",
             "POST host=10.0.0.1:5050; origin=http://10.0.0.1:5050; sec-fetch-site=same-origin",
             "POST host=[::1]:5050; origin=http://[::1]:5050",
@@ -156,6 +166,8 @@ mod tests {
             "POST host=; origin=http://evil.example",
             "POST host=10.0.0.1:5050; sec-fetch-site=cross-site; sec-fetch-mode=navigate",
             "GET host=10.0.0.1:5050; sec-fetch-site=cross-site; sec-fetch-mode=no-cors",
+            // A page of a task on the same host.
+            "POST host=127.0.0.1:5050; origin=http://m1.example:31000",
             // DNS rebinding.
             "POST host=evil.example:5050; origin=http://evil.example:5050; sec-fetch-site=same-origin",
             "GET host=evil.example:5050; user-agent=Mozilla/5.0",

@@ -137,10 +137,8 @@ fn http_limits(flags: &Flags) -> Result<HttpLimits, FlagError> {
 /// Browsers can always use the name that the daemon reports as its own.
 fn browser_access(flags: &Flags) -> BrowserAccess {
     let listed = flags.text("http_browser_hosts").unwrap_or_default().split(',');
-    let mut hosts: Vec<String> =
-        listed.map(str::trim).filter(|host| !host.is_empty()).map(Into::into).collect();
-    hosts.push(hostname(flags));
-    BrowserAccess { hosts, jsonp: flags.switch("http_jsonp") }
+    let hosts = listed.map(str::trim).filter(|host| !host.is_empty()).map(Into::into).collect();
+    BrowserAccess { hosts, own_name: hostname(flags), jsonp: flags.switch("http_jsonp") }
 }
 
 /// Reads `--acls`.
