@@ -108,6 +108,9 @@ async fn serve_tls(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
         }
         Err(_) => return node.report_incident(Incident::HandshakeTimeout, &address),
     };
+    if peer.is_some() {
+        connection.certified();
+    }
     let client = client_of(&node, stream.get_ref().0, address, &peer, true);
     match protocol {
         Protocol::Frames => {

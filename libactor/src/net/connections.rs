@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::time::Instant;
@@ -29,6 +29,8 @@ struct ConnectionRecord {
     address: IpAddr,
     /// Time at which the client last sent something, in milliseconds since the start of the node.
     last: AtomicU64,
+    /// Whether the client has shown a certificate of the cluster.
+    is_certified: AtomicBool,
     /// Set if the client uses HTTP.
     activity: OnceLock<Arc<Activity>>,
     closed: CancellationToken,
@@ -86,6 +88,7 @@ impl Connections {
         let entry = Arc::new(ConnectionRecord {
             address,
             last: AtomicU64::new(self.now()),
+            is_certified: AtomicBool::new(false),
             activity: OnceLock::new(),
             closed: CancellationToken::new(),
         });
@@ -100,20 +103,24 @@ impl Connections {
     }
 }
 
-/// Closes the longest silent connections of the client that has most of them. Returns their number.
+/// Closes the longest silent connections of the client that has most of them, those with certificates last. Returns their number.
 fn evict(
     open: &mut BTreeMap<u64, Arc<ConnectionRecord>>,
     which: impl Fn(&ConnectionRecord) -> bool,
 ) -> usize {
-    let mut clients: HashMap<IpAddr, Vec<(u64, u64)>> = HashMap::new();
+    let mut clients: HashMap<IpAddr, Vec<(bool, u64, u64)>> = HashMap::new();
     for (id, entry) in open.iter().filter(|(_, entry)| which(entry) && entry.may_close()) {
-        clients.entry(entry.address).or_default().push((entry.last.load(Ordering::Relaxed), *id));
+        clients.entry(entry.address).or_default().push((
+            entry.is_certified.load(Ordering::Relaxed),
+            entry.last.load(Ordering::Relaxed),
+            *id,
+        ));
     }
     let most = clients.into_iter().max_by_key(|(address, silent)| (silent.len(), *address));
     let Some((_, mut silent)) = most else { return 0 };
     silent.sort_unstable();
     silent.truncate((open.len() / EVICTED_PART).max(1));
-    for (_, id) in &silent {
+    for (.., id) in &silent {
         if let Some(entry) = open.remove(id) {
             entry.closed.cancel();
         }
@@ -122,6 +129,11 @@ fn evict(
 }
 
 impl AcceptedConnection {
+    /// Records that the client has a certificate, so that other users of its host cannot displace it.
+    pub(crate) fn certified(&self) {
+        self.entry.is_certified.store(true, Ordering::Relaxed);
+    }
+
     /// Records that the client has sent something.
     pub(crate) fn received(&self) {
         self.entry.last.store(self.owner.now(), Ordering::Relaxed);
@@ -187,6 +199,15 @@ mod tests {
         assert_eq!(connections.count(), 4);
         drop(held);
         assert_eq!(connections.count(), 2);
+    }
+
+    #[tokio::test]
+    async fn clients_without_certificates_do_not_displace_a_node_of_their_host() {
+        let (connections, host) = (Connections::new(2, 2), IpAddr::from([10, 0, 0, 1]));
+        let node = connections.accept(host).unwrap();
+        node.certified();
+        let others = [(); 2].map(|()| connections.accept(host).unwrap());
+        assert_eq!([&node, &others[0]].map(closed), [false, true]);
     }
 
     #[tokio::test]

@@ -69,6 +69,8 @@ pub const COMMAND: Command = Command {
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of TCP connections, and of forwarded UDP queries.
 const MAX_CLIENTS: usize = 256;
+/// Maximum number of TCP connections from one address, so that no host excludes the others.
+const MAX_CONNECTIONS_OF_HOST: usize = MAX_CLIENTS / 8;
 /// Maximum size of a UDP message that is read, in bytes.
 const MAX_DATAGRAM_BYTES: usize = 4096;
 
@@ -276,12 +278,24 @@ impl NameServer {
 
     async fn serve_tcp(&self, listener: TcpListener) {
         let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
+        // Each connection holds a reference of its host.
+        let mut hosts = BTreeMap::<IpAddr, Arc<()>>::new();
         while let Ok(permit) = permits.clone().acquire_owned().await {
-            let (server, accepted) = (self.clone(), listener.accept().await);
+            let accepted = listener
+                .accept()
+                .await
+                .inspect_err(|error| tracing::debug!(%error, "cannot accept a DNS connection"));
+            let Ok((stream, client)) = accepted else { continue };
+            hosts.retain(|_, host| Arc::strong_count(host) > 1);
+            let host = hosts.entry(client.ip()).or_default();
+            if Arc::strong_count(host) > MAX_CONNECTIONS_OF_HOST {
+                continue;
+            }
+            let (server, host) = (self.clone(), host.clone());
             tokio::task::spawn_local(async move {
-                let ended = async { server.converse(accepted?.0).await }.await;
+                let ended = server.converse(stream).await;
                 tracing::debug!(?ended, "DNS connection closed");
-                drop(permit);
+                drop((permit, host));
             });
         }
     }

@@ -85,6 +85,12 @@ fn check_dns(user: &JobsUser) {
     };
     assert_eq!(dig("web.jobs.mesos", "A"), "127.0.0.1\n");
     assert_eq!(dig("_web._tcp.jobs.mesos", "SRV").matches(".jobs.mesos.").count(), INSTANCES);
+    // One host that holds many connections must not exclude another one.
+    let _held: Vec<_> = (0..300).map(|_| TcpStream::connect(format!("127.0.0.1:{port}")).unwrap()).collect();
+    let other = Command::new("dig")
+        .args(["-b127.0.0.2", "@127.0.0.1", "-p", &port, "+tcp", "+tries=1", "+time=3", "web.jobs.mesos"])
+        .output();
+    assert!(other.unwrap().status.success());
 }
 
 #[test]
