@@ -79,7 +79,7 @@ pub fn authorize_container(
     }
     if is_privileged(container) && !allows(ActionKind::RunPrivileged, user) {
         return Err(
-            "Not authorized to run a privileged container, or one that shares the namespaces of the host"
+            "Not authorized to run a privileged container, one that shares the namespaces of the host, or one with a volume of a plugin"
                 .to_owned(),
         );
     }
@@ -110,11 +110,10 @@ fn is_privileged(container: &ContainerInfo) -> bool {
             || linux.seccomp.as_ref().is_some_and(|seccomp| seccomp.unconfined())
     };
     let mut parameters = container.docker.iter().flat_map(|docker| &docker.parameters);
-    // Options of Docker's driver `local` mount any path of the host.
-    let mut of_drivers =
-        container.volumes.iter().filter_map(|volume| volume.source.as_ref()?.docker_volume.as_ref());
+    // Volumes of plugins belong to no framework, and options of Docker's driver `local` mount any path of the host.
+    let mut sources = container.volumes.iter().filter_map(|volume| volume.source.as_ref());
     container.docker.as_ref().is_some_and(|docker| docker.privileged())
         || parameters.any(|parameter| crate::container::is_privileged_parameter(&parameter.key))
-        || of_drivers.any(|volume| volume.driver_options.is_some())
+        || sources.any(|source| source.docker_volume.is_some() || source.csi_volume.is_some())
         || container.linux_info.as_ref().is_some_and(shares)
 }

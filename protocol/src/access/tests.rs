@@ -265,6 +265,12 @@ fn tasks_need_the_rights_that_they_request() {
     }
     let linux_info = Some(v1::LinuxInfo { share_pid_namespace: Some(true), ..Default::default() });
     assert!(launch("alice", None, v1::ContainerInfo { linux_info, ..Default::default() }).is_err());
+    for (docker_volume, csi_volume) in [(Some(Default::default()), None), (None, Some(Default::default()))] {
+        let mut container = volume("relative");
+        container.volumes[0].source =
+            Some(v1::volume::Source { docker_volume, csi_volume, ..Default::default() });
+        assert!(launch("alice", None, container).unwrap_err().contains("volume of a plugin"));
+    }
     // ACLs do not restrict administrators.
     assert_eq!(
         launch::authorize_task(&acls, &Subject::ADMIN, &info("root"), None, &task(None, volume("/"))),

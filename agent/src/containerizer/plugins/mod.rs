@@ -101,6 +101,11 @@ impl VolumePlugins {
                 self.exclusively(&mount.directory, || mount.publish(details, mode == Mode::Ro))
                     .during("the CSI plugin has failed")
             }
+            (Type::DockerVolume, _, Some(volume))
+                if volume.name.starts_with('/') || volume.name.split('/').any(|part| part == "..") =>
+            {
+                Err("its name must neither start with '/' nor contain '..'".into())
+            }
             (Type::DockerVolume, _, Some(volume)) => {
                 let (socket, request) =
                     (docker_socket(volume.driver())?, json!({"Name": volume.name, "ID": user}));
