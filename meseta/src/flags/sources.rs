@@ -50,13 +50,34 @@ const TLS_VARIABLES: [(&str, &str); 2] = [("CERT_FILE", "https_certificate"), ("
 /// Prefixes of the variables for TLS. Source: Mesos, where the second one is deprecated.
 const TLS_PREFIXES: [&str; 2] = ["LIBPROCESS_SSL_", "SSL_"];
 
-/// Ends of variables that protect connections in a way that is missing, so they must not be true.
-const UNSUPPORTED_TLS_VARIABLES: [(&str, &str); 4] = [
-    ("REQUIRE_CERT", CLIENT_CERTIFICATES),
-    ("REQUIRE_CLIENT_CERT", CLIENT_CERTIFICATES),
-    ("VERIFY_CERT", CLIENT_CERTIFICATES),
-    ("ENABLE_SSL_V3", "Only TLS 1.2 and 1.3 are supported; unset it"),
-];
+/// Returns advice if a variable for TLS, named without its prefix, is not understood or requests something that is missing.
+fn tls_problem(name: &str, value: &str) -> Option<&'static str> {
+    const VERSIONS: &str = "TLS 1.2 and 1.3 are always served, and no other versions; unset it";
+    let (is_on, is_off) = (matches!(value, "1" | "true"), matches!(value, "0" | "false"));
+    match name {
+        "ENABLED" | "SUPPORT_DOWNGRADE" | "ENABLE_TLS_V1_3" => {
+            (!is_on && !is_off).then_some("Set it to true or false")
+        }
+        "REQUIRE_CERT" | "REQUIRE_CLIENT_CERT" | "VERIFY_CERT" | "VERIFY_SERVER_CERT" => {
+            (!is_off).then_some(CLIENT_CERTIFICATES)
+        }
+        "ENABLE_SSL_V3" | "ENABLE_TLS_V1_0" | "ENABLE_TLS_V1_1" => (!is_off).then_some(VERSIONS),
+        "ENABLE_TLS_V1_2" => (!is_on).then_some(VERSIONS),
+        "CIPHERS" | "ECDH_CURVES" => (value != "auto")
+            .then_some("Ciphers and curves are fixed, and all have forward secrecy; unset it"),
+        // In Mesos, these only configure the verification that is rejected above. OpenSSL itself reads SSL_CERT_DIR.
+        "CA_FILE"
+        | "CA_DIR"
+        | "VERIFY_DEPTH"
+        | "VERIFY_IPADD"
+        | "HOSTNAME_VALIDATION_SCHEME"
+        | "CERT_DIR" => None,
+        _ => TLS_VARIABLES
+            .iter()
+            .all(|(known, _)| *known != name)
+            .then_some("libprocess has no such setting; check its spelling"),
+    }
+}
 
 const CLIENT_CERTIFICATES: &str = "HTTP clients log in with passwords or tokens, and nodes always have certificates of the cluster; unset it";
 
@@ -166,11 +187,13 @@ impl Flags {
     ) -> Result<(), FlagError> {
         let value = |name: &str| environment.get(&format!("{prefix}{name}"));
         let is_true = |name: &str| matches!(value(name).map(String::as_str), Some("1" | "true"));
-        if !is_true("ENABLED") {
+        if matches!(value("ENABLED").map(String::as_str), None | Some("" | "0" | "false")) {
             return Ok(());
         }
-        if let Some((name, advice)) = UNSUPPORTED_TLS_VARIABLES.into_iter().find(|(name, _)| is_true(name)) {
-            return Err(FlagError::UnsupportedVariable { variable: format!("{prefix}{name}"), advice });
+        for (variable, value) in environment {
+            if let Some(advice) = variable.strip_prefix(prefix).and_then(|name| tls_problem(name, value)) {
+                return Err(FlagError::UnsupportedVariable { variable: variable.clone(), advice });
+            }
         }
         let requires_https = (!is_true("SUPPORT_DOWNGRADE")).to_string();
         let texts =

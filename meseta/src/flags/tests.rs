@@ -261,3 +261,15 @@ fn resources_may_be_json_from_a_plain_path() {
         assert_eq!(load(&[&value], &FlagSources::default()).unwrap().text("resources"), Some(json));
     }
 }
+
+#[test]
+fn no_tls_variable_is_ignored() {
+    for setting in
+        ["ENABLED=yes", "ENABLE_TLS_V1_2=false", "CIPHERS=x", "VERIFY_SERVER_CERT=1", "REQIRE_CERT=1"]
+    {
+        let setting = format!("LIBPROCESS_SSL_{setting}");
+        let variable = setting.split_once('=').unwrap();
+        let error = load(&[], &environment(&[("LIBPROCESS_SSL_ENABLED", "1"), variable])).unwrap_err();
+        assert!(error.to_string().contains(variable.0), "{error}");
+    }
+}
