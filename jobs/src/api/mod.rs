@@ -26,6 +26,7 @@ use protocol::access::{Acls, Action, ActionKind, Level, Subject, decide};
 pub(crate) use marathon::EventBus;
 
 use crate::core::{JobOrigin, JobVersion, Jobs, Refusal, Submission};
+use crate::discovery::dns::dns_label;
 use crate::discovery::haproxy::claims;
 use crate::spec::JobSpec;
 
@@ -178,22 +179,22 @@ impl<'a> ApiCall<'a> {
 
     /// Checks that the client could submit a job as it is. Needed for changes that choose its commands.
     fn may_run(&self, version: &JobVersion) -> Result<(), Refusal> {
-        let own = self.submission(version.spec.clone(), JobOrigin::Native)?.principal;
+        let own = self.authorize(version.spec.clone(), JobOrigin::Native)?.principal;
         let denied = || {
             Refusal::Forbidden(format!("the job '{}' has the rights of another principal", version.spec.name))
         };
         if own.is_none() || own == version.principal { Ok(()) } else { Err(denied()) }
     }
 
-    /// Checks that a job takes no host name or port at load balancers from a service that the client may not change.
+    /// Checks that a job takes no DNS name, and no host name or port at load balancers, from a service that the client may not change.
     fn may_route(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        let wanted: BTreeSet<_> = claims(spec).collect();
-        let others =
-            self.jobs.tables().jobs.iter().filter(|(_, job)| !wanted.is_empty() && job.result.is_none());
+        let wanted: BTreeSet<_> = claims(spec).chain([dns_label(&spec.name)]).collect();
+        let others = self.jobs.tables().jobs.iter().filter(|(_, job)| job.result.is_none());
         for other in
             others.filter(|(name, _)| self.may_change(name).is_err()).map(|(name, _)| self.jobs.current(name))
         {
             if let Some(claim) = claims(&other.spec)
+                .chain([dns_label(&other.spec.name)])
                 .chain(other.service_ports.iter().map(u16::to_string))
                 .find(|claim| wanted.contains(claim))
             {
@@ -210,8 +211,19 @@ impl<'a> ApiCall<'a> {
             .then(|| self.subject.principal.as_deref().unwrap_or(ANONYMOUS).to_owned())
     }
 
+    /// Completes and checks a job. Without a user, it keeps that of the running job, or else runs as its submitter.
+    fn submission(&self, mut spec: JobSpec, origin: JobOrigin) -> Result<Submission, Refusal> {
+        if spec.user.is_empty() {
+            spec.user = match self.jobs.tables().jobs.get(&spec.name) {
+                Some(job) if job.result.is_none() => self.jobs.current(&spec.name).spec.user.clone(),
+                _ => self.principal().filter(|name| name != ANONYMOUS).unwrap_or_default(),
+            };
+        }
+        self.authorize(spec, origin)
+    }
+
     /// Checks that the client could launch a job with a framework of its own. The master cannot, because it trusts the scheduler.
-    fn submission(&self, spec: JobSpec, origin: JobOrigin) -> Result<Submission, Refusal> {
+    fn authorize(&self, spec: JobSpec, origin: JobOrigin) -> Result<Submission, Refusal> {
         let role = spec.role();
         self.require(ActionKind::RegisterFramework, Some(role.as_str()))?;
         spec.validate()?;

@@ -163,21 +163,18 @@ fn jobs_need_the_permissions_of_a_framework() {
     ]);
     client.acls = json!({ "run_tasks": rules, "view_tasks": rules }).to_string().parse().unwrap();
     let file = |user| json!({ "file": json!({ "name": "a", "type": "batch", "command": "x", "user": user }).to_string() });
-    for (role, user, status) in [
-        ("viewer", "alice", 403),
-        ("framework", "", 403),
-        ("framework", "root", 403),
-        ("framework", "alice", 200),
-    ] {
+    for (role, user, status) in
+        [("viewer", "alice", 403), ("framework", "root", 403), ("framework", "alice", 200)]
+    {
         client.identity = Identity::verified(role, Some("alice".into()));
         client.expect(status, "POST /jobs/submit", file(user));
     }
     assert_eq!(client.cluster.jobs.current("a").tenant().principal.as_deref(), Some("alice"));
-    client.expect(403, "POST /v2/apps", app());
+    client.expect(403, "POST /v2/apps", json!({ "id": "b", "cmd": "x", "user": "root" }));
     client.expect(
         403,
         "POST /v1/scheduler/iso8601",
-        json!({ "name": "c", "command": "x", "schedule": "R//P1D" }),
+        json!({ "name": "c", "command": "x", "schedule": "R//P1D", "runAsUser": "root" }),
     );
     client.identity = Identity::verified("framework", Some("bob".into()));
     assert_eq!(client.get("/jobs/list"), json!({ "jobs": [] }));
@@ -189,6 +186,17 @@ fn jobs_need_the_permissions_of_a_framework() {
     client.expect(403, "POST /v2/groups", json!({ "id": "g" }));
     client.identity = Identity::verified("operator", Some("bob".into()));
     client.expect(200, "POST /jobs/stop", json!({ "name": "a" }));
+}
+
+#[test]
+fn job_without_a_user_runs_as_its_submitter_also_after_updates_of_others() {
+    let mut client = ApiClient::new();
+    client.identity = Identity::verified("framework", Some("alice".into()));
+    client.expect(201, "POST /v2/apps", json!({ "id": "a", "cmd": "x" }));
+    assert_eq!(client.cluster.jobs.current("a").spec.user, "alice");
+    client.identity = Identity::Trusted;
+    client.expect(200, "PUT /v2/apps/a?force=true", json!({ "cmd": "y" }));
+    assert_eq!(client.cluster.jobs.current("a").spec.user, "alice");
 }
 
 #[test]
@@ -234,6 +242,7 @@ fn service_cannot_take_the_traffic_of_another_principal() {
     client.identity = Identity::verified("framework", Some("bob".into()));
     client.expect(403, "POST /v2/apps", app("a", "HAPROXY_0_VHOST", "x,Shop.example"));
     client.expect(403, "POST /v2/apps", app("a", "HAPROXY_0_PORT", "010000"));
+    client.expect(403, "POST /jobs/submit", json!({ "file": "name='shop-'\ntype='batch'\ncommand='x'" }));
     client.expect(201, "POST /v2/apps", app("a", "HAPROXY_0_VHOST", "bob.example"));
 }
 

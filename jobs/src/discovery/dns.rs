@@ -48,6 +48,11 @@ fn label(name: &str, spare: usize) -> String {
     label.trim_matches('-').to_owned()
 }
 
+/// Returns the first label of a job's DNS names. Jobs with different names can have the same one.
+pub(crate) fn dns_label(job: &str) -> String {
+    label(&crate::launch::task_name(job), 0)
+}
+
 /// Returns five characters that distinguish the tasks on an agent.
 fn short_hash(id: &str) -> String {
     let hash = id.bytes().fold(0, |hash, byte| Random::new(hash ^ u64::from(byte)).next_u64());

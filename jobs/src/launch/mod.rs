@@ -149,8 +149,7 @@ impl TaskContext<'_> {
     fn task(&self, container: &Sidecar, resources: Resources) -> Result<TaskInfo, String> {
         let (spec, is_main) = (&self.version.spec, container.name.is_empty());
         let job = parent_of(&spec.name).unwrap_or(&spec.name);
-        // Source: Marathon. DNS names are derived from it.
-        let mut name = job.rsplit('/').collect::<Vec<_>>().join(".");
+        let mut name = task_name(job);
         let (mut id, mut own_labels) = (self.task.id.to_string(), spec.labels.clone());
         own_labels.insert(JOB_LABEL.to_owned(), job.to_owned());
         if !is_main {
@@ -324,4 +323,9 @@ impl TaskContext<'_> {
         });
         json!({ "visibility": "FRAMEWORK", "name": name, "ports": { "ports": ports.collect::<Value>() } })
     }
+}
+
+/// Returns the name of a job's tasks, from which DNS names are derived. Source: Marathon.
+pub(crate) fn task_name(job: &str) -> String {
+    job.rsplit('/').collect::<Vec<_>>().join(".")
 }

@@ -55,6 +55,11 @@ impl JobSpec {
             "type",
             "is missing: set it to \"service\", \"batch\" or \"scheduled\"",
         )?;
+        require(
+            self.user.is_empty() || protocol::validate::user(&self.user).is_ok(),
+            "user",
+            "must be the name of a user, without ':' and '/'",
+        )?;
         let lists = [
             ("ports", self.ports.len()),
             ("volumes", self.volumes.len()),

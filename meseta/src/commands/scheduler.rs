@@ -179,6 +179,14 @@ async fn run_apart(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags =
         Flags::load(COMMAND.name, COMMAND.flags, Positional::None, arguments, &FlagSources::of_process())?;
     daemon::start_log(&flags, COMMAND.name, "INFO")?;
+    if flags.all().any(|(name, _)| {
+        ["credentials", "http_credentials", "http_authenticators"].contains(&name) && flags.is_set(name)
+    }) && !flags.is_set("acls")
+    {
+        return Err(usage(
+            "the masters do not apply their ACLs to the users of this scheduler. Pass the same --acls, or --acls={} if they have none",
+        ));
+    }
     let mut client = leader::client(&flags)?;
     if client.ask_leader(&Request::Get("/jobs/schema")).await?.status == 200 {
         // Without a flag of the daemon, the word is the plural of `job`.

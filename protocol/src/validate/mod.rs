@@ -252,7 +252,11 @@ fn no_nul(what: &str, text: &str) -> Result<(), Invalid> {
     if text.contains('\0') { invalid(format!("{what} must not contain NUL")) } else { Ok(()) }
 }
 
-fn user(name: &str) -> Result<(), Invalid> {
+/// Validates the name of a user.
+///
+/// # Errors
+/// No user can have this name.
+pub fn user(name: &str) -> Result<(), Invalid> {
     if name.is_empty() {
         return invalid("The user of the command is empty: leave it out to use the framework's".into());
     }
