@@ -149,3 +149,9 @@ fn frameworks_that_never_answer_keep_only_their_share() {
     let offers: Vec<usize> = scene.script.master.frameworks().values().map(|one| one.offers.len()).collect();
     assert_eq!(offers, [2, 2, 2, 2]);
 }
+
+#[test]
+fn framework_whose_tasks_use_the_resources_is_named() {
+    let answer = Scene::new(["IN_USE"].into()).feed("why 0000 cpus:8").remove(0);
+    assert!(answer.contains("enough cpus. The largest user is the framework 0001"), "{answer}");
+}

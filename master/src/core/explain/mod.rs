@@ -144,6 +144,11 @@ impl Master {
         }
         let agents: Vec<&Agent> = self.agents().values().collect();
         let mut obstacles = self.obstacles(query, &agents);
+        for (agent, (obstacle, _)) in agents.iter().zip(&mut obstacles) {
+            if let Obstacle::InUse(names, user) = obstacle {
+                *user = self.largest_user(agent, names.first().map_or("cpus", |name| name));
+            }
+        }
         merge_small_holders(&mut obstacles);
         let mut causes: BTreeMap<Obstacle, Cause> = BTreeMap::new();
         for (agent, (obstacle, seconds)) in agents.into_iter().zip(obstacles) {
@@ -157,6 +162,19 @@ impl Master {
         let mut causes: Vec<Cause> = causes.into_values().collect();
         causes.sort_by_key(|cause| Reverse(cause.agents));
         causes
+    }
+
+    /// Returns the framework whose tasks and executors use most of a scalar resource on an agent.
+    fn largest_user(&self, agent: &Agent, name: &str) -> Option<FrameworkId> {
+        let mut used = BTreeMap::<FrameworkId, u64>::new();
+        for ((id, _), resources) in self.allocator.allocated(&agent.id) {
+            *used.entry(id).or_default() += resources.scalar(name).millis();
+        }
+        for offer in agent.offers.iter().filter_map(|id| self.offers.get(id)) {
+            let amount = used.entry(offer.framework_id.clone()).or_default();
+            *amount = amount.saturating_sub(offer.resources.scalar(name).millis());
+        }
+        used.into_iter().filter(|(_, amount)| *amount > 0).max_by_key(|(_, amount)| *amount).map(|(id, _)| id)
     }
 
     /// Explains the state of a task that is active, unreachable or completed.
@@ -187,11 +205,11 @@ impl Master {
     }
 }
 
-/// Leaves only the frameworks with the most offers named, so that the answer stays short.
+/// Leaves only the frameworks that hold the most agents named, so that the answer stays short.
 fn merge_small_holders(obstacles: &mut [(Obstacle, Option<u64>)]) {
     let mut counts: BTreeMap<FrameworkId, usize> = BTreeMap::new();
     for (obstacle, _) in &*obstacles {
-        if let Obstacle::OfferedTo(Some(holder)) = obstacle {
+        if let Obstacle::OfferedTo(Some(holder)) | Obstacle::InUse(_, Some(holder)) = obstacle {
             *counts.entry(holder.clone()).or_default() += 1;
         }
     }
@@ -199,7 +217,7 @@ fn merge_small_holders(obstacles: &mut [(Obstacle, Option<u64>)]) {
     named.sort_by_key(|(_, count)| Reverse(*count));
     named.truncate(MAX_EXAMPLES);
     for (obstacle, _) in obstacles {
-        if let Obstacle::OfferedTo(holder) = obstacle {
+        if let Obstacle::OfferedTo(holder) | Obstacle::InUse(_, holder) = obstacle {
             holder.take_if(|holder| named.iter().all(|(id, _)| id != holder));
         }
     }

@@ -45,7 +45,8 @@ pub(super) enum Obstacle {
     RoleLimit(Role),
     Guarantees(Vec<Role>),
     Filtered,
-    InUse(Vec<Arc<str>>),
+    /// Also names the framework whose tasks use most of these resources.
+    InUse(Vec<Arc<str>>, Option<FrameworkId>),
     /// The framework lacks the capability for the kind of resources that are free.
     Capability,
     Offered,
@@ -66,7 +67,7 @@ impl From<Withheld> for Obstacle {
             Withheld::RoleLimit(role) => Self::RoleLimit(role),
             Withheld::Guarantees(roles) => Self::Guarantees(roles),
             Withheld::Filtered { .. } => Self::Filtered,
-            Withheld::TooLittle => Self::InUse(Vec::new()),
+            Withheld::TooLittle => Self::InUse(Vec::new(), None),
             Withheld::NotItsTurn => Self::NextAllocation,
         }
     }
@@ -173,7 +174,7 @@ impl Master {
             return (Obstacle::Capability, None);
         }
         if !is_enough(&unused) {
-            return (Obstacle::InUse(query.missing(&unused)), None);
+            return (Obstacle::InUse(query.missing(&unused), None), None);
         }
         let offers = agent.offers.iter().filter_map(|id| self.offers.get(id));
         let others: Vec<_> = offers.filter(|offer| offer.framework_id != framework.id).collect();

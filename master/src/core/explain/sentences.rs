@@ -54,7 +54,7 @@ impl Obstacle {
             Self::Filtered => ("FILTERED",
                 "The framework has declined these resources. They are offered again when its filter \
                  expires, or after REVIVE."),
-            Self::InUse(_) => ("IN_USE",
+            Self::InUse(..) => ("IN_USE",
                 "Tasks and executors do not leave enough {}."),
             Self::Capability => ("CAPABILITY",
                 "The framework lacks the capability for revocable, shared or refined resources."),
@@ -113,12 +113,16 @@ impl Master {
             Obstacle::Gang(GangStatus::Denied(denial)) => {
                 return self.sentence(subject, role, &denial.clone().into());
             }
+            Obstacle::InUse(names, Some(user)) => {
+                let shortage = self.sentence(subject, role, &Obstacle::InUse(names.clone(), None));
+                return format!("{shortage} The largest user is {}.", framework_name(Some(user)));
+            }
             Obstacle::Recovering(agents) => agents.to_string(),
             Obstacle::GangRejected(reason) => reason.clone(),
-            Obstacle::TooSmall(names) | Obstacle::InUse(names) if names.is_empty() => {
+            Obstacle::TooSmall(names) | Obstacle::InUse(names, _) if names.is_empty() => {
                 "resources for the smallest offer".to_owned()
             }
-            Obstacle::TooSmall(names) | Obstacle::InUse(names) => names.join(", "),
+            Obstacle::TooSmall(names) | Obstacle::InUse(names, _) => names.join(", "),
             Obstacle::Reserved(role) | Obstacle::RoleLimit(role) => role_name(role),
             Obstacle::Guarantees(roles) => roles.iter().map(role_name).collect::<Vec<_>>().join(", "),
             Obstacle::OfferedTo(holder) => framework_name(holder.as_ref()),
