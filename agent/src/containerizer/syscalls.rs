@@ -104,10 +104,27 @@ pub(super) fn clone_process(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::R
     }
     // SAFETY: `arguments` outlives the call. Without CLONE_VM and a stack, the new process continues here
     // with a copy of all memory. That copy is consistent, because no other thread could hold a lock.
-    let pid = checked(unsafe {
+    let forked = checked(unsafe {
         libc::syscall(libc::SYS_clone3, &raw const arguments, size_of::<libc::clone_args>())
-    })?;
-    Ok((pid != 0).then_some(pid as i32))
+    });
+    match forked {
+        Err(error) if error.raw_os_error() == Some(libc::ENOSYS) => clone_with_older_call(flags, cgroup),
+        forked => forked.map(|pid| (pid != 0).then_some(pid as i32)),
+    }
+}
+
+/// Works like [`clone_process`] under seccomp profiles that hide `clone3`, as those of Docker and of Meseta's own images do.
+fn clone_with_older_call(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Option<i32>> {
+    // SAFETY: as in `clone_process`. All pointers are null.
+    let pid = checked(unsafe {
+        libc::syscall(libc::SYS_clone, flags | libc::SIGCHLD as u64, 0_usize, 0_usize, 0_usize, 0_usize)
+    })? as i32;
+    // The main process of a container does nothing until the agent has its ID, so it cannot escape before it is moved.
+    if let Some(cgroup) = cgroup.filter(|_| pid != 0) {
+        std::fs::write(format!("/proc/self/fd/{}/cgroup.procs", cgroup.as_raw_fd()), pid.to_string())
+            .inspect_err(|_| crate::os::kill(pid))?;
+    }
+    Ok((pid != 0).then_some(pid))
 }
 
 /// Exits at once, without running destructors or exit handlers.

@@ -299,6 +299,17 @@ mod tests {
     }
 
     #[test]
+    fn launcher_forks_under_a_profile_that_hides_clone3() {
+        let status = namespace::on_own_thread(|| {
+            nix::sys::prctl::set_no_new_privs()?;
+            syscalls::set_seccomp_filter(&default_filter(&|_| false).unwrap())?;
+            let Some(pid) = syscalls::clone_process(0, None)? else { syscalls::exit(7) };
+            Ok(nix::sys::wait::waitpid(nix::unistd::Pid::from_raw(pid), None)?)
+        });
+        assert!(matches!(status, Ok(nix::sys::wait::WaitStatus::Exited(_, 7))), "{status:?}");
+    }
+
+    #[test]
     #[cfg(target_arch = "x86_64")]
     fn default_profile_names_only_existing_calls() {
         for name in DENIED.iter().flat_map(|(_, names)| names.split(' ')) {
