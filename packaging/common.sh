@@ -4,15 +4,17 @@ umask 022
 packaging=$(dirname "$(realpath "$0")")
 target=${CARGO_TARGET_DIR:-$packaging/../target}
 output=$(realpath -m "${1:-$target/packages}")
+built=${2:-$target/release/meseta}
+build() { cargo build --release --locked --manifest-path "$packaging/../Cargo.toml" --package "$1"; }
 if [ $# -lt 2 ]; then
-    cargo build --release --locked --manifest-path "$packaging/../Cargo.toml"
+    build meseta
 fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 root=$work/root
 program=$root/usr/bin/meseta
 mkdir -p "$output"
-install -D --strip "${2:-$target/release/meseta}" "$program"
+install -D --strip "$built" "$program"
 install -D -m 644 -t "$root/etc/meseta" "$packaging"/config/*.toml
 install -D -m 644 "$packaging/../LICENSE" "$root/usr/share/doc/meseta/copyright"
 version=$("$program" version | cut -d ' ' -f 2)

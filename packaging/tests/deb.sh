@@ -43,6 +43,15 @@ main_process() { systemctl show --property=MainPID --value meseta-agent; }
 mkdir /run/dpkg
 export DPKG_ADMINDIR=/run/dpkg DPKG_FORCE=depends
 
+# A package with the paths of Apache Mesos. dpkg refuses to overwrite them.
+for path in sbin/mesos-{master,agent,slave} bin/mesos-{local,execute,resolve} lib/libmesos.so; do
+    install -D /bin/true "/run/mesos/usr/$path"
+done
+mkdir -m 755 /run/mesos/DEBIAN
+printf '%s\n' 'Package: mesos' 'Version: 1.11.0' 'Architecture: all' 'Maintainer: test' 'Description: test' >/run/mesos/DEBIAN/control
+dpkg-deb --build /run/mesos /run/mesos.deb
+dpkg --install /run/mesos.deb
+
 dpkg --install "$package"
 [ "$(main_process)" = 0 ]
 meseta config check
@@ -50,6 +59,14 @@ systemctl enable --now meseta-master meseta-agent
 meseta run --master_timeout=5m --name=survivor --cpus=0.1 --mem=64MB \
     --command='echo started; until [ -e /release ]; do sleep 1; done' &
 eventually task_runs
+
+for name in mesos-{master,agent,slave,local,execute,resolve}; do
+    cmp "$(command -v "$name")" /bin/true
+    [ "/usr/lib/meseta/bin/$name" -ef /usr/bin/meseta ]
+done
+[ "$(PATH=/usr/lib/meseta/bin:$PATH mesos-resolve 127.0.0.1:5050)" = 127.0.0.1:5050 ]
+nm --dynamic --defined-only /usr/lib/meseta/libmesos.so | grep -w JNI_OnLoad
+[ -z "$(LD_BIND_NOW=1 LD_PRELOAD=/usr/lib/meseta/libmesos.so /bin/true 2>&1)" ]
 
 echo 'cluster = "edited"' >>/etc/meseta/master.toml
 before=$(main_process)
@@ -64,4 +81,6 @@ touch /release
 wait $!
 
 dpkg --purge meseta
+[ ! -e /usr/lib/meseta ]
+[ -z "$(dpkg --verify mesos)" ]
 [ "$(main_process)" = 0 ] && [ ! -e /etc/meseta ] && [ -d /var/lib/meseta/master/replica ] && touch /passed
