@@ -6,7 +6,8 @@ import { endpoint, watch } from './live.js';
 
 const RETRY_MS = 2000;
 
-export const fileOf = (task, path) => ({ framework_id: task.framework_id, task_id: task.id, path });
+/** With the agent, the master also finds the sandbox of a task that it has forgotten. */
+export const fileOf = (task, path) => ({ framework_id: task.framework_id, task_id: task.id, agent_id: task.agent_id, path });
 
 export async function download(file) {
   const save = (href) => h('a', { href, download: file.path.split('/').pop() }).click();

@@ -26,7 +26,7 @@ import { capacityFigures, meter } from '../parts/charts.js';
 import { action, field } from '../parts/dialog.js';
 import { column, list, twoLines } from '../parts/list.js';
 import { taskList } from '../parts/task-list.js';
-import { logsOfTasks } from '../parts/task-logs.js';
+import { taskTabs } from '../parts/task-tabs.js';
 import { usageFigures } from '../parts/usage.js';
 import { scheduleAction } from './maintenance.js';
 import { offerList } from './offers.js';
@@ -175,7 +175,7 @@ export async function detail(page, id) {
         columns(card('Details', live(page, [query], details)), eventCard(page, 'Timeline', filter)),
       ],
       usage: () => usageFigures(page, id, capacity.total),
-      logs: () => logsOfTasks(page, filter),
+      ...taskTabs(page, filter),
       offers: () => offerList(page, filter),
     }),
   ];

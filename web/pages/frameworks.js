@@ -8,7 +8,7 @@ import { allocationFigures } from '../parts/charts.js';
 import { action } from '../parts/dialog.js';
 import { amountColumns, column, list, twoLines } from '../parts/list.js';
 import { taskList } from '../parts/task-list.js';
-import { logsOfTasks } from '../parts/task-logs.js';
+import { taskTabs } from '../parts/task-tabs.js';
 import { whyCard } from '../parts/why.js';
 import { offerList } from './offers.js';
 
@@ -83,7 +83,7 @@ export async function detail(page, id) {
         taskList(page, filter),
         columns(card('Details', live(page, [query], details)), eventCard(page, 'Timeline', filter)),
       ],
-      logs: () => logsOfTasks(page, filter),
+      ...taskTabs(page, filter),
       offers: state !== 'completed' && (() => [whyCard(page, id, needs), offerList(page, filter)]),
     }),
   ];

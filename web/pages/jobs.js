@@ -26,7 +26,7 @@ import { allocationFigures, meter } from '../parts/charts.js';
 import { action, field } from '../parts/dialog.js';
 import { column, list, twoLines } from '../parts/list.js';
 import { taskList } from '../parts/task-list.js';
-import { logsOfTasks } from '../parts/task-logs.js';
+import { taskTabs } from '../parts/task-tabs.js';
 
 const hasEnded = ({ state }) => ['succeeded', 'failed', 'stopping', 'stopped'].includes(state);
 
@@ -157,7 +157,7 @@ export async function detail(page, ...path) {
         columns(card('Details', live(page, [query], details)), card('Timeline', live(page, [query], events))),
       ],
       runs: kind === 'scheduled' && (() => runList(page, query)),
-      logs: () => logsOfTasks(page, filter),
+      ...taskTabs(page, filter),
       definition: () => live(page, [query], ({ spec }) => h('pre.card', JSON.stringify(spec, null, 2))),
     }),
   ];

@@ -8,7 +8,7 @@ import { allocationFigures, meter } from '../parts/charts.js';
 import { action, field } from '../parts/dialog.js';
 import { column, list, table } from '../parts/list.js';
 import { taskList } from '../parts/task-list.js';
-import { logsOfTasks } from '../parts/task-logs.js';
+import { taskTabs } from '../parts/task-tabs.js';
 import { whyCard } from '../parts/why.js';
 import { frameworkList } from './frameworks.js';
 
@@ -155,7 +155,7 @@ export async function detail(page, ...path) {
       ],
       tasks: () => taskList(page, filter),
       frameworks: () => frameworkList(page, filter),
-      logs: () => logsOfTasks(page, filter),
+      ...taskTabs(page, filter),
     }),
   ];
 }

@@ -2,11 +2,12 @@
 
 import { may, now } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { RESOURCES, duration, words } from '../lib/format.js';
+import { duration, words } from '../lib/format.js';
 import { first } from '../lib/live.js';
 import { address } from '../lib/routes.js';
 import {
   agentLink,
+  amountFacts,
   card,
   code,
   columns,
@@ -59,9 +60,7 @@ function details(task) {
     Role: link(['roles', role], role),
     User: task.user,
     Image: container?.docker?.image ?? container?.mesos?.image?.docker?.name,
-    ...Object.fromEntries(
-      RESOURCES.map(({ title, format }, index) => [title, task.amounts[index] > 0 && format(task.amounts[index])]),
-    ),
+    ...amountFacts(task.amounts),
     Ports: resources.ports,
     Health: task.healthy !== null && (task.healthy ? 'Healthy' : 'Unhealthy'),
     Started: time(task.started_at),

@@ -1,7 +1,7 @@
 // Small parts that most pages use.
 
 import { h, update } from '../lib/dom.js';
-import { localTime, words } from '../lib/format.js';
+import { RESOURCES, localTime, words } from '../lib/format.js';
 import { first, watch } from '../lib/live.js';
 import { address } from '../lib/routes.js';
 import { icon } from './icons.js';
@@ -58,6 +58,10 @@ export function facts(values) {
   );
 }
 
+/** Returns the facts for the amounts of a task or an offer. */
+export const amountFacts = (amounts) =>
+  Object.fromEntries(RESOURCES.map(({ title, format }, index) => [title, amounts[index] > 0 && format(amounts[index])]));
+
 /** Shows events, each with { at, state, title, text }. */
 export function timeline(events) {
   const item = ({ at, state = '', title, text }) =>
@@ -111,7 +115,13 @@ export async function load(page, query) {
 export async function tabs(page, views) {
   const names = Object.keys(views).filter((name) => views[name]);
   const selected = names.includes(page.parameters.tab) ? page.parameters.tab : names[0];
+  // The task that was chosen in one tab also applies to the others.
+  const { task, framework } = page.parameters;
   const tab = (name) =>
-    h('a', { href: address(page.path, { tab: name }), 'aria-current': name === selected && 'page' }, words(name));
+    h(
+      'a',
+      { href: address(page.path, { tab: name, task, framework }), 'aria-current': name === selected && 'page' },
+      words(name),
+    );
   return [h('nav.tabs', { 'aria-label': 'Tabs' }, names.map(tab)), await views[selected]()];
 }

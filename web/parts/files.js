@@ -9,10 +9,11 @@ import { icon } from './icons.js';
 import { column, list } from './list.js';
 import { downloadButton, logViewer } from './logs.js';
 
-export function fileBrowser(page, task) {
+/** `selection` has the parameters that identify the task on the page of another object. */
+export function fileBrowser(page, task, selection) {
   const { directory = '', file } = page.parameters;
   const names = directory.split('/').filter(Boolean);
-  const to = (text, parameters) => link(page.path, text, { tab: 'files', ...parameters });
+  const to = (text, parameters) => link(page.path, text, { tab: 'files', ...selection, ...parameters });
   const ancestors = names.map((name, index) => [quiet(' / '), to(name, { directory: names.slice(0, index + 1).join('/') })]);
   const trail = h('nav', { 'aria-label': 'Directories' }, to('Sandbox'), ancestors);
   if (file) return [trail, logViewer(page, task, [file])];

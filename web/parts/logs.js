@@ -95,8 +95,8 @@ export function lastLines(page, task, path) {
   return element;
 }
 
-/** Shows one of some files of a task. `extra` is a further control. */
-export function logViewer(page, task, paths, extra) {
+/** Shows one of some files of a task. */
+export function logViewer(page, task, paths) {
   const nextSignal = successiveSignals(page.signal);
   const { element, show } = screen('Output', 'wrap');
   const [choices, footer] = [h('div.choices'), h('footer')];
@@ -156,5 +156,5 @@ export function logViewer(page, task, paths, extra) {
   readPattern();
   open(paths.includes(page.parameters.file) ? page.parameters.file : paths[0]);
   const wrap = checkbox('Wrap lines', { checked: true, onchange: () => element.classList.toggle('wrap') });
-  return h('section.card', h('div.toolbar', extra, choices, h('div.filter', icon('search'), input), wrap), element, footer);
+  return h('section.card', h('div.toolbar', choices, h('div.filter', icon('search'), input), wrap), element, footer);
 }

@@ -28,7 +28,7 @@ export function taskList(page, filter) {
     column('Task', 'name', name),
     column('State', 'state', taskBadge),
     !filter.agent && column('Agent', 'host', agentLink, 'minor'),
-    !filter.framework && !filter.job && column('Owner', 'framework', ownerLink, 'extra'),
+    !filter.framework && !filter.job && column('Owner', 'framework', ownerLink, 'extra owner'),
     ...amountColumns('cpus', 'mem', 'gpus'),
     column('Updated', '-updated_at', (task) => time(task.updated_at), 'numeric minor'),
     column('Actions', null, (task) => h('div.actions', killAction(task), logs(task)), 'numeric extra'),

@@ -119,7 +119,7 @@ async function run(page, task, element, status) {
   }
 }
 
-export function terminal(page, task) {
+export function terminal(page, task, { autostart = true } = {}) {
   const status = h('footer', { 'aria-live': 'polite' });
   const element = h('div.console.terminal', { role: 'group', 'aria-label': 'Terminal', tabindex: 0 });
   const offer = (text) => replace(status, quiet(text), button('Start a shell', start, 'primary'));
@@ -132,7 +132,7 @@ export function terminal(page, task) {
     offer(error?.message ?? 'The shell has ended.');
   }
   // A click on the tab starts the shell, but a link on another site must not start processes.
-  if (document.activeElement.closest('.tabs')) setTimeout(() => element.isConnected && start());
+  if (autostart && document.activeElement.closest('.tabs')) setTimeout(() => element.isConnected && start());
   offer(`Run commands in the container of ${task.name}.`);
   return h('section.card', element, status);
 }

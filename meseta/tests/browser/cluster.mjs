@@ -25,6 +25,10 @@ describe('the web interface', () => {
   const open = (test, hash = '', options) => openPage(test, browser, `http://${cluster.address}/${hash}`, options);
   const row = (page, hasText) => page.locator('tbody tr', { hasText });
   const serverPage = (tab = 'overview') => `#/tasks/${server.framework_id}/${server.id}?tab=${tab}`;
+  const submit = (name, text) => {
+    writeFileSync(`${cluster.directory}/job.toml`, `name = "${name}"\nresources = { cpus = 0.1, mem = "32MB" }\n${text}`);
+    return cluster.command('submit', `${cluster.directory}/job.toml`);
+  };
 
   before(async () => {
     await cluster.master('master');
@@ -114,10 +118,6 @@ describe('the web interface', () => {
   });
 
   it('scales and stops a service, and runs a scheduled job', async (test) => {
-    const submit = (name, text) => {
-      writeFileSync(`${cluster.directory}/job.toml`, `name = "${name}"\nresources = { cpus = 0.1, mem = "32MB" }\n${text}`);
-      return cluster.command('submit', `${cluster.directory}/job.toml`);
-    };
     await submit('shop/api', 'type = "service"\ncommand = "sleep 1000"');
     await submit('yearly', 'type = "scheduled"\ncommand = "echo counted"\nschedule = { cron = "0 0 1 1 *" }');
     const page = await open(test, '#/jobs');
@@ -135,6 +135,82 @@ describe('the web interface', () => {
     await shows(page, '[role=log]', 'counted');
   });
 
+  it('shows the logs, files and terminal of the chosen task of a job', async (test) => {
+    await submit(
+      'pair',
+      'type = "service"\ninstances = 2\ncommand = "mkdir out; echo index=$MESETA_INDEX | tee out/own; sleep 1000"',
+    );
+    const page = await open(test, '#/jobs/pair');
+    await shows(page, '.facts', '2 / 2 running');
+    await click(page, 'link', 'Terminal');
+    await shows(page, 'footer', 'Start a shell');
+    await click(page, 'link', 'Logs');
+    const output = page.getByRole('log').getByText(/index=\d/);
+    const other = (await output.textContent()).includes('index=0') ? 'index=1' : 'index=0';
+    await page.getByLabel('Task', { exact: true }).selectOption({ index: 1 });
+    await shows(page, '[role=log]', other);
+    for (const name of ['Files', 'out', 'own']) await click(page, 'link', name);
+    await page.reload();
+    await shows(page, '[role=log]', other);
+    await click(page, 'link', 'Terminal');
+    await shows(page, '.terminal', /[#$]/);
+    await page.keyboard.type('cat out/own; exit\n');
+    await shows(page, '.terminal', other);
+    await shows(page, 'footer', 'The shell has ended');
+    await act(page, 'Stop');
+    await shows(page, '.title', 'Stopped');
+    await page.reload();
+    await shows(page, '.empty', 'This task has ended');
+    await visit(page, '#/jobs/pair?tab=terminal');
+    await shows(page, '.empty', 'No task is running');
+  });
+
+  it("shows the output of a job's task that the master has forgotten", async (test) => {
+    const small = new Cluster();
+    test.after(() => small.stop());
+    await small.master('master', '--max_completed_tasks_per_framework=1');
+    await small.agent('node-1');
+    for (const name of ['yesterday', 'today'])
+      await small.command('submit', `--name=${name}`, `--command=echo ran ${name}`, '--wait');
+    const page = await openPage(test, browser, `http://${small.address}/#/jobs/yesterday`);
+    await shows(page, '.empty', 'No tasks');
+    await click(page, 'link', 'Logs');
+    await shows(page, '[role=log]', 'ran yesterday');
+    await click(page, 'link', 'Files');
+    await shows(page, 'table', 'stderr');
+  });
+
+  it('fits long names of tasks and their actions on a laptop', async (test) => {
+    await cluster.run('long-name-'.repeat(8), 'true').exited;
+    const page = await open(test, '#/tasks', { viewport: { width: 1280, height: 720 } });
+    await shows(page, 'tr', 'long-name');
+    assert.equal(await page.locator('.scroll').evaluate((table) => table.scrollWidth - table.clientWidth), 0);
+  });
+
+  it('promotes, rolls back and restarts a service', async (test) => {
+    const release = (word, canaries) =>
+      submit(
+        'canary',
+        `type = "service"\ninstances = 2\ncommand = "echo ${word}; sleep 1000"\nupdate = { canaries = ${canaries}, min_healthy_time = "0s" }\nshutdown_delay = "0s"`,
+      );
+    await release('old', 0);
+    const page = await open(test, '#/jobs/canary');
+    await shows(page, '.title', 'Running');
+    await release('new', 1);
+    for (const [action, version] of [
+      ['Promote', 2],
+      ['Roll back', 3],
+      ['Restart', 4],
+    ]) {
+      await act(page, action);
+      await shows(page, '.heading', new RegExp(`Running.*version ${version}`));
+    }
+    await click(page.locator('.tabs'), 'link', 'Logs');
+    await shows(page, '[role=log]', 'old');
+    await act(page, 'Stop');
+    await shows(page, '.title', 'Stopped');
+  });
+
   it('finds a framework that holds offers, and removes it', async (test) => {
     const body = JSON.stringify({ type: 'SUBSCRIBE', subscribe: { framework_info: { user: 'nobody', name: MARKUP } } });
     const events = await fetch(`http://${cluster.address}/api/v1/scheduler`, {
@@ -143,10 +219,19 @@ describe('the web interface', () => {
       body,
     });
     const page = await open(test, '#/offers');
+    await row(page, 'node-7').filter({ hasText: MARKUP }).getByRole('link').first().click();
+    await shows(page, '.facts', /CPUs.*Memory.*Age/);
+    await complete(page);
+    assert.deepEqual(await accessibilityProblems(page), []);
+    const offer = await open(test, new URL(page.url()).hash);
+    await shows(offer, '.heading', /Sent.*node-7/);
     await click(page, 'link', MARKUP);
     await act(page, 'Tear down');
     await shows(page, '.title', 'Completed');
     assert.match(await events.text(), /OFFERS/);
+    await shows(offer, '.title', 'Ended');
+    await offer.reload();
+    await shows(offer, '.notice', 'not outstanding');
   });
 
   it('emulates a terminal whose output arrives in any pieces', async (test) => {
@@ -188,6 +273,15 @@ describe('the web interface', () => {
     await act(page, 'Weight', { Weight: '2.5' }, row(page, 'shop/web'));
     await shows(page, 'tr', /shop\/web2\.5.* \/ 6/);
     await assert.rejects(act(page, 'Set a quota', { Role: 'data', 'CPUs guarantee': '2', 'CPUs limit': '1' }), /limit/);
+  });
+
+  it('removes a quota and resets a weight on the page of a role', async (test) => {
+    const page = await open(test, '#/roles/shop%2Fweb');
+    await shows(page, 'tr', /^CPUs.*6$/);
+    await act(page, 'Set the quota', { 'CPUs limit': '' });
+    await shows(page, 'tr', /^CPUs.*–$/);
+    await act(page, 'Set the weight', { Weight: '1' });
+    await shows(page, '.heading', 'weight 1');
   });
 
   it('is used with the keyboard, and has its filters in the address', async (test) => {
@@ -243,6 +337,7 @@ describe('the web interface', () => {
     const objects = [`agents/${server.slave_id}`, `frameworks/${server.framework_id}`, 'roles/shop%2Fweb'];
     const hashes = [
       ...[...lists, ...objects].map((path) => `#/${path}`),
+      ...['logs', 'files', 'terminal'].map((tab, index) => `#/${objects[index]}?tab=${tab}`),
       ...['overview', 'logs', 'files', 'terminal'].map(serverPage),
     ];
     for (const [options, rules] of [
@@ -282,12 +377,27 @@ describe('the web interface', () => {
       await act(page, action, fields);
       await shows(page, '.title', state);
     }
+    await act(page, 'Schedule maintenance');
     await visit(page, '#/maintenance');
+    await act(page, 'Remove', {}, row(page, /node-7.*Scheduled/));
+    await shows(page, '.empty', 'No maintenance');
     await act(page, 'Schedule maintenance', { 'Host name': 'node-7' });
     await act(page, 'Start', {}, row(page, /node-7.*Scheduled.*1 h/));
     await act(page, 'End', {}, row(page, 'Down'));
     await shows(page, '.empty', 'No maintenance');
     await click(page, 'link', 'Events');
     await shows(page, 'tr', 'node-7Removed');
+  });
+
+  it('removes a drained agent, but only after the confirmation', async (test) => {
+    const agent = await cluster.agent('node-8', '--resources=cpus:1;mem:512;disk:1024');
+    const page = await open(test, `#/agents/${agent.id}`);
+    await act(page, 'Drain');
+    for (const name of ['Remove', 'Cancel']) await click(page, 'button', name);
+    await page.reload();
+    await shows(page, '.title', 'Drained');
+    await act(page, 'Remove');
+    await click(page, 'link', 'Events');
+    await shows(page, 'tr', /node-8(Gone|Removed)/);
   });
 });
