@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use protocol::resources::Value;
 use protocol::{AgentId, AgentInfo, Resource, Resources, Role, Scalar};
+use smallvec::SmallVec;
 
 use super::claims::GangClaim;
 use super::exclusions::Exclusions;
@@ -11,13 +12,14 @@ use super::filters::Filters;
 use super::special::SpecialResources;
 use super::vector::{Names, Vector};
 
-/// An agent with its total, allocated and free resources.
+/// An agent with its total, allocated and free resources. A cycle is limited by the speed of the memory, so the large
+/// fields that it seldom needs are boxed.
 #[derive(Clone, Debug)]
 pub(super) struct Agent {
     pub(super) id: AgentId,
     pub(super) active: bool,
     pub(super) total: Resources,
-    pub(super) total_vector: Vector,
+    pub(super) total_vector: Box<Vector>,
     /// Whether the agent has GPUs.
     pub(super) gpus: bool,
     pub(super) special: SpecialResources,
@@ -26,14 +28,14 @@ pub(super) struct Agent {
     /// The part of [`Agent::free`] that counts towards shares.
     pub(super) free_vector: Vector,
     /// The agent's part of the free resources on which quotas depend. Maintained only while there are quotas.
-    pub(super) headroom: Vector,
+    pub(super) headroom: Box<Vector>,
     /// Whether any free resource is reserved.
     pub(super) reserved: bool,
     /// Whether allocated and free resources add up to the total. They do not if returning tasks use more than the agent
     /// now has, and need not if it has shared volumes.
     pub(super) exact: bool,
     /// Sorted by framework and role.
-    pub(super) allocations: Vec<Allocation>,
+    pub(super) allocations: SmallVec<[Allocation; 1]>,
     pub(super) filters: Filters,
     pub(super) claims: Vec<GangClaim>,
     /// Absent until the agent is described.
@@ -56,16 +58,16 @@ impl Agent {
         let mut agent = Self {
             id,
             active: true,
-            total_vector: Vector::default(),
+            total_vector: Box::default(),
             gpus: false,
             special: SpecialResources::default(),
             total: Resources::new(),
             free: Resources::new(),
             free_vector: Vector::default(),
-            headroom: Vector::default(),
+            headroom: Box::default(),
             reserved: false,
             exact: true,
-            allocations: Vec::new(),
+            allocations: SmallVec::new(),
             filters: Filters::default(),
             claims: Vec::new(),
             info: None,
@@ -77,7 +79,7 @@ impl Agent {
 
     /// Sets the total resources.
     pub(super) fn set_total(&mut self, total: Resources, names: &Names) {
-        self.total_vector = names.shared(&total);
+        *self.total_vector = names.shared(&total);
         self.gpus = total.gpus().millis() > 0;
         self.special = SpecialResources::among(&total);
         self.total = total;
@@ -107,7 +109,8 @@ impl Agent {
         let shared = (self.id.as_str().bytes().next(), self.free.len());
         std::hint::black_box((
             shared,
-            self.free_vector,
+            self.free_vector.0[0],
+            self.filters.is_empty(),
             self.allocations.len(),
             self.claims.len(),
             self.reserved,
@@ -116,7 +119,7 @@ impl Agent {
 
     /// Whether quotas apply to all free resources.
     pub(super) fn is_subject_to_quotas(&self) -> bool {
-        !self.special.shared && !self.reserved && self.headroom == self.free_vector
+        !self.special.shared && !self.reserved && *self.headroom == self.free_vector
     }
 
     /// Removes parts of volumes. A part remains if a task has a volume with another size, because a resize was dropped.
@@ -167,6 +170,7 @@ impl Agent {
     }
 
     /// Allocates a part of the free resources, or all of them. Returns the resources, and their amounts.
+    #[inline]
     pub(super) fn take(
         &mut self,
         framework: u32,

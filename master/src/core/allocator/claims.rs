@@ -65,6 +65,7 @@ impl Hierarchical {
 
 impl RoleState {
     /// Returns the first client that claims a part of an offer, with that part, unless `rival` comes before it.
+    #[inline]
     pub(super) fn pick_claim(
         &self,
         role: u32,
@@ -72,6 +73,7 @@ impl RoleState {
         offer: &Resources,
         rival: Option<u32>,
     ) -> Option<(u32, Resources)> {
+        agent.claims.first()?;
         let claims = agent.claims.iter().filter(|claim| claim.role == role);
         let parts = claims.map(|claim| (claim.client, claim.missing.intersection(offer)));
         let parts: Vec<_> = parts.filter(|(_, part)| !part.is_empty()).collect();

@@ -156,11 +156,21 @@ impl FromIterator<(String, Scalar)> for Quantities {
 }
 
 impl Quantities {
-    /// Returns whether a vector contains these amounts. `unknown` is the result for names without a number.
-    pub(super) fn is_within_vector(&self, vector: &Vector, names: &Names, unknown: bool) -> bool {
-        self.0.iter().all(|(name, least)| {
-            names.number(name).map_or(unknown, |number| vector.0[number] >= least.millis())
-        })
+    /// Returns the amounts as a vector, if all of their names have numbers.
+    pub(super) fn vector(&self, names: &Names) -> Option<Vector> {
+        let mut vector = Vector::default();
+        for (name, least) in &self.0 {
+            let amount = &mut vector.0[names.number(name)?];
+            *amount = least.millis().max(*amount);
+        }
+        Some(vector)
+    }
+
+    /// Returns whether a vector contains these amounts. Names without a number do not count.
+    pub(super) fn is_within_vector(&self, vector: &Vector, names: &Names) -> bool {
+        self.0
+            .iter()
+            .all(|(name, least)| names.number(name).is_none_or(|number| vector.0[number] >= least.millis()))
     }
 
     /// Returns whether resources contain these amounts.

@@ -18,6 +18,8 @@ const NEIGHBOURS: usize = 64;
 #[derive(Debug, Default)]
 struct Cycle {
     grants: Vec<Grant>,
+    /// Minimums of an offer. An agent needs one of them.
+    minimums: Vec<Vector>,
     /// Roles that can have nothing for the rest of a pass. They are inactive until then, so that no agent visits them.
     skipped: Vec<u32>,
     /// Whether quotas have withheld anything of the current agent.
@@ -37,7 +39,9 @@ impl Hierarchical {
     pub(super) fn cycle(&mut self, now: Time) -> Vec<Grant> {
         self.expire(now);
         let candidates = self.take_candidates();
-        let mut cycle = Cycle { grants: Vec::with_capacity(candidates.len()), ..Cycle::default() };
+        let minimums =
+            self.config.min_allocatable.iter().filter_map(|least| least.vector(&self.names)).collect();
+        let mut cycle = Cycle { minimums, grants: Vec::with_capacity(candidates.len()), ..Cycle::default() };
         let mut guaranteed = Vec::new();
         for agent in &candidates {
             if !self.quotas.any_needs() {
@@ -115,7 +119,7 @@ impl Hierarchical {
         }
         cycle.limited = !cycle.skipped.is_empty();
         self.tree.start_visit();
-        while self.may_be_enough(&self.agents[slot])
+        while self.may_be_enough(&self.agents[slot], &cycle.minimums)
             && let Some(role) = self.tree.next(&self.totals, &mut self.random)
         {
             if has_quotas && self.is_exhausted(slot, role, pass) {
@@ -133,11 +137,10 @@ impl Hierarchical {
     }
 
     /// Returns false if the free resources of an agent are too little for every framework.
-    fn may_be_enough(&self, agent: &Agent) -> bool {
+    fn may_be_enough(&self, agent: &Agent, minimums: &[Vector]) -> bool {
         // The vector usually decides, and is in the CPU's cache already.
-        let mut minimums = self.config.min_allocatable.iter();
         !agent.free.is_empty()
-            && (minimums.any(|least| least.is_within_vector(&agent.free_vector, &self.names, false))
+            && (minimums.iter().any(|least| agent.free_vector.contains(least))
                 || self.own_minimums > 0
                 || !agent.claims.is_empty()
                 || agent.special.shared
@@ -155,7 +158,7 @@ impl Hierarchical {
         self.agents[slot].is_subject_to_quotas()
             && state.minimums.is_empty()
             && !minimums.is_empty()
-            && !minimums.iter().any(|least| least.is_within_vector(&allowance, &self.names, true))
+            && !minimums.iter().any(|least| least.is_within_vector(&allowance, &self.names))
     }
 
     /// Grants what a role may have to the first framework that can have it.
@@ -174,6 +177,7 @@ impl Hierarchical {
         state.sorter.sort(&self.totals, &mut self.random);
         let (client, special) = match agent.special.any() {
             true => state.pick_special((role, name), agent, offer, &self.config, None).unzip(),
+            false if is_enough && state.admits_all(role, agent) => (state.sorter.at(0), None),
             false => (state.pick(role, agent, offer, is_enough, self.config.filter_gpu_resources, &[]), None),
         };
         let (client, part) = match state.pick_claim(role, agent, offer, client) {
@@ -217,6 +221,15 @@ impl Hierarchical {
 }
 
 impl RoleState {
+    /// Whether nothing excludes any framework from an agent, which is the usual case.
+    fn admits_all(&self, role: u32, agent: &Agent) -> bool {
+        !agent.gpus
+            && agent.filters.is_empty()
+            && agent.exclusions.of(role).is_none()
+            && self.claimants.words() == 0
+            && self.minimums.is_empty()
+    }
+
     /// Returns the first framework that can have an offer of the agent. `is_enough`: the offer is large enough for frameworks
     /// without own minimums.
     pub(super) fn pick(

@@ -40,6 +40,10 @@ impl FilterGroup {
 }
 
 impl Filters {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Adds a filter. Returns the clients that lost their last filter for this role, because a group was dropped.
     pub(super) fn add(&mut self, role: u32, client: u32, rejected: &Resources, until: Time) -> Vec<u32> {
         let at = match self.0.binary_search_by_key(&role, |filters| filters.role) {

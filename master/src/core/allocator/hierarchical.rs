@@ -192,7 +192,7 @@ impl Allocator for Hierarchical {
         let Some(&slot) = self.agent_slots.get(agent_id) else { return };
         self.names.register(&total);
         let agent = &mut self.agents[slot];
-        let (before, before_vector) = (agent.total.clone(), agent.total_vector);
+        let (before, before_vector) = (agent.total.clone(), *agent.total_vector);
         agent.set_total(total.clone(), &self.names);
         self.totals.replace(&before_vector, &agent.total_vector);
         self.use_reservations(&before, &total);
@@ -301,7 +301,7 @@ impl Allocator for Hierarchical {
         }
         for slot in self.agent_slots.values() {
             let agent = &mut self.agents[*slot];
-            agent.headroom = agent.current_headroom(&self.names);
+            *agent.headroom = agent.current_headroom(&self.names);
             self.quotas.replace_free(&Default::default(), &agent.headroom);
         }
         for (slot, used) in self.quota_use() {

@@ -39,7 +39,7 @@ impl Hierarchical {
         }
         let agent = &mut self.agents[slot];
         let headroom = agent.current_headroom(&self.names);
-        self.quotas.replace_free(&std::mem::replace(&mut agent.headroom, headroom), &headroom);
+        self.quotas.replace_free(&std::mem::replace(&mut *agent.headroom, headroom), &headroom);
         // More free resources, or less use of a quota, can give any role more than before.
         self.wake_limited = true;
     }

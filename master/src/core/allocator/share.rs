@@ -29,10 +29,14 @@ impl Default for Share {
 impl Share {
     /// Creates a share. A weight of zero counts as the smallest weight. Source: Ghodsi et al., Dominant Resource
     /// Fairness, NSDI 2011.
+    #[inline]
     pub(super) fn new(allocated: &Vector, totals: &Totals, weight: u64) -> Self {
-        let (mut most, mut of) = (0u64, 1u64);
-        for (&part, &total) in allocated.0.iter().zip(&totals.sum.0) {
-            if total > 0 && u128::from(part) * u128::from(of) > u128::from(most) * u128::from(total) {
+        let (mut most, mut of) = if totals.sum.0[0] > 0 { (allocated.0[0], totals.sum.0[0]) } else { (0, 1) };
+        for (&part, &total) in allocated.0.iter().zip(&totals.sum.0).skip(1) {
+            if part > 0
+                && total > 0
+                && u128::from(part) * u128::from(of) > u128::from(most) * u128::from(total)
+            {
                 (most, of) = (part, total);
             }
         }
@@ -53,6 +57,7 @@ impl Share {
     }
 
     /// Compares two shares exactly.
+    #[inline]
     pub(super) fn compare(&self, other: &Share) -> Ordering {
         if self.quotient != other.quotient {
             return self.quotient.cmp(&other.quotient);

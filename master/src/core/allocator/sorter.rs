@@ -13,7 +13,7 @@ use libactor::Random;
 
 use super::bits::Bits;
 use super::config::SorterKind;
-use super::plugins::SortedClient;
+use super::plugins::{SortOrder, SortedClient};
 use super::share::Share;
 use super::slots::Slots;
 use super::vector::{Totals, Vector};
@@ -68,13 +68,19 @@ impl<N: Display> SorterClient<N> {
     }
 
     /// Computes the share and the custom key again.
+    #[inline]
     fn refresh(&mut self, kind: SorterKind, totals: &Totals) {
         self.share = Share::new(&self.allocated, totals, self.weight);
         self.stale = false;
         if let SorterKind::Custom(order) = kind {
-            let (name, share) = (&self.name.to_string(), self.share.millionths());
-            self.key = order.key(&SortedClient { name, share, weight: self.weight, offers: self.grants });
+            self.refresh_key(order);
         }
+    }
+
+    #[cold]
+    fn refresh_key(&mut self, order: &dyn SortOrder) {
+        let (name, share) = (&self.name.to_string(), self.share.millionths());
+        self.key = order.key(&SortedClient { name, share, weight: self.weight, offers: self.grants });
     }
 }
 
@@ -192,18 +198,23 @@ impl<N: Ord + Display> Sorter<N> {
 
     fn touch(&mut self, slot: u32) {
         self.clients[slot].stale = true;
-        if self.active.contains(slot) && self.kind != SorterKind::Random {
+        if self.in_order && self.active.contains(slot) && self.kind != SorterKind::Random {
             self.in_order = false;
         }
     }
 
     /// Adds a grant to an active client and moves it to its new position. The order must be current, and stays so.
+    #[inline]
     pub(super) fn grant(&mut self, slot: u32, amounts: &Vector, totals: &Totals) {
         if self.order.len() == 1 || self.kind == SorterKind::Random {
             let client = &mut self.clients[slot];
             client.grants += 1;
             return self.add(slot, amounts);
         }
+        self.grant_and_move(slot, amounts, totals);
+    }
+
+    fn grant_and_move(&mut self, slot: u32, amounts: &Vector, totals: &Totals) {
         let from = match self.order[0].slot == slot {
             true => 0,
             false => self.order.partition_point(|position| self.compare(position, slot) == Ordering::Less),
@@ -223,7 +234,9 @@ impl<N: Ord + Display> Sorter<N> {
         } else {
             self.order.remove(from)
         };
-        let is_before = |position: &Position| self.compare(position, slot) == Ordering::Less;
+        let is_before = |position: &Position| {
+            position.key.cmp(&moved.key).then_with(|| self.break_tie(position.slot, slot)).is_lt()
+        };
         // Among clients with similar shares, the first one usually becomes the last.
         match self.order.back().is_some_and(is_before) {
             true => self.order.push_back(moved),
@@ -237,6 +250,11 @@ impl<N: Ord + Display> Sorter<N> {
         if self.order.len() < 2 || (self.in_order && self.ranked && self.version == totals.version) {
             return;
         }
+        self.sort_again(totals, random);
+    }
+
+    #[cold]
+    fn sort_again(&mut self, totals: &Totals, random: &mut Random) {
         if self.kind == SorterKind::Random {
             return self.sort_randomly(random);
         }
@@ -344,16 +362,18 @@ impl<N: Ord + Display> Sorter<N> {
     }
 
     fn compare(&self, position: &Position, slot: u32) -> Ordering {
-        position
-            .key
-            .cmp(&self.clients[slot].coarse_key())
-            .then_with(|| self.compare_slots(position.slot, slot))
+        position.key.cmp(&self.clients[slot].coarse_key()).then_with(|| self.break_tie(position.slot, slot))
     }
 
     fn compare_slots(&self, a: u32, b: u32) -> Ordering {
+        self.compare(&Position { key: self.clients[a].coarse_key(), slot: a }, b)
+    }
+
+    /// Compares clients whose coarse keys are equal.
+    #[inline]
+    fn break_tie(&self, a: u32, b: u32) -> Ordering {
         let (a, b) = (&self.clients[a], &self.clients[b]);
-        let by_share = a.coarse_key().cmp(&b.coarse_key()).then_with(|| a.share.compare(&b.share));
-        by_share.then(a.grants.cmp(&b.grants)).then(a.rank.cmp(&b.rank))
+        a.share.compare(&b.share).then(a.grants.cmp(&b.grants)).then(a.rank.cmp(&b.rank))
     }
 }
 

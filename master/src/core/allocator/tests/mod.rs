@@ -414,7 +414,10 @@ fn removal_releases_allocations() {
     assert_eq!(bench.allocate(2), ["f * b cpus:2;mem:64"]);
     bench.0.remove_framework(&"f".into());
     bench.0.check();
-    assert!(bench.0.roles.is_empty() && bench.0.framework_slots.is_empty(), "nothing is remembered");
+    assert!(
+        bench.0.roles.iter().next().is_none() && bench.0.framework_slots.is_empty(),
+        "nothing is remembered"
+    );
 }
 
 #[test]
