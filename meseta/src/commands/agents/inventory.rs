@@ -98,7 +98,7 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// Finds an agent by its ID, the start or end of its ID (`S3` or `3`), its host name, or `host:port`.
+    /// Finds an agent by its ID, the start or end of its ID (`S3` or `3`), its host name or the number in that, or `host:port`.
     ///
     /// # Errors
     /// No agent matches, or several do.
@@ -111,7 +111,12 @@ impl Inventory {
         let suffix = if is_number { format!("-S{name}") } else { format!("-{name}") };
         let matches = |(id, agent): &(&String, &Agent)| {
             let host = agent.host.as_ref();
-            let host = host.is_some_and(|(host, port)| host == name || format!("{host}:{port}") == name);
+            // People who say 'agent 7' may mean node-7. If that is not the agent S7, the name is ambiguous.
+            let host = host.is_some_and(|(host, port)| {
+                (is_number && number_of(host) == name.parse().ok())
+                    || host == name
+                    || format!("{host}:{port}") == name
+            });
             host || (!is_number && !name.is_empty() && id.starts_with(name)) || id.ends_with(&suffix)
         };
         let found: Vec<_> = self.agents.iter().filter(matches).collect();
@@ -122,13 +127,19 @@ impl Inventory {
                 let names: Vec<_> = many.iter().take(5).map(|(id, agent)| agent.describe(id)).collect();
                 let more = if many.len() > names.len() { ", ..." } else { "" };
                 Err(usage(format!(
-                    "'{name}' matches {} agents ({}{more}); give more of the ID",
+                    "'{name}' matches {} agents ({}{more}); give more of the ID, or the host name",
                     many.len(),
                     names.join(", ")
                 )))
             }
         }
     }
+}
+
+/// Returns 7 for `node-07.example.org`, and nothing for IP addresses.
+fn number_of(host: &str) -> Option<u16> {
+    let name = host.split('.').next().filter(|_| host.parse::<std::net::IpAddr>().is_err())?;
+    name.rsplit(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
 }
 
 impl Agent {
@@ -280,8 +291,10 @@ pub mod tests {
             ("h2", Err("'h2' matches 2 agents (3f-S1 on h2, 3f-S10 on h2)")),
             ("3f", Err("'3f' matches 4 agents")),
             ("S3", Err("unknown agent 'S3'")),
-            ("1", Ok("3f-S1")),
-            ("3", Err("unknown agent '3'")),
+            ("10", Ok("3f-S10")),
+            ("1", Err("'1' matches 2 agents (3f-S0 on h1, 3f-S1 on h2)")),
+            ("3", Ok("3f-S2")),
+            ("4", Err("unknown agent '4'")),
         ] {
             match (inventory.find(name), id) {
                 (Ok(found), Ok(id)) => assert_eq!(found, id, "{name}"),

@@ -33,7 +33,6 @@ pub const CANDIDATES: Command = Command {
 
 /// Placeholders of the help, with the commands that list their values.
 const LISTS: &[(&str, &str)] = &[
-    ("AGENT", "agents"),
     ("FRAMEWORK", "framework"),
     ("ROLE", "role"),
     ("JOB", "job"),
@@ -163,6 +162,12 @@ fn values(placeholder: &str, line: &[String], start: &str) -> Vec<Completion> {
                 line,
             )
         }
+        "AGENT" => {
+            let table = run_listing(&["agents", "list", "--output=wide", "--no-headers"], line);
+            let words =
+                table.lines().flat_map(|row| row.split_whitespace().take(2)).filter(|word| *word != "-");
+            words.map(|word| (word.rsplit_once(':').map_or(word, |(host, _)| host).to_owned(), "")).collect()
+        }
         literal if literal.starts_with(char::is_lowercase) => vec![(literal.to_owned(), "")],
         _ => LISTS
             .iter()
@@ -173,9 +178,9 @@ fn values(placeholder: &str, line: &[String], start: &str) -> Vec<Completion> {
 }
 
 /// Runs a command that lists objects, on the cluster that the command line selects. A failure leaves the shell without candidates.
-fn names(arguments: &[&str], line: &[String]) -> Vec<Completion> {
+fn run_listing(arguments: &[&str], line: &[String]) -> String {
     let mut command = std::process::Command::new("/proc/self/exe");
-    command.args(arguments).arg("--output=name").env("MESOS_TIMEOUT", "1ms");
+    command.args(arguments).env("MESOS_TIMEOUT", "1ms");
     for (position, word) in line.iter().enumerate() {
         let next = line.get(position + 1).map_or("", String::as_str);
         match word.split_once('=').unwrap_or((word, next)) {
@@ -185,5 +190,12 @@ fn names(arguments: &[&str], line: &[String]) -> Vec<Completion> {
         };
     }
     let output = command.output().map(|output| output.stdout).unwrap_or_default();
-    String::from_utf8_lossy(&output).lines().map(|name| (name.to_owned(), "")).collect()
+    String::from_utf8_lossy(&output).into_owned()
+}
+
+fn names(arguments: &[&str], line: &[String]) -> Vec<Completion> {
+    run_listing(&[arguments, &["--output=name"]].concat(), line)
+        .lines()
+        .map(|name| (name.to_owned(), ""))
+        .collect()
 }
