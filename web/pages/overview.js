@@ -12,6 +12,7 @@ import { explain } from '../parts/why.js';
 const SUMMARY = { view: 'summary' };
 const JOBS = endpoint('/jobs/list');
 const WAITING = { view: 'frameworks', state: 'waiting', limit: 3 };
+const RUNNING = { view: 'tasks', state: 'running', sort: '-updated_at', limit: 5 };
 const STARTING = { view: 'tasks', state: 'starting', sort: 'started_at', limit: 3 };
 
 const row = (title, text, end) => h('li', h('div', h('div', title), quiet(text)), end);
@@ -84,6 +85,16 @@ function waiting(page) {
   return element;
 }
 
+/** Shows the newest running tasks, with the ways into them. */
+function running(page) {
+  const button = (task, title) => h('a.button', { href: taskAddress(task, { tab: title.toLowerCase() }) }, title);
+  const buttons = (task) => h('div.actions', button(task, 'Logs'), button(task, 'Files'));
+  return live(page, [RUNNING], ({ rows }) => {
+    const items = rows.map((task) => row(taskLink(task), time(task.updated_at), buttons(task)));
+    return items.length ? h('ul.rows', items) : empty('No task runs.');
+  });
+}
+
 export function index(page) {
   const failures = live(page, [{ view: 'tasks', state: 'failed', sort: '-updated_at', limit: 4 }], ({ rows }) =>
     rows.length
@@ -109,6 +120,9 @@ export function index(page) {
     columns(
       card('What waits, and why', waiting(page)),
       card('Recent failures', failures, link(['tasks'], 'All failures', { state: 'failed' })),
+    ),
+    columns(
+      card('Running now', running(page), link(['tasks'], 'All running', { state: 'running' })),
       eventCard(page, 'Recent events'),
     ),
   ];

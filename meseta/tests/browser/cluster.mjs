@@ -54,6 +54,12 @@ describe('the web interface', () => {
     assert.deepEqual(requests, []);
   });
 
+  it('shows the files of a running task after one click', async (test) => {
+    const page = await open(test);
+    await page.locator('.rows li', { hasText: 'server' }).getByRole('link', { name: 'Files' }).click();
+    await shows(page, 'tbody', 'conf');
+  });
+
   it('shows the reason and the last output of a failed task after one click', async (test) => {
     const page = await open(test, '', { timezoneId: 'Asia/Tokyo' });
     await click(page, 'link', 'report');

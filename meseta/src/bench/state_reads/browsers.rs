@@ -29,6 +29,7 @@ fn pages(browser: usize) -> [(&'static str, Vec<Value>); 4] {
         json!({ "view": "history" }),
         json!({ "view": "tasks", "state": "failed", "sort": "-updated_at", "limit": 4 }),
         json!({ "view": "tasks", "state": "starting", "sort": "started_at", "limit": 3 }),
+        json!({ "view": "tasks", "state": "running", "sort": "-updated_at", "limit": 5 }),
         json!({ "view": "frameworks", "state": "waiting", "limit": 3 }),
         json!({ "view": "events", "sort": "-at", "limit": 8 }),
     ];
