@@ -35,6 +35,8 @@ pub(crate) enum Incident {
     UnknownActor,
     /// The actor has not installed the message type.
     UnknownMessage,
+    /// A message of libprocess has a field that its receiver skips.
+    UnknownField,
     /// The body cannot be decoded as this message type.
     Undecodable,
     /// The sender cannot send messages: it is an HTTP stream of a node, or claims the address of another process.
@@ -65,7 +67,7 @@ pub(crate) enum Incident {
     BadHttp,
 }
 
-const NAMES: [&str; 25] = [
+const NAMES: [&str; 26] = [
     "closed_bad_preface",
     "closed_version_mismatch",
     "closed_handshake_timeout",
@@ -77,6 +79,7 @@ const NAMES: [&str; 25] = [
     "closed_no_room",
     "dropped_unknown_actor",
     "dropped_unknown_message",
+    "dropped_unknown_field",
     "dropped_undecodable",
     "dropped_forged_sender",
     "dropped_forbidden",

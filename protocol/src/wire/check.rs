@@ -10,17 +10,23 @@ use super::bytes::{Cursor, Malformed, Raw, WireType, begin, end, put_tag, put_va
 use super::tables::{Field, Kind, Label, Message};
 use crate::limits::{MAX_DECODED_BYTES, MAX_ERROR_BYTES, MAX_MERGE_COPIES, MAX_MESSAGE_DEPTH};
 
-/// Whether prost can decode the bytes as they are. Otherwise, [`normalize`] them first.
+/// Whether prost can decode the bytes as they are. Otherwise, [`normalize`] them first. Calls `unknown` with the name of
+/// the message and the number of each field that the schema lacks.
 ///
 /// # Errors
 /// If the bytes are not protobuf, or messages are nested too deeply.
-pub(crate) fn is_normalized(table: &Message, bytes: &[u8]) -> Result<bool, Malformed> {
-    Inspector { memory_left: MAX_DECODED_BYTES }.inspect(table, bytes, 0)
+pub(crate) fn is_normalized(
+    table: &Message,
+    bytes: &[u8],
+    unknown: fn(&'static str, u32),
+) -> Result<bool, Malformed> {
+    Inspector { memory_left: MAX_DECODED_BYTES, unknown }.inspect(table, bytes, 0)
 }
 
 struct Inspector {
     /// Remaining memory that the decoded message may use, in bytes.
     memory_left: usize,
+    unknown: fn(&'static str, u32),
 }
 
 impl Inspector {
@@ -34,6 +40,7 @@ impl Inspector {
         while !cursor.is_at_end() {
             let raw = cursor.field()?;
             let Some((index, field)) = table.by_number(raw.number) else {
+                (self.unknown)(table.name, raw.number);
                 normalized &= raw.wire_type != WireType::GroupStart;
                 continue;
             };

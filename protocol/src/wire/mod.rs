@@ -103,7 +103,7 @@ pub fn decode<M: WireMessage>(format: Format, body: &[u8]) -> Result<M, DecodeEr
             let read = json::parse::object(M::TABLE, body, "Expecting a JSON object");
             read.and_then(|read| from_parsed(&read)).map_err(|error| DecodeError::json(name, error))
         }
-        Format::Protobuf => from_bytes(body).ok_or_else(|| DecodeError::protobuf(name)),
+        Format::Protobuf => from_bytes(body, |_, _| {}).ok_or_else(|| DecodeError::protobuf(name)),
     }
 }
 
@@ -194,8 +194,8 @@ fn from_parsed<M: WireMessage>(read: &Parsed) -> Result<M, JsonError> {
     })
 }
 
-fn from_bytes<M: WireMessage>(body: &[u8]) -> Option<M> {
-    if check::is_normalized(M::TABLE, body).ok()? {
+fn from_bytes<M: WireMessage>(body: &[u8], unknown: fn(&'static str, u32)) -> Option<M> {
+    if check::is_normalized(M::TABLE, body, unknown).ok()? {
         return M::decode(body).ok();
     }
     let normalized = maps::restore(M::TABLE, check::normalize(M::TABLE, body).ok()?);

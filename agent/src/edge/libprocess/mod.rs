@@ -89,6 +89,10 @@ impl Receiver for AgentWire {
         short_name(name) == "FrameworkToExecutorMessage"
     }
 
+    fn take_unknown_fields(&self) -> Option<(u64, String)> {
+        convert::take_unknown_fields()
+    }
+
     fn exited(&self, pid: Pid, timed_out: bool) -> Handling<'_, ()> {
         Box::pin(async move {
             self.executor_exited(&pid).await;

@@ -157,7 +157,11 @@ impl<'a> Inbound<'a> {
         let receiver = read(node.libprocess_receivers()).get(to).and_then(Weak::upgrade);
         match receiver {
             Some(receiver) => match receiver.receive(message).await {
-                Ok(()) => {}
+                Ok(()) => {
+                    if let Some((count, example)) = receiver.take_unknown_fields() {
+                        node.report_incidents(Incident::UnknownField, count, &example);
+                    }
+                }
                 Err(DropReason::Unknown) => report(Incident::UnknownMessage, "not supported"),
                 Err(DropReason::Invalid(reason)) => report(Incident::Undecodable, &reason),
                 Err(DropReason::Forbidden(reason)) => report(Incident::Forbidden, &reason),

@@ -68,6 +68,11 @@ pub trait Receiver: Send + Sync + 'static {
         false
     }
 
+    /// Returns the number of fields that were skipped since the last call, and an example. The node counts and logs them.
+    fn take_unknown_fields(&self) -> Option<(u64, String)> {
+        None
+    }
+
     /// Handles the end of a link. If the connection has only timed out, the peer may still be running.
     fn exited(&self, pid: Pid, timed_out: bool) -> Handling<'_, ()>;
 }

@@ -162,6 +162,10 @@ impl Receiver for MasterWire {
         })
     }
 
+    fn take_unknown_fields(&self) -> Option<(u64, String)> {
+        convert::take_unknown_fields()
+    }
+
     fn exited(&self, pid: Pid, timed_out: bool) -> Handling<'_, ()> {
         lock(&self.peers).exited(&pid, self.now());
         Box::pin(self.feed(if timed_out { Input::Unresponsive { pid } } else { Input::Exited { pid } }))

@@ -91,3 +91,17 @@ fn messages_and_requests_share_a_connection_however_they_are_split() {
         assert_eq!(statuses, ["202", "200", "404", "413"], "{responses}");
     }
 }
+
+#[test]
+fn unknown_fields_are_counted_and_logged() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut master, address) = start_master_with(directory.path(), &[]);
+    master.wait_for("master machine started");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let framework = protocol::wire::convert::framework_info_to_wire(&protocol::FrameworkInfo::new("newer"));
+    let mut packet = pack(&internal::RegisterFrameworkMessage { framework });
+    packet.body.extend([15 << 3, 1]);
+    post(&format!("master@{address}"), &format!("scheduler@{}", listener.local_addr().unwrap()), &packet);
+    master.wait_for("field 15 of RegisterFrameworkMessage");
+    assert!(get(&address, "/metrics/snapshot").contains(r#""libactor/dropped_unknown_field":1"#));
+}

@@ -15,6 +15,8 @@ pub mod executors;
 pub mod masters;
 pub mod schedulers;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 use super::{ids, task_status, task_status_to_wire};
 use crate::wire::v1::{self, internal};
 use crate::wire::{self, Format, WireMessage};
@@ -45,7 +47,19 @@ pub fn pack<M: WireMessage>(message: &M) -> Packet {
 /// # Errors
 /// The bytes are no such message, or lack required fields.
 pub fn unpack<M: WireMessage>(body: &[u8]) -> Result<M, String> {
-    wire::decode(Format::Protobuf, body).map_err(|error| error.to_string())
+    let count = |message, number| unknown_fields().get_or_insert((0, message, number)).0 += 1;
+    wire::from_bytes(body, count).ok_or_else(|| wire::DecodeError::protobuf(M::TABLE.name).to_string())
+}
+
+/// Returns the number of skipped fields, with the message and the number of the first one.
+fn unknown_fields() -> MutexGuard<'static, Option<(u64, &'static str, u32)>> {
+    static SKIPPED: Mutex<Option<(u64, &str, u32)>> = Mutex::new(None);
+    SKIPPED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns how many unknown fields [`unpack`] has skipped in this process since the last call, and describes the first one.
+pub fn take_unknown_fields() -> Option<(u64, String)> {
+    unknown_fields().take().map(|(count, message, number)| (count, format!("field {number} of {message}")))
 }
 
 /// Returns the name of a message without [`PACKAGE`].
