@@ -11,7 +11,6 @@ use protocol::messages::{AgentCall, SchedulerCall};
 use protocol::{Reason, TaskState};
 use tokio::task::JoinHandle;
 
-use crate::core::allocator::Hierarchical;
 use crate::core::{Change, Input, Master, MasterConfig, Output};
 use crate::edge::libprocess::MasterWire;
 use crate::edge::measured_allocator::MeasuredAllocator;
@@ -20,7 +19,7 @@ use crate::edge::mirror::Mirror;
 use crate::edge::undelivered::Substitute;
 use crate::edge::web::history;
 use crate::edge::web::timeline::Timeline;
-use crate::edge::{Api, MasterContext, routes, whitelist};
+use crate::edge::{Api, MasterContext, guarded_allocator, routes, whitelist};
 use crate::registry::{AgentNode, Operation, State};
 
 /// Name of the master's actor.
@@ -71,10 +70,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
     let MachineStart { site, mut config, seed, state, registry, give_up, metrics, max_event_subscribers } =
         begin;
     config.pid = site.node.pid(NAME).to_string();
-    let allocator = match config.allocator_factory {
-        Some(factory) => factory.create(config.allocator(), seed),
-        None => Box::new(Hierarchical::new(config.allocator(), seed)),
-    };
+    let allocator = guarded_allocator::create(&config, seed);
     let allocator =
         MeasuredAllocator::new(allocator, site.node.clock().clone(), lock(&metrics).allocations());
     let api = Api::new(site, true, max_event_subscribers);

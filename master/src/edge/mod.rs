@@ -29,6 +29,7 @@ mod container_relay;
 pub(crate) mod events;
 mod explain;
 mod framework_metrics;
+pub(crate) mod guarded_allocator;
 mod inspection;
 pub(crate) mod leader;
 pub(crate) mod libprocess;

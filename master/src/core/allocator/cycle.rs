@@ -66,6 +66,19 @@ impl Hierarchical {
         cycle.grants
     }
 
+    /// Records the grants of another allocator in place of a cycle.
+    pub(crate) fn adopt(&mut self, now: Time, grants: &[Grant]) {
+        self.expire(now);
+        for Grant { framework_id, role: name, agent_id, resources } in grants {
+            let Some(&agent) = self.agent_slots.get(agent_id) else { continue };
+            let Some((role, client)) = self.client_slots(framework_id, name) else { continue };
+            let framework = self.roles[role].clients[client].framework;
+            let held = self.agents[agent].allocation(framework, role).cloned().unwrap_or_default();
+            self.agents[agent].reduce_claim(role, client, resources);
+            self.set_allocation(agent, framework, name, held + resources.clone());
+        }
+    }
+
     /// Returns the candidates in the order of their visits.
     fn take_candidates(&mut self) -> Vec<u32> {
         if std::mem::take(&mut self.wake_limited) || self.wake_parked {
