@@ -2,6 +2,7 @@
 //!
 //! The thread has no runtime. It polls futures for tasks of the nodes' runtimes, which still provide the sockets and timers.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
@@ -9,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
@@ -69,6 +71,26 @@ pub(super) async fn run<T: Send + 'static>(future: impl Future<Output = T> + Sen
     output.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
+/// Lets waiting threads run between two chunks of a long response. Otherwise the kernel may delay them until its next tick, by
+/// several milliseconds.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "measures the kernel's scheduler, which a manual clock does not move"
+)]
+pub(super) fn give_way() {
+    /// A thread that keeps the CPU for longer is busy too. Yielding to it after each chunk would starve the response.
+    const SHORT_TURN: Duration = Duration::from_millis(2);
+    thread_local! {
+        static NOT_BEFORE: Cell<Option<Instant>> = const { Cell::new(None) };
+    }
+    let start = Instant::now();
+    if NOT_BEFORE.get() <= Some(start) {
+        thread::yield_now();
+        let waited = start.elapsed();
+        NOT_BEFORE.set((waited > SHORT_TURN).then(|| start + waited * 2));
+    }
+}
+
 fn poll_transfers() {
     loop {
         let next = lock(&READY).pop_front();
@@ -80,13 +102,12 @@ fn poll_transfers() {
         let (_runtime, waker) = (transfer.runtime.enter(), Waker::from(transfer.clone()));
         lock(&transfer.future)
             .take_if(|future| future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
+        give_way();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[tokio::test]

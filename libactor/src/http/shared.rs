@@ -211,6 +211,7 @@ impl Write for ChunkWriter {
         self.piece.extend_from_slice(&bytes[..count]);
         if self.piece.len() == SHARED_CHUNK_BYTES {
             self.hand_on()?;
+            super::bulk::give_way();
         }
         Ok(count)
     }
