@@ -2,6 +2,7 @@
 //! omitted.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use crate::Metrics;
 
@@ -40,7 +41,9 @@ pub(crate) fn size_in(text: &str, label: &str) -> Option<u64> {
 
 /// Publishes the statistics as metrics.
 pub(crate) fn publish(metrics: &Metrics) {
-    for name in stats().into_keys() {
+    // A test may start many nodes, and each would read the same files.
+    static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| stats().into_keys().collect());
+    for &name in NAMES.iter() {
         metrics.pulled(&format!("system/{name}"), move || stats().get(name).copied().unwrap_or(0.0));
     }
 }

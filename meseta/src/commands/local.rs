@@ -249,7 +249,7 @@ impl LocalCluster {
         };
         let config = AgentConfig::new(node.pid(super::agent::ACTOR), info, protocol::wire::API_VERSION);
         let containers = ProcessConfig {
-            is_unused_path: flags.text("work_dir").is_none(),
+            is_temporary: flags.text("work_dir").is_none(),
             ..ProcessConfig::new(&work_dir)?
         };
         let master = agent::shell::detect(&node, vec![self.master.address().into()])?;

@@ -102,9 +102,9 @@ pub struct ProcessConfig {
     pub isolation: String,
     /// `--isolation` of the previous agent process, if it was different and its containers still run.
     pub previous_isolation: Option<String>,
-    /// Whether no agent has ever used the path of the work directory. The start then skips the search of all processes of the
-    /// host for orphans. An empty directory does not prove that: an operator may have erased it.
-    pub is_unused_path: bool,
+    /// Whether the agent is a short-lived one whose work directory has a path that was never used. It does not search the
+    /// processes of the host for orphans, and starts its launcher with the first container.
+    pub is_temporary: bool,
     pub settings: IsolationSettings,
     pub provisioner: ProvisionerSettings,
     pub fetcher: FetcherSettings,
@@ -128,7 +128,7 @@ impl ProcessConfig {
             cgroups_root: "meseta".to_owned(),
             isolation: "auto".to_owned(),
             previous_isolation: None,
-            is_unused_path: false,
+            is_temporary: false,
             settings: IsolationSettings::default(),
             provisioner: ProvisionerSettings::default(),
             fetcher: FetcherSettings::default(),
@@ -229,7 +229,7 @@ impl ProcessContainerizer {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         let starting = Semaphore::new(cpus.clamp(2, MAX_CONCURRENT_STARTS));
         let stopping = Semaphore::new(MAX_CONCURRENT_TEARDOWNS);
-        let zygote = Zygote::new(config.launcher.clone());
+        let zygote = Zygote::new(config.launcher.clone(), config.is_temporary);
         let controls = Mutex::default();
         let fetcher = Fetcher::new(config.fetcher.clone(), &config.work_dir)
             .map_err(ContainerizerError::FetcherCache)?;

@@ -59,7 +59,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     let count = others.len();
     tear_down_leftovers(&inner, others, &requested, &mut found).await;
     let sandboxes = sandboxes(&running);
-    let processes = if inner.config.is_unused_path {
+    let processes = if inner.config.is_temporary {
         0
     } else {
         let inner = inner.clone();

@@ -56,7 +56,7 @@ fn create_parents(work_dir: &Path, relative: &Path) -> io::Result<()> {
         return fs::create_dir_all(work_dir);
     };
     let directory = work_dir.join(parent);
-    // From the bottom up, because the upper directories usually exist.
+    // Directories are created from the bottom up, because the upper ones usually exist.
     let created = fs::create_dir(&directory).or_else(|error| match error.kind() {
         io::ErrorKind::NotFound => create_parents(work_dir, parent).and_then(|()| fs::create_dir(&directory)),
         _ => Err(error),

@@ -64,9 +64,9 @@ impl Drop for LauncherProcess {
 }
 
 impl Zygote {
-    /// Starts the launcher. If that fails, the first launch of a container tries again and reports the error.
-    pub(crate) fn new(command: Vec<OsString>) -> Self {
-        let process = LauncherProcess::start(&command).ok();
+    /// Starts the launcher, unless it is `lazy`. Then, or after a failure, the first launch of a container starts it.
+    pub(crate) fn new(command: Vec<OsString>, lazy: bool) -> Self {
+        let process = if lazy { None } else { LauncherProcess::start(&command).ok() };
         Self { command, process: Mutex::new(process) }
     }
 
