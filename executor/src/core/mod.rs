@@ -265,7 +265,9 @@ impl Session {
         let Phase::Draining { status, .. } = self.phase else { return };
         let can_deliver_updates = match self.connection {
             Connection::Subscribed => true,
-            Connection::Subscribing { .. } | Connection::BackingOff { .. } => self.config.checkpoint,
+            Connection::Subscribing { .. } | Connection::BackingOff { .. } => {
+                self.config.checkpoint || self.recovery_deadline.is_some()
+            }
             Connection::NotStarted | Connection::Lost => false,
         };
         if self.updates.is_empty() || !can_deliver_updates {
