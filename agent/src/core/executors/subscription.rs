@@ -134,7 +134,7 @@ impl Agent {
         }
     }
 
-    /// Sends the kills that arrived while the executor was disconnected. A task that never reached the executor is
+    /// Sends the kills that the executor may have missed. A task that never reached the executor is
     /// reported as killed instead.
     fn send_pending_kills(
         &mut self,
