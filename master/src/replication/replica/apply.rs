@@ -85,7 +85,7 @@ impl Replica {
         outcome
     }
 
-    fn learn_cluster(&mut self, out: &mut Vec<Output>) {
+    pub(super) fn learn_cluster(&mut self, out: &mut Vec<Output>) {
         if self.identity.cluster.is_none() && self.state.cluster.is_some() {
             self.identity.cluster = self.state.cluster;
             self.persist_identity(out);

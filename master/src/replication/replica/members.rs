@@ -1,4 +1,4 @@
-//! Membership changes: one at a time, in steps. The operator gets the response when the last step is applied.
+//! Membership changes: one at a time, in steps. The operator gets the response when the other voters know the result.
 
 use std::collections::VecDeque;
 
@@ -30,6 +30,9 @@ enum Step {
     Propose { changes: Vec<(ConfChangeType, MemberId)>, operations: Vec<Operation> },
     /// Wait until a learner has nearly caught up.
     CatchUp { id: MemberId },
+    /// Wait until the voters that respond know that an entry is committed. Until then they count votes as before, and the
+    /// operator must not give up this master.
+    Announce { index: u64 },
     /// Wait until another master leads. Then the change is done, or the operator repeats the request there.
     HandOver { to: MemberId, done: bool },
 }
@@ -274,6 +277,11 @@ impl Replica {
                     self.next_step(out);
                 }
             }
+            &Step::Announce { index } => {
+                if self.voters_know_commit(index) {
+                    self.next_step(out);
+                }
+            }
             Step::HandOver { to, .. } => {
                 let to = to.0;
                 if self.is_raft_leader() && self.node.raft.lead_transferee.is_none() {
@@ -282,6 +290,14 @@ impl Replica {
                 }
             }
         }
+    }
+
+    fn voters_know_commit(&self, index: u64) -> bool {
+        let voters = self.members.voters.iter().map(|id| MemberId(*id));
+        let mut others = voters.filter(|id| *id != self.identity.id && self.responds(*id));
+        others.all(|id| {
+            self.node.raft.prs().get(id.0).is_some_and(|progress| progress.committed_index >= index)
+        })
     }
 
     fn next_step(&mut self, out: &mut Vec<Output>) {
@@ -298,6 +314,9 @@ impl Replica {
         let proposed = self.change.as_ref().and_then(|change| change.index);
         // A joint change is completed by a second entry.
         if proposed.is_some_and(|proposed| proposed <= index) && self.members.voters_outgoing.is_empty() {
+            if let Some(change) = self.change.as_mut().filter(|change| change.steps.len() == 1) {
+                change.steps.push_back(Step::Announce { index });
+            }
             self.next_step(out);
         }
     }
@@ -342,7 +361,7 @@ impl Replica {
             Some(Step::CatchUp { id }) if self.passed(since, CATCH_UP_ELECTIONS) => ReplicaResponse::Rejected(format!(
                 "master {id} has not caught up and does not vote yet. Start it and repeat the request, or remove it"
             )),
-            Some(Step::Propose { .. }) if self.passed(since, CHANGE_ELECTIONS) => ReplicaResponse::Rejected(
+            Some(Step::Propose { .. } | Step::Announce { .. }) if self.passed(since, CHANGE_ELECTIONS) => ReplicaResponse::Rejected(
                 "the masters have not agreed in time. The change may still take effect: check `meseta masters` before you repeat it"
                     .to_owned(),
             ),

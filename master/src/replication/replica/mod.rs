@@ -423,6 +423,8 @@ impl Machine for Replica {
             return;
         }
         if !std::mem::replace(&mut self.started, true) {
+            // The master may have crashed after it stored a snapshot and before it stored the ID of the cluster.
+            self.learn_cluster(out);
             self.begin(out);
         }
         let ticks = now >= self.next_tick;

@@ -395,3 +395,17 @@ fn leader_that_inherits_its_own_removal_runs_until_others_know() {
     }
     assert!(inherited > 2, "{inherited} of them were led by the one that was removed");
 }
+
+#[test]
+fn leader_can_be_lost_as_soon_as_a_third_master_is_reported_as_added() {
+    for seed in 0..10 {
+        let mut group = Group::new(seed, 2, 1, PACE);
+        let leader = group.await_leader(&[]);
+        let operator = group.send_request(leader, add(3));
+        run_until(&mut group, |group| !group.responses(&operator).is_empty());
+        assert!(matches!(group.responses(&operator), [ReplicaResponse::Done]));
+        group.part(&[leader], &[3 - leader, 3]);
+        group.crash(leader);
+        group.await_leader(&[leader]);
+    }
+}
