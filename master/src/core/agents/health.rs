@@ -33,6 +33,7 @@ impl Master {
         // An agent that waits to become unreachable may still answer.
         if self.agents.get(id).is_some_and(|agent| !agent.leaving) {
             self.ping(turn, id);
+            self.repeat_results(turn, id);
         }
     }
 

@@ -78,7 +78,11 @@ impl Master {
         let Some(agent) = self.agents.get_mut(id) else { return true };
         let to = agent.pid.clone();
         if !agent.responded {
-            turn.send_to_agent(to, AgentEvent::Registered { agent_id: id.clone(), ping_timeout });
+            turn.send_to_agent(to.clone(), AgentEvent::Registered { agent_id: id.clone(), ping_timeout });
+            // The agent has also ignored what followed the first confirmation. A reregistration reconciles that.
+            if !agent.tasks.is_empty() || !agent.operations.is_empty() {
+                turn.send_to_agent(to, AgentEvent::Ping { connected: false });
+            }
             return false;
         }
         match agent.restart_suspected_at {

@@ -97,6 +97,18 @@ impl Master {
         }
     }
 
+    /// Sends the unacknowledged results again that this master knows only from the agent, with each ping. One may be a duplicate
+    /// that has crossed its acknowledgement, and the agent never repeats that.
+    pub(in crate::core) fn repeat_results(&mut self, turn: &mut Turn<'_>, id: &AgentId) {
+        let operations = self.agents.get(id).into_iter().flat_map(|agent| &agent.operations);
+        for record in Vec::from_iter(operations.filter(|record| record.change.is_none()).cloned()) {
+            if let (Some(mut status), Some(framework_id)) = (record.status(id), &record.framework_id) {
+                status.uuid = Some(record.uuid);
+                self.send_status(turn, framework_id, status);
+            }
+        }
+    }
+
     /// Informs frameworks of pending operations whose result will not be known. Statuses without a UUID are sent once.
     pub(in crate::core) fn operations_lost(
         &mut self,
