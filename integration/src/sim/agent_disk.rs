@@ -88,7 +88,7 @@ impl AgentDisk {
 }
 
 /// Longest time for which a disk stalls from time to time.
-const STALL: Duration = Duration::from_secs(8);
+pub(super) const STALL: Duration = Duration::from_secs(8);
 
 /// Writes checkpoint batches to an agent's disk. The agent learns some time later that a batch is durable.
 /// Batches that are not durable when the process ends are lost.

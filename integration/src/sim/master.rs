@@ -364,6 +364,11 @@ impl MasterHost {
     fn substitute(&mut self, to: &Pid, substitute: Option<Substitute>) -> bool {
         let inputs = substitute.map(|substitute| substitute.inputs(to.clone()));
         let is_substituted = inputs.is_some();
+        if is_substituted {
+            let mut history = self.setup.history.borrow_mut();
+            let now = history.now();
+            history.last_unsent.insert(to.clone(), now);
+        }
         self.substitutes.extend(inputs.into_iter().flatten());
         is_substituted
     }

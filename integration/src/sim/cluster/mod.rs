@@ -98,6 +98,7 @@ impl SimulatedCluster {
     pub fn run_until(&mut self, time: Time) {
         while self.sim.now() < time {
             self.sim.run_for(INVARIANT_CHECK_INTERVAL);
+            self.history.borrow_mut().advance(self.sim.now());
             let invariants = self.invariants.clone();
             invariants.borrow_mut().iter_mut().for_each(|invariant| invariant.check(self));
             self.supervise();

@@ -27,6 +27,8 @@ type SubscriptionRequest = (FrameworkInfo, BTreeSet<Role>);
 /// The history of a run.
 #[derive(Debug, Default)]
 pub struct History {
+    /// When a master has last given up a message to each peer, because its queue was full.
+    pub last_unsent: BTreeMap<Pid, Time>,
     now: Time,
     pub faults: FaultLog,
     /// Whether frameworks and operators change reservations, volumes and quotas.
@@ -55,6 +57,8 @@ pub struct Session {
     pub roles: BTreeSet<Role>,
     /// Roles that the subscription has suppressed.
     pub suppressed: BTreeSet<Role>,
+    /// Roles that it may have suppressed.
+    pub maybe_suppressed: BTreeSet<Role>,
     /// When the master was notified of the scheduler's exit.
     pub disconnected: Option<Time>,
 }
@@ -81,15 +85,20 @@ pub struct Contact {
 }
 
 impl History {
-    /// Returns the simulated time of the newest event.
+    /// Returns the simulated time of the newest event or check.
     pub fn now(&self) -> Time {
         self.now
     }
 
-    /// Handles an event of the simulation, before the invariants do.
-    pub fn observe(&mut self, now: Time, event: &SimEvent<'_, Message>) {
+    /// Moves the clock forward and records the faults that are due. A fault may begin while no event occurs.
+    pub fn advance(&mut self, now: Time) {
         self.now = now;
         self.faults.advance(now);
+    }
+
+    /// Handles an event of the simulation, before the invariants do.
+    pub fn observe(&mut self, now: Time, event: &SimEvent<'_, Message>) {
+        self.advance(now);
         match event {
             SimEvent::Started { pid } => {
                 self.faults.process_started(now, pid.address());
@@ -155,6 +164,7 @@ impl History {
         for (_, roles) in requested.iter() {
             suppressed.retain(|role| roles.contains(role));
         }
+        let maybe_suppressed = requested.iter().flat_map(|(_, roles)| roles).cloned().collect();
         requested.drain(..requested.len() - 1);
         let framework_id = framework_id.clone();
         let contact = Contact {
@@ -164,7 +174,14 @@ impl History {
             lost_by_failover: false,
         };
         self.contacts.insert(framework_id.clone(), contact);
-        let session = Session { framework_id, stream_id, roles: info.roles, suppressed, disconnected: None };
+        let session = Session {
+            framework_id,
+            stream_id,
+            roles: info.roles,
+            suppressed,
+            maybe_suppressed,
+            disconnected: None,
+        };
         self.sessions.insert(key, session);
     }
 

@@ -51,7 +51,9 @@ impl AgentLosses {
             None => term_start,
         };
         let waited = now.since(gone_since);
-        assert!(waited >= self.reregister_timeout, "agent {id} had only {waited:?} to return");
+        // The pings that an agent has missed before its link ended count too.
+        let is_silent = registered.is_some_and(|(_, agent)| now.since(agent.last_message) >= PING_TIMEOUT);
+        assert!(is_silent || waited >= self.reregister_timeout, "agent {id} had only {waited:?} to return");
         let Some(agent) = self.agents.get(id) else { return };
         let (agent, master) = (agent.address(), master.address());
         let window = self.reregister_timeout + Duration::from_secs(20);

@@ -40,6 +40,8 @@ pub struct OfferDemand {
 #[derive(Debug)]
 struct Demand {
     suppressed: BTreeSet<Role>,
+    /// Roles for which offers are neither expected nor wrong.
+    maybe_suppressed: BTreeSet<Role>,
     declined: Vec<Declined>,
 }
 
@@ -103,6 +105,7 @@ impl OfferDemand {
             Call::Revive { roles } => {
                 let roles = named(roles);
                 demand.suppressed.retain(|role| !roles.contains(role));
+                demand.maybe_suppressed.retain(|role| !roles.contains(role));
                 demand.declined.retain(|declined| !roles.contains(&declined.role));
             }
             Call::Decline { offer_ids, filters } => self.returned(now, (to, from), offer_ids, *filters, true),
@@ -157,6 +160,7 @@ impl OfferDemand {
             let of =
                 |scheduler: &Pid| history.session(master, scheduler).map(|session| &session.framework_id);
             self.demands.retain(|(by, scheduler), _| by != master || of(scheduler) != Some(framework_id));
+            self.offers.retain(|_, (by, offer)| by != master || offer.framework_id != *framework_id);
         }
         let deactivated = self.deactivated.entry(master.clone()).or_default();
         match operation {
@@ -184,8 +188,13 @@ impl OfferDemand {
                 offers.iter().for_each(|offer| self.offer_sent(now, from, to, offer));
             }
             Some(Event::Subscribed { .. }) => {
-                let suppressed = self.history.borrow().session(from, to).map(|it| it.suppressed.clone());
-                let demand = Demand { suppressed: suppressed.unwrap_or_default(), declined: Vec::new() };
+                let roles = self
+                    .history
+                    .borrow()
+                    .session(from, to)
+                    .map(|it| (it.suppressed.clone(), it.maybe_suppressed.clone()));
+                let (suppressed, maybe_suppressed) = roles.unwrap_or_default();
+                let demand = Demand { suppressed, maybe_suppressed, declined: Vec::new() };
                 self.demands.insert(((*from).clone(), (*to).clone()), demand);
                 // Offers to the previous scheduler are void without further notice.
                 let id = self.history.borrow().session(from, to).map(|it| it.framework_id.clone());
@@ -222,7 +231,7 @@ impl OfferDemand {
                         Some(_) => declined.covers(now, agent_id, role, &free),
                         None => declined.agent_id == *agent_id && declined.until > now,
                     };
-                    enough && !demand.declined.iter().any(unwanted)
+                    enough && !demand.maybe_suppressed.contains(role) && !demand.declined.iter().any(unwanted)
                 })
             })
         });
@@ -262,7 +271,7 @@ impl Invariant for OfferDemand {
     }
 
     fn check(&mut self, cluster: &SimulatedCluster) {
-        let now = self.history.borrow().now();
+        let now = cluster.sim().now();
         let mut idle = BTreeMap::new();
         for master in cluster.leading_masters() {
             let (pid, process) = (master.pid(), master.pid().address());

@@ -10,7 +10,7 @@ use jobs::core::{Capacity, JobResult};
 use jobs::spec::{JobKind, JobSpec};
 use libactor::sim::SimEvent;
 use libactor::{Random, Time};
-use protocol::messages::{Call, ExecutorCallKind};
+use protocol::messages::{Call, Event, ExecutorCallKind};
 use protocol::{TaskId, TaskState};
 
 use super::{Invariant, ensure};
@@ -30,6 +30,8 @@ pub struct JobFiles {
     launched: BTreeMap<TaskId, BTreeMap<String, String>>,
     /// Jobs and indices of the tasks that executors have completed.
     finished: BTreeSet<(String, String)>,
+    /// Tasks of agents that an operator has marked gone. That promises that they have ended, which the simulated one may break.
+    gone: BTreeSet<TaskId>,
 }
 
 impl JobFiles {
@@ -70,6 +72,7 @@ impl JobFiles {
     fn processes(&self, cluster: &SimulatedCluster, name: &str) -> Vec<&BTreeMap<String, String>> {
         let tasks = cluster.executors().flat_map(|(_, executor)| executor.tasks());
         tasks
+            .filter(|id| !self.gone.contains(*id))
             .map(|id| &self.launched[id])
             .filter(|variables| variables["MESETA_JOB"].split(':').next() == Some(name))
             .collect()
@@ -83,6 +86,11 @@ impl JobFiles {
 impl Invariant for JobFiles {
     fn observe(&mut self, _: Time, event: &SimEvent<'_, Message>) {
         let SimEvent::Sent { message, .. } = event else { return };
+        if let Some(Event::Update(status)) = message.event()
+            && status.state == TaskState::GoneByOperator
+        {
+            self.gone.insert(status.task_id.clone());
+        }
         if let Some(Call::Accept { operations, .. }) = message.scheduler_call().map(|call| &call.call) {
             for task in operations.iter().flat_map(|operation| operation.tasks()) {
                 let variables =
@@ -149,6 +157,13 @@ impl Invariant for JobFiles {
             .and_then(JobsHost::machine)
             .ok_or("no scheduler runs")?;
         ensure!(self.world.borrow().files.is_empty(), "files are not acknowledged");
+        let agents = cluster.master().ok_or("no master leads")?.agents();
+        if agents.len() == cluster.agents().count()
+            && self.world.borrow().agents.values().all(|agent| agent.deactivated)
+        {
+            // The operator has left no agent for any job.
+            return Ok(());
+        }
         for (name, spec) in &self.wanted {
             let versions: Vec<_> =
                 self.processes(cluster, name).iter().map(|variables| variables.get("VERSION")).collect();

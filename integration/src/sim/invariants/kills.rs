@@ -24,19 +24,23 @@ const SWITCHING_TIME: Duration = Duration::from_secs(5);
 pub struct Kills {
     history: SharedHistory,
     agents: BTreeMap<TaskId, Pid>,
+    /// The master to which each agent has turned last. It ignores the kills of all others.
+    followed: BTreeMap<Pid, Pid>,
     /// The actor that must act next for each kill, and since when.
     pending: BTreeMap<TaskId, (Pid, Time)>,
 }
 
 impl Kills {
     pub fn new(history: SharedHistory) -> Self {
-        Self { history, agents: BTreeMap::new(), pending: BTreeMap::new() }
+        Self { history, agents: BTreeMap::new(), followed: BTreeMap::new(), pending: BTreeMap::new() }
     }
 
     fn message_delivered(&mut self, now: Time, from: &Pid, to: &Pid, message: &Message) {
         match message {
             Message::AgentEvent(AgentEvent::KillTask { task_id, .. }) => {
-                if let Some(pending) = self.pending.get_mut(task_id).filter(|(actor, _)| actor == from) {
+                if let Some(pending) = self.pending.get_mut(task_id).filter(|(actor, _)| actor == from)
+                    && self.followed.get(to) == Some(from)
+                {
                     *pending = (to.clone(), now);
                 }
             }
@@ -71,7 +75,11 @@ impl Kills {
             | Message::ExecutorStream { event: Some(ExecutorEvent::Kill { task_id, .. }), .. } => {
                 self.pending.remove(task_id);
             }
+            Message::Agent(AgentCall::Register { .. }) => {
+                drop(self.followed.insert(from.clone(), to.clone()))
+            }
             Message::Agent(AgentCall::Reregister { .. }) => {
+                self.followed.insert(from.clone(), to.clone());
                 self.pending.retain(|_, (actor, since)| actor != from || now.since(*since) > SWITCHING_TIME);
             }
             message => {

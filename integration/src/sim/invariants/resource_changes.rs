@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, AgentEvent, Event, OperationOutcome, OperationResult};
-use protocol::{OperationId, OperationState, Resource, ResourceChange, Resources, Uuid};
+use protocol::{AgentId, OperationId, OperationState, Resource, ResourceChange, Resources, Uuid};
 
 use super::{Invariant, ensure};
 use crate::sim::agent_disk::volume_ids;
@@ -23,6 +23,9 @@ pub struct ResourceChanges {
     outcomes: BTreeMap<Uuid, OperationOutcome>,
     /// The resources of agents before the operations in `sent`.
     initial: BTreeMap<Pid, Resources>,
+    /// The resources with which agents have last requested an ID, and the IDs that they got. Requests may be repeated.
+    announced: BTreeMap<Pid, Resources>,
+    ids: BTreeMap<Pid, AgentId>,
     /// Terminal states that agents or masters have reported.
     states: BTreeMap<OperationId, OperationState>,
 }
@@ -45,7 +48,9 @@ impl ResourceChanges {
     }
 
     /// An agent with a new ID never reports the operations that were pending when it was removed.
-    fn registers_anew(&mut self, agent: &Pid, total: &Resources) {
+    fn registered(&mut self, agent: &Pid, id: &AgentId) {
+        let is_new = self.ids.insert(agent.clone(), id.clone()).as_ref() != Some(id);
+        let Some(total) = self.announced.get(agent).filter(|_| is_new) else { return };
         if self.sent.iter().any(|(uuid, (pid, _))| pid == agent && !self.outcomes.contains_key(uuid)) {
             self.sent.retain(|_, (pid, _)| pid != agent);
             self.initial.insert(agent.clone(), total.clone());
@@ -78,7 +83,10 @@ impl Invariant for ResourceChanges {
                 self.sent.insert(operation.uuid, ((*to).clone(), operation.change.clone()));
             }
             Message::Agent(AgentCall::OperationStatus { result, .. }) => self.result_sent(result),
-            Message::Agent(AgentCall::Register { agent, .. }) => self.registers_anew(from, &agent.resources),
+            Message::Agent(AgentCall::Register { agent, .. }) => {
+                drop(self.announced.insert((*from).clone(), agent.resources.clone()))
+            }
+            Message::AgentEvent(AgentEvent::Registered { agent_id, .. }) => self.registered(to, agent_id),
             Message::Agent(AgentCall::Reregister { operations, .. }) => {
                 operations.iter().for_each(|result| self.result_sent(result));
             }

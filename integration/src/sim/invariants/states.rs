@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use libactor::Time;
 use libactor::sim::SimEvent;
 use protocol::messages::Event;
-use protocol::{TaskId, TaskState, TaskStatus, Uuid};
+use protocol::{Reason, TaskId, TaskState, TaskStatus, Uuid};
 
 use super::Invariant;
 use crate::sim::Message;
@@ -66,7 +66,9 @@ impl ReportedTask {
             return;
         }
         if let Some(previous) = self.state.replace(state) {
-            assert!(previous.may_become(state), "{id} changes from {previous} to {state}");
+            // An agent answers each reconciliation of a task that it does not know with a new update.
+            let repeated = previous == state && status.reason == Some(Reason::Reconciliation);
+            assert!(repeated || previous.may_become(state), "{id} changes from {previous} to {state}");
         }
         if let Some(end) = self.ended_by_master {
             assert!(state.is_terminal(), "{id} changes from {end}, which a master has reported, to {state}");

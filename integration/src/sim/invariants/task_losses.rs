@@ -14,6 +14,7 @@ use protocol::{
 
 use super::Invariant;
 use crate::sim::Message;
+use crate::sim::agent_disk::STALL;
 use crate::sim::history::SharedHistory;
 use crate::sim::message::GroupMessage;
 
@@ -61,6 +62,8 @@ struct LaunchedTask {
     received: Option<Time>,
     /// Whether its agent followed another master already.
     ignored: bool,
+    /// Whether the launch of its executor was never sent, because the queue to the agent was full.
+    lacks_executor: bool,
     /// Why the task may end.
     cause: Option<&'static str>,
 }
@@ -97,6 +100,7 @@ impl TaskLosses {
             launched: now,
             received: None,
             ignored: false,
+            lacks_executor: false,
             cause: None,
         };
         self.tasks.insert(task.task_id.clone(), launched);
@@ -124,6 +128,16 @@ impl TaskLosses {
                 }
             }
             _ => {}
+        }
+        let tasks = match event {
+            AgentEvent::RunTask { task, launch_executor: false, .. } => std::slice::from_ref(task),
+            AgentEvent::RunTaskGroup { tasks, launch_executor: false, .. } => tasks,
+            _ => return,
+        };
+        if self.history.borrow().last_unsent.get(to) == Some(&now) {
+            for task in tasks {
+                self.tasks.entry(task.task_id.clone()).and_modify(|task| task.lacks_executor = true);
+            }
         }
     }
 
@@ -209,7 +223,7 @@ impl TaskLosses {
         let ends = history.faults.ends_since(agent, task.launched - LAUNCH_TIME);
         let outage = history.faults.longest_outage(agent, agent, task.launched, now);
         let early_ends = match task.received {
-            Some(at) => ends - history.faults.ends_since(agent, at + LAUNCH_TIME),
+            Some(at) => ends - history.faults.ends_since(agent, at + LAUNCH_TIME + STALL),
             None => ends,
         };
         let terminating = status.reason == Some(Reason::ExecutorTerminated)
@@ -222,6 +236,7 @@ impl TaskLosses {
             (conflict, "the operation before it was dropped"),
             (unknown && self.was_cut_off(task.launched, task), "its agent had lost the leader"),
             (task.ignored, "its master no longer led"),
+            (task.lacks_executor, "the launch of its executor was not sent"),
             (terminating, "its executor had nothing left to do"),
             (status.reason == Some(Reason::ContainerLaunchFailed), "its executor was not launched"),
             (recently(history.executor_fault(&task.executor)), "its executor has crashed"),
@@ -260,6 +275,12 @@ impl Invariant for TaskLosses {
                 {
                     self.conflicts.insert((*from).clone(), now);
                 }
+                // A later master may answer a reconciliation before the framework has this update.
+                Message::Agent(AgentCall::Update(update))
+                    if update.status.reason == Some(Reason::Reconciliation) =>
+                {
+                    self.framework_informed(now, &update.status);
+                }
                 Message::Executor(call) => self.executor_called(from, to, call, false),
                 Message::ExecutorHttpCall { call, .. } => self.executor_called(from, to, call, true),
                 Message::ExecutorStreamBroken(_) => {
@@ -289,7 +310,8 @@ impl Invariant for TaskLosses {
                 for task in tasks {
                     if let Some(launched) = self.tasks.get_mut(&task.task_id) {
                         launched.received = Some(now);
-                        launched.ignored = self.followed.get(*to) != Some(*from);
+                        launched.ignored =
+                            self.followed.get(*to) != Some(*from) || !self.history.borrow().leads(from);
                     }
                 }
             }
