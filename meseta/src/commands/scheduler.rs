@@ -179,10 +179,9 @@ async fn run_apart(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let flags =
         Flags::load(COMMAND.name, COMMAND.flags, Positional::None, arguments, &FlagSources::of_process())?;
     daemon::start_log(&flags, COMMAND.name, "INFO")?;
-    if flags.all().any(|(name, _)| {
-        ["credentials", "http_credentials", "http_authenticators"].contains(&name) && flags.is_set(name)
-    }) && !flags.is_set("acls")
-    {
+    let has_logins =
+        ["credentials", "http_credentials", "http_authenticators"].iter().any(|name| flags.is_set(name));
+    if has_logins && !flags.is_set("acls") {
         return Err(usage(
             "the masters do not apply their ACLs to the users of this scheduler. Pass the same --acls, or --acls={} if they have none",
         ));
