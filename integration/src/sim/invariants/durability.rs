@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libactor::Time;
 use libactor::sim::SimEvent;
+use libactor::{Pid, Time};
 use master::core::{OperatorRequest, Response};
 use master::registry::{Drain, Operation, State};
 use protocol::messages::{AgentEvent, Event};
@@ -25,6 +25,8 @@ pub struct RegistryDurability {
     deactivated: BTreeMap<AgentId, bool>,
     drains: BTreeMap<AgentId, Drain>,
     weights: BTreeMap<Role, AcknowledgedWeight>,
+    /// The master that was elected last.
+    leader: Option<Pid>,
 }
 
 #[derive(Debug, Default)]
@@ -36,8 +38,10 @@ struct AcknowledgedWeight {
 
 impl Invariant for RegistryDurability {
     fn observe(&mut self, _now: Time, event: &SimEvent<'_, Message>) {
-        let SimEvent::Sent { message, .. } = event else { return };
+        let SimEvent::Sent { from, to, message } = event else { return };
         match message {
+            // A deposed master confirms the agents that it knows without asking the registry.
+            Message::AgentEvent(AgentEvent::Reregistered { .. }) if self.leader.as_ref() != Some(*from) => {}
             Message::AgentEvent(
                 AgentEvent::Registered { agent_id, .. } | AgentEvent::Reregistered { agent_id, .. },
             ) => {
@@ -49,7 +53,10 @@ impl Invariant for RegistryDurability {
             Message::Group(GroupMessage::Propose { operations, .. }) => {
                 operations.iter().for_each(|operation| self.proposed(operation));
             }
-            Message::Group(GroupMessage::Lead { state, .. }) => self.leader_elected(state),
+            Message::Group(GroupMessage::Lead { state, .. }) => {
+                self.leader = Some((*to).clone());
+                self.leader_elected(state);
+            }
             message => {
                 if let Some(Event::Subscribed { framework_id, .. }) = message.event() {
                     self.frameworks.insert(framework_id.clone());

@@ -68,7 +68,8 @@ fn shells_complete_commands_flags_and_live_ids() {
         window.press(&format!("{setup}; echo rea''dy\r"), "ready");
         window.press("meseta tas\tsh\tni\t--outp\tya\t\r", "id: nightly");
         window.press("meseta cp ni\tstdo\t", "meseta cp nightly:stdout");
-        window.press("\x15meseta agent dr\t\t", &format!("drain {}", place.succeed("agents -o name")));
+        let agent = place.succeed("agents -o name");
+        window.press(&format!("\x15meseta agent dr\t{}\t", &agent[..8]), &format!("drain {agent}"));
         window.press("\x15meseta kill x\t", r"meseta kill x\;reboot");
     }
 }
