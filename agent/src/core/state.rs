@@ -126,7 +126,7 @@ pub struct Executor {
     /// Tasks delivered to the executor for which it has sent no status update yet, in order. They are delivered again
     /// if the executor reconnects and does not know them.
     pub delivered: VecDeque<TaskOrGroup>,
-    /// Kills that the executor may have missed: it was disconnected, or they were written to an HTTP stream.
+    /// Kills that the executor may have missed. They are sent when it reconnects.
     pub pending_kills: BTreeMap<TaskId, Option<KillPolicy>>,
     /// How long the executor may stay disconnected.
     pub reregistration_timeout: Duration,

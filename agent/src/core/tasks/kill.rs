@@ -54,13 +54,11 @@ impl Agent {
         }
         match &executor.state {
             ExecutorState::Running(to) => {
-                // The stream may be broken already. In that case, the executor subscribes again.
-                if to.stream_id().is_some() {
-                    let is_active =
-                        |id: &TaskId| framework.tasks.get(id).is_some_and(|task| !task.state.is_terminal());
-                    executor.pending_kills.retain(|id, _| is_active(id));
-                    executor.pending_kills.insert(task_id.clone(), kill_policy);
-                }
+                // The connection may break before the kill arrives. In that case, the executor subscribes again.
+                let is_active =
+                    |id: &TaskId| framework.tasks.get(id).is_some_and(|task| !task.state.is_terminal());
+                executor.pending_kills.retain(|id, _| is_active(id));
+                executor.pending_kills.insert(task_id.clone(), kill_policy);
                 let event = ExecutorEvent::Kill { task_id, kill_policy };
                 out.push(Output::ToExecutor { to: to.clone(), event });
             }
