@@ -221,7 +221,12 @@ impl TaskLosses {
         let agent = task.executor.0.address();
         let recently = |at: Option<Time>| at.is_some_and(|at| at + TERMINATION_TIME >= task.launched);
         let ends = history.faults.ends_since(agent, task.launched - LAUNCH_TIME);
-        let outage = history.faults.longest_outage(agent, agent, task.launched, now);
+        // The executor may have given up during an earlier outage, while the agent still waits for it.
+        let since = match status.reason {
+            Some(Reason::ExecutorReregistrationTimeout) => task.launched - RECOVERY_TIME,
+            _ => task.launched,
+        };
+        let outage = history.faults.longest_outage(agent, agent, since, now);
         let early_ends = match task.received {
             Some(at) => ends - history.faults.ends_since(agent, at + LAUNCH_TIME + STALL),
             None => ends,
