@@ -58,7 +58,10 @@ impl Agent {
                 let is_active =
                     |id: &TaskId| framework.tasks.get(id).is_some_and(|task| !task.state.is_terminal());
                 executor.pending_kills.retain(|id, _| is_active(id));
-                executor.pending_kills.insert(task_id.clone(), kill_policy);
+                // A delayed subscription does not list a new task, which would then count as killed before its delivery.
+                if !executor.delivered.iter().any(|delivered| delivered.contains(&task_id)) {
+                    executor.pending_kills.insert(task_id.clone(), kill_policy);
+                }
                 let event = ExecutorEvent::Kill { task_id, kill_policy };
                 out.push(Output::ToExecutor { to: to.clone(), event });
             }
