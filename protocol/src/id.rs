@@ -30,6 +30,7 @@ impl From<Arc<str>> for NumberedText {
 impl Deref for NumberedText {
     type Target = str;
 
+    #[inline]
     fn deref(&self) -> &str {
         &self.text
     }
@@ -85,6 +86,7 @@ macro_rules! id {
             }
 
             /// Returns the ID as text.
+            #[inline]
             pub fn as_str(&self) -> &str {
                 &self.0
             }

@@ -179,10 +179,10 @@ impl Agent {
             }
             AgentEvent::Ping { connected } => self.ping(now, connected, out),
             AgentEvent::RunTask { framework, task, launch_executor } => {
-                self.run_tasks(now, framework, TaskOrGroup::Task(Box::new(task)), launch_executor, out);
+                self.run_tasks(now, framework, TaskOrGroup::Task(task), launch_executor, out);
             }
             AgentEvent::RunTaskGroup { framework, executor, mut tasks, launch_executor } => {
-                tasks.iter_mut().for_each(|task| task.executor = Some(executor.clone()));
+                tasks.iter_mut().for_each(|task| task.executor = Some((*executor).clone()));
                 self.run_tasks(now, framework, TaskOrGroup::Group(tasks), launch_executor, out);
             }
             AgentEvent::KillTask { framework_id, task_id, kill_policy } => {

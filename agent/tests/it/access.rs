@@ -138,7 +138,11 @@ async fn agent_rejects_tasks_that_its_own_acls_prohibit() {
             ..FrameworkInfo::new("f")
         };
         let task = TestCluster::task("t1");
-        cluster.send_from_master(AgentEvent::RunTask { framework, task, launch_executor: true });
+        cluster.send_from_master(AgentEvent::RunTask {
+            framework,
+            task: Box::new(task),
+            launch_executor: true,
+        });
         let (_, AgentCall::Update(update)) = next(&mut cluster.master_inbox).await else {
             panic!("the task must be rejected")
         };

@@ -228,7 +228,11 @@ impl TestCluster {
         let mut info = FrameworkInfo::new("f");
         info.id = Some(framework.into());
         info.user = "root".into();
-        self.send_from_master(AgentEvent::RunTask { framework: info, task, launch_executor: true });
+        self.send_from_master(AgentEvent::RunTask {
+            framework: info,
+            task: Box::new(task),
+            launch_executor: true,
+        });
         let ContainerizerCall::Launch(spec) = next(&mut self.containerizer_calls).await else {
             panic!("expected a launch")
         };

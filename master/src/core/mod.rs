@@ -69,6 +69,7 @@ pub mod operations;
 mod operator;
 mod output;
 mod quotas;
+mod remainder;
 mod requests;
 pub mod tasks;
 mod turn;
@@ -80,6 +81,7 @@ use std::sync::Arc;
 use libactor::{Machine, Random, Time, Timers};
 use protocol::access::Subject;
 use protocol::messages::MasterInfo;
+use protocol::resources::Interner;
 use protocol::{AgentId, FrameworkId, MasterId, OfferId, Uuid};
 
 use crate::registry;
@@ -112,6 +114,8 @@ pub struct Master {
     offers: Offers,
     inverse_offers: InverseOffers,
     gangs: Gangs,
+    /// Recent resources of agents and tasks.
+    interner: Interner,
     sampler: Sampler,
     allocator: Box<dyn Allocator>,
     timers: Timers<Timer>,
@@ -184,6 +188,7 @@ impl Master {
             offers: Offers::default(),
             inverse_offers: InverseOffers::default(),
             gangs: Gangs::default(),
+            interner: Interner::default(),
             sampler: Sampler::default(),
             allocator,
             timers,

@@ -52,7 +52,9 @@ impl SecretValues {
     /// The reason for the framework: it may not use one of the secrets, or there is none with this name.
     pub(crate) fn add_to(&self, event: &mut AgentEvent) -> Result<(), String> {
         let (framework, executor, tasks) = match event {
-            AgentEvent::RunTask { framework, task, .. } => (framework, None, std::slice::from_mut(task)),
+            AgentEvent::RunTask { framework, task, .. } => {
+                (framework, None, std::slice::from_mut(&mut **task))
+            }
             AgentEvent::RunTaskGroup { framework, executor, tasks, .. } => {
                 (framework, Some(executor), tasks.as_mut_slice())
             }
@@ -104,7 +106,12 @@ mod tests {
             let framework = FrameworkInfo { principal, ..FrameworkInfo::new("f") };
             let executor = ExecutorInfo::new("e", CommandInfo::shell("true").secret_env("PASSWORD", secret));
             let task = TaskInfo::with_executor("t", "S0".into(), "cpus:1".parse().unwrap(), executor.clone());
-            AgentEvent::RunTaskGroup { framework, executor, tasks: vec![task], launch_executor: true }
+            AgentEvent::RunTaskGroup {
+                framework,
+                executor: Box::new(executor),
+                tasks: vec![task],
+                launch_executor: true,
+            }
         };
         assert!(values.add_to(&mut event(None, "db")).unwrap_err().contains("--insecure"));
         values.set_key(SealingKey::derive(b"key", "secrets").unwrap());

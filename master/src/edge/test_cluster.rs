@@ -117,7 +117,7 @@ impl TestCluster {
             AgentEvent::Ping { .. } => self.agent_call(to.clone(), AgentCall::Pong),
             AgentEvent::RunTask { framework, task, .. } => {
                 let id = framework.id.expect("it is set");
-                agent.tasks.insert((id, task.task_id.clone()), task);
+                agent.tasks.insert((id, task.task_id.clone()), *task);
             }
             AgentEvent::ShutdownFramework { framework_id } => {
                 agent.tasks.retain(|(owner, _), _| *owner != framework_id);

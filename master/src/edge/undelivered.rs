@@ -36,10 +36,10 @@ impl Substitute {
     pub fn of_agent_event(event: &AgentEvent) -> Option<Self> {
         let (framework, tasks, executor, launch_executor) = match event {
             AgentEvent::RunTask { framework, task, launch_executor } => {
-                (framework, std::slice::from_ref(task), task.executor.as_ref(), launch_executor)
+                (framework, std::slice::from_ref(&**task), task.executor.as_ref(), launch_executor)
             }
             AgentEvent::RunTaskGroup { framework, executor, tasks, launch_executor } => {
-                (framework, tasks.as_slice(), Some(executor), launch_executor)
+                (framework, tasks.as_slice(), Some(&**executor), launch_executor)
             }
             _ => return None,
         };
@@ -97,7 +97,7 @@ mod tests {
         let framework = FrameworkInfo { id: Some("F".into()), ..FrameworkInfo::new("f") };
         for (launch_executor, calls) in [(false, 1), (true, 2)] {
             let (framework, task) = (framework.clone(), task.clone());
-            let event = AgentEvent::RunTask { framework, task, launch_executor };
+            let event = AgentEvent::RunTask { framework, task: Box::new(task), launch_executor };
             let inputs = Substitute::of_agent_event(&event).unwrap().inputs("a@10.0.0.2:1".parse().unwrap());
             assert_eq!(inputs.len(), calls);
             let Input::Agent { call: AgentCall::Update(update), .. } = &inputs[0] else {
@@ -117,8 +117,12 @@ mod tests {
             |id: &str| TaskInfo::with_executor(id, "S0".into(), "cpus:1".parse().unwrap(), executor.clone());
         let framework = FrameworkInfo { id: Some("F".into()), ..FrameworkInfo::new("f") };
         let tasks = vec![task("t1"), task("t2")];
-        let event =
-            AgentEvent::RunTaskGroup { framework, executor: executor.clone(), tasks, launch_executor: true };
+        let event = AgentEvent::RunTaskGroup {
+            framework,
+            executor: Box::new(executor.clone()),
+            tasks,
+            launch_executor: true,
+        };
         let inputs = Substitute::of_agent_event(&event).unwrap().inputs("a@10.0.0.2:1".parse().unwrap());
         assert_eq!(inputs.len(), 3, "{inputs:?}");
     }

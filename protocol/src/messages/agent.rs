@@ -161,7 +161,7 @@ pub enum AgentEvent {
         /// The framework of the task, with its ID.
         framework: FrameworkInfo,
         /// The task to launch.
-        task: TaskInfo,
+        task: Box<TaskInfo>,
         /// Whether to start the task's executor if it is not running. Otherwise the task is for a running executor,
         /// and is dropped if that has terminated in the meantime: the master has not allocated the resources for a
         /// new one.
@@ -172,7 +172,7 @@ pub enum AgentEvent {
         /// The framework of the tasks, with its ID.
         framework: FrameworkInfo,
         /// The executor of the group.
-        executor: ExecutorInfo,
+        executor: Box<ExecutorInfo>,
         /// The tasks to launch. All of them name the executor of the group.
         tasks: Vec<TaskInfo>,
         /// Whether to start the executor if it is not running, as for `RunTask`.

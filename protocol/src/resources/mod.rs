@@ -16,6 +16,7 @@ pub mod created;
 mod disk;
 mod entries;
 mod find;
+mod interner;
 mod json;
 pub(crate) mod name;
 #[cfg(test)]
@@ -38,6 +39,7 @@ use entries::SharedEntries;
 
 pub(crate) use disk::check_unique;
 pub use disk::{Disk, DiskSource, PersistentVolume};
+pub use interner::Interner;
 pub use json::ParseJsonResourcesError;
 pub(crate) use json::{disk_to_json, reservation_to_json};
 pub use ranges::Ranges;

@@ -105,6 +105,7 @@ impl Resource {
 
     /// Compares the fields that identify an entry in [`Resources`](super::Resources). Different identities have the
     /// same order as in `Ord`.
+    #[inline]
     pub(super) fn compare_identity(&self, other: &Resource) -> Ordering {
         name::compare(&self.name, &other.name)
             .then_with(|| self.reservations.cmp(&other.reservations))

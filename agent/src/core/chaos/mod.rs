@@ -228,7 +228,12 @@ impl Simulation {
             let resources = "cpus:0.1".parse().unwrap();
             tasks.push(TaskInfo::with_executor(task_id, "S".into(), resources, executor.clone()));
         }
-        self.master(AgentEvent::RunTaskGroup { framework, executor, tasks, launch_executor: true });
+        self.master(AgentEvent::RunTaskGroup {
+            framework,
+            executor: Box::new(executor),
+            tasks,
+            launch_executor: true,
+        });
     }
 
     fn run_task(&mut self) {
@@ -245,7 +250,7 @@ impl Simulation {
             }
         };
         self.requested.insert((name.into(), task_id.into()));
-        self.master(AgentEvent::RunTask { framework, task, launch_executor: true });
+        self.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
     }
 
     fn acknowledge(&mut self) {

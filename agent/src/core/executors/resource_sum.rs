@@ -158,7 +158,7 @@ mod tests {
         let tasks = vec![task("cpus:1;ports:[1-4]"), task("cpus:2;ports:[5-6]")];
         harness.master(AgentEvent::RunTaskGroup {
             framework,
-            executor: executor.clone(),
+            executor: Box::new(executor.clone()),
             tasks,
             launch_executor: false,
         });

@@ -220,37 +220,49 @@ fn work(words: &[&str]) -> AgentEvent {
         ["run", framework_id, task, kind @ ("executor" | "running-executor" | "bad-executor"), id] => {
             let task = executor_task(task, executor(kind, id));
             let launch_executor = *kind != "running-executor";
-            AgentEvent::RunTask { framework: framework(framework_id), task, launch_executor }
+            AgentEvent::RunTask { framework: framework(framework_id), task: Box::new(task), launch_executor }
         }
         ["run-group", framework_id, kind, id, tasks @ ..] => {
             let executor = executor(kind, id);
             AgentEvent::RunTaskGroup {
                 framework: framework(framework_id),
                 tasks: tasks.iter().map(|task| executor_task(task, executor.clone())).collect(),
-                executor,
+                executor: Box::new(executor),
                 launch_executor: *kind != "running-executor",
             }
         }
         ["run", framework_id, task, "nothing"] => {
             let mut task = command_task(task, "true");
             task.command = None;
-            AgentEvent::RunTask { framework: framework(framework_id), task, launch_executor: true }
+            AgentEvent::RunTask {
+                framework: framework(framework_id),
+                task: Box::new(task),
+                launch_executor: true,
+            }
         }
         ["run", framework_id, task, "command", rest @ ..] => AgentEvent::RunTask {
             framework: framework(framework_id),
-            task: command_task(task, &rest.join(" ")),
+            task: Box::new(command_task(task, &rest.join(" "))),
             launch_executor: true,
         },
         ["run", framework_id, task, "sharing", of_task, of_executor] => {
             let executor =
                 ExecutorInfo { resources: of_executor.parse().unwrap(), ..executor("executor", "E") };
             let task = TaskInfo::with_executor(*task, "S0".into(), of_task.parse().unwrap(), executor);
-            AgentEvent::RunTask { framework: framework(framework_id), task, launch_executor: true }
+            AgentEvent::RunTask {
+                framework: framework(framework_id),
+                task: Box::new(task),
+                launch_executor: true,
+            }
         }
         ["run", framework_id, task, "using", resources @ ..] => {
             let mut task = command_task(task, "true");
             task.resources = resources.join(" ").parse().unwrap();
-            AgentEvent::RunTask { framework: framework(framework_id), task, launch_executor: true }
+            AgentEvent::RunTask {
+                framework: framework(framework_id),
+                task: Box::new(task),
+                launch_executor: true,
+            }
         }
         _ => panic!("unknown event: {words:?}"),
     }

@@ -68,7 +68,7 @@ impl Harness {
         let executor = ExecutorInfo::new(executor_id, CommandInfo::shell("true"));
         let task =
             TaskInfo::with_executor(task_id.clone(), "S".into(), "cpus:0.1".parse().unwrap(), executor);
-        self.master(AgentEvent::RunTask { framework, task, launch_executor: true });
+        self.master(AgentEvent::RunTask { framework, task: Box::new(task), launch_executor: true });
         (task_id, self.launched.take())
     }
 

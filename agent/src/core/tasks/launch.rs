@@ -423,7 +423,7 @@ mod tests {
         agent.ensure_framework(framework.clone(), &"F".into()).tasks = tasks.collect();
         let out = feed(
             &mut agent,
-            AgentEvent::RunTask { framework, task: task("one more"), launch_executor: true },
+            AgentEvent::RunTask { framework, task: Box::new(task("one more")), launch_executor: true },
         );
         let [
             Output::ToMaster { call: AgentCall::Update(update), .. },

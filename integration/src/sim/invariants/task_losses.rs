@@ -123,14 +123,14 @@ impl TaskLosses {
             AgentEvent::RunTaskGroup { framework, executor, tasks, .. } => {
                 self.groups += 1;
                 for task in tasks {
-                    let task = TaskInfo { executor: Some(executor.clone()), ..task.clone() };
+                    let task = TaskInfo { executor: Some((**executor).clone()), ..task.clone() };
                     self.launched(now, to, framework, &task, Some(self.groups));
                 }
             }
             _ => {}
         }
         let tasks = match event {
-            AgentEvent::RunTask { task, launch_executor: false, .. } => std::slice::from_ref(task),
+            AgentEvent::RunTask { task, launch_executor: false, .. } => std::slice::from_ref(&**task),
             AgentEvent::RunTaskGroup { tasks, launch_executor: false, .. } => tasks,
             _ => return,
         };
@@ -308,7 +308,7 @@ impl Invariant for TaskLosses {
             },
             SimEvent::Delivered { from, to, message: Message::AgentEvent(event) } => {
                 let tasks = match event {
-                    AgentEvent::RunTask { task, .. } => std::slice::from_ref(task),
+                    AgentEvent::RunTask { task, .. } => std::slice::from_ref(&**task),
                     AgentEvent::RunTaskGroup { tasks, .. } => tasks.as_slice(),
                     _ => return,
                 };

@@ -161,8 +161,10 @@ impl Agent {
 
     /// Returns the custom executors of a framework.
     pub fn executors_of(&self, framework_id: &FrameworkId) -> impl Iterator<Item = &ExecutorId> {
-        self.executors
-            .range((framework_id.clone(), ExecutorId::from(""))..)
+        // Most agents have none, and the bound of the range needs an allocation.
+        let range = || self.executors.range((framework_id.clone(), ExecutorId::from(""))..);
+        let executors = if self.executors.is_empty() { Default::default() } else { range() };
+        executors
             .take_while(move |((owner, _), _)| owner == framework_id)
             .map(|((_, executor_id), _)| executor_id)
     }

@@ -56,6 +56,7 @@ impl Master {
         }
         let id = self.agents.assign_id(&self.registry, &self.info.id);
         info.id = Some(id.clone());
+        info.resources = self.interner.intern(info.resources);
         turn.link(from.clone());
         self.agents.admit(id, from, version);
         turn.propose(Operation::AdmitAgent { agent: Arc::new(info), node });

@@ -155,6 +155,7 @@ impl Master {
         kills: &mut Kills,
     ) {
         task.agent_id = agent_id.clone();
+        task.resources = self.interner.intern(task.resources);
         let Some(framework) = self.frameworks.get_mut(&task.framework_id) else { return };
         let Some(agent) = self.agents.get(agent_id) else { return };
         let key = (task.framework_id.clone(), task.task_id.clone());

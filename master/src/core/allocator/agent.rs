@@ -11,6 +11,7 @@ use super::exclusions::Exclusions;
 use super::filters::Filters;
 use super::special::SpecialResources;
 use super::vector::{Names, Vector};
+use crate::core::remainder::Remainder;
 
 /// An agent with its total, allocated and free resources. A cycle is limited by the speed of the memory, so the large
 /// fields that it seldom needs are boxed.
@@ -103,20 +104,6 @@ impl Agent {
         if self.active { names.unreserved(&self.free) } else { Vector::default() }
     }
 
-    /// Loads the memory that a grant needs into the CPU's cache. In a loop over agents, these loads overlap; during grants, the
-    /// CPU would wait for each of them.
-    pub(super) fn prefetch(&self) {
-        let shared = (self.id.as_str().bytes().next(), self.free.len());
-        std::hint::black_box((
-            shared,
-            self.free_vector.0[0],
-            self.filters.is_empty(),
-            self.allocations.len(),
-            self.claims.len(),
-            self.reserved,
-        ));
-    }
-
     /// Whether quotas apply to all free resources.
     pub(super) fn is_subject_to_quotas(&self) -> bool {
         !self.special.shared && !self.reserved && *self.headroom == self.free_vector
@@ -177,10 +164,11 @@ impl Agent {
         role: u32,
         part: Option<Resources>,
         names: &Names,
+        remainder: &mut Remainder,
     ) -> (Resources, Vector) {
         let (taken, vector) = match part {
             Some(taken) => {
-                self.free -= &taken;
+                remainder.subtract(&mut self.free, &taken);
                 self.free_changed(names);
                 // A framework's further copies of a shared volume do not count.
                 let vector = match self.allocation(framework, role).filter(|_| self.special.shared) {
@@ -241,8 +229,9 @@ impl Agent {
             true
         };
         let vector = names.vector(resources);
-        if self.free.is_empty() {
-            self.free = resources.clone();
+        if self.allocations.is_empty() {
+            // Equal agents share this memory.
+            self.free = self.total.clone();
         } else {
             self.free += resources;
         }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use protocol::{AgentId, FrameworkId, Resources, Role};
+use smallvec::SmallVec;
 
 use super::agent::Agent;
 use super::bits::Bits;
@@ -64,6 +65,14 @@ impl Hierarchical {
 }
 
 impl RoleState {
+    /// Whether all active frameworks of the role wait for gangs that need nothing of this agent.
+    #[inline]
+    pub(super) fn claims_only_others(&self, role: u32, agent: &Agent) -> bool {
+        self.claimants.words() > 0
+            && agent.claims.iter().all(|claim| claim.role != role || claim.missing.is_empty())
+            && self.sorter.pick(None, &[&self.claimants]).is_none()
+    }
+
     /// Returns the first client that claims a part of an offer, with that part, unless `rival` comes before it.
     #[inline]
     pub(super) fn pick_claim(
@@ -76,9 +85,9 @@ impl RoleState {
         agent.claims.first()?;
         let claims = agent.claims.iter().filter(|claim| claim.role == role);
         let parts = claims.map(|claim| (claim.client, claim.missing.intersection(offer)));
-        let parts: Vec<_> = parts.filter(|(_, part)| !part.is_empty()).collect();
-        if parts.is_empty() {
-            return None;
+        let mut parts: SmallVec<[_; 1]> = parts.filter(|(_, part)| !part.is_empty()).collect();
+        if parts.is_empty() || (parts.len() == 1 && rival.is_none() && self.sorter.is_active(parts[0].0)) {
+            return parts.pop();
         }
         let mut among = Bits::default();
         parts.iter().map(|(client, _)| *client).chain(rival).for_each(|client| among.insert(client));

@@ -9,10 +9,17 @@ use super::Grant;
 use super::agent::Agent;
 use super::bits::Bits;
 use super::hierarchical::{Hierarchical, RoleState};
+use super::prefetch::{prefetch, prefetch_counter};
 use super::vector::Vector;
 
 /// Number of neighbouring agents that are visited together, because the CPU's cache makes that several times faster.
 const NEIGHBOURS: usize = 64;
+
+/// Number of grants by which loads into the CPU's cache are ahead of the cycle.
+const LOOKAHEAD: usize = 8;
+
+/// Number of frameworks whose state stays in the CPU's cache during a cycle.
+const CACHED_FRAMEWORKS: usize = 256;
 
 /// The state of a cycle.
 #[derive(Debug, Default)]
@@ -51,9 +58,8 @@ impl Hierarchical {
         }
         cycle.skipped.drain(..).for_each(|role| self.tree.set_active(role, true));
         for (index, &agent) in candidates.iter().enumerate() {
-            if index % NEIGHBOURS == 0 {
-                candidates[index..].iter().take(NEIGHBOURS).for_each(|next| self.agents[*next].prefetch());
-            }
+            self.prefetch(&candidates[index..]);
+            cycle.grants.spare_capacity_mut().get(LOOKAHEAD).inspect(|room| prefetch(*room));
             let granted = self.offer_agent(agent, Pass::All, &mut cycle);
             if let Some(earlier) = guaranteed.get(index) {
                 merge(&mut cycle.grants, earlier, granted.start);
@@ -64,6 +70,33 @@ impl Hierarchical {
         }
         cycle.skipped.drain(..).for_each(|role| self.tree.set_active(role, true));
         cycle.grants
+    }
+
+    /// Starts to load the next agents, and the frameworks that will probably get them, into the CPU's cache. Each step
+    /// follows pointers that the step before it has loaded some grants earlier.
+    #[inline]
+    fn prefetch(&self, agents: &[u32]) {
+        let Some(&far) = agents.get(LOOKAHEAD) else { return };
+        self.agents.prefetch(far);
+        prefetch_counter(self.agents[agents[LOOKAHEAD / 2]].id.as_str());
+        if self.framework_slots.len() < CACHED_FRAMEWORKS {
+            return;
+        }
+        let state = |grants| self.roles.find(self.tree.upcoming(grants)?);
+        let first = |grants| state(grants).and_then(|state| Some((state, state.sorter.at(0)?)));
+        if let Some(role) = self.tree.upcoming(LOOKAHEAD) {
+            self.tree.prefetch(role);
+            self.roles.prefetch(role);
+        }
+        if let Some(role) = self.tree.upcoming(LOOKAHEAD - 2) {
+            self.tree.prefetch_sums(role);
+            self.roles.find(role).inspect(|state| state.sorter.prefetch_order());
+        }
+        if let Some((state, client)) = first(LOOKAHEAD - 4) {
+            state.sorter.prefetch(client);
+            state.clients.prefetch(client);
+        }
+        first(LOOKAHEAD - 6).inspect(|(state, client)| prefetch_counter(state.sorter.name(*client).as_str()));
     }
 
     /// Records the grants of another allocator in place of a cycle.
@@ -177,6 +210,9 @@ impl Hierarchical {
     /// Grants what a role may have to the first framework that can have it.
     fn offer_to_role(&mut self, slot: u32, role: u32) -> Option<Grant> {
         let agent = &self.agents[slot];
+        if self.roles[role].claims_only_others(role, agent) {
+            return None;
+        }
         let name = self.tree.name(role);
         let part = self.part_for(agent, role);
         let offer = part.as_ref().unwrap_or(&agent.free);
@@ -198,27 +234,28 @@ impl Hierarchical {
             None => (client?, special.or(part)),
         };
         let holder = &mut state.clients[client];
-        let (name, quota) = (name.clone(), state.quota);
         let agent = &mut self.agents[slot];
-        holder.agents += usize::from(agent.allocation(holder.framework, role).is_none());
-        let (resources, vector) = agent.take(holder.framework, role, part, &self.names);
+        let allocations = agent.allocations.len();
+        let (resources, vector) = agent.take(holder.framework, role, part, &self.names, &mut self.remainder);
+        holder.agents += agent.allocations.len() - allocations;
         agent.reduce_claim(role, client, &resources);
         state.sorter.grant(client, &vector, &self.totals);
         self.tree.grant(role, &vector, &self.totals);
         if !self.quotas.is_empty() {
             let unreserved = self.names.unreserved(&resources);
             agent.headroom.subtract(&unreserved);
-            self.quotas.grant(quota, &unreserved);
+            self.quotas.grant(state.quota, &unreserved);
         }
         Some(Grant {
             framework_id: state.sorter.name(client).clone(),
-            role: name,
+            role: self.tree.name(role).clone(),
             agent_id: agent.id.clone(),
             resources,
         })
     }
 
     /// Returns the part of an agent's free resources that a role may have, or nothing if that is all of them.
+    #[inline]
     pub(super) fn part_for(&self, agent: &Agent, role: u32) -> Option<Resources> {
         agent.part_for(self.tree.name(role), self.allowance(agent, role), &self.names)
     }

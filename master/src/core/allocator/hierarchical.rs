@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use libactor::{Random, Time};
+use protocol::resources::Interner;
 use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role};
 
 use super::agent::Agent;
@@ -29,6 +30,7 @@ use super::special::ClientsByKinds;
 use super::vector::{Names, Totals};
 use super::withheld::OfferCheck;
 use super::{Allocator, FrameworkDemand, Grant, Withheld};
+use crate::core::remainder::Remainder;
 use crate::registry::Quota;
 
 /// Weighted fair sharing over roles and frameworks.
@@ -38,6 +40,8 @@ pub struct Hierarchical {
     pub(super) random: Random,
     pub(super) names: Names,
     pub(super) totals: Totals,
+    agent_totals: Interner,
+    pub(super) remainder: Remainder,
     pub(super) agents: Slots<Agent>,
     pub(super) agent_slots: BTreeMap<AgentId, u32>,
     pub(super) frameworks: Slots<Framework>,
@@ -110,6 +114,8 @@ impl Hierarchical {
             config,
             random: Random::new(seed),
             totals: Totals::default(),
+            agent_totals: Interner::default(),
+            remainder: Remainder::default(),
             agents: Slots::default(),
             agent_slots: BTreeMap::new(),
             frameworks: Slots::default(),
@@ -173,7 +179,7 @@ impl Allocator for Hierarchical {
     ) {
         self.remove_agent(agent_id);
         self.names.register(&total);
-        let agent = Agent::new(agent_id.clone(), total, &self.names);
+        let agent = Agent::new(agent_id.clone(), self.agent_totals.intern(total), &self.names);
         self.totals.replace(&Default::default(), &agent.total_vector);
         self.use_reservations(&Resources::new(), &agent.total);
         let agent = self.agents.insert(agent);

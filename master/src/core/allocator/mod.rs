@@ -18,6 +18,7 @@ mod hierarchical;
 mod metrics;
 mod minimums;
 mod plugins;
+mod prefetch;
 mod quota;
 mod quota_use;
 mod role_tree;

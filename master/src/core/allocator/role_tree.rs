@@ -10,6 +10,7 @@ use libactor::Random;
 use protocol::Role;
 
 use super::config::SorterKind;
+use super::prefetch::prefetch_counter;
 use super::share::{Share, UNIT_WEIGHT};
 use super::slots::Slots;
 use super::sorter::Sorter;
@@ -153,6 +154,28 @@ impl RoleTree {
         self.for_each_sorter(slot, |sorter, position| sorter.grant(position, amounts, totals));
     }
 
+    /// Returns the role of the top level that will probably get the grant after this many others.
+    #[inline]
+    pub(super) fn upcoming(&self, grants: usize) -> Option<u32> {
+        let root = &self.nodes[ROOT];
+        Some(root.members[root.children.at(grants)? as usize])
+    }
+
+    /// Starts to load a role into the CPU's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: u32) {
+        self.nodes.prefetch(slot);
+    }
+
+    /// Starts to load the sums of a role of the top level into the CPU's cache.
+    #[inline]
+    pub(super) fn prefetch_sums(&self, slot: u32) {
+        let node = &self.nodes[slot];
+        prefetch_counter(node.role.as_str());
+        node.own.inspect(|own| node.children.prefetch(*own));
+        node.parent.inspect(|(_, position)| self.nodes[ROOT].children.prefetch(*position));
+    }
+
     /// Starts to visit the roles in the order of their shares.
     pub(super) fn start_visit(&mut self) {
         self.visit += 1;
@@ -160,6 +183,7 @@ impl RoleTree {
 
     /// Returns the role whose turn it is. After a grant, the next call returns the role that is first then. Roles that are
     /// [rejected](RoleTree::reject) do not return, because less is free after each grant.
+    #[inline]
     pub(super) fn next(&mut self, totals: &Totals, random: &mut Random) -> Option<u32> {
         let mut slot = ROOT;
         loop {
@@ -167,6 +191,10 @@ impl RoleTree {
             if node.visit != self.visit {
                 (node.visit, node.rejected) = (self.visit, 0);
                 node.children.shuffle();
+            }
+            // Most roles have no children, and need no visit of their sorters.
+            if node.members.len() == 1 && node.own.is_some() && node.rejected == 0 {
+                return Some(slot);
             }
             node.children.sort(totals, random);
             match node.children.at(node.rejected) {
@@ -206,6 +234,7 @@ impl RoleTree {
     }
 
     /// Calls `f` for each sorter from the role itself to the root, with the position in it.
+    #[inline]
     fn for_each_sorter(&mut self, slot: u32, mut f: impl FnMut(&mut Sorter<Role>, u32)) {
         let node = &mut self.nodes[slot];
         let own = node.own.expect("a role with allocations must have frameworks");

@@ -1,8 +1,7 @@
 //! Exact dominant shares.
 //!
-//! A share is a fraction of two integers divided by a weight. Shares are compared by a rounded quotient first, which
-//! settles nearly all comparisons, and by cross-multiplication if the quotients are equal. Rounding down preserves the
-//! order, so the two methods never disagree.
+//! A share is a fraction of two integers divided by a weight. Shares are compared by cross-multiplication, which is exact,
+//! and faster than one division of 128 bits.
 
 use std::cmp::Ordering;
 
@@ -14,7 +13,6 @@ pub(super) const UNIT_WEIGHT: u64 = 1000;
 /// The largest fraction of any resource that a client has, divided by its weight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Share {
-    quotient: u64,
     allocated: u64,
     total: u64,
     weight: u64,
@@ -22,7 +20,7 @@ pub(super) struct Share {
 
 impl Default for Share {
     fn default() -> Self {
-        Self { quotient: 0, allocated: 0, total: 1, weight: UNIT_WEIGHT }
+        Self { allocated: 0, total: 1, weight: UNIT_WEIGHT }
     }
 }
 
@@ -31,23 +29,13 @@ impl Share {
     /// Fairness, NSDI 2011.
     #[inline]
     pub(super) fn new(allocated: &Vector, totals: &Totals, weight: u64) -> Self {
-        let (mut most, mut of) = if totals.sum.0[0] > 0 { (allocated.0[0], totals.sum.0[0]) } else { (0, 1) };
-        for (&part, &total) in allocated.0.iter().zip(&totals.sum.0).skip(1) {
-            if part > 0
-                && total > 0
-                && u128::from(part) * u128::from(of) > u128::from(most) * u128::from(total)
-            {
+        let (mut most, mut of) = (0, 1);
+        for (&part, &total) in allocated.0.iter().zip(&totals.sum.0).take(totals.width) {
+            if u128::from(part) * u128::from(of) > u128::from(most) * u128::from(total) && total > 0 {
                 (most, of) = (part, total);
             }
         }
-        let weight = weight.max(1);
-        let quotient = (u128::from(most) << 60) / (u128::from(of) * u128::from(weight));
-        Self { quotient: u64::try_from(quotient).unwrap_or(u64::MAX), allocated: most, total: of, weight }
-    }
-
-    /// Returns the share rounded down. Of two different quotients, the larger one belongs to the larger share.
-    pub(super) fn quotient(&self) -> u64 {
-        self.quotient
+        Self { allocated: most, total: of, weight: weight.max(1) }
     }
 
     /// Returns the share in millionths, rounded down.
@@ -59,11 +47,12 @@ impl Share {
     /// Compares two shares exactly.
     #[inline]
     pub(super) fn compare(&self, other: &Share) -> Ordering {
-        if self.quotient != other.quotient {
-            return self.quotient.cmp(&other.quotient);
-        }
-        if self.total == other.total && self.weight == other.weight {
+        if (self.total, self.weight) == (other.total, other.weight) {
             return self.allocated.cmp(&other.allocated);
+        }
+        if self.weight == other.weight {
+            let cross = |one: &Share, other: &Share| u128::from(one.allocated) * u128::from(other.total);
+            return cross(self, other).cmp(&cross(other, self));
         }
         let mine = product(self.allocated, other.total, other.weight);
         let theirs = product(other.allocated, self.total, self.weight);
@@ -87,7 +76,7 @@ mod tests {
     fn share(allocated: u64, total: u64, weight: u64) -> Share {
         let (mut part, mut totals) = (Vector::default(), Totals::default());
         part.0[0] = allocated;
-        totals.sum.0[0] = total;
+        totals.replace(&Vector::default(), &Vector([total, 0, 0, 0, 0, 0, 0, 0]));
         Share::new(&part, &totals, weight)
     }
 
@@ -112,7 +101,8 @@ mod tests {
     #[test]
     fn largest_fraction_dominates() {
         let part = Vector([1, 50, 0, 9, 0, 0, 0, 0]);
-        let totals = Totals { sum: Vector([10, 100, 5, 0, 0, 0, 0, 0]), version: 1 };
+        let mut totals = Totals::default();
+        totals.replace(&Vector::default(), &Vector([10, 100, 5, 0, 0, 0, 0, 0]));
         let dominant = Share::new(&part, &totals, UNIT_WEIGHT);
         assert_eq!((dominant.allocated, dominant.total), (50, 100));
     }

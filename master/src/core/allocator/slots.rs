@@ -2,6 +2,8 @@
 
 use std::ops::{Deref, DerefMut, Index, IndexMut};
 
+use super::prefetch::prefetch;
+
 /// Values by the numbers of slots, which a [`Slots`] assigns.
 #[derive(Clone, Debug)]
 pub(super) struct BySlot<T>(Vec<Option<T>>);
@@ -26,6 +28,12 @@ impl<T> BySlot<T> {
     /// Returns the value in a slot, if it is occupied.
     pub(super) fn find(&self, slot: u32) -> Option<&T> {
         self.0.get(slot as usize)?.as_ref()
+    }
+
+    /// Starts to load a slot into the CPU's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: u32) {
+        self.0.get(slot as usize).inspect(|value| prefetch(*value));
     }
 
     pub(super) fn find_mut(&mut self, slot: u32) -> Option<&mut T> {

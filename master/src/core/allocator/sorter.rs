@@ -14,6 +14,7 @@ use libactor::Random;
 use super::bits::Bits;
 use super::config::SorterKind;
 use super::plugins::{SortOrder, SortedClient};
+use super::prefetch::prefetch;
 use super::share::Share;
 use super::slots::Slots;
 use super::vector::{Totals, Vector};
@@ -29,7 +30,8 @@ const MAX_SEARCHED: u32 = 64;
 pub(super) struct Sorter<N> {
     kind: SorterKind,
     clients: Slots<SorterClient<N>>,
-    order: VecDeque<Position>,
+    /// Slots of the active clients.
+    order: VecDeque<u32>,
     active: Bits,
     in_order: bool,
     /// Whether a grant has lowered a custom key. The client moves forward at the next agent, not in the middle of a visit.
@@ -54,19 +56,7 @@ struct SorterClient<N> {
     stale: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Position {
-    /// A copy of [`SorterClient::coarse_key`], so that most comparisons need no client.
-    key: (Reverse<i32>, u32, u64),
-    slot: u32,
-}
-
 impl<N: Display> SorterClient<N> {
-    /// Returns the part of the order that settles most comparisons.
-    fn coarse_key(&self) -> (Reverse<i32>, u32, u64) {
-        (Reverse(self.priority), self.key, self.share.quotient())
-    }
-
     /// Computes the share and the custom key again.
     #[inline]
     fn refresh(&mut self, kind: SorterKind, totals: &Totals) {
@@ -126,12 +116,12 @@ impl<N: Ord + Display> Sorter<N> {
         }
         if active {
             self.active.insert(slot);
-            self.order.push_back(Position { key: Default::default(), slot });
+            self.order.push_back(slot);
             self.clients[slot].stale = true;
             self.in_order = false;
         } else {
             self.active.remove(slot);
-            let at = self.order.iter().position(|position| position.slot == slot);
+            let at = self.order.iter().position(|other| *other == slot);
             self.order.remove(at.expect("an active client must be in the order"));
         }
         true
@@ -214,12 +204,14 @@ impl<N: Ord + Display> Sorter<N> {
         self.grant_and_move(slot, amounts, totals);
     }
 
+    #[inline(always)]
     fn grant_and_move(&mut self, slot: u32, amounts: &Vector, totals: &Totals) {
-        let from = match self.order[0].slot == slot {
-            true => 0,
-            false => self.order.partition_point(|position| self.compare(position, slot) == Ordering::Less),
-        };
-        debug_assert_eq!(self.order[from].slot, slot, "the order holds");
+        if self.order[0] == slot {
+            self.order.pop_front();
+        } else {
+            let removed = self.order.remove(self.position(slot));
+            debug_assert_eq!(removed, Some(slot), "the order holds");
+        }
         let client = &mut self.clients[slot];
         client.allocated.add(amounts);
         client.grants += 1;
@@ -228,20 +220,16 @@ impl<N: Ord + Display> Sorter<N> {
         if client.key < previous {
             (client.key, client.stale, self.has_lower_keys) = (previous, true, true);
         }
-        let moved = Position { key: client.coarse_key(), slot };
-        if from == 0 {
-            self.order.pop_front()
-        } else {
-            self.order.remove(from)
-        };
-        let is_before = |position: &Position| {
-            position.key.cmp(&moved.key).then_with(|| self.break_tie(position.slot, slot)).is_lt()
-        };
         // Among clients with similar shares, the first one usually becomes the last.
-        match self.order.back().is_some_and(is_before) {
-            true => self.order.push_back(moved),
-            false => self.order.insert(self.order.partition_point(is_before), moved),
+        match self.order.back().is_some_and(|last| self.compare(*last, slot).is_lt()) {
+            true => self.order.push_back(slot),
+            false => self.order.insert(self.position(slot), slot),
         }
+    }
+
+    /// Returns the number of clients in the order that come before a client.
+    fn position(&self, slot: u32) -> usize {
+        self.order.partition_point(|other| self.compare(*other, slot).is_lt())
     }
 
     /// Restores the order.
@@ -261,14 +249,13 @@ impl<N: Ord + Display> Sorter<N> {
         self.rank();
         let all = self.version != totals.version;
         let mut order = std::mem::take(&mut self.order);
-        for position in &mut order {
-            let client = &mut self.clients[position.slot];
+        for slot in &order {
+            let client = &mut self.clients[*slot];
             if all || client.stale {
                 client.refresh(self.kind, totals);
             }
-            position.key = client.coarse_key();
         }
-        order.make_contiguous().sort_by(|a, b| self.compare(a, b.slot));
+        order.make_contiguous().sort_by(|a, b| self.compare(*a, *b));
         self.order = order;
         self.version = totals.version;
         self.in_order = true;
@@ -280,8 +267,8 @@ impl<N: Ord + Display> Sorter<N> {
         if std::mem::replace(&mut self.in_order, true) {
             return;
         }
-        self.order.make_contiguous().sort_by_cached_key(|position| {
-            let client = &self.clients[position.slot];
+        self.order.make_contiguous().sort_by_cached_key(|slot| {
+            let client = &self.clients[*slot];
             (Reverse(client.priority), (exponential(random) << 32) / client.weight.max(1))
         });
     }
@@ -299,24 +286,36 @@ impl<N: Ord + Display> Sorter<N> {
 
     /// Returns the client at a position of the order.
     pub(super) fn at(&self, index: usize) -> Option<u32> {
-        self.order.get(index).map(|position| position.slot)
+        self.order.get(index).copied()
+    }
+
+    /// Starts to load a client into the CPU's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: u32) {
+        self.clients.prefetch(slot);
+    }
+
+    /// Starts to load the front of the order into the CPU's cache.
+    #[inline]
+    pub(super) fn prefetch_order(&self) {
+        self.order.front().inspect(|first| prefetch(*first));
     }
 
     /// Returns the first active client that is in `among`, if given, and in none of `blocked`.
     pub(super) fn pick(&self, among: Option<&Bits>, blocked: &[&Bits]) -> Option<u32> {
-        let may = |position: &&Position| {
-            among.is_none_or(|bits| bits.contains(position.slot))
-                && !blocked.iter().any(|bits| bits.contains(position.slot))
+        let may = |slot: &&u32| {
+            among.is_none_or(|bits| bits.contains(**slot))
+                && !blocked.iter().any(|bits| bits.contains(**slot))
         };
         if among.is_none() && blocked.is_empty() {
             return self.at(0);
         }
         let mut tail = self.order.iter();
-        if let Some(position) = tail.by_ref().take(MAX_CHECKED_IN_ORDER).find(may) {
-            return Some(position.slot);
+        if let Some(slot) = tail.by_ref().take(MAX_CHECKED_IN_ORDER).find(may) {
+            return Some(*slot);
         }
         if tail.len() == 0 || self.kind == SorterKind::Random {
-            return tail.find(may).map(|position| position.slot);
+            return tail.find(may).copied();
         }
         let words = 0..self.active.words();
         let free = |index: usize| {
@@ -324,7 +323,7 @@ impl<N: Ord + Display> Sorter<N> {
             blocked.iter().fold(word, |word, bits| word & !bits.word(index))
         };
         if words.clone().map(|index| free(index).count_ones()).sum::<u32>() > MAX_SEARCHED {
-            return tail.find(may).map(|position| position.slot);
+            return tail.find(may).copied();
         }
         let mut best: Option<u32> = None;
         for index in words {
@@ -332,7 +331,7 @@ impl<N: Ord + Display> Sorter<N> {
             while word != 0 {
                 let slot = index as u32 * 64 + word.trailing_zeros();
                 word &= word - 1;
-                if best.is_none_or(|best| self.compare_slots(slot, best) == Ordering::Less) {
+                if best.is_none_or(|best| self.compare(slot, best) == Ordering::Less) {
                     best = Some(slot);
                 }
             }
@@ -342,7 +341,7 @@ impl<N: Ord + Display> Sorter<N> {
 
     /// Panics if the order is not what the flags claim.
     pub(super) fn check(&self, totals: &Totals) {
-        assert!(self.order.iter().all(|position| self.active.contains(position.slot)));
+        assert!(self.order.iter().all(|slot| self.active.contains(*slot)));
         assert_eq!(
             self.order.len(),
             (0..self.active.words()).map(|at| self.active.word(at).count_ones() as usize).sum::<usize>()
@@ -351,29 +350,23 @@ impl<N: Ord + Display> Sorter<N> {
         if !current || self.order.len() < 2 || self.kind == SorterKind::Random {
             return;
         }
-        for position in &self.order {
-            let client = &self.clients[position.slot];
+        for slot in &self.order {
+            let client = &self.clients[*slot];
             let share = Share::new(&client.allocated, totals, client.weight);
             assert_eq!(share.compare(&client.share), Ordering::Equal, "a share is that of what is allocated");
-            assert_eq!(position.key, client.coarse_key());
         }
-        let ascends = |at: usize| self.compare(&self.order[at - 1], self.order[at].slot) == Ordering::Less;
+        let ascends = |at: usize| self.compare(self.order[at - 1], self.order[at]) == Ordering::Less;
         assert!((1..self.order.len()).all(ascends), "the order is that of the shares");
     }
 
-    fn compare(&self, position: &Position, slot: u32) -> Ordering {
-        position.key.cmp(&self.clients[slot].coarse_key()).then_with(|| self.break_tie(position.slot, slot))
-    }
-
-    fn compare_slots(&self, a: u32, b: u32) -> Ordering {
-        self.compare(&Position { key: self.clients[a].coarse_key(), slot: a }, b)
-    }
-
-    /// Compares clients whose coarse keys are equal.
-    #[inline]
-    fn break_tie(&self, a: u32, b: u32) -> Ordering {
+    #[inline(always)]
+    fn compare(&self, a: u32, b: u32) -> Ordering {
         let (a, b) = (&self.clients[a], &self.clients[b]);
-        a.share.compare(&b.share).then(a.grants.cmp(&b.grants)).then(a.rank.cmp(&b.rank))
+        let by_settings = b.priority.cmp(&a.priority).then(a.key.cmp(&b.key));
+        by_settings
+            .then_with(|| a.share.compare(&b.share))
+            .then(a.grants.cmp(&b.grants))
+            .then(a.rank.cmp(&b.rank))
     }
 }
 
@@ -421,12 +414,12 @@ mod tests {
                 }
             }
             let among = random.chance(500).then_some(&among);
-            let may = |position: &&Position| {
-                among.is_none_or(|bits| bits.contains(position.slot))
-                    && !first.contains(position.slot)
-                    && !second.contains(position.slot)
+            let may = |slot: &&u32| {
+                among.is_none_or(|bits| bits.contains(**slot))
+                    && !first.contains(**slot)
+                    && !second.contains(**slot)
             };
-            let expected = sorter.order.iter().find(may).map(|position| position.slot);
+            let expected = sorter.order.iter().find(may).copied();
             assert_eq!(sorter.pick(among, &[&first, &second]), expected);
             let Some(slot) = expected else { continue };
             let amounts = Vector([random.below(3), random.below(3), 0, 0, 0, 0, 0, 0]);
@@ -444,7 +437,8 @@ mod tests {
 
     #[test]
     fn equal_shares_go_by_grants_then_name() {
-        let totals = Totals { sum: Vector([9; 8]), version: 1 };
+        let mut totals = Totals::default();
+        totals.replace(&Vector::default(), &Vector([9; 8]));
         let mut random = Random::new(1);
         let mut sorter = Sorter::new(SorterKind::Drf);
         for name in ["c", "a", "b"] {

@@ -120,6 +120,8 @@ impl Names {
 pub(super) struct Totals {
     /// Sum over all agents.
     pub(super) sum: Vector,
+    /// Number of names up to the last one with a total.
+    pub(super) width: usize,
     /// Changes with every change of the sum.
     pub(super) version: u64,
 }
@@ -130,6 +132,7 @@ impl Totals {
         if before != after {
             self.sum.subtract(before);
             self.sum.add(after);
+            self.width = self.sum.0.iter().rposition(|total| *total > 0).map_or(0, |last| last + 1);
             self.version += 1;
         }
     }

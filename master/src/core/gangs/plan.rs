@@ -13,6 +13,7 @@ use crate::core::Master;
 use crate::core::agents::Agent;
 use crate::core::allocator::{PlacementPolicy, SpecialResources, Withheld};
 use crate::core::limits::MAX_PLANNING_STEPS;
+use crate::core::remainder::Remainder;
 
 /// The resources that a plan counts on. Each includes the previous ones, and is used only if those are not enough.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +35,15 @@ pub(super) struct GangPlan {
     /// By the position of the agent in the inventory.
     claims: BTreeMap<usize, Resources>,
     pub(super) reach: Reach,
+    /// The last search on an agent. Agents are sorted by their resources, so the next one usually has the same result.
+    last_search: Option<Search>,
+}
+
+/// The resources that were found for a number of members in a supply.
+#[derive(Debug)]
+struct Search {
+    query: (Resources, Resources, u64),
+    found: Resources,
 }
 
 /// The agents, with the claims of the gangs that are planned so far.
@@ -108,10 +118,11 @@ impl Inventory {
 
     /// Withholds the claims of a plan from later gangs, and returns them.
     pub(super) fn commit(&mut self, plan: &GangPlan) -> BTreeMap<AgentId, Resources> {
+        let mut remainder = Remainder::default();
         let commit = |(at, claim): (&usize, &Resources)| {
             let agent = &mut self.agents[*at];
             agent.overdrawn |= !agent.free.contains(claim);
-            agent.free -= claim;
+            remainder.subtract(&mut agent.free, claim);
             agent.amounts = PlacementPolicy::amounts(&agent.free);
             agent.claimed += claim;
             (agent.id.clone(), claim.clone())
@@ -123,6 +134,13 @@ impl Inventory {
     pub(super) fn overdrawn(&self, plan: &GangPlan) -> impl Iterator<Item = (&AgentId, &Resources)> {
         let agents = plan.claims.keys().map(|at| &self.agents[*at]);
         agents.filter(|agent| agent.overdrawn).map(|agent| (&agent.id, &agent.claimed))
+    }
+
+    /// Whether an agent has less free than these [`PlacementPolicy::amounts`], which is faster to check than its resources.
+    fn lacks(&self, at: usize, wanted: [u64; 3]) -> bool {
+        let lacks = self.agents[at].amounts.iter().zip(wanted).any(|(free, wanted)| *free < wanted);
+        self.count_steps(lacks.into());
+        lacks
     }
 
     fn count_steps(&self, steps: usize) {
@@ -192,7 +210,7 @@ impl Planner<'_> {
                 named.into_iter().filter(|at| self.domain(*at) == self.domain(domain[0])).collect()
             }
         };
-        let mut left = members.count;
+        let (mut left, wanted) = (members.count, PlacementPolicy::amounts(&members.resources));
         let reaches = [Reach::Free, Reach::Leaving, Reach::Preemptible, Reach::Total];
         for reach in reaches.into_iter().filter(|reach| *reach <= self.reach) {
             if reach == Reach::Preemptible {
@@ -207,6 +225,9 @@ impl Planner<'_> {
                     PlacementPolicy::Spread => (left / open.len() as u64).max(1),
                 };
                 open.retain(|at| {
+                    if left == 0 || (reach == Reach::Free && self.inventory.lacks(*at, wanted)) {
+                        return false;
+                    }
                     let placed =
                         self.claim(*at, reach, &members.resources, most.min(left), plan).unwrap_or(0);
                     left -= placed;
@@ -229,16 +250,7 @@ impl Planner<'_> {
         most: u64,
         plan: &mut GangPlan,
     ) -> Option<u64> {
-        if most == 0 {
-            return None;
-        }
         let (agent, role) = (&self.inventory.agents[at], &self.gang.role);
-        if reach == Reach::Free
-            && agent.amounts.iter().zip(PlacementPolicy::amounts(member)).any(|(free, wanted)| *free < wanted)
-        {
-            self.inventory.count_steps(1);
-            return None;
-        }
         let mut supply = self.supply(agent, reach);
         if supply.iter().any(|one| one.reservations.len() > 1) {
             let accepted = SpecialResources::accepted_by(&self.master.frameworks()[self.id].info);
@@ -251,8 +263,13 @@ impl Planner<'_> {
         if count == 0 || !self.master.allocator.admits(self.id, role, &agent.id) {
             return None;
         }
-        let found = supply.find(&member.iter().map(|wanted| multiplied(wanted, count)).collect(), role)?;
-        *plan.claims.entry(at).or_default() += found;
+        let query = (supply, member.clone(), count);
+        let found = match plan.last_search.take() {
+            Some(last) if last.query == query => last.found,
+            _ => query.0.find(&member.iter().map(|wanted| multiplied(wanted, count)).collect(), role)?,
+        };
+        *plan.claims.entry(at).or_default() += &found;
+        plan.last_search = Some(Search { query, found });
         Some(count)
     }
 

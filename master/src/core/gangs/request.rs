@@ -117,14 +117,15 @@ fn members(requests: Vec<Request>) -> Result<Vec<GangMembers>, String> {
     if requests.len() > MAX_TASKS_IN_CALL {
         return Err(format!("A gang can have at most {MAX_TASKS_IN_CALL} members, not {}", requests.len()));
     }
-    let mut counts = BTreeMap::new();
-    for equal in requests.chunk_by(|one, next| one == next) {
-        let Request { agent_id, resources, .. } = equal[0].clone();
+    let (mut counts, mut requests) = (BTreeMap::new(), requests.into_iter().peekable());
+    while let Some(first) = requests.next() {
+        let equal = 1 + std::iter::from_fn(|| requests.next_if_eq(&first)).count();
+        let Request { agent_id, resources, .. } = first;
         if resources.is_empty() || resources.iter().any(|one| one.revocable || one.disk.is_some()) {
             let problem = "valid resources, without revocable ones, volumes and disk sources";
             return Err(format!("Each member of a gang needs {problem}"));
         }
-        *counts.entry((agent_id, resources)).or_insert(0) += equal.len() as u64;
+        *counts.entry((agent_id, resources)).or_insert(0) += equal as u64;
     }
     if counts.keys().filter(|(agent_id, _)| agent_id.is_none()).count() > MAX_GANG_SHAPES {
         return Err(format!("The members of a gang can have at most {MAX_GANG_SHAPES} different sizes"));

@@ -94,7 +94,11 @@ impl Master {
         self.allocate_task(turn, framework_id, pool, &mut task, resources.task);
         let Some(framework) = self.frameworks.get(framework_id) else { return };
         let framework = framework.info.clone();
-        self.send_to_agent(turn, &pool.agent_id, AgentEvent::RunTask { framework, task, launch_executor });
+        self.send_to_agent(
+            turn,
+            &pool.agent_id,
+            AgentEvent::RunTask { framework, task: Box::new(task), launch_executor },
+        );
     }
 
     /// Launches a group of tasks, or none of them.
@@ -131,7 +135,8 @@ impl Master {
         }
         let Some(framework) = self.frameworks.get(framework_id) else { return };
         let framework = framework.info.clone();
-        let event = AgentEvent::RunTaskGroup { framework, executor, tasks, launch_executor };
+        let event =
+            AgentEvent::RunTaskGroup { framework, executor: Box::new(executor), tasks, launch_executor };
         self.send_to_agent(turn, &pool.agent_id, event);
     }
 
@@ -169,7 +174,7 @@ impl Master {
         resources: Resources,
     ) {
         pool.consume(&mut *self.allocator, framework_id, &resources);
-        task.resources = resources;
+        task.resources = self.interner.intern(resources);
         task.allocated_to = Some(pool.role.clone());
         let record = TaskRecord {
             task: Arc::new(Task::new(framework_id.clone(), task, TaskState::Staging)),

@@ -9,6 +9,7 @@ mod shared;
 mod validate;
 
 use std::collections::BTreeMap;
+use std::fmt::{Display, Write};
 use std::time::Duration;
 
 use libactor::Time;
@@ -71,7 +72,7 @@ impl Offers {
 
     /// Returns a new ID for an offer or an inverse offer.
     pub(super) fn next_id(&mut self, master: &MasterId) -> OfferId {
-        let id = OfferId::from(format!("{master}-O{}", self.next_number));
+        let id = OfferId::from(short_text(format_args!("{master}-O{}", self.next_number)));
         self.next_number += 1;
         id
     }
@@ -195,7 +196,7 @@ impl Master {
             unavailability: self.inverse_offers.unavailability(&agent_id),
             id,
             hostname: agent.info.hostname.clone(),
-            address: agent.pid.address().to_string(),
+            address: short_text(agent.pid.address()),
             attributes: agent.info.attributes.clone(),
             executor_ids: agent.executors_of(&framework_id).cloned().collect(),
             framework_id,
@@ -284,6 +285,13 @@ impl Master {
             }
         }
     }
+}
+
+/// Formats an ID or an address with one allocation. `to_string` needs several, because it starts without capacity.
+fn short_text(value: impl Display) -> String {
+    let mut text = String::with_capacity(56);
+    write!(text, "{value}").expect("a string takes all text");
+    text
 }
 
 /// Returns how long a framework rejects the resources of an offer, or nothing if it sets no filter.

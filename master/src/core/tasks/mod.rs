@@ -98,6 +98,8 @@ fn add_status(task: &mut Task, status: TaskStatus) {
             if task.statuses.len() >= MAX_STATUSES_PER_TASK {
                 task.statuses.remove(0);
             }
+            // Statuses are large, and a vector would start with room for four.
+            task.statuses.reserve_exact(1);
             task.statuses.push(status);
         }
     }

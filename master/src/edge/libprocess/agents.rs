@@ -100,7 +100,7 @@ impl MasterWire {
     /// Returns the reason why the tasks of an event must not be sent to an agent.
     pub(crate) fn refusal(to: &Pid, event: &AgentEvent) -> Option<&'static str> {
         let tasks = match event {
-            AgentEvent::RunTask { task, .. } => std::slice::from_ref(task),
+            AgentEvent::RunTask { task, .. } => std::slice::from_ref(&**task),
             AgentEvent::RunTaskGroup { tasks, .. } => tasks,
             _ => return None,
         };

@@ -40,7 +40,11 @@ pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<
             let internal::RunTaskMessage { framework, task, pid, launch_executor, .. } = unpack(body)?;
             let (framework, task) = (framework_info(framework)?, task_info(task));
             Some((
-                AgentEvent::RunTask { framework, task, launch_executor: launch_executor.unwrap_or(true) },
+                AgentEvent::RunTask {
+                    framework,
+                    task: Box::new(task),
+                    launch_executor: launch_executor.unwrap_or(true),
+                },
                 pid,
             ))
         }
@@ -160,7 +164,7 @@ fn group(wire: internal::RunTaskGroupMessage) -> Result<AgentEvent, String> {
     tasks.iter_mut().for_each(|task| task.executor = Some(executor.clone()));
     Ok(AgentEvent::RunTaskGroup {
         framework: framework_info(framework)?,
-        executor,
+        executor: Box::new(executor),
         tasks,
         launch_executor: launch_executor.unwrap_or(true),
     })
