@@ -74,6 +74,8 @@ impl Framework {
         let terminates = !task.state.is_terminal() && state.is_terminal();
         task.state = state;
         if terminates && let Some(executor) = self.executors.get_mut(&self.tasks[task_id].executor_id) {
+            // A later task may get the same ID.
+            executor.pending_kills.remove(task_id);
             let rest = live_task_resources(&self.tasks, &executor.info.executor_id);
             executor.task_resources.subtract(&self.tasks[task_id].resources, rest);
         }

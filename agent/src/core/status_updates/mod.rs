@@ -160,7 +160,6 @@ impl Agent {
             status.executor_id = Some(task.executor_id.clone());
             if let Some(executor) = framework.executors.get_mut(&task.executor_id) {
                 executor.confirm_delivery(task_id);
-                executor.pending_kills.remove(task_id);
             }
         }
         self.report_status(now, framework_id, status, out);

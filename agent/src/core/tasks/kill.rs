@@ -55,9 +55,6 @@ impl Agent {
         match &executor.state {
             ExecutorState::Running(to) => {
                 // The connection may break before the kill arrives. In that case, the executor subscribes again.
-                let is_active =
-                    |id: &TaskId| framework.tasks.get(id).is_some_and(|task| !task.state.is_terminal());
-                executor.pending_kills.retain(|id, _| is_active(id));
                 // A delayed subscription does not list a new task, which would then count as killed before its delivery.
                 if !executor.delivered.iter().any(|delivered| delivered.contains(&task_id)) {
                     executor.pending_kills.insert(task_id.clone(), kill_policy);
