@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent::checkpoint::NullStore;
@@ -10,6 +11,7 @@ use agent::containerizer::ProcessConfig;
 use agent::containerizer::isolation::gpu::GpuSettings;
 use agent::core::AgentConfig;
 use agent::edge::probe;
+use agent::launch::Zygote;
 use agent::shell::AgentHandle;
 use libactor::Node;
 use libactor::login::SealingKey;
@@ -188,6 +190,7 @@ impl Drop for ClusterDirectory {
 struct LocalCluster {
     master: Node,
     agents: Vec<(Node, AgentHandle, PathBuf)>,
+    zygote: Arc<Zygote>,
 }
 
 impl LocalCluster {
@@ -197,6 +200,8 @@ impl LocalCluster {
         agents: u64,
         directory: PathBuf,
     ) -> Result<Self, CommandError> {
+        // First, so that another CPU loads the program while master and agents start.
+        let zygote = Zygote::start(ProcessConfig::new(&directory)?.launcher);
         let master = listen.clone().bind(master::NAME).await?;
         let config = MasterConfig {
             hostname: daemon::hostname(flags),
@@ -215,7 +220,7 @@ impl LocalCluster {
         handle.leads().await;
         tracing::info!(directory = %directory.display(), "listening on {}", handle.pid());
         tracing::info!("web interface at http://{}/", master.address());
-        let mut cluster = Self { master, agents: Vec::new() };
+        let mut cluster = Self { master, agents: Vec::new(), zygote };
         for index in 0..agents {
             cluster.add_agent(flags, listen.clone(), index, agents, &directory).await?;
         }
@@ -249,6 +254,7 @@ impl LocalCluster {
         };
         let config = AgentConfig::new(node.pid(super::agent::ACTOR), info, protocol::wire::API_VERSION);
         let containers = ProcessConfig {
+            zygote: Some(self.zygote.clone()),
             is_temporary: flags.text("work_dir").is_none(),
             ..ProcessConfig::new(&work_dir)?
         };

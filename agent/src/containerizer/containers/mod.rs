@@ -93,6 +93,8 @@ pub struct ProcessConfig {
     /// Command line of the launcher: `meseta launch`, or any program that calls
     /// [`launch_main`](crate::launch::launch_main).
     pub launcher: Vec<OsString>,
+    /// A running launcher to share with other agents of this process. Absent to start one.
+    pub zygote: Option<Arc<Zygote>>,
     /// `--launcher`: how the processes of containers are tracked.
     pub kind: LauncherKind,
     /// `--cgroups_root`: parent of the containers' cgroups, relative to the mount point of each cgroup
@@ -103,7 +105,7 @@ pub struct ProcessConfig {
     /// `--isolation` of the previous agent process, if it was different and its containers still run.
     pub previous_isolation: Option<String>,
     /// Whether the agent is a short-lived one whose work directory has a path that was never used. It does not search the
-    /// processes of the host for orphans, and starts its launcher with the first container.
+    /// processes of the host for orphans.
     pub is_temporary: bool,
     pub settings: IsolationSettings,
     pub provisioner: ProvisionerSettings,
@@ -124,6 +126,7 @@ impl ProcessConfig {
             runtime_dir: work_dir.join("run"),
             work_dir,
             launcher: vec![std::env::current_exe()?.into_os_string(), "launch".into()],
+            zygote: None,
             kind: LauncherKind::Auto,
             cgroups_root: "meseta".to_owned(),
             isolation: "auto".to_owned(),
@@ -152,7 +155,7 @@ struct Inner {
     records: ContainerRecords,
     provisioner: Arc<Provisioner>,
     family: Family,
-    zygote: Zygote,
+    zygote: Arc<Zygote>,
     fetcher: Fetcher,
     logger: Logger,
     /// Permits for [`MAX_CONCURRENT_STARTS`].
@@ -229,7 +232,7 @@ impl ProcessContainerizer {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         let starting = Semaphore::new(cpus.clamp(2, MAX_CONCURRENT_STARTS));
         let stopping = Semaphore::new(MAX_CONCURRENT_TEARDOWNS);
-        let zygote = Zygote::new(config.launcher.clone(), config.is_temporary);
+        let zygote = config.zygote.clone().unwrap_or_else(|| Zygote::start(config.launcher.clone()));
         let controls = Mutex::default();
         let fetcher = Fetcher::new(config.fetcher.clone(), &config.work_dir)
             .map_err(ContainerizerError::FetcherCache)?;

@@ -63,6 +63,7 @@ use child::NextStep;
 use server::Served;
 
 pub use baseline::baseline;
+pub use zygote::Zygote;
 
 /// `PATH` of executors, unless the framework sets it.
 pub(crate) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

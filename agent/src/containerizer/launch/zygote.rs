@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use nix::sys::socket::{
     AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, recv, sendmsg, setsockopt, socketpair,
@@ -39,9 +39,9 @@ pub(crate) enum ZygoteError {
     Clone(io::Error),
 }
 
-/// Forks the main processes of containers, one after another.
+/// Forks the main processes of containers, one after another. The agents of one process can share it.
 #[derive(Debug)]
-pub(crate) struct Zygote {
+pub struct Zygote {
     command: Vec<OsString>,
     /// Absent until the launcher is started again.
     process: Mutex<Option<LauncherProcess>>,
@@ -64,10 +64,11 @@ impl Drop for LauncherProcess {
 }
 
 impl Zygote {
-    /// Starts the launcher, unless it is `lazy`. Then, or after a failure, the first launch of a container starts it.
-    pub(crate) fn new(command: Vec<OsString>, lazy: bool) -> Self {
-        let process = if lazy { None } else { LauncherProcess::start(&command).ok() };
-        Self { command, process: Mutex::new(process) }
+    /// Starts the launcher with this command line, without waiting for it. After a failure, the first launch of a
+    /// container tries again.
+    pub fn start(command: Vec<OsString>) -> Arc<Self> {
+        let process = Mutex::new(LauncherProcess::start(&command).ok());
+        Arc::new(Self { command, process })
     }
 
     /// Forks a child of this process, in `cgroup` if there is one. The new process waits for its launch
