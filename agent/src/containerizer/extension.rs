@@ -1,6 +1,7 @@
 //! Plug-ins as programs. One gets the name of an event as its argument and a line of JSON as its input, and may print JSON. Its error
 //! output is that of the daemon. Whatever it does, the daemon only sees an error.
 
+use std::fmt::Display;
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
@@ -63,24 +64,26 @@ impl Plugin {
             .map_err(|error| self.failure(event, &error))
     }
 
-    pub(crate) fn failure(&self, event: &str, error: &dyn std::fmt::Display) -> String {
+    pub(crate) fn failure(&self, event: &str, error: &dyn Display) -> String {
         format!("plug-in '{} {event}' failed: {error}", self.0.display())
     }
 
     pub(crate) fn start(&self, event: &str, input: &Value) -> io::Result<RunningPlugin> {
+        // The environment of the daemon may contain its join token.
+        let mut command = Command::new(&self.0);
+        command.arg(event).env_clear().env("PATH", DEFAULT_PATH);
+        RunningPlugin::start(command, input)
+    }
+}
+
+impl RunningPlugin {
+    /// Starts a program, and sends it one line.
+    pub(crate) fn start(mut command: Command, line: impl Display) -> io::Result<Self> {
         let (mut socket, remote) = UnixStream::pair()?;
         socket.set_write_timeout(Some(TIMEOUT))?;
-        socket.write_all(format!("{input}\n").as_bytes())?;
+        socket.write_all(format!("{line}\n").as_bytes())?;
         let remote = OwnedFd::from(remote);
-        // The environment of the daemon may contain its join token.
-        let mut child = Command::new(&self.0)
-            .arg(event)
-            .env_clear()
-            .env("PATH", DEFAULT_PATH)
-            .stdin(remote.try_clone()?)
-            .stdout(remote)
-            .process_group(0)
-            .spawn()?;
+        let mut child = command.stdin(remote.try_clone()?).stdout(remote).process_group(0).spawn()?;
         let (group, (report, exit)) = (Pid::from_raw(child.id() as i32), sync_channel(1));
         std::thread::Builder::new().name("plug-in".into()).spawn(move || {
             let status = child.wait();
@@ -90,11 +93,9 @@ impl Plugin {
             }
             report.send(status)
         })?;
-        Ok(RunningPlugin { socket, group, exit })
+        Ok(Self { socket, group, exit })
     }
-}
 
-impl RunningPlugin {
     /// Ends the input, and waits for the program.
     pub(crate) fn finish(self, timeout: Duration) -> io::Result<Value> {
         self.socket.shutdown(Shutdown::Write)?;

@@ -94,7 +94,7 @@ impl DockerDaemon {
             Ok(_) if force => {}
             found => return found,
         }
-        let login = logins.for_docker(image.registry.as_deref().unwrap_or(DOCKER_HUB[0]));
+        let login = logins.for_docker(image.registry.as_deref().unwrap_or(DOCKER_HUB[0]))?;
         let login = login.as_deref().map(|login| ("x-registry-auth", login));
         let patient = SocketClient {
             timeout: self.client.timeout.saturating_mul(PULL_PATIENCE),

@@ -59,7 +59,7 @@ impl Repository {
         } else {
             format!("https://{registry}")
         };
-        Ok(Self { client, origin, name, basic: logins.basic(registry), authorization: Mutex::default() })
+        Ok(Self { client, origin, name, basic: logins.basic(registry)?, authorization: Mutex::default() })
     }
 
     /// Returns the configuration and the layers of an image.

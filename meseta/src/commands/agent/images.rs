@@ -36,7 +36,7 @@ pub(super) const IMAGES: FlagGroup = FlagGroup {
         Flag::new(
             "docker_config",
             FlagKind::Secret("FILE"),
-            "Logins for registries: Docker's config.json, or its content",
+            "Logins for registries: Docker's config.json, or its content; it may name credential helpers",
         ),
         Flag::new(
             "docker_store_dir",

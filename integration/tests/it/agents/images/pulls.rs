@@ -140,6 +140,32 @@ fn private_images_need_a_login_even_if_they_are_stored() {
 }
 
 #[test]
+fn credential_helper_of_the_agent_logs_in() {
+    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    shell(
+        r#"mkdir /run/bin; cd /run/bin; cat >docker-credential-test <<'END'
+#!/bin/sh
+test "$(cat)" = registry.test && test -z "$MESETA_PRIVATE" && echo "{\"Username\": \"a\", \"Secret\": \"$PASSWORD\"}"
+END
+        chmod +x docker-credential-test"#,
+    );
+    let proxy = format!("http://{}", test.registry.address);
+    let config = json!({"credHelpers": {"registry.test": "test", "other.test": "test"}});
+    let flags = ["--insecure_registries=registry.test,other.test", &format!("--docker_config={config}")];
+    let variables = [
+        ("ALL_PROXY", proxy.as_str()),
+        ("NO_PROXY", ""),
+        ("PATH", "/run/bin:/usr/bin:/bin"),
+        ("PASSWORD", "b"),
+        ("MESETA_PRIVATE", "hidden"),
+    ];
+    test.cluster.start_agent(&flags, &variables);
+    test.registry.push("private", &json!({}), &[TarLayer::busybox()]);
+    test.run("known", in_image("registry.test/private", "true"));
+    test.fails("other", in_image("other.test/private", "true"), "/run/bin/docker-credential-test failed");
+}
+
+#[test]
 fn images_of_other_tools_run_from_registries_and_archives() {
     let Some(mut test) = ImageCluster::without_agent("umoci skopeo buildah docker-registry openssl perl")
     else {
