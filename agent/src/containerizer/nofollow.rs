@@ -6,7 +6,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Component, Path};
 
-use nix::fcntl::{OFlag, open, openat};
+use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, open, openat, openat2};
 use nix::sys::stat::{Mode, mkdirat};
 
 /// Selects the missing path components to create.
@@ -54,6 +54,13 @@ pub(super) fn open_below(base: &OwnedFd, path: &Path, create: Create) -> io::Res
 /// Opens any path as `O_PATH`, following symbolic links.
 pub(super) fn open_path(path: &Path) -> io::Result<OwnedFd> {
     Ok(open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?)
+}
+
+/// Opens a path as `O_PATH` with one system call. Fails if a component is a symbolic link, and before Linux 5.6.
+pub(super) fn open_without_links(path: &Path) -> io::Result<OwnedFd> {
+    let how =
+        OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
+    Ok(openat2(AT_FDCWD, path, how)?)
 }
 
 /// Opens any directory as `O_PATH`, following symbolic links.

@@ -279,6 +279,20 @@ fn prctl(option: c_int, second: c_ulong, third: c_ulong) -> io::Result<()> {
     checked(unsafe { libc::prctl(option, second, third, zero, zero) }.into()).map(drop)
 }
 
+/// Returns whether the kernel has a capability with this number.
+pub(super) fn is_capability(capability: u8) -> bool {
+    prctl(libc::PR_CAPBSET_READ, capability.into(), 0).is_ok()
+}
+
+/// Returns the permitted capabilities of this process as a bit mask.
+pub(super) fn permitted_capabilities() -> io::Result<u64> {
+    let mut header = CapabilityHeader { version: CAPABILITY_VERSION, pid: 0 };
+    let mut data = [CapabilityData::default(); 2];
+    // SAFETY: both outlive the call; this version of the header implies two elements of `data`.
+    checked(unsafe { libc::syscall(libc::SYS_capget, &raw mut header, data.as_mut_ptr()) })?;
+    Ok(u64::from(data[1].permitted) << 32 | u64::from(data[0].permitted))
+}
+
 /// Removes a capability from the bounding set, so that this process can never gain it again.
 pub(super) fn drop_bounding(capability: u8) -> io::Result<()> {
     prctl(libc::PR_CAPBSET_DROP, capability.into(), 0)

@@ -4,9 +4,10 @@ use std::fs::{self, Permissions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use nix::mount::{MsFlags, mount};
+use nix::unistd::{UnlinkatFlags, unlinkat};
 use serde::{Deserialize, Serialize};
 
 use crate::containerizer::{files, nofollow};
@@ -25,6 +26,17 @@ pub struct Overlay {
 }
 
 impl Overlay {
+    /// Removes from a directory what the mount of an overlay has created there, as far as the container has added nothing.
+    /// Unlike the removal of a tree, this needs no listings.
+    pub(crate) fn remove_unchanged(directory: &Path) {
+        let Ok(directory) = nofollow::open_directory(directory) else { return };
+        let mark = Path::new("work/work/incompat/volatile/dirty");
+        let directories = mark.ancestors().skip(1).take(4).chain([Path::new("upper")]);
+        // The caller removes the rest, and reports the errors.
+        let _ = unlinkat(&directory, mark, UnlinkatFlags::NoRemoveDir);
+        directories.for_each(|path| _ = unlinkat(&directory, path, UnlinkatFlags::RemoveDir));
+    }
+
     /// Creates the directories and mounts the overlay. The caller must have its own mount namespace, and loses its working
     /// directory.
     pub(crate) fn mount(&self) -> io::Result<()> {

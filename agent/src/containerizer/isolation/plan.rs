@@ -1,11 +1,19 @@
 //! Steps that the isolators add to the launch of a container.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 pub use crate::containerizer::image::overlay::Overlay;
+
+/// Directory with the mounts of cgroups, on the host and in an image.
+pub(crate) const CGROUPS: &str = "/sys/fs/cgroup";
+
+/// Returns the mount point of the hierarchy that contains a cgroup, if that is in [`CGROUPS`].
+pub(crate) fn hierarchy(cgroup: &Path) -> Option<&Path> {
+    cgroup.ancestors().find(|path| path.parent() == Some(Path::new(CGROUPS)))
+}
 
 /// Launch plan of a container, which the agent sends to the launcher as part of the launch specification.
 /// Performed in the order of the fields.

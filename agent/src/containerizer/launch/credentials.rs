@@ -11,6 +11,8 @@ use crate::containerizer::isolation::LaunchPlan;
 use crate::containerizer::isolation::plan::Capabilities;
 use crate::containerizer::syscalls;
 
+/// `CAP_AUDIT_READ`, the highest capability of Linux 3.16.
+const KNOWN_CAPABILITY: u8 = 37;
 /// Highest capability that a mask of 64 bits can hold.
 const MAX_CAPABILITY: u8 = 63;
 /// `RLIM_INFINITY` of `sys/resource.h`.
@@ -111,13 +113,14 @@ fn limit_name(number: u32) -> String {
 /// privilege that the user may not have.
 fn apply_capabilities(requested: &Capabilities, user: Option<Account>) -> Result<(), CredentialsError> {
     let failed = CredentialsError::Capabilities;
-    let last = last_capability();
+    let last = (KNOWN_CAPABILITY..MAX_CAPABILITY).find(|one| !syscalls::is_capability(one + 1));
+    let last = last.unwrap_or(MAX_CAPABILITY);
     let mask = |all: &[u8]| all.iter().filter(|one| **one <= last).fold(0_u64, |mask, one| mask | 1 << one);
     for capability in (0..=last).filter(|one| !requested.bounding.contains(one)) {
         syscalls::drop_bounding(capability).map_err(failed)?;
     }
     let becomes_root = user.as_ref().map_or_else(unistd::geteuid, |user| user.ids().0).is_root();
-    let bounding = mask(&requested.bounding) & permitted();
+    let bounding = mask(&requested.bounding) & syscalls::permitted_capabilities().map_err(failed)?;
     let effective = match (&requested.effective, becomes_root) {
         (Some(effective), _) => mask(effective),
         (None, true) => bounding,
@@ -137,17 +140,4 @@ fn apply_capabilities(requested: &Capabilities, user: Option<Account>) -> Result
         syscalls::raise_ambient(capability).map_err(failed)?;
     }
     Ok(())
-}
-
-/// Returns the permitted capabilities of this process as a bit mask.
-pub(super) fn permitted() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("CapPrm:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
-}
-
-/// Returns the highest capability that the kernel supports.
-fn last_capability() -> u8 {
-    let text = std::fs::read_to_string("/proc/sys/kernel/cap_last_cap").unwrap_or_default();
-    text.trim().parse().unwrap_or(40).min(MAX_CAPABILITY)
 }

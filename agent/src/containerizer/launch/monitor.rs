@@ -24,8 +24,8 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::socket::{MsgFlags, recv};
 use serde::{Deserialize, Serialize};
 
+use super::init;
 use super::switchboard::Switchboard;
-use super::{credentials, init};
 use crate::containerizer::process_tree::identity;
 use crate::containerizer::terminal::{self, TerminalSize};
 use crate::containerizer::{nofollow, syscalls};
@@ -84,7 +84,9 @@ impl Surroundings {
     pub(super) fn join(&self, namespaces: CloneFlags) -> io::Result<()> {
         match self.parent.as_ref().map(|parent| setns(parent, namespaces)) {
             // Such an agent cannot have created any.
-            Some(Err(nix::Error::EPERM)) if credentials::permitted() & 1 << SYS_ADMIN == 0 => Ok(()),
+            Some(Err(nix::Error::EPERM)) if syscalls::permitted_capabilities()? & 1 << SYS_ADMIN == 0 => {
+                Ok(())
+            }
             joined => Ok(joined.unwrap_or(Ok(()))?),
         }
     }

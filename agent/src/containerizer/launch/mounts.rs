@@ -56,7 +56,8 @@ pub(super) fn mount_all(
     let nothing = None::<&str>;
     mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)
         .map_err(|error| MountError::Own(error.into()))?;
-    if plan.namespaces.pid {
+    // An image gets its /proc later. Until then, only mapped owners need one that shows the children of this process.
+    if plan.namespaces.pid && (plan.root.is_none() || plan.mounts.iter().any(|one| one.maps_owners)) {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         mount(Some("proc"), "/proc", Some("proc"), flags, nothing)
             .map_err(|error| MountError::Proc(error.into()))?;

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
-use std::path::Path;
+use std::path::{Component, Path};
 
 use nix::fcntl::AtFlags;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -21,7 +21,7 @@ use super::mounts;
 use crate::account::Account;
 use crate::containerizer::context::During;
 use crate::containerizer::isolation::LaunchPlan;
-use crate::containerizer::isolation::plan::{DeviceFile, Mount};
+use crate::containerizer::isolation::plan::{CGROUPS, DeviceFile, Mount, hierarchy};
 use crate::containerizer::namespace::{ID_COUNT, create_user_namespace};
 use crate::containerizer::{nofollow, syscalls};
 
@@ -48,7 +48,6 @@ const LINKS: [(&str, &str); 5] = [
 ];
 /// Fetched files in deeper directories keep their owner.
 const MAX_SANDBOX_DEPTH: u32 = 128;
-const CGROUPS: &str = "/sys/fs/cgroup";
 const NO_PROGRAMS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
 const ONLY_DATA: MsFlags = NO_PROGRAMS.union(MsFlags::MS_NODEV);
 
@@ -92,7 +91,7 @@ pub(super) fn enter(
         task.map(|_| ["/", "/dev", CGROUPS].map(Path::new).into_iter().filter_map(device).collect());
     for path in &root.writable {
         let made = create(path, true, &[first], own.as_deref())
-            .and_then(|()| if root.read_only { bind(path, 0) } else { Ok(()) });
+            .and_then(|()| if root.read_only { bind(path, path) } else { Ok(()) });
         made.during(format_args!("cannot create the volume '{}' of the image", path.display()))?;
     }
     for (request, source) in plan.mounts.iter().zip(sources) {
@@ -104,8 +103,7 @@ pub(super) fn enter(
     entered.during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
     mount_proc(&null).during("cannot mount /proc")?;
     if root.read_only {
-        let flags = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY | MsFlags::MS_NODEV;
-        mount_new("none", "/", flags, "").during("cannot make the image read-only")?;
+        make_read_only("/", MsFlags::MS_NODEV).during("cannot make the image read-only")?;
     }
     Ok(())
 }
@@ -175,18 +173,21 @@ fn mount_new(kind: &str, target: &str, flags: MsFlags, options: &str) -> io::Res
     Ok(mount(Some(kind), target, Some(kind), flags, Some(options))?)
 }
 
-/// Makes a path a mount of its own, with these attributes.
-fn bind(path: &Path, attributes: u64) -> io::Result<()> {
-    let path = nofollow::open_path(path)?;
-    let copy = syscalls::clone_mount(path.as_fd())?;
-    syscalls::set_mount_attributes(copy.as_fd(), attributes)?;
-    syscalls::attach_mount(copy.as_fd(), path.as_fd())
+/// Mounts a path, with all mounts below it, at another path or on itself.
+fn bind(source: &Path, target: &Path) -> io::Result<()> {
+    let nothing = None::<&str>;
+    Ok(mount(Some(source), target, nothing, MsFlags::MS_BIND | MsFlags::MS_REC, nothing)?)
+}
+
+/// Makes a mount read-only, but not those below it. `flags` replaces its other flags.
+fn make_read_only(target: &str, flags: MsFlags) -> io::Result<()> {
+    mount_new("none", target, flags | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY, "")
 }
 
 /// Creates `/dev`. Returns its `null`, which a volume may hide later.
 fn create_devices(further: &[DeviceFile]) -> io::Result<OwnedFd> {
     mount_new("tmpfs", "/dev", NO_PROGRAMS, "mode=755,size=64k")?;
-    fs::create_dir("/dev/pts")?;
+    ["/dev/pts", "/dev/shm"].into_iter().try_for_each(fs::create_dir)?;
     mount_new("devpts", "/dev/pts", NO_PROGRAMS, "newinstance,ptmxmode=0666,mode=0620")?;
     LINKS.iter().try_for_each(|(link, target)| symlink(target, link))?;
     further.iter().filter_map(|device| device.path.parent()).try_for_each(fs::create_dir_all)?;
@@ -217,11 +218,13 @@ fn mount_sys(plan: &LaunchPlan) -> io::Result<()> {
     mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
     if !plan.cgroups.is_empty() {
         // The hierarchies of cgroup v1 are among the mounts of the plan.
-        return mount_new("tmpfs", CGROUPS, ONLY_DATA, "mode=755,size=4k");
+        mount_new("tmpfs", CGROUPS, ONLY_DATA, "mode=755,size=4k")?;
+        let mut hierarchies = plan.cgroups.iter().filter_map(|cgroup| hierarchy(cgroup));
+        return hierarchies.try_for_each(fs::create_dir_all);
     }
     mount_new("cgroup2", CGROUPS, ONLY_DATA, "")?;
     make_readable(CGROUPS)?;
-    mount_new("none", CGROUPS, ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY, "")
+    make_read_only(CGROUPS, ONLY_DATA)
 }
 
 /// Undoes the agent's umask for a cgroup.
@@ -231,16 +234,17 @@ fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
 
 fn mount_proc(null: &OwnedFd) -> io::Result<()> {
     mount_new("proc", "/proc", ONLY_DATA, "")?;
-    for path in READ_ONLY.map(Path::new).into_iter().filter(|path| path.exists()) {
-        bind(path, syscalls::MOUNT_READ_ONLY)?;
+    for path in READ_ONLY {
+        match bind(Path::new(path), Path::new(path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            bound => bound.and_then(|()| make_read_only(path, ONLY_DATA))?,
+        }
     }
+    let null = format!("/proc/self/fd/{}", null.as_raw_fd());
     for path in MASKED.split(' ') {
         match fs::symlink_metadata(path) {
             Ok(found) if found.is_dir() => mount_new("tmpfs", path, ONLY_DATA | MsFlags::MS_RDONLY, "")?,
-            Ok(_) => syscalls::attach_mount(
-                syscalls::clone_mount(null.as_fd())?.as_fd(),
-                nofollow::open_path(Path::new(path))?.as_fd(),
-            )?,
+            Ok(_) => bind(Path::new(&null), Path::new(path))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
@@ -254,13 +258,21 @@ fn attach(
     owners: &[(u32, u32)],
     own: Option<&[u64]>,
 ) -> io::Result<()> {
-    create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners, own)?;
-    let target = fs::canonicalize(&request.target)?;
+    // Most mount points exist, and their paths are canonical already.
+    let is_plain = request.target.components().all(|part| part != Component::ParentDir);
+    let (point, target) = match nofollow::open_without_links(&request.target) {
+        Ok(point) if is_plain => (point, request.target.clone()),
+        _ => {
+            create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners, own)?;
+            let target = fs::canonicalize(&request.target)?;
+            (nofollow::open_path(&target)?, target)
+        }
+    };
     if target == Path::new("/") || target.starts_with("/proc") {
         return Err(io::Error::other("the path leads to the root directory or into /proc"));
     }
     match source {
-        Some(source) => syscalls::attach_mount(source.as_fd(), nofollow::open_path(&target)?.as_fd()),
+        Some(source) => syscalls::attach_mount(source.as_fd(), point.as_fd()),
         None => {
             let (flags, options) = mounts::options(request);
             Ok(mount(

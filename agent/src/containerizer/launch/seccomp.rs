@@ -35,6 +35,7 @@ const NEW_NAMESPACES: u32 = 0x7e02_0000;
 // Instructions of classic BPF. Source: `linux/bpf_common.h`.
 const LOAD: u16 = 0x20;
 const AND: u16 = 0x54;
+const ALWAYS: u16 = 0x05;
 const IF_EQUAL: u16 = 0x15;
 const IF_GREATER: u16 = 0x25;
 const IF_AT_LEAST: u16 = 0x35;
@@ -83,26 +84,56 @@ fn prologue(last: u32) -> Result<Vec<sock_filter>, String> {
     ])
 }
 
+/// Instructions by the number of their system call. Each list ends with a verdict.
+type Verdicts = BTreeMap<u32, Vec<sock_filter>>;
+
+/// Returns a filter that runs the instructions of a call, and returns `default` for all other calls up to `last`.
+///
+/// The kernel runs each new filter once for every call, to cache the verdicts. So the filter is a binary search among
+/// ranges of calls with the same instructions: a list of comparisons would delay each start of a container.
+fn filter(calls: &Verdicts, default: sock_filter, last: u32) -> Result<Vec<sock_filter>, String> {
+    let default = [default];
+    let mut starts = BTreeMap::from([(0, &default[..])]);
+    for (call, steps) in calls {
+        starts.extend([(*call, &steps[..]), (call + 1, &default[..])]);
+    }
+    let mut ranges = Vec::from_iter(starts);
+    ranges.dedup_by_key(|(_, steps)| *steps);
+    Ok([prologue(last)?, search(&ranges)].concat())
+}
+
+/// Returns instructions that continue with those of the range that contains the loaded number. The ranges are sorted by their
+/// first numbers, and there is at least one.
+fn search(ranges: &[(u32, &[sock_filter])]) -> Vec<sock_filter> {
+    let (lower, upper) = ranges.split_at(ranges.len() / 2);
+    let (middle, steps) = upper[0];
+    if lower.is_empty() {
+        return steps.to_vec();
+    }
+    let lower = search(lower);
+    // Only unconditional jumps reach further than 255 instructions.
+    let branch = match u8::try_from(lower.len()) {
+        Ok(distance) => vec![jump(IF_AT_LEAST, middle, distance, 0)],
+        Err(_) => vec![jump(IF_AT_LEAST, middle, 0, 1), step(ALWAYS, lower.len() as u32)],
+    };
+    [branch, lower, search(upper)].concat()
+}
+
 /// Returns the default filter for a container with these capabilities.
 pub(super) fn default_filter(has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, String> {
-    let mut program = prologue(LAST_REVIEWED)?;
     let denied = DENIED.iter().filter(|(capability, _)| !capability.is_some_and(has));
-    for call in denied.flat_map(|(_, names)| names.split(' ')).filter_map(number) {
-        program.extend([jump(IF_EQUAL, call, 0, 1), fail(libc::EPERM)]);
-    }
+    let denied = denied.flat_map(|(_, names)| names.split(' ')).filter_map(number);
+    let mut calls: Verdicts = denied.map(|call| (call, vec![fail(libc::EPERM)])).collect();
     let allow = step(RETURN, libc::SECCOMP_RET_ALLOW);
-    let by_first_argument = |call: i64, test| {
-        [jump(IF_EQUAL, call as u32, 0, 4), step(LOAD, ARGUMENTS), test, fail(libc::EPERM), allow]
-    };
+    let by_first_argument = |test| vec![step(LOAD, ARGUMENTS), test, fail(libc::EPERM), allow];
     // Sockets to the hypervisor belong to no namespace.
-    program.extend(by_first_argument(libc::SYS_socket, jump(IF_EQUAL, libc::AF_VSOCK as u32, 0, 1)));
+    calls.insert(libc::SYS_socket as u32, by_first_argument(jump(IF_EQUAL, libc::AF_VSOCK as u32, 0, 1)));
     if !has(Capability::SysAdmin) {
-        program.extend(by_first_argument(libc::SYS_clone, jump(IF_ANY_BIT, NEW_NAMESPACES, 0, 1)));
+        calls.insert(libc::SYS_clone as u32, by_first_argument(jump(IF_ANY_BIT, NEW_NAMESPACES, 0, 1)));
         // A filter cannot read the flags of `clone3`. With this error, C libraries use `clone`.
-        program.extend([jump(IF_EQUAL, libc::SYS_clone3 as u32, 0, 1), fail(libc::ENOSYS)]);
+        calls.insert(libc::SYS_clone3 as u32, vec![fail(libc::ENOSYS)]);
     }
-    program.push(allow);
-    Ok(program)
+    filter(&calls, allow, LAST_REVIEWED)
 }
 
 #[derive(Deserialize)]
@@ -230,7 +261,7 @@ pub(crate) fn compile(json: &[u8], has: &dyn Fn(Capability) -> bool) -> Result<V
     let profile: DockerProfile = serde_json::from_slice(json).map_err(|error| error.to_string())?;
     let default = action(&profile.default_action, profile.default_errno_ret)?;
     let distance = |steps: usize| u8::try_from(steps).map_err(|_| "a call has too many rules");
-    let mut calls = BTreeMap::<u32, Vec<sock_filter>>::new();
+    let mut calls = Verdicts::new();
     for rule in profile.syscalls.iter().flatten() {
         let mut steps =
             rule.args.iter().flatten().map(ArgumentTest::compile).collect::<Result<Vec<_>, _>>()?.concat();
@@ -248,19 +279,16 @@ pub(crate) fn compile(json: &[u8], has: &dyn Fn(Capability) -> bool) -> Result<V
     }
     // Calls that are newer than a list of allowed calls appear to be missing, so that C libraries use older ones.
     let denies = profile.default_action == "SCMP_ACT_ERRNO";
-    let mut program = prologue(calls.keys().copied().max().filter(|_| denies).unwrap_or(LAST_NATIVE))?;
-    for (call, steps) in calls {
-        program.push(jump(IF_EQUAL, call, 0, distance(steps.len() + 1)?));
-        program.extend(steps.into_iter().chain([default]));
-    }
-    program.push(default);
-    Ok(program)
+    let last = calls.keys().copied().max().filter(|_| denies).unwrap_or(LAST_NATIVE);
+    calls.values_mut().for_each(|steps| steps.push(default));
+    filter(&calls, default, last)
 }
 
 #[cfg(test)]
 mod tests {
     use std::io::{Seek, SeekFrom};
 
+    use nix::unistd;
     use serde_json::json;
 
     use super::*;
@@ -296,6 +324,33 @@ mod tests {
             });
             assert_eq!(denied.unwrap(), expected, "{op}");
         }
+    }
+
+    #[test]
+    fn each_call_gets_its_own_verdict() {
+        // Calls that cannot fail, with their own error numbers, among enough others for long jumps.
+        let probes = [Sysno::getpid, Sysno::getuid, Sysno::getgid, Sysno::geteuid, Sysno::getppid];
+        let allowed = Sysno::iter().filter(|call| !probes.contains(call)).map(|call| {
+            let test = json!({"index": 5, "value": call.id(), "op": "SCMP_CMP_EQ"});
+            json!({"name": call.name(), "action": "SCMP_ACT_ALLOW", "args": [test]})
+        });
+        let deny =
+            |call: &Sysno| json!({"name": call.name(), "action": "SCMP_ACT_ERRNO", "errnoRet": call.id()});
+        let rules = Vec::from_iter(allowed.step_by(2).chain(probes[1..].iter().map(deny)));
+        let profile = json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": rules});
+        let program = compile(profile.to_string().as_bytes(), &|_| false).unwrap();
+        assert!(program.iter().any(|one| one.code == ALWAYS));
+        let results = namespace::on_own_thread(|| {
+            nix::sys::prctl::set_no_new_privs()?;
+            syscalls::set_seccomp_filter(&program)?;
+            // The C library returns the results of these calls as they are.
+            let ids = [unistd::getuid().as_raw(), unistd::getgid().as_raw(), unistd::geteuid().as_raw()];
+            let [user, group, effective] = ids.map(u32::cast_signed);
+            Ok([unistd::getpid().as_raw(), user, group, effective, unistd::getppid().as_raw()])
+        });
+        let mut expected = probes.map(|call| -call.id());
+        expected[0] = unistd::getpid().as_raw();
+        assert_eq!(results.unwrap(), expected);
     }
 
     #[test]

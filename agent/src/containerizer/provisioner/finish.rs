@@ -12,7 +12,7 @@ use super::admit::host_user;
 use super::{Provision, Provisioner};
 use crate::containerizer::context::During;
 use crate::containerizer::docker::description::DockerContainer;
-use crate::containerizer::isolation::plan::{Capabilities, DeviceFile, Mount};
+use crate::containerizer::isolation::plan::{Capabilities, DeviceFile, Mount, hierarchy};
 use crate::containerizer::isolation::privileges::ENUM_OFFSET;
 use crate::containerizer::isolation::{DeviceRule, LaunchPlan};
 use crate::containerizer::launch::LaunchSpec;
@@ -145,9 +145,9 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), St
             },
         );
     }
-    for cgroup in plan.cgroups.iter().filter(|cgroup| cgroup.starts_with("/sys/fs/cgroup")) {
-        let (source, hierarchy) = (Some(cgroup.clone()), cgroup.iter().take(5).collect());
-        plan.mounts.push(Mount { source, target: hierarchy, read_only: true, ..Mount::default() });
+    for (cgroup, hierarchy) in plan.cgroups.iter().filter_map(|cgroup| Some((cgroup, hierarchy(cgroup)?))) {
+        let (source, target) = (Some(cgroup.clone()), hierarchy.to_owned());
+        plan.mounts.push(Mount { source, target, read_only: true, ..Mount::default() });
     }
     let [entrypoint, cmd] = [&provision.defaults.entrypoint, &provision.defaults.cmd]
         .map(|words| words.clone().unwrap_or_default());

@@ -124,11 +124,11 @@ impl Provisioner {
         .await
     }
 
-    fn overlay(&self, provision: &Provision, image: &ImageLease, name: &str, top: String) -> Overlay {
+    fn overlay(&self, provision: &Provision, image: &ImageLease, directory: PathBuf, top: String) -> Overlay {
         Overlay {
             store: self.store.path("layers"),
             layers: image.image.layers.iter().cloned().chain([top]).collect(),
-            directory: self.directory(&provision.container_id).join(name),
+            directory,
             first_id: provision.first_id,
         }
     }
@@ -153,7 +153,7 @@ impl Provisioner {
             let overlay = self.overlay(
                 provision,
                 image,
-                &format!("volume-{}", provision.plan.overlays.len()),
+                self.directory(&spec.container_id).join(format!("volume-{}", provision.plan.overlays.len())),
                 EMPTY_LAYER.into(),
             );
             mount.source = Some(overlay.directory.clone());
@@ -187,7 +187,7 @@ impl Provisioner {
         image: &ImageLease,
     ) -> Result<String, String> {
         let top = self.store.mount_points(provision.first_id).during("cannot create the mount points")?;
-        let overlay = self.overlay(provision, image, "root", top);
+        let overlay = self.overlay(provision, image, self.directory(&spec.container_id), top);
         let (defaults, mesos) =
             (image.image.defaults.clone(), provision.info.mesos.clone().unwrap_or_default());
         let (user, home) = find_user(spec, &overlay, &defaults)?;

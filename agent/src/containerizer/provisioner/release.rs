@@ -12,6 +12,7 @@ use super::{DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, on_thread};
 use crate::containerizer::context::During;
 use crate::containerizer::docker::{self, DockerDaemon};
 use crate::containerizer::files;
+use crate::containerizer::image::overlay::Overlay;
 use crate::containerizer::image::store::StoredImage;
 use crate::containerizer::network::ContainerNetwork;
 use crate::os;
@@ -53,6 +54,7 @@ impl Provisioner {
             daemon.remove(container_id).during("cannot remove the Docker container")?;
         }
         ContainerNetwork { container_id, directory }.remove().and(self.plugins.unmount_all(directory))?;
+        Overlay::remove_unchanged(directory);
         files::remove(directory).during(format_args!("cannot remove {}", directory.display()))?;
         self.containers().remove(container_id);
         Ok(())
