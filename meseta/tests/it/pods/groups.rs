@@ -126,6 +126,18 @@ fn checks_run_in_the_container_of_their_task_and_gate_its_group() {
 }
 
 #[test]
+fn health_checks_have_no_rights_at_daemons() {
+    let cluster = PodCluster::start(&[]);
+    // The executor runs as the user of the master, whose own requests need no login.
+    let (_, port) = cluster.address.split_once(':').unwrap();
+    let group =
+        format!("{SLEEPER}health = {{ http = {port}, path = '/flags', failures = 1, grace_period = 0 }}");
+    cluster.run("p", &group, &[]).wait();
+    let task = cluster.task("p.a");
+    assert!(task["message"].as_str().unwrap().contains("401"), "{task}");
+}
+
+#[test]
 fn tasks_of_a_pod_have_persistent_volumes() {
     let cluster = PodCluster::start(&[]);
     let mut framework = HttpFramework::subscribe(&cluster);
