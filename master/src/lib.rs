@@ -19,6 +19,7 @@ mod shell;
 
 pub use edge::undelivered;
 
+pub use edge::hooks::Hook;
 pub use edge::mirror::SharedMap;
 pub use edge::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot, TaskView};
 pub use edge::web::{BrowserSessions, WebFile, WebSettings};

@@ -7,11 +7,12 @@ use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::sync::lock;
 use libactor::{Identity, Me, Pid, SpawnError, Time};
 use protocol::access::{Action, ActionKind, Subject, decide};
-use protocol::messages::{AgentCall, SchedulerCall};
+use protocol::messages::{AgentCall, Event, SchedulerCall};
 use protocol::{Reason, TaskState};
 use tokio::task::JoinHandle;
 
 use crate::core::{Change, Input, Master, MasterConfig, Output};
+use crate::edge::hooks::DriverQueues;
 use crate::edge::libprocess::MasterWire;
 use crate::edge::measured_allocator::MeasuredAllocator;
 use crate::edge::metrics::MasterMetrics;
@@ -87,6 +88,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
         metrics,
         mirror: Mirror::new(&machine, now),
         changes: Vec::new(),
+        drivers: DriverQueues::default(),
         api: api.clone(),
         shell: None,
         whitelist,
@@ -109,6 +111,7 @@ struct MasterEdge {
     mirror: Mirror,
     /// Changes of the current turn, for event subscribers.
     changes: Vec<Change>,
+    drivers: DriverQueues,
     api: Arc<Api>,
     /// Set when the actor starts.
     shell: Option<ShellHandle<Input>>,
@@ -172,6 +175,9 @@ impl Edge<Master> for MasterEdge {
                 let sent = if to.is_libprocess() {
                     self.wire.send_to_scheduler(&to, &event)
                 } else {
+                    if matches!(event, Event::Subscribed { .. }) {
+                        self.drivers.open(&to, &self.api);
+                    }
                     me.tell(&to, event)
                 };
                 if let Err(error) = sent {
@@ -218,11 +224,11 @@ impl Edge<Master> for MasterEdge {
     }
 
     fn exited(&mut self, pid: Pid) -> Option<Input> {
-        Some(Input::Exited { pid })
+        self.drivers.pass(&pid.clone(), Input::Exited { pid })
     }
 
     fn unresponsive(&mut self, pid: Pid) -> Option<Input> {
-        Some(Input::Unresponsive { pid })
+        self.drivers.pass(&pid.clone(), Input::Unresponsive { pid })
     }
 
     fn after(&mut self, machine: &Master, now: Time) {
@@ -230,6 +236,8 @@ impl Edge<Master> for MasterEdge {
         lock(&self.metrics).update(machine, &mut self.mirror, now);
         self.api.hub.publish(machine, &self.changes);
         lock(&self.api.live.timeline).record(machine, &self.changes, now);
+        self.api.hooks.report_removed_agents(&self.changes);
+        self.drivers.close_unused(machine, &self.changes);
         self.changes.clear();
         self.mirror.sync_if_many(machine);
         self.api.hub.admit(|| self.mirror.snapshot(machine, now));
@@ -244,7 +252,7 @@ impl Accept<SchedulerCall, Master> for MasterEdge {
 
     fn input_from(&mut self, from: Pid, identity: &Identity, call: SchedulerCall) -> Option<Input> {
         let subject = Subject::new(identity.role(), identity.principal());
-        Some(Input::Scheduler { from, subject, call })
+        self.drivers.pass(&from.clone(), Input::Scheduler { from, subject, call })
     }
 }
 

@@ -17,6 +17,7 @@
 //! | [`routes`] | the routes of all endpoints |
 //! | [`access`], [`view_rights`], [`can_i`] | permissions of clients |
 //! | [`libprocess`] | drivers and agents of Apache Mesos |
+//! | [`hooks`] | plug-ins for launched tasks and removed agents |
 //! | [`masters`] | endpoints of the replica: members and registry |
 //! | [`metrics`], [`framework_metrics`], [`measured_allocator`] | metrics |
 //! | [`undelivered`] | messages that could not be sent |
@@ -30,6 +31,7 @@ pub(crate) mod events;
 mod explain;
 mod framework_metrics;
 pub(crate) mod guarded_allocator;
+pub(crate) mod hooks;
 mod inspection;
 pub(crate) mod leader;
 pub(crate) mod libprocess;
@@ -80,6 +82,7 @@ use tokio::sync::watch;
 
 use crate::core::{Input, RejectionKind, Response};
 use events::EventHub;
+use hooks::Hooks;
 use leader::{Leader, LeaderGate};
 use limits::MAX_PENDING_REQUESTS;
 use masters::ReplicaRequests;
@@ -107,6 +110,7 @@ pub(crate) struct MasterContext {
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) files: Files,
     pub(crate) web: WebSettings,
+    pub(crate) hooks: Hooks,
     pub(crate) acls: Arc<Acls>,
     pub(crate) replica: Arc<ReplicaRequests>,
     /// Fingerprint of the cluster's certificate authority, once it is known.
@@ -139,6 +143,7 @@ impl MasterContext {
             leader,
             files,
             web: WebSettings::default(),
+            hooks: Hooks::new(Vec::new()),
             acls,
             replica,
             authority,
@@ -161,6 +166,7 @@ pub(crate) struct Api {
     pub(crate) live: LivePages,
     pub(crate) files: Files,
     pub(crate) web: WebSettings,
+    pub(crate) hooks: Hooks,
     pub(crate) replica: Arc<ReplicaRequests>,
     pub(crate) authority: Arc<OnceLock<Fingerprint>>,
     pub(crate) acls: Arc<Acls>,
@@ -170,8 +176,18 @@ pub(crate) struct Api {
 impl Api {
     /// Creates the state of a leading actor or of a standby.
     pub(crate) fn new(site: &MasterContext, leads: bool, max_subscribers: usize) -> Arc<Self> {
-        let MasterContext { node, process_info, leader, files, web, acls, replica, authority, secrets } =
-            site.clone();
+        let MasterContext {
+            node,
+            process_info,
+            leader,
+            files,
+            web,
+            hooks,
+            acls,
+            replica,
+            authority,
+            secrets,
+        } = site.clone();
         let feeder = Arc::new(Feeder::default());
         let view = Arc::new(View::new(feeder.clone(), || Input::Inspect, MAX_SNAPSHOT_REQUESTS));
         let open = node.metrics().gauge("master/event_queue_http_requests");
@@ -196,6 +212,7 @@ impl Api {
             hub: EventHub::new(feeder.clone(), &node, max_subscribers, subscribers),
             live: LivePages::new(),
             web,
+            hooks,
             files,
             replica,
             authority,

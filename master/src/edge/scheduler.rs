@@ -69,7 +69,7 @@ fn invalid(reason: &str) -> HttpResponse {
 }
 
 /// Handles a call of a subscribed framework.
-async fn ask(api: &Api, request: &HttpRequest, framework_id: FrameworkId, call: Call) -> HttpResponse {
+async fn ask(api: &Api, request: &HttpRequest, framework_id: FrameworkId, mut call: Call) -> HttpResponse {
     let stream_id = request.header(STREAM_ID).map(str::to_owned);
     // Later events are encoded for the updated framework.
     let update = match &call {
@@ -78,6 +78,7 @@ async fn ask(api: &Api, request: &HttpRequest, framework_id: FrameworkId, call: 
     };
     let answer = {
         let subject = subject(request);
+        api.hooks.decorate(&subject, Some(&framework_id), &mut call).await;
         api.request(|request_id| Input::Call { request_id, subject, framework_id, stream_id, call }).await
     };
     if let (Response::Done, Some((id, context))) = (&answer, update) {

@@ -38,6 +38,7 @@ pub use handle::{GroupHandle, TerminationReason};
 pub use member::member_id_at;
 pub use start::{MasterStart, Start};
 
+use crate::edge::hooks::Hooks;
 use crate::edge::leader::Leader;
 use crate::edge::process_info::ProcessInfo;
 use crate::edge::secret_values::SecretValues;
@@ -71,7 +72,8 @@ pub fn start(node: &Node, start: Start) -> Result<GroupHandle, SpawnError> {
 /// See [`start`].
 pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<GroupHandle, SpawnError> {
     let Start { replica, recovered, storage, events, master, seed } = start;
-    let MasterStart { config, flags, version, log_file, web, max_event_subscribers, store_quota } = master;
+    let MasterStart { config, flags, version, log_file, web, hooks, max_event_subscribers, store_quota } =
+        master;
     let (leader, known) = watch::channel(Leader::Nobody);
     let (standing, stands) = watch::channel(Leadership::Leaderless);
     let (lead, leading) = watch::channel(None);
@@ -84,8 +86,11 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
     let secrets = SecretValues::new(secrets);
     let (acls, asked) = (config.acls.clone(), requests.clone());
-    let site =
-        MasterContext { web, ..MasterContext::new(node, process_info, known, acls, asked, secrets.clone()) };
+    let site = MasterContext {
+        web,
+        hooks: Hooks::new(hooks),
+        ..MasterContext::new(node, process_info, known, acls, asked, secrets.clone())
+    };
     let (publish_revisions, revisions) = watch::channel(Revisions::new());
     store::start(&site, revisions, store_quota)?;
     let authority = site.authority.clone();

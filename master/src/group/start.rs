@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use libactor::{Node, Random};
 use protocol::Uuid;
@@ -12,6 +13,7 @@ use tokio::sync::mpsc;
 use crate::core::MasterConfig;
 use crate::disk::{DiskEvent, Memory, Storage};
 use crate::edge::events::MAX_SUBSCRIBERS;
+use crate::edge::hooks::Hook;
 use crate::edge::web::WebSettings;
 use crate::registry::{DiskId, MemberId};
 use crate::replication::{self, Recovered, ReplicaConfig};
@@ -33,6 +35,8 @@ pub struct MasterStart {
     pub log_file: Option<PathBuf>,
     /// Settings of the web interface.
     pub web: WebSettings,
+    /// `--hooks`, in the order of their calls.
+    pub hooks: Vec<Arc<dyn Hook>>,
     /// Maximum number of subscribers to events of the operator API: `--max_operator_event_stream_subscribers`.
     pub max_event_subscribers: usize,
     /// Maximum size of a principal's keys in the store, in bytes: `--store_quota`.
@@ -48,6 +52,7 @@ impl MasterStart {
             version: VersionInfo::new(env!("CARGO_PKG_VERSION")),
             log_file: None,
             web: WebSettings::default(),
+            hooks: Vec::new(),
             max_event_subscribers: MAX_SUBSCRIBERS,
             store_quota: 8 << 20,
         }

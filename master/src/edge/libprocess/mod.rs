@@ -97,7 +97,9 @@ impl MasterWire {
         {
             self.reply(&message.from, &pack(&internal::FrameworkErrorMessage { message: reason.clone() }));
         }
-        self.feed(result?).await;
+        let mut input = result?;
+        self.api.hooks.decorate_input(&mut input).await;
+        self.feed(input).await;
         Ok(())
     }
 

@@ -54,6 +54,7 @@ const GENERAL: FlagGroup = FlagGroup {
         Flag::new("cluster", FlagKind::Text("NAME"), "Name of the cluster that the web pages show"),
         Flag::new("config", FlagKind::Text("FILE"), "TOML file with flags (default: /etc/meseta/master.toml, if it exists)"),
         Flag::new("webui_dir", FlagKind::Text("DIR"), "Serve the web interface from this copy of web/ (default: built in)"),
+        Flag::new("hooks", FlagKind::Text("PROGRAM,..."), "Programs that are called for launched tasks and removed agents"),
         Flag::new(
             "flags_dir",
             FlagKind::Text("DIR"),

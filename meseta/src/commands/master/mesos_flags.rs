@@ -16,7 +16,6 @@ pub const MESOS: FlagGroup = FlagGroup {
         Flag::ineffective_switch("log_auto_initialize", "An empty work directory is always initialized"),
         Flag::ineffective("authentication_v0_timeout", "A login may always take 15 seconds"),
         Flag::ineffective_switch("publish_per_framework_metrics", "The metrics have a fixed set of names"),
-        Flag::unsupported("hooks", &[], "Only agents have hooks: see docs/plugins.md, then remove the flag"),
         Flag::unsupported("master_contender", &[], NO_MODULES),
         Flag::unsupported(
             "max_executors_per_agent",

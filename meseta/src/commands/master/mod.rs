@@ -5,6 +5,7 @@
 //! | [`flags`] | declarations of the flags |
 //! | [`config`] | configuration of the master and its replica |
 //! | [`scheduling`] | allocator, sorters, priorities and preemption |
+//! | [`hooks`] | programs as hooks |
 //! | [`membership`] | `--id`, `--peers` and `--join` |
 //! | [`registry`] | opens or creates the registry in the work directory |
 //! | [`cluster_check`] | compares the flags with the cluster that the master belongs to |
@@ -13,6 +14,7 @@
 mod cluster_check;
 mod config;
 mod flags;
+mod hooks;
 pub mod membership;
 mod mesos_flags;
 pub mod registry;
@@ -77,6 +79,7 @@ pub(super) fn check_flags(arguments: &[String]) -> Result<Flags, CommandError> {
     mesos_flags::reject_unsupported(&flags, &membership)?;
     config::raft_tick(&flags)?;
     config::master_config(&flags)?;
+    hooks::from_flags(&flags)?;
     flags.required("work_dir")?;
     Ok(flags)
 }
@@ -92,6 +95,7 @@ async fn run(
     mesos_flags::reject_unsupported(&flags, &membership)?;
     let tick = config::raft_tick(&flags)?;
     let mut master = daemon::master_start(&flags, "master", config::master_config(&flags)?);
+    master.hooks = hooks::from_flags(&flags)?;
     let work_dir = WorkDir::lock(Path::new(flags.required("work_dir")?), "master")?;
     let log = daemon::start_log(&flags, "master", "INFO")?;
     survived.handle(&log);

@@ -2,6 +2,9 @@
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
 use super::configuration::write;
 use crate::support::{Meseta, get_with, start_agent_with, start_master, start_master_with};
 
@@ -32,6 +35,21 @@ fn plugins_take_part_in_containers_and_their_failures_spare_the_agent() {
     let (_, output, errors) = run("good");
     assert_eq!(output, ["19"], "{errors:?}");
     agent.wait_for("task-good stdout: '19'");
+}
+
+#[test]
+fn hooks_of_a_master_label_tasks_and_learn_of_removed_agents() {
+    let root = tempfile::tempdir().unwrap();
+    let flag = format!("--hooks=/bin/false,{EXAMPLES}/master_hook.py");
+    let (mut master, address) = start_master_with(root.path(), &[&flag]);
+    let agent = start_agent_with(root.path(), &address, &[], &[]);
+    let (status, _, errors) =
+        Meseta::start(&["run", &format!("--master={address}"), "--command=true"]).wait();
+    assert!(status.success(), "{errors:?}");
+    let tasks = get_with(&address, "/tasks", "");
+    assert!(tasks.contains(r#"{"key":"owner","value":"operator"}"#), "{tasks}");
+    kill(Pid::from_raw(agent.id() as i32), Signal::SIGUSR1).unwrap();
+    master.wait_for("hook: removed agents: ");
 }
 
 #[test]
