@@ -24,7 +24,7 @@ use scheduler_driver::SchedulerDriver;
 use tokio::sync::oneshot;
 
 use super::{Measurement, Results, Scale};
-use crate::commands::{random_seed, start_agent};
+use crate::commands::{PreparedContainerizer, random_seed, start_agent};
 use crate::run::{JobEvent, JobHandle, JobScheduler, JobSpec, PodSpec};
 use crate::runtime;
 
@@ -250,7 +250,14 @@ fn agent(
         ProcessConfig { isolation: isolation.isolators.to_owned(), ..ProcessConfig::new(directory)? };
     containers.provisioner.images.disk_headroom = 0.0;
     let master = agent::shell::detect(node, vec![master.into()])?;
-    start_agent(node, config, containers, NullStore::open(), master, Default::default())
+    start_agent(
+        node,
+        config,
+        PreparedContainerizer::new(containers)?,
+        NullStore::open(),
+        master,
+        Default::default(),
+    )
 }
 
 impl BenchCluster {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::checkpoint::NullStore;
-use agent::containerizer::ProcessConfig;
 use agent::containerizer::isolation::gpu::GpuSettings;
+use agent::containerizer::{ContainerizerError, ProcessConfig};
 use agent::core::AgentConfig;
 use agent::edge::probe;
 use agent::launch::Zygote;
@@ -21,7 +21,9 @@ use protocol::{
     AgentInfo, Attributes, CommandInfo, FrameworkInfo, KillPolicy, Resource, Resources, Role, Scalar,
 };
 use scheduler_driver::SchedulerDriver;
+use tokio::task::JoinHandle;
 
+use super::agent::PreparedContainerizer;
 use super::daemon::ProcessInfo;
 use super::mesos_flags::{AGENT_SECURITY, MASTER_SECURITY, SECURITY};
 use super::run::CAPABILITIES;
@@ -187,10 +189,33 @@ impl Drop for ClusterDirectory {
     }
 }
 
+/// An agent whose containerizer is being prepared.
+struct NewAgent {
+    index: u64,
+    work_dir: PathBuf,
+    containers: JoinHandle<Result<PreparedContainerizer, ContainerizerError>>,
+}
+
+fn prepare_agent(
+    flags: &Flags,
+    directory: &Path,
+    index: u64,
+    zygote: &Arc<Zygote>,
+) -> Result<NewAgent, CommandError> {
+    let work_dir = directory.join(format!("agent-{index}"));
+    create_public(&work_dir)?;
+    let config = ProcessConfig {
+        zygote: Some(zygote.clone()),
+        is_temporary: flags.text("work_dir").is_none(),
+        ..ProcessConfig::new(&work_dir)?
+    };
+    let containers = tokio::task::spawn_blocking(|| PreparedContainerizer::new(config));
+    Ok(NewAgent { index, work_dir, containers })
+}
+
 struct LocalCluster {
     master: Node,
     agents: Vec<(Node, AgentHandle, PathBuf)>,
-    zygote: Arc<Zygote>,
 }
 
 impl LocalCluster {
@@ -203,6 +228,10 @@ impl LocalCluster {
         // First, so that another CPU loads the program while master and agents start.
         let zygote = Zygote::start(ProcessConfig::new(&directory)?.launcher);
         let master = listen.clone().bind(master::NAME).await?;
+        // Other threads prepare the next agent while this one starts the master or the previous agent.
+        let mut prepared =
+            (0..agents).map(|index| prepare_agent(flags, &directory, index, &zygote)).peekable();
+        prepared.peek();
         let config = MasterConfig {
             hostname: daemon::hostname(flags),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -220,9 +249,10 @@ impl LocalCluster {
         handle.leads().await;
         tracing::info!(directory = %directory.display(), "listening on {}", handle.pid());
         tracing::info!("web interface at http://{}/", master.address());
-        let mut cluster = Self { master, agents: Vec::new(), zygote };
-        for index in 0..agents {
-            cluster.add_agent(flags, listen.clone(), index, agents, &directory).await?;
+        let mut cluster = Self { master, agents: Vec::new() };
+        while let Some(agent) = prepared.next() {
+            prepared.peek();
+            cluster.add_agent(flags, listen.clone(), agents, agent?).await?;
         }
         Ok(cluster)
     }
@@ -231,12 +261,9 @@ impl LocalCluster {
         &mut self,
         flags: &Flags,
         listen: ListenConfig,
-        index: u64,
         agents: u64,
-        directory: &Path,
+        NewAgent { index, work_dir, containers }: NewAgent,
     ) -> Result<(), CommandError> {
-        let work_dir = directory.join(format!("agent-{index}"));
-        create_public(&work_dir)?;
         let node = ListenConfig { port: 0, advertise_port: None, ..listen }.bind(super::agent::ACTOR).await?;
         // The GPUs of this host can't belong to several agents.
         let gpus = GpuSettings::none("'meseta local' offers none");
@@ -253,16 +280,11 @@ impl LocalCluster {
             id: None,
         };
         let config = AgentConfig::new(node.pid(super::agent::ACTOR), info, protocol::wire::API_VERSION);
-        let containers = ProcessConfig {
-            zygote: Some(self.zygote.clone()),
-            is_temporary: flags.text("work_dir").is_none(),
-            ..ProcessConfig::new(&work_dir)?
-        };
         let master = agent::shell::detect(&node, vec![self.master.address().into()])?;
         let handle = super::agent::start(
             &node,
             config,
-            containers,
+            containers.await??,
             NullStore::open(),
             master,
             ProcessInfo::new(flags, "local"),

@@ -61,7 +61,7 @@ use std::process::ExitCode;
 use crate::contexts::{self, Contexts};
 use crate::flags::{FlagError, FlagGroup, Flags};
 
-pub use self::agent::start as start_agent;
+pub use self::agent::{PreparedContainerizer, start as start_agent};
 pub use self::daemon::random_seed;
 pub use self::table::printable;
 pub use self::version::print as print_version;

@@ -12,19 +12,22 @@ mod plugins;
 mod recovery;
 mod sandbox;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use agent::checkpoint::OpenCheckpoint;
 use agent::containerizer::isolation::gpu::GpuSettings;
-use agent::containerizer::{ProcessConfig, ProcessContainerizer, make_room_to_start};
+use agent::containerizer::{
+    ContainerEvent, ContainerizerError, ProcessConfig, ProcessContainerizer, make_room_to_start,
+};
 use agent::core::AgentConfig;
 use agent::edge::{libprocess, probe};
+use agent::sandbox_gc::SandboxGcSettings;
 use agent::shell::{AgentHandle, AgentOptions};
 use libactor::Node;
 use libactor::detect::{self, Address, Leader};
 use protocol::{AgentInfo, Role};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use super::daemon::ProcessInfo;
 use super::{Command, CommandError, daemon, environment, zookeeper};
@@ -134,6 +137,7 @@ async fn run(
     let process = ProcessInfo::new(&flags, "agent");
     let masters = libprocess::detect::start(&node, masters, security::agent::accepts_mesos(&flags))?;
     security::agent::keep_certificate(&node, policy, work_dir.path(), masters.native)?;
+    let containers = PreparedContainerizer::new(containers)?;
     let handle = start(&node, config, containers, checkpoint, masters.any, process)?;
     oversubscription.start(&handle, node.clock());
     // Raised after the launcher has started: containers get the limit with which the agent was started.
@@ -170,21 +174,39 @@ async fn wait_for_exit(
     Ok(ExitCode::SUCCESS)
 }
 
+/// A containerizer that has no agent yet.
+pub struct PreparedContainerizer {
+    containerizer: ProcessContainerizer,
+    events: mpsc::Receiver<ContainerEvent>,
+    work_dir: PathBuf,
+    sandbox_gc: SandboxGcSettings,
+}
+
+impl PreparedContainerizer {
+    /// Probes the host and creates the directories and cgroups of an agent. Blocks for some milliseconds.
+    ///
+    /// # Errors
+    /// The containerizer can't be set up.
+    pub fn new(config: ProcessConfig) -> Result<Self, ContainerizerError> {
+        let (work_dir, sandbox_gc) = (config.work_dir.clone(), config.sandbox_gc);
+        let (containerizer, events) = ProcessContainerizer::new(config)?;
+        Ok(Self { containerizer, events, work_dir, sandbox_gc })
+    }
+}
+
 /// Starts an agent that runs executors as processes.
 ///
 /// # Errors
-/// The containerizer can't be set up, or an agent runs on the node already.
+/// An agent runs on the node already.
 pub fn start(
     node: &Node,
     config: AgentConfig,
-    containers: ProcessConfig,
+    containers: PreparedContainerizer,
     checkpoint: OpenCheckpoint,
     master: watch::Receiver<Option<Leader>>,
     process: ProcessInfo,
 ) -> Result<AgentHandle, CommandError> {
-    let work_dir = containers.work_dir.clone();
-    let sandbox_gc = containers.sandbox_gc;
-    let (containerizer, events) = ProcessContainerizer::new(containers)?;
+    let PreparedContainerizer { containerizer, events, work_dir, sandbox_gc } = containers;
     let seed = daemon::random_seed()?;
     let ProcessInfo { flags, log_file } = process;
     let version = version::info();
