@@ -18,8 +18,8 @@ const NEIGHBOURS: usize = 64;
 /// Number of grants by which loads into the CPU's cache are ahead of the cycle.
 const LOOKAHEAD: usize = 8;
 
-/// Number of frameworks whose state stays in the CPU's cache during a cycle.
-const CACHED_FRAMEWORKS: usize = 256;
+/// Number of roles or frameworks whose state stays in the CPU's cache during a cycle.
+const CACHED_CLIENTS: usize = 256;
 
 /// The state of a cycle.
 #[derive(Debug, Default)]
@@ -79,18 +79,18 @@ impl Hierarchical {
         let Some(&far) = agents.get(LOOKAHEAD) else { return };
         self.agents.prefetch(far);
         prefetch_counter(self.agents[agents[LOOKAHEAD / 2]].id.as_str());
-        if self.framework_slots.len() < CACHED_FRAMEWORKS {
+        if self.framework_slots.len() < CACHED_CLIENTS {
             return;
         }
         let state = |grants| self.roles.find(self.tree.upcoming(grants)?);
         let first = |grants| state(grants).and_then(|state| Some((state, state.sorter.at(0)?)));
-        if let Some(role) = self.tree.upcoming(LOOKAHEAD) {
-            self.tree.prefetch(role);
-            self.roles.prefetch(role);
-        }
-        if let Some(role) = self.tree.upcoming(LOOKAHEAD - 2) {
-            self.tree.prefetch_sums(role);
-            self.roles.find(role).inspect(|state| state.sorter.prefetch_order());
+        if self.tree.role_count() >= CACHED_CLIENTS
+            && let Some((far, near)) = self.tree.upcoming(LOOKAHEAD).zip(self.tree.upcoming(LOOKAHEAD - 2))
+        {
+            self.tree.prefetch(far);
+            self.roles.prefetch(far);
+            self.tree.prefetch_sums(near);
+            self.roles.find(near).inspect(|state| state.sorter.prefetch_order());
         }
         if let Some((state, client)) = first(LOOKAHEAD - 4) {
             state.sorter.prefetch(client);

@@ -60,6 +60,10 @@ impl RoleTree {
         self.slots.get(role).copied().filter(|slot| self.nodes[*slot].own.is_some())
     }
 
+    pub(super) fn role_count(&self) -> usize {
+        self.slots.len()
+    }
+
     pub(super) fn name(&self, slot: u32) -> &Role {
         &self.nodes[slot].role
     }

@@ -9,6 +9,8 @@ use protocol::{Resource, Resources};
 /// Number of resource names that count towards shares and can have quotas: the four usual ones, then others in the order of
 /// their first appearance. Further scalars are offered and accounted for, but do not affect shares.
 pub(super) const WIDTH: usize = 8;
+/// The first names. Most clusters have no others.
+const USUAL: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
 
 /// Amounts in thousandths, indexed by the number of the name. Sums saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,9 +18,13 @@ pub(super) struct Vector(pub(super) [u64; WIDTH]);
 
 impl Vector {
     pub(super) fn add(&mut self, other: &Vector) {
-        for (mine, theirs) in self.0.iter_mut().zip(&other.0) {
-            *mine = mine.saturating_add(*theirs);
-        }
+        let mut add_first = |names: usize| {
+            for (mine, theirs) in self.0[..names].iter_mut().zip(&other.0) {
+                *mine = mine.saturating_add(*theirs);
+            }
+        };
+        let has_others = other.0[USUAL.len()..].iter().fold(0, |bits, amount| bits | amount) != 0;
+        if has_others { add_first(WIDTH) } else { add_first(USUAL.len()) }
     }
 
     /// Subtracts another vector, saturating at zero.
@@ -50,8 +56,7 @@ pub(super) struct Names {
 impl Names {
     /// Starts with the usual names.
     pub(super) fn new(excluded: BTreeSet<String>) -> Self {
-        let usual = ["cpus", "mem", "disk", "gpus"];
-        Self { known: usual.into_iter().map(Into::into).collect(), excluded }
+        Self { known: USUAL.into_iter().map(Into::into).collect(), excluded }
     }
 
     /// Assigns numbers to the scalar resources of an agent.
