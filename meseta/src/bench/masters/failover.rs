@@ -10,8 +10,10 @@ use libactor::detect::{self, Address, Leader};
 use libactor::security::{NodeRole, Policy, Security};
 use libactor::{Clock, Node, NodeConfig, Pid, Random};
 use protocol::access::messages;
+use protocol::messages::MasterInfo;
 use protocol::{
-    CommandInfo, Filters, FrameworkInfo, Offer, Operation, TaskId, TaskInfo, TaskState, TaskStatus,
+    CommandInfo, Filters, FrameworkId, FrameworkInfo, Offer, Operation, TaskId, TaskInfo, TaskState,
+    TaskStatus,
 };
 use scheduler_driver::{Scheduler, SchedulerDriver};
 use tokio::sync::{mpsc, watch};
@@ -94,8 +96,8 @@ async fn measure(directory: &Path, count: usize, rounds: usize) -> Result<Failov
         FrameworkInfo { failover_timeout: Duration::from_secs(3600), ..FrameworkInfo::new("bench") },
         &masters.address_list(),
     )?;
-    driver.start();
     launch(&next_task, "warmup");
+    driver.start();
     tokio::time::timeout(STALL_TIMEOUT, running.recv()).await?;
     let clock = Clock::real();
     let mut times = FailoverTimes::default();
@@ -160,7 +162,7 @@ fn index_of(masters: &Masters, leader: &Pid) -> Result<usize, Box<dyn Error>> {
     index.ok_or_else(|| format!("{leader} is not one of the masters").into())
 }
 
-/// ID of the task to launch with the next offer.
+/// ID of the task to launch at the next leader. A launch on an offer of the killed leader would be lost.
 type NextTask = Arc<Mutex<Option<String>>>;
 
 fn launch(next_task: &NextTask, id: &str) {
@@ -170,6 +172,8 @@ fn launch(next_task: &NextTask, id: &str) {
 /// Scheduler that launches single tasks and reports when they run.
 struct TaskLauncher {
     next_task: NextTask,
+    /// ID of the task to launch with the next offer.
+    due: Option<String>,
     launched: Option<TaskId>,
     running: mpsc::Sender<()>,
 }
@@ -177,15 +181,28 @@ struct TaskLauncher {
 impl TaskLauncher {
     fn new() -> (Self, mpsc::Receiver<()>) {
         let (running, events) = mpsc::channel(64);
-        (Self { next_task: NextTask::default(), launched: None, running }, events)
+        (Self { next_task: NextTask::default(), due: None, launched: None, running }, events)
+    }
+
+    fn take_next_task(&mut self) {
+        if let Some(id) = self.next_task.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            self.due = Some(id);
+        }
     }
 }
 
 impl Scheduler for TaskLauncher {
+    fn registered(&mut self, _: &SchedulerDriver, _: &FrameworkId, _: &MasterInfo) {
+        self.take_next_task();
+    }
+
+    fn reregistered(&mut self, _: &SchedulerDriver, _: &MasterInfo) {
+        self.take_next_task();
+    }
+
     fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
         for offer in offers {
-            let next = self.next_task.lock().unwrap_or_else(PoisonError::into_inner).take();
-            let task = next.map(|id| {
+            let task = self.due.take().map(|id| {
                 self.launched = Some(id.as_str().into());
                 let resources = "cpus:1;mem:128".parse().expect("resources");
                 TaskInfo::command(id, offer.agent_id.clone(), resources, CommandInfo::shell("true"))
