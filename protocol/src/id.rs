@@ -8,22 +8,67 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::resources::name;
+/// The text of an ID. Most equal IDs are clones of each other, and need no comparison of their texts.
+#[derive(Clone, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+struct SharedText(Arc<str>);
+
+impl From<Arc<str>> for SharedText {
+    fn from(text: Arc<str>) -> Self {
+        Self(text)
+    }
+}
+
+impl Deref for SharedText {
+    type Target = str;
+
+    #[inline]
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl Ord for SharedText {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
+    }
+}
+
+impl PartialOrd for SharedText {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for SharedText {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+impl Hash for SharedText {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
+    }
+}
 
 /// The text of an ID that ends with a counter. Such IDs are sorted by the counter first. They have long common prefixes, and a
 /// search in a large map would otherwise read dozens of texts.
-#[derive(Clone, Eq, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(from = "Arc<str>")]
 struct NumberedText {
     /// Zero if the text ends with no number, or with one that is too large.
     number: u64,
-    text: Arc<str>,
+    text: SharedText,
 }
 
 impl From<Arc<str>> for NumberedText {
     fn from(text: Arc<str>) -> Self {
         let prefix = text.trim_end_matches(|last: char| last.is_ascii_digit());
-        Self { number: text[prefix.len()..].parse().unwrap_or(0), text }
+        Self { number: text[prefix.len()..].parse().unwrap_or(0), text: text.into() }
     }
 }
 
@@ -36,33 +81,6 @@ impl Deref for NumberedText {
     }
 }
 
-impl Ord for NumberedText {
-    #[inline]
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.number.cmp(&other.number).then_with(|| name::compare(&self.text, &other.text))
-    }
-}
-
-impl PartialOrd for NumberedText {
-    #[inline]
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for NumberedText {
-    #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Hash for NumberedText {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.text.hash(state);
-    }
-}
-
 impl Serialize for NumberedText {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self)
@@ -71,7 +89,7 @@ impl Serialize for NumberedText {
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
-        id!($(#[$doc])* $name(Arc<str>));
+        id!($(#[$doc])* $name(SharedText));
     };
     ($(#[$doc:meta])* $name:ident($text:ty)) => {
         $(#[$doc])*

@@ -7,41 +7,24 @@ use super::{Resource, Resources};
 /// Minimum number of entries for which a sum sorts all entries once, instead of inserting them one by one.
 const MERGE_FROM: usize = 16;
 
-impl Resources {
-    /// Returns the index of the entry with the same identity, or the index at which to insert it.
-    fn position(&self, resource: &Resource) -> Result<usize, usize> {
-        self.0.binary_search_by(|have| have.compare_identity(resource))
-    }
+/// Returns the index of the entry with the same identity, or the index at which to insert it.
+#[inline]
+fn position(entries: &[Resource], resource: &Resource) -> Result<usize, usize> {
+    entries.binary_search_by(|have| have.compare_identity(resource))
+}
 
+impl Resources {
     pub(super) fn entry(&self, resource: &Resource) -> Option<&Resource> {
-        self.position(resource).ok().map(|at| &self.0[at])
+        position(&self.0, resource).ok().map(|at| &self.0[at])
     }
 
     pub(super) fn add_one(&mut self, resource: Resource) {
         if resource.value.is_empty() {
             return;
         }
-        match self.position(&resource) {
+        match position(&self.0, &resource) {
             Ok(at) => self.0[at].merge(&resource),
             Err(at) => self.0.insert(at, resource),
-        }
-    }
-
-    fn add_one_ref(&mut self, resource: &Resource) {
-        if resource.value.is_empty() {
-            return;
-        }
-        match self.position(resource) {
-            Ok(at) => self.0[at].merge(resource),
-            Err(at) => self.0.insert(at, resource.clone()),
-        }
-    }
-
-    fn subtract_one(&mut self, resource: &Resource) {
-        if let Ok(at) = self.position(resource)
-            && !self.0[at].reduce(resource)
-        {
-            self.0.remove(at);
         }
     }
 
@@ -82,9 +65,15 @@ impl AddAssign<&Resources> for Resources {
     fn add_assign(&mut self, other: &Resources) {
         if self.0.is_empty() {
             self.0.clone_from(&other.0);
-        } else if other.0.len() < MERGE_FROM {
-            other.0.iter().for_each(|resource| self.add_one_ref(resource));
-        } else {
+        } else if (1..MERGE_FROM).contains(&other.0.len()) {
+            let entries = &mut *self.0;
+            for resource in other {
+                match position(entries, resource) {
+                    Ok(at) => entries[at].merge(resource),
+                    Err(at) => entries.insert(at, resource.clone()),
+                }
+            }
+        } else if !other.is_empty() {
             let mut entries = std::mem::take(&mut self.0).into_vec();
             entries.extend_from_slice(&other.0);
             *self = Self::canonical(entries);
@@ -106,7 +95,15 @@ impl SubAssign<&Resources> for Resources {
             *self = Self::new();
             return;
         }
-        other.0.iter().for_each(|resource| self.subtract_one(resource));
+        let Some(first) = other.iter().position(|resource| self.entry(resource).is_some()) else { return };
+        let entries = &mut *self.0;
+        for resource in &other.0[first..] {
+            if let Ok(at) = position(entries, resource)
+                && !entries[at].reduce(resource)
+            {
+                entries.remove(at);
+            }
+        }
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn intern(name: &str) -> Arc<str> {
 
 /// Compares the texts of two names.
 #[inline]
-pub(crate) fn compare(a: &Arc<str>, b: &Arc<str>) -> Ordering {
+pub(super) fn compare(a: &Arc<str>, b: &Arc<str>) -> Ordering {
     if Arc::ptr_eq(a, b) {
         return Ordering::Equal;
     }

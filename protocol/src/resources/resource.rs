@@ -9,7 +9,8 @@ use super::{Disk, Scalar, Value, name};
 use crate::{Label, Role};
 
 /// A named quantity of an agent, such as 4 CPUs.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[allow(clippy::derived_hash_with_manual_eq, reason = "its equality is the derived one, with a shortcut")]
 pub struct Resource {
     /// The name, such as `cpus`, `mem` (in MB), `disk` (in MB), `gpus` or `ports`.
     #[serde(deserialize_with = "name::deserialize")]
@@ -22,6 +23,16 @@ pub struct Resource {
     pub disk: Option<Arc<Disk>>,
     /// The quantity, or the reserved numbers or items.
     pub value: Value,
+}
+
+impl PartialEq for Resource {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        let Self { name, reservations, revocable, disk, value } = self;
+        (Arc::ptr_eq(name, &other.name) || *name == other.name)
+            && (value, revocable, disk, reservations)
+                == (&other.value, &other.revocable, &other.disk, &other.reservations)
+    }
 }
 
 /// Reserves a resource for a role.
@@ -107,10 +118,17 @@ impl Resource {
     /// same order as in `Ord`.
     #[inline]
     pub(super) fn compare_identity(&self, other: &Resource) -> Ordering {
+        let is_plain = |one: &Resource| one.reservations.is_empty() && !one.revocable && one.disk.is_none();
         name::compare(&self.name, &other.name)
-            .then_with(|| self.reservations.cmp(&other.reservations))
-            .then_with(|| self.revocable.cmp(&other.revocable))
-            .then_with(|| self.compare_disks(other))
+            .then_with(|| {
+                if is_plain(self) && is_plain(other) { Ordering::Equal } else { self.compare_details(other) }
+            })
             .then_with(|| self.value.kind().cmp(&other.value.kind()))
+    }
+
+    fn compare_details(&self, other: &Resource) -> Ordering {
+        (&self.reservations, self.revocable)
+            .cmp(&(&other.reservations, other.revocable))
+            .then_with(|| self.compare_disks(other))
     }
 }

@@ -79,9 +79,13 @@ impl Resources {
     /// Returns the part of these resources that further tasks can have while some are used. Shared volumes remain.
     #[must_use]
     pub fn available_besides(&self, used: &Resources) -> Resources {
-        let shared = self.shared();
-        let rest = self.clone() - used.clone();
-        if shared.is_empty() { rest } else { rest.filtered(|one| !one.is_shared()) + shared }
+        let mut rest = self.clone();
+        rest -= used;
+        if self.iter().any(Resource::is_shared) {
+            rest.filtered(|one| !one.is_shared()) + self.shared()
+        } else {
+            rest
+        }
     }
 }
 
