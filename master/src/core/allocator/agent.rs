@@ -156,8 +156,7 @@ impl Agent {
         Some(allocatable.map(limited).collect())
     }
 
-    /// Allocates a part of the free resources, or all of them. Returns the resources, and their amounts.
-    #[inline]
+    /// Removes a part of the free resources, or all of them, for a framework. Returns the resources, and their amounts.
     pub(super) fn take(
         &mut self,
         framework: u32,
@@ -166,7 +165,7 @@ impl Agent {
         names: &Names,
         remainder: &mut Remainder,
     ) -> (Resources, Vector) {
-        let (taken, vector) = match part {
+        match part {
             Some(taken) => {
                 remainder.subtract(&mut self.free, &taken);
                 self.free_changed(names);
@@ -177,15 +176,31 @@ impl Agent {
                 };
                 (taken, vector)
             }
-            None => (std::mem::take(&mut self.free), std::mem::take(&mut self.free_vector)),
-        };
-        match self.position(framework, role) {
-            Ok(at) => self.allocations[at].resources += &taken,
-            Err(at) => {
-                self.allocations.insert(at, Allocation { framework, role, resources: taken.clone() });
+            None => {
+                let vector = self.free_vector;
+                (self.take_all(), vector)
             }
         }
-        (taken, vector)
+    }
+
+    /// Removes and returns all free resources.
+    #[inline]
+    pub(super) fn take_all(&mut self) -> Resources {
+        self.free_vector = Vector::default();
+        std::mem::take(&mut self.free)
+    }
+
+    /// Adds resources that were taken to a framework's allocation in a role. Returns whether the allocation is new.
+    #[inline]
+    pub(super) fn allocate(&mut self, framework: u32, role: u32, taken: &Resources) -> bool {
+        let position = self.position(framework, role);
+        let new = || Allocation { framework, role, resources: taken.clone() };
+        match position {
+            Ok(at) => self.allocations[at].resources += taken,
+            Err(at) if at == self.allocations.len() => self.allocations.push(new()),
+            Err(at) => self.allocations.insert(at, new()),
+        }
+        position.is_err()
     }
 
     /// Returns a framework's allocation in a role.
@@ -239,6 +254,7 @@ impl Agent {
         Some((vector, left))
     }
 
+    #[inline]
     fn position(&self, framework: u32, role: u32) -> Result<usize, usize> {
         self.allocations.binary_search_by_key(&(framework, role), |one| (one.framework, one.role))
     }

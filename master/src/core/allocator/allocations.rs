@@ -12,13 +12,8 @@ use super::vector::Vector;
 impl Hierarchical {
     /// Returns the slot of a framework; a new one has no demand yet.
     pub(super) fn framework(&mut self, id: &FrameworkId) -> u32 {
-        if let Some(slot) = self.framework_slots.get(id) {
-            return *slot;
-        }
-        let framework = Framework { id: id.clone(), demand: None, clients: Default::default() };
-        let slot = self.frameworks.insert(framework);
-        self.framework_slots.insert(id.clone(), slot);
-        slot
+        let new = || Framework { id: id.clone(), demand: None, clients: Default::default() };
+        *self.framework_slots.entry(id.clone()).or_insert_with(|| self.frameworks.insert(new()))
     }
 
     /// Returns the slot of a framework that has been added.

@@ -1,8 +1,10 @@
 //! A bit set of slots.
 
+use smallvec::SmallVec;
+
 /// A set of slots, one bit each.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Bits(Vec<u64>);
+pub(super) struct Bits(SmallVec<[u64; 1]>);
 
 impl Bits {
     pub(super) fn insert(&mut self, slot: u32) {
@@ -37,11 +39,16 @@ impl Bits {
     }
 
     /// Returns the slots in ascending order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = u32> {
-        self.0.iter().zip((0..).step_by(64)).flat_map(|(word, first): (&u64, u32)| {
-            let rests = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));
-            rests.take_while(|rest| *rest != 0).map(move |rest| first + rest.trailing_zeros())
-        })
+    pub(super) fn to_vec(&self) -> Vec<u32> {
+        let mut slots = Vec::new();
+        for (mut rest, first) in self.0.iter().copied().zip((0..).step_by(64)) {
+            slots.extend((0..rest.count_ones()).map(|_| {
+                let slot = first + rest.trailing_zeros();
+                rest &= rest - 1;
+                slot
+            }));
+        }
+        slots
     }
 
     /// Returns 64 slots at once; zero past the end.

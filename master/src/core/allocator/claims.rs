@@ -70,7 +70,7 @@ impl RoleState {
     pub(super) fn claims_only_others(&self, role: u32, agent: &Agent) -> bool {
         self.claimants.words() > 0
             && agent.claims.iter().all(|claim| claim.role != role || claim.missing.is_empty())
-            && self.sorter.pick(None, &[&self.claimants]).is_none()
+            && self.sorter.are_all_active_in(&self.claimants)
     }
 
     /// Returns the first client that claims a part of an offer, with that part, unless `rival` comes before it.

@@ -1,5 +1,6 @@
 //! An allocation cycle of [`Hierarchical`].
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use libactor::Time;
@@ -7,24 +8,25 @@ use protocol::Resources;
 
 use super::Grant;
 use super::agent::Agent;
+use super::batch::BatchEntry;
 use super::bits::Bits;
 use super::hierarchical::{Hierarchical, RoleState};
-use super::prefetch::{prefetch, prefetch_counter};
 use super::vector::Vector;
 
 /// Number of neighbouring agents that are visited together, because the CPU's cache makes that several times faster.
 const NEIGHBOURS: usize = 64;
 
-/// Number of grants by which loads into the CPU's cache are ahead of the cycle.
-const LOOKAHEAD: usize = 8;
-
-/// Number of roles or frameworks whose state stays in the CPU's cache during a cycle.
-const CACHED_CLIENTS: usize = 256;
+/// Number of agents by which loads into the CPU's cache are ahead of the cycle.
+const LOOKAHEAD: usize = 16;
 
 /// The state of a cycle.
 #[derive(Debug, Default)]
-struct Cycle {
-    grants: Vec<Grant>,
+pub(super) struct Cycle {
+    pub(super) grants: Vec<Grant>,
+    /// Room for a batch.
+    pub(super) batch: Vec<BatchEntry>,
+    /// Agents of which guarantees have taken only a part, with the positions of these grants.
+    pub(super) partial: BTreeMap<u32, Range<usize>>,
     /// Minimums of an offer. An agent needs one of them.
     minimums: Vec<Vector>,
     /// Roles that can have nothing for the rest of a pass. They are inactive until then, so that no agent visits them.
@@ -33,9 +35,17 @@ struct Cycle {
     limited: bool,
 }
 
+impl Cycle {
+    /// Returns true if these amounts are enough for an offer. Some names have no amounts, so false is not certain.
+    #[inline]
+    pub(super) fn is_enough(&self, amounts: &Vector) -> bool {
+        self.minimums.iter().any(|least| amounts.contains(least))
+    }
+}
+
 /// The roles that a pass of a cycle visits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pass {
+pub(super) enum Pass {
     /// Only roles whose guarantees are not met.
     Guarantees,
     All,
@@ -45,58 +55,50 @@ impl Hierarchical {
     /// Visits all candidates and grants their resources.
     pub(super) fn cycle(&mut self, now: Time) -> Vec<Grant> {
         self.expire(now);
-        let candidates = self.take_candidates();
+        let mut candidates = self.take_candidates();
         let minimums =
             self.config.min_allocatable.iter().filter_map(|least| least.vector(&self.names)).collect();
         let mut cycle = Cycle { minimums, grants: Vec::with_capacity(candidates.len()), ..Cycle::default() };
-        let mut guaranteed = Vec::new();
-        for agent in &candidates {
-            if !self.quotas.any_needs() {
-                break;
-            }
-            guaranteed.push(self.offer_agent(*agent, Pass::Guarantees, &mut cycle));
+        if self.quotas.any_needs() {
+            self.run_pass(&candidates, Pass::Guarantees, &mut cycle);
+            candidates.retain(|agent| !self.agents[*agent].free.is_empty());
         }
-        cycle.skipped.drain(..).for_each(|role| self.tree.set_active(role, true));
-        for (index, &agent) in candidates.iter().enumerate() {
-            self.prefetch(&candidates[index..]);
-            cycle.grants.spare_capacity_mut().get(LOOKAHEAD).inspect(|room| prefetch(*room));
-            let granted = self.offer_agent(agent, Pass::All, &mut cycle);
-            if let Some(earlier) = guaranteed.get(index) {
-                merge(&mut cycle.grants, earlier, granted.start);
-            }
-            if !self.agents[agent].free.is_empty() {
-                if cycle.limited { &mut self.limited } else { &mut self.parked }.insert(agent);
-            }
-        }
-        cycle.skipped.drain(..).for_each(|role| self.tree.set_active(role, true));
+        self.run_pass(&candidates, Pass::All, &mut cycle);
         cycle.grants
     }
 
-    /// Starts to load the next agents, and the frameworks that will probably get them, into the CPU's cache. Each step
-    /// follows pointers that the step before it has loaded some grants earlier.
-    #[inline]
-    fn prefetch(&self, agents: &[u32]) {
-        let Some(&far) = agents.get(LOOKAHEAD) else { return };
-        self.agents.prefetch(far);
-        prefetch_counter(self.agents[agents[LOOKAHEAD / 2]].id.as_str());
-        if self.framework_slots.len() < CACHED_CLIENTS {
+    fn run_pass(&mut self, mut agents: &[u32], pass: Pass, cycle: &mut Cycle) {
+        while !agents.is_empty() && (pass == Pass::All || self.quotas.any_needs()) {
+            let granted = if self.uses_batches { self.offer_batch(agents, pass, cycle) } else { 0 };
+            if granted == 0 {
+                self.prefetch_agent(agents);
+                self.visit(agents[0], pass, cycle);
+            }
+            agents = &agents[granted.max(1)..];
+        }
+        cycle.skipped.drain(..).for_each(|role| self.tree.set_active(role, true));
+    }
+
+    /// Starts to load the agent whose turn is a while after that of the first one into the CPU's cache.
+    #[inline(always)]
+    pub(super) fn prefetch_agent(&self, agents: &[u32]) {
+        agents.get(LOOKAHEAD).inspect(|agent| self.agents.prefetch(**agent));
+    }
+
+    /// Offers an agent to all roles of a pass, and parks it if the last pass leaves anything.
+    fn visit(&mut self, agent: u32, pass: Pass, cycle: &mut Cycle) {
+        let granted = self.offer_agent(agent, pass, cycle);
+        let has_rest = !self.agents[agent].free.is_empty();
+        if pass == Pass::Guarantees {
+            cycle.partial.extend((has_rest && !granted.is_empty()).then_some((agent, granted)));
             return;
         }
-        let state = |grants| self.roles.find(self.tree.upcoming(grants)?);
-        let first = |grants| state(grants).and_then(|state| Some((state, state.sorter.at(0)?)));
-        if self.tree.role_count() >= CACHED_CLIENTS
-            && let Some((far, near)) = self.tree.upcoming(LOOKAHEAD).zip(self.tree.upcoming(LOOKAHEAD - 2))
-        {
-            self.tree.prefetch(far);
-            self.roles.prefetch(far);
-            self.tree.prefetch_sums(near);
-            self.roles.find(near).inspect(|state| state.sorter.prefetch_order());
+        if let Some(earlier) = cycle.partial.get(&agent) {
+            merge(&mut cycle.grants, earlier, granted.start);
         }
-        if let Some((state, client)) = first(LOOKAHEAD - 4) {
-            state.sorter.prefetch(client);
-            state.clients.prefetch(client);
+        if has_rest {
+            if cycle.limited { &mut self.limited } else { &mut self.parked }.insert(agent);
         }
-        first(LOOKAHEAD - 6).inspect(|(state, client)| prefetch_counter(state.sorter.name(*client).as_str()));
     }
 
     /// Records the grants of another allocator in place of a cycle.
@@ -120,7 +122,7 @@ impl Hierarchical {
         if std::mem::take(&mut self.wake_parked) {
             self.candidates.append(&mut self.parked);
         }
-        let mut candidates: Vec<u32> = std::mem::take(&mut self.candidates).iter().collect();
+        let mut candidates = std::mem::take(&mut self.candidates).to_vec();
         candidates.chunks_mut(NEIGHBOURS).for_each(|group| self.random.shuffle(group));
         let mut groups: Vec<&[u32]> = candidates.chunks(NEIGHBOURS).collect();
         self.random.shuffle(&mut groups);
@@ -129,7 +131,9 @@ impl Hierarchical {
             candidates.sort_by_cached_key(|agent| policy.key(&self.agents[*agent].free));
         } else if !self.quotas.is_empty() {
             // Roles are skipped once their quotas allow nothing, so the resources that they can still have come first.
-            candidates.sort_by_cached_key(|agent| self.agents[*agent].is_subject_to_quotas());
+            let is_exempt = |agent: &mut u32| !self.agents[*agent].is_subject_to_quotas();
+            let exempt: Vec<u32> = candidates.extract_if(.., is_exempt).collect();
+            candidates.splice(..0, exempt);
         }
         candidates
     }
@@ -165,17 +169,19 @@ impl Hierarchical {
         }
         cycle.limited = !cycle.skipped.is_empty();
         self.tree.start_visit();
-        while self.may_be_enough(&self.agents[slot], &cycle.minimums)
+        while self.may_be_enough(&self.agents[slot], cycle)
             && let Some(role) = self.tree.next(&self.totals, &mut self.random)
         {
             if has_quotas && self.is_exhausted(slot, role, pass) {
                 self.tree.set_active(role, false);
                 cycle.skipped.push(role);
                 cycle.limited = true;
-            } else if let Some(grant) = self.offer_to_role(slot, role) {
+            } else if !self.roles[role].claims_only_others(role, &self.agents[slot])
+                && let Some(grant) = self.offer_to_role(slot, role)
+            {
                 cycle.grants.push(grant);
             } else {
-                cycle.limited |= self.allowance(&self.agents[slot], role).is_some();
+                cycle.limited |= has_quotas && self.allowance(&self.agents[slot], role).is_some();
                 self.tree.reject(role);
             }
         }
@@ -183,10 +189,10 @@ impl Hierarchical {
     }
 
     /// Returns false if the free resources of an agent are too little for every framework.
-    fn may_be_enough(&self, agent: &Agent, minimums: &[Vector]) -> bool {
+    fn may_be_enough(&self, agent: &Agent, cycle: &Cycle) -> bool {
         // The vector usually decides, and is in the CPU's cache already.
         !agent.free.is_empty()
-            && (minimums.iter().any(|least| agent.free_vector.contains(least))
+            && (cycle.is_enough(&agent.free_vector)
                 || self.own_minimums > 0
                 || !agent.claims.is_empty()
                 || agent.special.shared
@@ -197,7 +203,7 @@ impl Hierarchical {
     fn is_exhausted(&self, slot: u32, role: u32, pass: Pass) -> bool {
         let state = &self.roles[role];
         if pass == Pass::Guarantees {
-            return self.quotas.guaranteed(state.quota) == Vector::default();
+            return self.quotas.guaranteed(state.quota).is_zero();
         }
         let (minimums, allowance) =
             (&self.config.min_allocatable, self.quotas.allowance(state.quota, self.quotas.free()));
@@ -208,11 +214,9 @@ impl Hierarchical {
     }
 
     /// Grants what a role may have to the first framework that can have it.
+    #[inline(never)]
     fn offer_to_role(&mut self, slot: u32, role: u32) -> Option<Grant> {
         let agent = &self.agents[slot];
-        if self.roles[role].claims_only_others(role, agent) {
-            return None;
-        }
         let name = self.tree.name(role);
         let part = self.part_for(agent, role);
         let offer = part.as_ref().unwrap_or(&agent.free);
@@ -226,7 +230,6 @@ impl Hierarchical {
         state.sorter.sort(&self.totals, &mut self.random);
         let (client, special) = match agent.special.any() {
             true => state.pick_special((role, name), agent, offer, &self.config, None).unzip(),
-            false if is_enough && state.admits_all(role, agent) => (state.sorter.at(0), None),
             false => (state.pick(role, agent, offer, is_enough, self.config.filter_gpu_resources, &[]), None),
         };
         let (client, part) = match state.pick_claim(role, agent, offer, client) {
@@ -235,9 +238,8 @@ impl Hierarchical {
         };
         let holder = &mut state.clients[client];
         let agent = &mut self.agents[slot];
-        let allocations = agent.allocations.len();
         let (resources, vector) = agent.take(holder.framework, role, part, &self.names, &mut self.remainder);
-        holder.agents += agent.allocations.len() - allocations;
+        holder.agents += usize::from(agent.allocate(holder.framework, role, &resources));
         agent.reduce_claim(role, client, &resources);
         state.sorter.grant(client, &vector, &self.totals);
         self.tree.grant(role, &vector, &self.totals);
@@ -272,9 +274,10 @@ impl Hierarchical {
 
 impl RoleState {
     /// Whether nothing excludes any framework from an agent, which is the usual case.
-    fn admits_all(&self, role: u32, agent: &Agent) -> bool {
-        !agent.gpus
-            && agent.filters.is_empty()
+    #[inline]
+    pub(super) fn admits_all(&self, role: u32, agent: &Agent, filter_gpus: bool) -> bool {
+        (!agent.gpus || !filter_gpus)
+            && !agent.filters.any(role)
             && agent.exclusions.of(role).is_none()
             && self.claimants.words() == 0
             && self.minimums.is_empty()

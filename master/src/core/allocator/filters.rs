@@ -17,7 +17,16 @@ const MAX_GROUPS: usize = 64;
 
 /// Filters on an agent.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Filters(Vec<RoleFilters>);
+pub(super) struct Filters {
+    /// Sorted by role.
+    roles: Vec<RoleFilters>,
+    /// The [`hint`] of each of these roles, so that most searches for others need no access to memory.
+    hints: u64,
+}
+
+fn hint(role: u32) -> u64 {
+    1 << (role % 64)
+}
 
 #[derive(Clone, Debug)]
 struct RoleFilters {
@@ -40,20 +49,17 @@ impl FilterGroup {
 }
 
 impl Filters {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Adds a filter. Returns the clients that lost their last filter for this role, because a group was dropped.
     pub(super) fn add(&mut self, role: u32, client: u32, rejected: &Resources, until: Time) -> Vec<u32> {
-        let at = match self.0.binary_search_by_key(&role, |filters| filters.role) {
+        let at = match self.roles.binary_search_by_key(&role, |filters| filters.role) {
             Ok(at) => at,
             Err(at) => {
-                self.0.insert(at, RoleFilters { role, groups: Vec::new() });
+                self.hints |= hint(role);
+                self.roles.insert(at, RoleFilters { role, groups: Vec::new() });
                 at
             }
         };
-        let groups = &mut self.0[at].groups;
+        let groups = &mut self.roles[at].groups;
         let mut forgotten = Vec::new();
         if let Some(group) = groups.iter_mut().find(|group| group.rejected == *rejected) {
             let end = group.until.entry(client).or_insert(until);
@@ -74,8 +80,8 @@ impl Filters {
     /// Removes a client's filters that have expired by `ended_by`, or all of them if that is `None`. Returns whether
     /// none is left.
     pub(super) fn remove(&mut self, role: u32, client: u32, ended_by: Option<Time>) -> bool {
-        let Ok(at) = self.0.binary_search_by_key(&role, |filters| filters.role) else { return true };
-        let groups = &mut self.0[at].groups;
+        let Ok(at) = self.roles.binary_search_by_key(&role, |filters| filters.role) else { return true };
+        let groups = &mut self.roles[at].groups;
         let mut left = false;
         groups.retain_mut(|group| {
             match (group.until.get(&client), ended_by) {
@@ -88,14 +94,16 @@ impl Filters {
             !group.until.is_empty()
         });
         if groups.is_empty() {
-            self.0.remove(at);
+            self.roles.remove(at);
+            self.hints = self.roles.iter().fold(0, |hints, filters| hints | hint(filters.role));
         }
         !left
     }
 
     /// Returns whether a role has any filters.
+    #[inline]
     pub(super) fn any(&self, role: u32) -> bool {
-        self.0.binary_search_by_key(&role, |filters| filters.role).is_ok()
+        self.hints & hint(role) != 0 && self.roles.binary_search_by_key(&role, |filters| filters.role).is_ok()
     }
 
     /// Returns the sets of clients for which an offer of these resources is blocked.
@@ -116,14 +124,14 @@ impl Filters {
     }
 
     fn covering(&self, role: u32, offered: &Resources) -> impl Iterator<Item = &FilterGroup> {
-        let at = self.0.binary_search_by_key(&role, |filters| filters.role).ok();
-        let groups = at.map_or(&[][..], |at| &self.0[at].groups);
+        let at = self.roles.binary_search_by_key(&role, |filters| filters.role).ok();
+        let groups = at.map_or(&[][..], |at| &self.roles[at].groups);
         groups.iter().filter(move |group| group.rejected.contains(offered))
     }
 
     /// Returns all filters as role, client and expiry.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, u32, Time)> {
-        self.0.iter().flat_map(|filters| {
+        self.roles.iter().flat_map(|filters| {
             let groups = filters.groups.iter();
             groups.flat_map(|group| group.until.iter().map(|(client, until)| (filters.role, *client, *until)))
         })

@@ -62,6 +62,8 @@ pub struct Hierarchical {
     pub(super) wake_limited: bool,
     /// Number of clients with own minimums, in all roles.
     pub(super) own_minimums: usize,
+    /// False only in tests that compare batches with single visits.
+    pub(super) uses_batches: bool,
 }
 
 /// A framework that was added, or that an agent named.
@@ -129,6 +131,7 @@ impl Hierarchical {
             wake_limited: false,
             wake_parked: false,
             own_minimums: 0,
+            uses_batches: true,
         }
     }
 }

@@ -5,6 +5,7 @@
 
 mod agent;
 mod allocations;
+mod batch;
 mod bits;
 mod check;
 mod claims;
@@ -19,6 +20,7 @@ mod metrics;
 mod minimums;
 mod plugins;
 mod prefetch;
+mod queue;
 mod quota;
 mod quota_use;
 mod role_tree;

@@ -40,10 +40,12 @@ struct RoleQuota {
 }
 
 impl RoleQuota {
+    #[inline(always)]
     fn needs(&self) -> Vector {
         let mut needs = self.guarantee;
         needs.subtract(&self.used);
-        needs.combine(&self.needs_below, u64::max)
+        needs.raise_to(&self.needs_below);
+        needs
     }
 }
 
@@ -138,7 +140,7 @@ impl Quotas {
 
     /// Whether any guarantee is not met.
     pub(super) fn any_needs(&self) -> bool {
-        self.needs != Vector::default()
+        !self.needs.is_zero()
     }
 
     /// Returns what a role may have because of guarantees that are not met.
@@ -147,7 +149,8 @@ impl Quotas {
         while let Some(at) = slot {
             let entry = &self.entries[at as usize];
             // Descendants with guarantees of their own have priority.
-            let mut needs = entry.needs();
+            let mut needs = entry.guarantee;
+            needs.subtract(&entry.used);
             needs.subtract(&entry.needs_below);
             guaranteed.add(&needs);
             slot = entry.parent;
@@ -157,15 +160,20 @@ impl Quotas {
 
     /// Returns how much of the `free` resources a role may have: what is guaranteed and the surplus, up to its limits.
     pub(super) fn allowance(&self, slot: Option<u32>, free: Vector) -> Vector {
-        let mut allowance = free;
-        allowance.subtract(&self.needs);
-        allowance.add(&self.guaranteed(slot));
-        allowance.combine(&self.below_limits(slot), u64::min)
+        self.allowance_with(slot, free, &self.guaranteed(slot))
     }
 
-    /// Returns what a role may still use until it or an ancestor reaches its limit.
-    fn below_limits(&self, slot: Option<u32>) -> Vector {
-        let (mut left, mut slot) = (Vector([u64::MAX; WIDTH]), slot);
+    /// Whether a role may have these amounts of the free resources. `for_guarantee`: and it has a guarantee that is not met.
+    pub(super) fn allows(&self, slot: Option<u32>, amounts: &Vector, for_guarantee: bool) -> bool {
+        let guaranteed = self.guaranteed(slot);
+        !(for_guarantee && guaranteed.is_zero())
+            && self.allowance_with(slot, self.free, &guaranteed).contains(amounts)
+    }
+
+    fn allowance_with(&self, slot: Option<u32>, free: Vector, guaranteed: &Vector) -> Vector {
+        let (mut left, mut slot) = (free, slot);
+        left.subtract(&self.needs);
+        left.add(guaranteed);
         while let Some(at) = slot {
             let entry = &self.entries[at as usize];
             left = left.combine(&entry.unused(), u64::min);

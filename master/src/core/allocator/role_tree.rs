@@ -5,12 +5,12 @@
 //! `DRFSorter`.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use libactor::Random;
 use protocol::Role;
 
 use super::config::SorterKind;
-use super::prefetch::prefetch_counter;
 use super::share::{Share, UNIT_WEIGHT};
 use super::slots::Slots;
 use super::sorter::Sorter;
@@ -35,8 +35,16 @@ pub(super) struct RoleTree {
 #[derive(Debug)]
 struct Node {
     role: Role,
-    /// The parent, and the position in its sorter. Absent for the root.
+    /// The parent, and the position in its sorter, which has the sums of this role. Absent for the root.
     parent: Option<(u32, u32)>,
+    has_frameworks: bool,
+    /// Absent for a role that has never had children, as most.
+    branch: Option<Box<Branch>>,
+}
+
+/// The children of a node.
+#[derive(Debug)]
+struct Branch {
     children: Sorter<Role>,
     /// The nodes of the children, by their slots in the sorter. The slot of [`OWN`] has this node.
     members: Vec<u32>,
@@ -51,17 +59,13 @@ struct Node {
 impl RoleTree {
     pub(super) fn new(kind: SorterKind, priorities: BTreeMap<Role, i32>) -> Self {
         let mut nodes = Slots::default();
-        nodes.insert(Node::new(Role::from(""), None, kind));
+        nodes.insert(Node { branch: Some(Branch::new(kind)), ..Node::new(Role::from("")) });
         Self { nodes, slots: BTreeMap::new(), weights: BTreeMap::new(), priorities, kind, visit: 0 }
     }
 
     /// Returns the slot of a role that has frameworks.
     pub(super) fn slot(&self, role: &Role) -> Option<u32> {
-        self.slots.get(role).copied().filter(|slot| self.nodes[*slot].own.is_some())
-    }
-
-    pub(super) fn role_count(&self) -> usize {
-        self.slots.len()
+        self.slots.get(role).copied().filter(|slot| self.nodes[*slot].has_frameworks)
     }
 
     pub(super) fn name(&self, slot: u32) -> &Role {
@@ -71,25 +75,30 @@ impl RoleTree {
     /// Adds a role without allocations, and its ancestors. Returns its slot.
     pub(super) fn insert(&mut self, role: &Role) -> u32 {
         let slot = self.node(role);
-        if self.nodes[slot].own.is_none() {
-            let own = self.add_child(slot, Role::from(OWN), UNIT_WEIGHT, slot);
-            self.nodes[slot].own = Some(own);
+        let node = &mut self.nodes[slot];
+        if !std::mem::replace(&mut node.has_frameworks, true)
+            && let Some(branch) = &mut node.branch
+        {
+            branch.own = Some(branch.add(OWN.into(), UNIT_WEIGHT, slot));
         }
         slot
     }
 
     /// Removes a role without frameworks, and the ancestors that only it needed.
-    pub(super) fn remove(&mut self, slot: u32) {
-        let mut slot = slot;
-        if let Some(own) = self.nodes[slot].own.take() {
-            self.nodes[slot].children.remove(own);
+    pub(super) fn remove(&mut self, mut slot: u32) {
+        let node = &mut self.nodes[slot];
+        node.has_frameworks = false;
+        if let Some(branch) = &mut node.branch
+            && let Some(own) = branch.own.take()
+        {
+            branch.children.remove(own);
         }
         while let Some((parent, position)) = self.nodes[slot].parent
-            && self.nodes[slot].children.is_empty()
+            && self.nodes[slot].is_unused()
         {
             let node = self.nodes.remove(slot);
             self.slots.remove(&node.role);
-            self.nodes[parent].children.remove(position);
+            self.nodes[parent].branch_mut().children.remove(position);
             slot = parent;
         }
     }
@@ -100,46 +109,42 @@ impl RoleTree {
         for (role, slot) in &self.slots {
             if let Some((parent, position)) = self.nodes[*slot].parent {
                 let weight = weights.get(role).copied().unwrap_or(UNIT_WEIGHT);
-                self.nodes[parent].children.set_weight(position, weight);
+                self.nodes[parent].branch_mut().children.set_weight(position, weight);
             }
         }
     }
 
     /// Sets whether a role takes part in allocations.
-    pub(super) fn set_active(&mut self, slot: u32, active: bool) {
-        let Some(own) = self.nodes[slot].own else { return };
-        self.nodes[slot].children.set_active(own, active);
-        let mut slot = slot;
-        while let Some((parent, position)) = self.nodes[slot].parent {
-            let any = self.nodes[slot].children.any_active();
-            if !self.nodes[parent].children.set_active(position, any) {
+    pub(super) fn set_active(&mut self, slot: u32, mut active: bool) {
+        let mut next = self.own_entry(slot);
+        while let Some((slot, position)) = next {
+            let node = &mut self.nodes[slot];
+            if !node.branch_mut().children.set_active(position, active) {
                 return;
             }
-            slot = parent;
+            (active, next) = (node.branch().children.any_active(), node.parent);
         }
     }
 
     pub(super) fn is_active(&self, slot: u32) -> bool {
-        let node = &self.nodes[slot];
-        node.own.is_some_and(|own| node.children.is_active(own))
+        self.own_entry(slot).is_some_and(|(slot, position)| self.sorter(slot).is_active(position))
     }
 
     /// Returns what the frameworks of a role itself have.
     pub(super) fn allocated(&self, slot: u32) -> Vector {
-        let node = &self.nodes[slot];
-        node.own.map_or_else(Vector::default, |own| *node.children.allocated(own))
+        self.sum(self.own_entry(slot))
     }
 
     /// Returns the allocations of a role and its descendants.
     pub(super) fn allocated_below(&self, role: &Role) -> Vector {
-        self.slots.get(role).map_or_else(Vector::default, |slot| self.nodes[*slot].children.total())
+        self.sum(self.slots.get(role).and_then(|slot| self.nodes[*slot].parent))
     }
 
     /// Returns the share of a role with its descendants.
     pub(super) fn share(&self, slot: u32, totals: &Totals) -> Share {
         let node = &self.nodes[slot];
         Share::new(
-            &node.children.total(),
+            &self.sum(node.parent),
             totals,
             self.weights.get(&node.role).copied().unwrap_or(UNIT_WEIGHT),
         )
@@ -158,26 +163,37 @@ impl RoleTree {
         self.for_each_sorter(slot, |sorter, position| sorter.grant(position, amounts, totals));
     }
 
-    /// Returns the role of the top level that will probably get the grant after this many others.
-    #[inline]
-    pub(super) fn upcoming(&self, grants: usize) -> Option<u32> {
-        let root = &self.nodes[ROOT];
-        Some(root.members[root.children.at(grants)? as usize])
+    /// Adds a grant to the first role, if it is `eligible`. Returns that role.
+    #[inline(always)]
+    pub(super) fn grant_to_first(
+        &mut self,
+        amounts: &Vector,
+        totals: &Totals,
+        random: &mut Random,
+        eligible: impl FnOnce(u32) -> bool,
+    ) -> Option<u32> {
+        let root = self.nodes[ROOT].branch_mut();
+        root.children.sort(totals, random);
+        let position = root.children.at(0)?;
+        let top = root.members[position as usize];
+        if self.nodes[top].branch.is_none() {
+            eligible(top).then(|| self.nodes[ROOT].branch_mut().children.grant(position, amounts, totals))?;
+            return Some(top);
+        }
+        self.start_visit();
+        let role = self.next(totals, random)?;
+        eligible(role).then(|| self.grant(role, amounts, totals))?;
+        Some(role)
     }
 
-    /// Starts to load a role into the CPU's cache.
+    /// Starts to load the role of the top level that will probably get the grant after this many others into the CPU's cache.
+    /// Returns that role.
     #[inline]
-    pub(super) fn prefetch(&self, slot: u32) {
-        self.nodes.prefetch(slot);
-    }
-
-    /// Starts to load the sums of a role of the top level into the CPU's cache.
-    #[inline]
-    pub(super) fn prefetch_sums(&self, slot: u32) {
-        let node = &self.nodes[slot];
-        prefetch_counter(node.role.as_str());
-        node.own.inspect(|own| node.children.prefetch(*own));
-        node.parent.inspect(|(_, position)| self.nodes[ROOT].children.prefetch(*position));
+    pub(super) fn prefetch_upcoming(&self, grants: usize) -> Option<u32> {
+        let root = self.nodes[ROOT].branch();
+        let position = root.children.at(grants)?;
+        root.children.prefetch(position);
+        Some(root.members[position as usize])
     }
 
     /// Starts to visit the roles in the order of their shares.
@@ -187,27 +203,22 @@ impl RoleTree {
 
     /// Returns the role whose turn it is. After a grant, the next call returns the role that is first then. Roles that are
     /// [rejected](RoleTree::reject) do not return, because less is free after each grant.
-    #[inline]
     pub(super) fn next(&mut self, totals: &Totals, random: &mut Random) -> Option<u32> {
         let mut slot = ROOT;
         loop {
             let node = &mut self.nodes[slot];
-            if node.visit != self.visit {
-                (node.visit, node.rejected) = (self.visit, 0);
-                node.children.shuffle();
+            let Some(branch) = &mut node.branch else { return Some(slot) };
+            if branch.visit != self.visit {
+                (branch.visit, branch.rejected) = (self.visit, 0);
+                branch.children.shuffle();
             }
-            // Most roles have no children, and need no visit of their sorters.
-            if node.members.len() == 1 && node.own.is_some() && node.rejected == 0 {
-                return Some(slot);
-            }
-            node.children.sort(totals, random);
-            match node.children.at(node.rejected) {
-                Some(position) if node.own == Some(position) => return Some(slot),
-                Some(position) => slot = node.members[position as usize],
+            branch.children.sort(totals, random);
+            match branch.children.at(branch.rejected) {
+                Some(position) if branch.own == Some(position) => return Some(slot),
+                Some(position) => slot = branch.members[position as usize],
                 None => {
-                    let (parent, _) = node.parent?;
-                    self.nodes[parent].rejected += 1;
-                    slot = parent;
+                    (slot, _) = node.parent?;
+                    self.nodes[slot].branch_mut().rejected += 1;
                 }
             }
         }
@@ -215,72 +226,115 @@ impl RoleTree {
 
     /// Skips the role that [`RoleTree::next`] has returned until the next visit.
     pub(super) fn reject(&mut self, slot: u32) {
-        self.nodes[slot].rejected += 1;
+        if let Some((slot, _)) = self.own_entry(slot) {
+            self.nodes[slot].branch_mut().rejected += 1;
+        }
     }
 
     /// Panics if the sums or the order of any node are wrong.
     pub(super) fn check(&self, totals: &Totals) {
         for (slot, node) in self.nodes.iter() {
-            node.children.check(totals);
-            if let Some((parent, position)) = node.parent {
-                let parent = &self.nodes[parent];
-                assert_eq!(parent.members[position as usize], slot);
-                assert_eq!(parent.children.is_active(position), node.children.any_active());
-                assert_eq!(
-                    *parent.children.allocated(position),
-                    node.children.total(),
-                    "{}: a role's sum must equal that of its children",
-                    node.role
-                );
-                assert!(!node.children.is_empty(), "{}: an unused role must be removed", node.role);
-            }
+            node.branch.iter().for_each(|branch| branch.children.check(totals));
+            let Some((parent, position)) = node.parent else { continue };
+            assert_eq!(self.nodes[parent].branch().members[position as usize], slot);
+            assert!(!node.is_unused(), "{}: an unused role must be removed", node.role);
+            let Some(Branch { children, own, .. }) = node.branch.as_deref() else { continue };
+            assert_eq!(own.is_some(), node.has_frameworks);
+            assert_eq!(self.sorter(parent).is_active(position), children.any_active());
+            assert_eq!(
+                self.sum(node.parent),
+                children.total(),
+                "{}: a role's sum must equal that of its children",
+                node.role
+            );
         }
     }
 
+    /// Returns the node whose sorter has the sums of a role's own frameworks, and the position in it.
+    #[inline(always)]
+    fn own_entry(&self, slot: u32) -> Option<(u32, u32)> {
+        let node = &self.nodes[slot];
+        node.branch.as_ref().map_or(node.parent, |branch| Some((slot, branch.own?)))
+    }
+
+    fn sorter(&self, slot: u32) -> &Sorter<Role> {
+        &self.nodes[slot].branch().children
+    }
+
+    fn sum(&self, entry: Option<(u32, u32)>) -> Vector {
+        entry.map_or_else(Vector::default, |(slot, position)| *self.sorter(slot).allocated(position))
+    }
+
     /// Calls `f` for each sorter from the role itself to the root, with the position in it.
-    #[inline]
+    #[inline(always)]
     fn for_each_sorter(&mut self, slot: u32, mut f: impl FnMut(&mut Sorter<Role>, u32)) {
-        let node = &mut self.nodes[slot];
-        let own = node.own.expect("a role with allocations must have frameworks");
-        f(&mut node.children, own);
-        let mut parent = node.parent;
-        while let Some((slot, position)) = parent {
+        let mut next = self.own_entry(slot);
+        while let Some((slot, position)) = next {
             let node = &mut self.nodes[slot];
-            f(&mut node.children, position);
-            parent = node.parent;
+            f(&mut node.branch_mut().children, position);
+            next = node.parent;
         }
     }
 
     /// Returns the node of a role, creating it and its ancestors if needed.
     fn node(&mut self, role: &Role) -> u32 {
-        if let Some(slot) = self.slots.get(role) {
-            return *slot;
-        }
+        let slot = match self.slots.entry(role.clone()) {
+            Entry::Occupied(known) => return *known.get(),
+            Entry::Vacant(new) => *new.insert(self.nodes.insert(Node::new(role.clone()))),
+        };
         let parent = role.parent().map_or(ROOT, |parent| self.node(&parent));
-        let slot = self.nodes.insert(Node::new(role.clone(), None, self.kind));
-        self.slots.insert(role.clone(), slot);
-        let weight = self.weights.get(role).copied().unwrap_or(UNIT_WEIGHT);
-        let position = self.add_child(parent, role.clone(), weight, slot);
+        if self.nodes[parent].branch.is_none() {
+            self.add_branch(parent);
+        }
+        let branch = self.nodes[parent].branch_mut();
+        let position = branch.add(role.clone(), self.weights.get(role).copied().unwrap_or(UNIT_WEIGHT), slot);
+        branch.children.set_priority(position, self.priorities.get(role).copied().unwrap_or(0));
         self.nodes[slot].parent = Some((parent, position));
-        self.nodes[parent].children.set_priority(position, self.priorities.get(role).copied().unwrap_or(0));
         slot
     }
 
-    fn add_child(&mut self, parent: u32, name: Role, weight: u64, child: u32) -> u32 {
-        let node = &mut self.nodes[parent];
-        let position = node.children.insert(name, weight);
-        let at = position as usize;
-        if node.members.len() <= at {
-            node.members.resize(at + 1, child);
+    /// Prepares a role for its first child. All that it has so far belongs to its own frameworks.
+    fn add_branch(&mut self, slot: u32) {
+        let (node, mut branch) = (&self.nodes[slot], Branch::new(self.kind));
+        if let (Some((parent, position)), true) = (node.parent, node.has_frameworks) {
+            let own = branch.add(OWN.into(), UNIT_WEIGHT, slot);
+            branch.children.copy_use(own, self.sorter(parent), position);
+            branch.own = Some(own);
         }
-        node.members[at] = child;
-        position
+        self.nodes[slot].branch = Some(branch);
     }
 }
 
 impl Node {
-    fn new(role: Role, parent: Option<(u32, u32)>, kind: SorterKind) -> Self {
-        let children = Sorter::new(kind);
-        Self { role, parent, children, members: Vec::new(), own: None, visit: 0, rejected: 0 }
+    fn new(role: Role) -> Self {
+        Self { role, parent: None, has_frameworks: false, branch: None }
+    }
+
+    fn is_unused(&self) -> bool {
+        !self.has_frameworks && self.branch.as_ref().is_none_or(|branch| branch.children.is_empty())
+    }
+
+    #[inline]
+    fn branch(&self) -> &Branch {
+        self.branch.as_ref().expect("a parent must have a branch")
+    }
+
+    #[inline]
+    fn branch_mut(&mut self) -> &mut Branch {
+        self.branch.as_mut().expect("a parent must have a branch")
+    }
+}
+
+impl Branch {
+    fn new(kind: SorterKind) -> Box<Self> {
+        Box::new(Self { children: Sorter::new(kind), members: Vec::new(), own: None, visit: 0, rejected: 0 })
+    }
+
+    /// Adds an inactive child, and returns its position.
+    fn add(&mut self, name: Role, weight: u64, node: u32) -> u32 {
+        let position = self.children.insert(name, weight);
+        self.members.resize(self.members.len().max(position as usize + 1), node);
+        self.members[position as usize] = node;
+        position
     }
 }

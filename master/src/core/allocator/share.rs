@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use super::vector::{Totals, Vector};
+use super::vector::{Totals, USUAL_WIDTH, Vector, WIDTH};
 
 /// The weight 1, in thousandths.
 pub(super) const UNIT_WEIGHT: u64 = 1000;
@@ -27,15 +27,17 @@ impl Default for Share {
 impl Share {
     /// Creates a share. A weight of zero counts as the smallest weight. Source: Ghodsi et al., Dominant Resource
     /// Fairness, NSDI 2011.
-    #[inline]
+    #[inline(always)]
     pub(super) fn new(allocated: &Vector, totals: &Totals, weight: u64) -> Self {
-        let (mut most, mut of) = (0, 1);
-        for (&part, &total) in allocated.0.iter().zip(&totals.sum.0).take(totals.width) {
-            if u128::from(part) * u128::from(of) > u128::from(most) * u128::from(total) && total > 0 {
-                (most, of) = (part, total);
-            }
+        let fraction = |number: usize| (allocated.0[number], totals.sum.0[number]);
+        let mut largest = if totals.sum.0[0] > 0 { fraction(0) } else { (0, 1) };
+        for number in 1..USUAL_WIDTH {
+            largest = larger(largest, fraction(number));
         }
-        Self { allocated: most, total: of, weight: weight.max(1) }
+        if totals.has_others {
+            largest = (USUAL_WIDTH..WIDTH).map(fraction).fold(largest, larger);
+        }
+        Self { allocated: largest.0, total: largest.1, weight: weight.max(1) }
     }
 
     /// Returns the share in millionths, rounded down.
@@ -45,11 +47,15 @@ impl Share {
     }
 
     /// Compares two shares exactly.
-    #[inline]
+    #[inline(always)]
     pub(super) fn compare(&self, other: &Share) -> Ordering {
         if (self.total, self.weight) == (other.total, other.weight) {
             return self.allocated.cmp(&other.allocated);
         }
+        self.compare_fractions(other)
+    }
+
+    fn compare_fractions(&self, other: &Share) -> Ordering {
         if self.weight == other.weight {
             let cross = |one: &Share, other: &Share| u128::from(one.allocated) * u128::from(other.total);
             return cross(self, other).cmp(&cross(other, self));
@@ -58,6 +64,14 @@ impl Share {
         let theirs = product(other.allocated, self.total, self.weight);
         mine.cmp(&theirs)
     }
+}
+
+/// Returns the larger of two fractions, or the first one if the second has no denominator.
+#[inline(always)]
+fn larger(one: (u64, u64), other: (u64, u64)) -> (u64, u64) {
+    let is_larger =
+        other.1 > 0 && u128::from(other.0) * u128::from(one.1) > u128::from(one.0) * u128::from(other.1);
+    if is_larger { other } else { one }
 }
 
 /// Returns the upper and lower 128 bits of the product.

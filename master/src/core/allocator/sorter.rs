@@ -6,7 +6,6 @@
 //! A random sorter shuffles the clients instead: those with larger weights tend to come first.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::VecDeque;
 use std::fmt::Display;
 
 use libactor::Random;
@@ -14,7 +13,7 @@ use libactor::Random;
 use super::bits::Bits;
 use super::config::SorterKind;
 use super::plugins::{SortOrder, SortedClient};
-use super::prefetch::prefetch;
+use super::queue::SlotQueue;
 use super::share::Share;
 use super::slots::Slots;
 use super::vector::{Totals, Vector};
@@ -31,7 +30,7 @@ pub(super) struct Sorter<N> {
     kind: SorterKind,
     clients: Slots<SorterClient<N>>,
     /// Slots of the active clients.
-    order: VecDeque<u32>,
+    order: SlotQueue,
     active: Bits,
     in_order: bool,
     /// Whether a grant has lowered a custom key. The client moves forward at the next agent, not in the middle of a visit.
@@ -58,13 +57,22 @@ struct SorterClient<N> {
 
 impl<N: Display> SorterClient<N> {
     /// Computes the share and the custom key again.
-    #[inline]
     fn refresh(&mut self, kind: SorterKind, totals: &Totals) {
         self.share = Share::new(&self.allocated, totals, self.weight);
         self.stale = false;
         if let SorterKind::Custom(order) = kind {
             self.refresh_key(order);
         }
+    }
+
+    /// Computes the custom key again, unless it would fall. Returns whether it is stale for that reason.
+    #[cold]
+    fn raise_key(&mut self, order: &dyn SortOrder) -> bool {
+        let previous = self.key;
+        self.refresh_key(order);
+        self.stale = self.key < previous;
+        self.key = self.key.max(previous);
+        self.stale
     }
 
     #[cold]
@@ -79,7 +87,7 @@ impl<N: Ord + Display> Sorter<N> {
         Self {
             kind,
             clients: Slots::default(),
-            order: VecDeque::new(),
+            order: SlotQueue::default(),
             active: Bits::default(),
             in_order: true,
             has_lower_keys: false,
@@ -116,7 +124,7 @@ impl<N: Ord + Display> Sorter<N> {
         }
         if active {
             self.active.insert(slot);
-            self.order.push_back(slot);
+            self.order.push(slot);
             self.clients[slot].stale = true;
             self.in_order = false;
         } else {
@@ -134,6 +142,12 @@ impl<N: Ord + Display> Sorter<N> {
     /// Returns whether any client is active.
     pub(super) fn any_active(&self) -> bool {
         !self.order.is_empty()
+    }
+
+    /// Returns whether a set contains all active clients.
+    #[inline]
+    pub(super) fn are_all_active_in(&self, clients: &Bits) -> bool {
+        (0..self.active.words()).all(|index| self.active.word(index) & !clients.word(index) == 0)
     }
 
     /// Returns whether there are no clients, active or not.
@@ -169,6 +183,13 @@ impl<N: Ord + Display> Sorter<N> {
         }
     }
 
+    /// Gives a new client the allocation, the number of grants and the activity of a client of another sorter.
+    pub(super) fn copy_use(&mut self, slot: u32, other: &Self, source: u32) {
+        self.clients[slot].grants = other.clients[source].grants;
+        self.add(slot, other.allocated(source));
+        self.set_active(slot, other.is_active(source));
+    }
+
     /// Adds to a client's allocation.
     pub(super) fn add(&mut self, slot: u32, amounts: &Vector) {
         self.clients[slot].allocated.add(amounts);
@@ -182,8 +203,11 @@ impl<N: Ord + Display> Sorter<N> {
     }
 
     /// Prepares the order for another agent: the next [`Sorter::sort`] of a random sorter shuffles the clients.
+    #[inline]
     pub(super) fn shuffle(&mut self) {
-        self.in_order &= self.kind != SorterKind::Random && !std::mem::take(&mut self.has_lower_keys);
+        if !matches!(self.kind, SorterKind::Drf) {
+            self.in_order &= self.kind != SorterKind::Random && !std::mem::take(&mut self.has_lower_keys);
+        }
     }
 
     fn touch(&mut self, slot: u32) {
@@ -194,45 +218,37 @@ impl<N: Ord + Display> Sorter<N> {
     }
 
     /// Adds a grant to an active client and moves it to its new position. The order must be current, and stays so.
-    #[inline]
-    pub(super) fn grant(&mut self, slot: u32, amounts: &Vector, totals: &Totals) {
-        if self.order.len() == 1 || self.kind == SorterKind::Random {
-            let client = &mut self.clients[slot];
-            client.grants += 1;
-            return self.add(slot, amounts);
-        }
-        self.grant_and_move(slot, amounts, totals);
-    }
-
     #[inline(always)]
-    fn grant_and_move(&mut self, slot: u32, amounts: &Vector, totals: &Totals) {
-        if self.order[0] == slot {
-            self.order.pop_front();
-        } else {
-            let removed = self.order.remove(self.position(slot));
-            debug_assert_eq!(removed, Some(slot), "the order holds");
-        }
+    pub(super) fn grant(&mut self, slot: u32, amounts: &Vector, totals: &Totals) {
+        let (&[first, .., last], false) = (&self.order[..], matches!(self.kind, SorterKind::Random)) else {
+            self.clients[slot].grants += 1;
+            return self.add(slot, amounts);
+        };
+        let index = if slot == first { 0 } else { self.position(slot) };
+        debug_assert_eq!(self.order[index], slot, "the clients must be in order");
+        self.order.remove(index);
         let client = &mut self.clients[slot];
         client.allocated.add(amounts);
         client.grants += 1;
-        let previous = client.key;
-        client.refresh(self.kind, totals);
-        if client.key < previous {
-            (client.key, client.stale, self.has_lower_keys) = (previous, true, true);
+        client.share = Share::new(&client.allocated, totals, client.weight);
+        if let SorterKind::Custom(order) = self.kind {
+            self.has_lower_keys |= client.raise_key(order);
         }
         // Among clients with similar shares, the first one usually becomes the last.
-        match self.order.back().is_some_and(|last| self.compare(*last, slot).is_lt()) {
-            true => self.order.push_back(slot),
+        match self.precedes(last, slot) {
+            true => self.order.push(slot),
             false => self.order.insert(self.position(slot), slot),
         }
     }
 
     /// Returns the number of clients in the order that come before a client.
+    #[inline(never)]
     fn position(&self, slot: u32) -> usize {
-        self.order.partition_point(|other| self.compare(*other, slot).is_lt())
+        self.order.partition_point(|other| self.precedes(*other, slot))
     }
 
     /// Restores the order.
+    #[inline]
     pub(super) fn sort(&mut self, totals: &Totals, random: &mut Random) {
         // A single client is in order, and its share is not needed.
         if self.order.len() < 2 || (self.in_order && self.ranked && self.version == totals.version) {
@@ -249,13 +265,13 @@ impl<N: Ord + Display> Sorter<N> {
         self.rank();
         let all = self.version != totals.version;
         let mut order = std::mem::take(&mut self.order);
-        for slot in &order {
+        for slot in order.iter() {
             let client = &mut self.clients[*slot];
             if all || client.stale {
                 client.refresh(self.kind, totals);
             }
         }
-        order.make_contiguous().sort_by(|a, b| self.compare(*a, *b));
+        order.sort_by(|a, b| self.compare(*a, *b));
         self.order = order;
         self.version = totals.version;
         self.in_order = true;
@@ -267,7 +283,7 @@ impl<N: Ord + Display> Sorter<N> {
         if std::mem::replace(&mut self.in_order, true) {
             return;
         }
-        self.order.make_contiguous().sort_by_cached_key(|slot| {
+        self.order.sort_by_cached_key(|slot| {
             let client = &self.clients[*slot];
             (Reverse(client.priority), (exponential(random) << 32) / client.weight.max(1))
         });
@@ -295,10 +311,10 @@ impl<N: Ord + Display> Sorter<N> {
         self.clients.prefetch(slot);
     }
 
-    /// Starts to load the front of the order into the CPU's cache.
+    /// Starts to load the first client into the CPU's cache.
     #[inline]
-    pub(super) fn prefetch_order(&self) {
-        self.order.front().inspect(|first| prefetch(*first));
+    pub(super) fn prefetch_first(&self) {
+        self.order.first().inspect(|first| self.prefetch(**first));
     }
 
     /// Returns the first active client that is in `among`, if given, and in none of `blocked`.
@@ -331,7 +347,7 @@ impl<N: Ord + Display> Sorter<N> {
             while word != 0 {
                 let slot = index as u32 * 64 + word.trailing_zeros();
                 word &= word - 1;
-                if best.is_none_or(|best| self.compare(slot, best) == Ordering::Less) {
+                if best.is_none_or(|best| self.precedes(slot, best)) {
                     best = Some(slot);
                 }
             }
@@ -350,23 +366,31 @@ impl<N: Ord + Display> Sorter<N> {
         if !current || self.order.len() < 2 || self.kind == SorterKind::Random {
             return;
         }
-        for slot in &self.order {
+        for slot in self.order.iter() {
             let client = &self.clients[*slot];
             let share = Share::new(&client.allocated, totals, client.weight);
             assert_eq!(share.compare(&client.share), Ordering::Equal, "a share is that of what is allocated");
         }
-        let ascends = |at: usize| self.compare(self.order[at - 1], self.order[at]) == Ordering::Less;
+        let ascends = |at: usize| self.precedes(self.order[at - 1], self.order[at]);
         assert!((1..self.order.len()).all(ascends), "the order is that of the shares");
+    }
+
+    #[inline(always)]
+    fn precedes(&self, a: u32, b: u32) -> bool {
+        self.compare(a, b).is_lt()
     }
 
     #[inline(always)]
     fn compare(&self, a: u32, b: u32) -> Ordering {
         let (a, b) = (&self.clients[a], &self.clients[b]);
-        let by_settings = b.priority.cmp(&a.priority).then(a.key.cmp(&b.key));
-        by_settings
-            .then_with(|| a.share.compare(&b.share))
-            .then(a.grants.cmp(&b.grants))
-            .then(a.rank.cmp(&b.rank))
+        if (a.priority, a.key) != (b.priority, b.key) {
+            return b.priority.cmp(&a.priority).then(a.key.cmp(&b.key));
+        }
+        match a.share.compare(&b.share) {
+            Ordering::Equal if a.grants == b.grants => a.rank.cmp(&b.rank),
+            Ordering::Equal => a.grants.cmp(&b.grants),
+            by_share => by_share,
+        }
     }
 }
 

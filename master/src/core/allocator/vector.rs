@@ -10,33 +10,57 @@ use protocol::{Resource, Resources};
 /// their first appearance. Further scalars are offered and accounted for, but do not affect shares.
 pub(super) const WIDTH: usize = 8;
 /// The first names. Most clusters have no others.
-const USUAL: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
+const USUAL: [&str; USUAL_WIDTH] = ["cpus", "mem", "disk", "gpus"];
+pub(super) const USUAL_WIDTH: usize = 4;
 
 /// Amounts in thousandths, indexed by the number of the name. Sums saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Vector(pub(super) [u64; WIDTH]);
 
 impl Vector {
+    #[inline(always)]
     pub(super) fn add(&mut self, other: &Vector) {
-        let mut add_first = |names: usize| {
-            for (mine, theirs) in self.0[..names].iter_mut().zip(&other.0) {
-                *mine = mine.saturating_add(*theirs);
-            }
-        };
-        let has_others = other.0[USUAL.len()..].iter().fold(0, |bits, amount| bits | amount) != 0;
-        if has_others { add_first(WIDTH) } else { add_first(USUAL.len()) }
+        self.apply(other, u64::saturating_add);
     }
 
     /// Subtracts another vector, saturating at zero.
+    #[inline(always)]
     pub(super) fn subtract(&mut self, other: &Vector) {
-        for (mine, theirs) in self.0.iter_mut().zip(&other.0) {
-            *mine = mine.saturating_sub(*theirs);
+        self.apply(other, u64::saturating_sub);
+    }
+
+    /// Raises each amount to that of another vector.
+    #[inline(always)]
+    pub(super) fn raise_to(&mut self, other: &Vector) {
+        self.apply(other, u64::max);
+    }
+
+    /// Applies an operation on which an amount of zero in `other` has no effect.
+    #[inline(always)]
+    fn apply(&mut self, other: &Vector, operation: impl Fn(u64, u64) -> u64) {
+        let mut apply = |number: usize| self.0[number] = operation(self.0[number], other.0[number]);
+        (0..USUAL_WIDTH).for_each(&mut apply);
+        if other.has_others() {
+            (USUAL_WIDTH..WIDTH).for_each(apply);
         }
     }
 
+    /// Whether any name besides the usual ones has an amount.
+    #[inline(always)]
+    fn has_others(&self) -> bool {
+        self.0[USUAL_WIDTH..].iter().fold(0, |bits, amount| bits | amount) != 0
+    }
+
+    #[inline]
+    pub(super) fn is_zero(&self) -> bool {
+        self.0.iter().all(|amount| *amount == 0)
+    }
+
     /// Whether each amount is at least that of another vector.
+    #[inline]
     pub(super) fn contains(&self, other: &Vector) -> bool {
-        self.0.iter().zip(&other.0).all(|(mine, theirs)| mine >= theirs)
+        let contains = |number: usize| self.0[number] >= other.0[number];
+        (0..USUAL_WIDTH).all(contains) && (!other.has_others() || (USUAL_WIDTH..WIDTH).all(contains))
     }
 
     /// Combines two vectors name by name.
@@ -125,8 +149,8 @@ impl Names {
 pub(super) struct Totals {
     /// Sum over all agents.
     pub(super) sum: Vector,
-    /// Number of names up to the last one with a total.
-    pub(super) width: usize,
+    /// Whether any name besides the usual ones has a total.
+    pub(super) has_others: bool,
     /// Changes with every change of the sum.
     pub(super) version: u64,
 }
@@ -137,7 +161,7 @@ impl Totals {
         if before != after {
             self.sum.subtract(before);
             self.sum.add(after);
-            self.width = self.sum.0.iter().rposition(|total| *total > 0).map_or(0, |last| last + 1);
+            self.has_others = self.sum.has_others();
             self.version += 1;
         }
     }

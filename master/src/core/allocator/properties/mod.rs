@@ -416,4 +416,19 @@ proptest! {
             model.check(&real);
         }
     }
+
+    #[test]
+    fn batches_equal_single_visits(steps in proptest::collection::vec(step(), 1..60), seed in any::<u64>()) {
+        let mut pair = [true, false].map(|uses_batches| {
+            let mut real = Hierarchical::new(AllocatorConfig { region: Some("home".into()), ..Default::default() }, seed);
+            real.uses_batches = uses_batches;
+            (Model::default(), real)
+        });
+        let agents = (AGENTS..3 * AGENTS).map(|number| Step::AddAgent(number, usize::from(number % 2 * 4), None));
+        for step in agents.chain(steps) {
+            pair.iter_mut().for_each(|(model, real)| model.apply(&step, real));
+            prop_assert_eq!(&pair[0].0.allocated, &pair[1].0.allocated);
+            pair[0].1.check();
+        }
+    }
 }
