@@ -1,5 +1,6 @@
 //! A map with a maximum size.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A map that drops its oldest entry when it exceeds its capacity.
@@ -30,9 +31,10 @@ impl<K: Ord + Clone, V> BoundedMap<K, V> {
         self.order.push_back((number, key));
         while self.entries.len() > self.capacity {
             let Some((number, key)) = self.order.pop_front() else { break };
-            if self.entries.get(&key).is_some_and(|(current, _)| *current == number) {
-                self.entries.remove(&key);
-                dropped = Some(key);
+            if let Entry::Occupied(entry) = self.entries.entry(key)
+                && entry.get().0 == number
+            {
+                dropped = Some(entry.remove_entry().0);
             }
         }
         if self.order.len() > 2 * self.capacity {

@@ -47,7 +47,7 @@ impl Master {
     /// Reports whether a sender is certainly not the agent that is registered at its address. Several hosts can have the same
     /// address if they are behind NAT.
     fn is_from_other_node(&mut self, from: &Pid, node: Option<&AgentNode>) -> bool {
-        let known = self.agents.sender(from).and_then(|agent| self.registry.node(&agent.id));
+        let known = node.and_then(|_| self.registry.node(&self.agents.sender(from)?.id));
         AgentNode::differ(known, node)
     }
 

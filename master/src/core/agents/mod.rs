@@ -17,6 +17,7 @@ mod drain;
 mod health;
 mod history;
 mod maintenance;
+mod pid_key;
 mod register;
 mod registry_gc;
 mod removal;

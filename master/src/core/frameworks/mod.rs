@@ -177,14 +177,18 @@ impl Framework {
         tasks
     }
 
-    /// Moves a task to another state. Returns the previous one if it was different.
-    pub(in crate::core) fn change_state(&mut self, task_id: &TaskId, next: TaskState) -> Option<TaskState> {
+    /// Moves a task to another state. Returns the previous one and the task, if the states differ.
+    pub(in crate::core) fn change_state(
+        &mut self,
+        task_id: &TaskId,
+        next: TaskState,
+    ) -> Option<(TaskState, &TaskRecord)> {
         let record = self.tasks.get_mut(task_id).filter(|record| record.task.state != next)?;
         let previous = std::mem::replace(&mut Arc::make_mut(&mut record.task).state, next);
         self.counters.leave(previous);
         self.counters.enter(next);
         self.counters.terminated(next);
-        Some(previous)
+        Some((previous, record))
     }
 
     /// Reports whether the framework was told that a task of this agent has terminated, or uses the task's ID

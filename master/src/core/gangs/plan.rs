@@ -1,12 +1,11 @@
 //! Chooses the agents of a gang by first fit, the largest members first.
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::cell::{Cell, OnceCell};
+use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use protocol::resources::Value;
-use protocol::{AgentId, AgentInfo, AttributeValue, FrameworkId, Resource, Resources, Role, Scalar};
+use protocol::{AgentId, AttributeValue, FrameworkId, Resource, Resources, Role, Scalar};
 
 use super::{Gang, GangMembers, GangStatus};
 use crate::core::Master;
@@ -51,6 +50,8 @@ struct Search {
 pub(super) struct Inventory {
     /// Sorted by ID.
     agents: Vec<AgentSupply>,
+    /// The agents on which tasks are leaving, once a plan has needed them.
+    leaving: OnceCell<BTreeSet<AgentId>>,
     /// Number of agents and tasks that were visited.
     steps: Cell<usize>,
 }
@@ -58,7 +59,6 @@ pub(super) struct Inventory {
 #[derive(Debug)]
 struct AgentSupply {
     id: AgentId,
-    info: Arc<AgentInfo>,
     /// Free and held resources that no gang claims yet.
     free: Resources,
     /// [`PlacementPolicy::amounts`] of the free resources. Each gang sorts all agents by them.
@@ -76,14 +76,17 @@ impl Inventory {
             offers.filter(|offer| !offer.held).for_each(|offer| free -= &offer.resources);
             AgentSupply {
                 id: agent.id.clone(),
-                info: agent.info.clone(),
                 amounts: PlacementPolicy::amounts(&free),
                 free,
                 claimed: Resources::new(),
                 overdrawn: false,
             }
         };
-        Self { agents: master.agents().values().map(supply).collect(), steps: Cell::new(0) }
+        Self {
+            agents: master.agents().values().map(supply).collect(),
+            leaving: OnceCell::new(),
+            steps: Cell::new(0),
+        }
     }
 
     /// Plans the gang of a framework.
@@ -164,15 +167,7 @@ impl Planner<'_> {
     /// Returns the plan with the shortest reach among all domains of the topology.
     fn best_plan(&self) -> Option<GangPlan> {
         self.inventory.count_steps(self.inventory.agents.len());
-        let (mut domains, mut numbers) = (Vec::<Vec<usize>>::new(), BTreeMap::new());
-        for at in self.sorted((0..self.inventory.agents.len()).collect(), self.policy) {
-            let domain = self.domain(at);
-            if domain.is_some() || self.topology.is_none() {
-                let number = *numbers.entry(domain).or_insert(domains.len());
-                domains.resize_with(domains.len().max(number + 1), Vec::new);
-                domains[number].push(at);
-            }
-        }
+        let domains = self.domains(self.sorted((0..self.inventory.agents.len()).collect(), self.policy));
         let mut best: Option<GangPlan> = None;
         for agents in &domains {
             let mut plan = GangPlan::default();
@@ -187,17 +182,35 @@ impl Planner<'_> {
     }
 
     /// Sorts agents by a policy. Those of the previous plan come first, so that the gang keeps what it holds.
-    fn sorted(&self, mut agents: Vec<usize>, policy: PlacementPolicy) -> Vec<usize> {
-        agents.sort_by_cached_key(|at| {
-            let agent = &self.inventory.agents[*at];
-            (!self.gang.claims.contains_key(&agent.id), policy.key_of(agent.amounts))
-        });
-        agents
+    fn sorted(&self, agents: Vec<usize>, policy: PlacementPolicy) -> Vec<usize> {
+        let keyed = |at: usize| {
+            let agent = &self.inventory.agents[at];
+            ((!self.gang.claims.contains_key(&agent.id), policy.key_of(agent.amounts)), at)
+        };
+        let mut keyed: Vec<_> = agents.into_iter().map(keyed).collect();
+        // Unlike `sort_by_cached_key`, this is fast for long runs of equal agents.
+        keyed.sort_by_key(|(key, _)| *key);
+        keyed.into_iter().map(|(_, at)| at).collect()
+    }
+
+    /// Groups agents by their domains of the topology, and preserves their order. No group is empty.
+    fn domains(&self, agents: Vec<usize>) -> Vec<Vec<usize>> {
+        if self.topology.is_none() && !agents.is_empty() {
+            return vec![agents];
+        }
+        let (mut domains, mut numbers) = (Vec::<Vec<usize>>::new(), BTreeMap::new());
+        for at in agents {
+            let Some(domain) = self.domain(at) else { continue };
+            let number = *numbers.entry(domain).or_insert(domains.len());
+            domains.resize_with(domains.len().max(number + 1), Vec::new);
+            domains[number].push(at);
+        }
+        domains
     }
 
     fn domain(&self, at: usize) -> Option<&AttributeValue> {
         let name = self.topology?;
-        let mut attributes = self.inventory.agents[at].info.attributes.0.iter();
+        let mut attributes = self.master.agents()[&self.inventory.agents[at].id].info.attributes.0.iter();
         attributes.find(|attribute| attribute.name == name).map(|attribute| &attribute.value)
     }
 
@@ -278,15 +291,19 @@ impl Planner<'_> {
         self.inventory.count_steps(1);
         let supply = match reach {
             Reach::Free => return agent.free.clone(),
-            Reach::Total => agent.info.resources.clone(),
+            Reach::Total => self.master.agents()[&agent.id].info.resources.clone(),
             Reach::Leaving | Reach::Preemptible => {
                 let agent = &self.master.agents()[&agent.id];
-                self.inventory.count_steps(agent.tasks.len());
-                let tasks = self.master.evictable_tasks(self.id, agent);
-                let within = tasks.filter(|one| {
-                    reach == Reach::Preemptible || one.kill.is_some() || one.preemption.is_some()
-                });
-                agent.unused() + within.map(|record| &record.task.resources).sum()
+                let leaving =
+                    || self.inventory.leaving.get_or_init(|| self.master.agents_with_leaving_tasks());
+                let mut supply = agent.unused();
+                if reach == Reach::Preemptible || leaving().contains(&agent.id) {
+                    self.inventory.count_steps(agent.tasks.len());
+                    let tasks = self.master.evictable_tasks(self.id, agent);
+                    let within = tasks.filter(|one| reach == Reach::Preemptible || one.is_leaving());
+                    within.for_each(|record| supply += &record.task.resources);
+                }
+                supply
             }
         };
         supply - agent.claimed.clone()

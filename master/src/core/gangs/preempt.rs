@@ -28,6 +28,18 @@ pub(super) struct PreemptionNotice {
     deadline: Time,
 }
 
+/// A framework in a role.
+type TaskOwner<'a> = (&'a FrameworkId, &'a Role);
+
+/// The tasks of an owner that a gang may preempt.
+#[derive(Clone, Copy, Debug)]
+enum Preemptible {
+    None,
+    /// Those with revocable resources.
+    Revocable,
+    All,
+}
+
 fn owner(record: &TaskRecord) -> (AgentId, FrameworkId) {
     (record.task.agent_id.clone(), record.task.framework_id.clone())
 }
@@ -41,24 +53,39 @@ impl Master {
     ) -> impl Iterator<Item = &TaskRecord> {
         let tasks = self.config.preemption_notice.iter().flat_map(move |_| &agent.tasks);
         let records = tasks.map(move |(owner, task_id)| &self.frameworks()[owner].tasks[task_id]);
+        let mut last: Option<(TaskOwner<'_>, Preemptible)> = None;
         records.filter(move |record| {
-            record.uses_resources() && (record.kill.is_some() || self.may_preempt(id, record))
+            let owner = (&record.task.framework_id, &record.role);
+            // Consecutive tasks usually have the same owner.
+            last = last.filter(|(other, _)| *other == owner);
+            let is_preemptible = match last.get_or_insert_with(|| (owner, self.preemptible_by(id, owner))).1 {
+                Preemptible::None => false,
+                Preemptible::Revocable => record.task.resources.iter().any(|one| one.revocable),
+                Preemptible::All => true,
+            };
+            record.uses_resources() && (record.kill.is_some() || is_preemptible)
         })
     }
 
-    fn may_preempt(&self, id: &FrameworkId, victim: &TaskRecord) -> bool {
-        let TaskRecord { task, role, .. } = victim;
-        let is_revocable = self.frameworks()[&task.framework_id].scheduling.preemptible
-            || role.with_ancestors().any(|role| self.config.preemptible_roles.contains(&role))
-            || task.resources.iter().any(|resource| resource.revocable);
+    /// Returns the agents on which tasks are being killed, or have a notice of their preemption.
+    pub(super) fn agents_with_leaving_tasks(&self) -> BTreeSet<AgentId> {
+        let records = self.frameworks().values().flat_map(|framework| framework.tasks.values());
+        records.filter(|one| one.is_leaving()).map(|one| one.task.agent_id.clone()).collect()
+    }
+
+    /// Returns which tasks of an owner the gang of a framework may preempt.
+    fn preemptible_by(&self, id: &FrameworkId, (victim, role): TaskOwner<'_>) -> Preemptible {
         // A role with a guarantee would be offered the resources again, unless the gang belongs to it.
         let is_guaranteed = |role: Role| {
             self.quotas().get(&role).is_some_and(|quota| !quota.guarantees.is_empty())
                 && !self.gangs.waiting[id].role.is_in(&role)
         };
-        is_revocable
-            && self.gang_outranks(id, &task.framework_id, role)
-            && !role.with_ancestors().any(is_guaranteed)
+        if !self.gang_outranks(id, victim, role) || role.with_ancestors().any(is_guaranteed) {
+            return Preemptible::None;
+        }
+        let all = self.frameworks()[victim].scheduling.preemptible
+            || role.with_ancestors().any(|role| self.config.preemptible_roles.contains(&role));
+        if all { Preemptible::All } else { Preemptible::Revocable }
     }
 
     /// Adds the tasks to the victims that must end before an agent has the `claimed` resources. Returns whether any task must

@@ -123,13 +123,16 @@ impl Master {
         }
         self.offers.pause = None;
         self.plan_gangs(turn);
-        let mut offers = Vec::new();
+        let (mut offers, mut held) = (Vec::new(), Vec::new());
         for grant in self.allocator.allocate(turn.now, due) {
             match self.gangs.waits_in(&grant.framework_id, &grant.role) {
-                true => self.hold_for_gang(turn, grant),
+                true => held.push(grant),
                 false => offers.extend(self.add_offer(turn, grant)),
             }
         }
+        // Gangs are planned and published in this order, so neighbours in the master's maps follow each other.
+        held.sort_by(|one, other| one.agent_id.cmp(&other.agent_id));
+        held.into_iter().for_each(|grant| self.hold_for_gang(turn, grant));
         offers.extend(self.take_complete_gangs());
         let offers: Vec<Offer> = offers.into_iter().filter_map(|id| self.publish_offer(turn, id)).collect();
         self.counters.add("offers_sent", offers.len() as u64);

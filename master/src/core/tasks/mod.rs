@@ -49,6 +49,11 @@ impl TaskRecord {
         uses_resources(self.task.state)
     }
 
+    /// Reports whether the task is being killed, or has a notice of its preemption.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.kill.is_some() || self.preemption.is_some()
+    }
+
     /// Returns the state that the framework was told last, by the newest forwarded update. Before the first
     /// update that is STAGING, whatever state the agent has reported: otherwise updates with earlier states
     /// would follow a later one.
@@ -118,7 +123,7 @@ impl Master {
     }
 
     /// Moves a task to another state. A terminal state releases its resources. The caller reports the change
-    /// to observers, because it has the status.
+    /// to observers, because it has the status. Returns the task if it has changed.
     fn change_state(
         &mut self,
         turn: &Turn<'_>,
@@ -126,25 +131,23 @@ impl Master {
         task_id: &TaskId,
         next: TaskState,
         (source, reason): (Source, Option<Reason>),
-    ) {
-        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let Some(previous) = framework.change_state(task_id, next) else { return };
-        let Some(record) = framework.tasks.get(task_id) else { return };
-        let released = (uses_resources(previous) && !uses_resources(next))
-            .then(|| (record.task.agent_id.clone(), record.role.clone(), record.task.resources.clone()));
+    ) -> Option<Arc<Task>> {
+        let (previous, record) = self.frameworks.get_mut(framework_id)?.change_state(task_id, next)?;
+        let (task, role) = (record.task.clone(), record.role.clone());
         self.counters.leave(previous);
         self.counters.enter(next);
         if next.is_terminal() {
             self.counters.terminated(next, source, reason);
             if next != TaskState::Finished {
                 let reason = reason.map_or_else(|| "none".to_owned(), Reason::name);
-                let agent_id = &record.task.agent_id;
+                let agent_id = &task.agent_id;
                 tracing::info!(%framework_id, %task_id, %agent_id, state = %next, reason, "task terminated");
             }
         }
-        if let Some((agent_id, role, resources)) = released {
-            self.release(turn, framework_id, &role, &agent_id, &resources);
+        if uses_resources(previous) && !uses_resources(next) {
+            self.release(turn, framework_id, &role, &task.agent_id, &task.resources);
         }
+        Some(task)
     }
 
     /// Releases used resources of an agent.

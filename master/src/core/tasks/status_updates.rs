@@ -121,7 +121,7 @@ impl Master {
         stored.data = Default::default();
         // An agent repeats its update until it is acknowledged.
         let repeated = status.uuid.is_some() && record.task.status_update_uuid == status.uuid;
-        let changed = !repeated || (legal && record.task.state != latest);
+        let changes_state = legal && record.task.state != latest;
         if !repeated {
             let task = Arc::make_mut(&mut record.task);
             add_status(task, stored.clone());
@@ -130,16 +130,16 @@ impl Master {
                 task.status_update_uuid = status.uuid;
             }
         }
+        let mut changed = (!repeated && !changes_state).then(|| record.task.clone());
         framework.send(turn, Event::Update(status));
         if cause.0 == Source::Executor {
             self.confirm_executor(&agent_id, framework_id, &executor_id, &task_id);
         }
-        if legal {
-            self.change_state(turn, framework_id, &task_id, latest, cause);
+        if changes_state {
+            changed = self.change_state(turn, framework_id, &task_id, latest, cause);
         }
-        let framework = self.frameworks.get(framework_id).filter(|_| changed);
-        if let Some(record) = framework.and_then(|framework| framework.tasks.get(&task_id)) {
-            turn.changed(Change::TaskUpdated { task: record.task.clone(), status: stored });
+        if let Some(task) = changed {
+            turn.changed(Change::TaskUpdated { task, status: stored });
         }
         if latest.is_terminal() {
             self.remove_doubtful_executor(turn, &agent_id, framework_id, &executor_id);
