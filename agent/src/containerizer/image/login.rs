@@ -53,6 +53,9 @@ impl Logins {
         let mut take = |key: &str| document.as_object_mut()?.remove(key).filter(|value| value != "");
         let (store, helpers) = (take("credsStore"), take("credHelpers").unwrap_or_default());
         let mut logins = BTreeMap::new();
+        if !helpers.is_null() && !helpers.is_object() {
+            return Err("'credHelpers' must be an object with the name of a helper for each registry".into());
+        }
         for (url, name) in helpers.as_object().into_iter().flatten() {
             logins.insert(host(url).to_owned(), find_helper(name, path)?);
         }
@@ -230,5 +233,6 @@ mod tests {
                 .contains("cannot find docker-credential-other")
         );
         assert!(parse(r#"{"credHelpers": {"a": "../sh"}}"#).unwrap_err().contains("not the name"));
+        assert!(parse(r#"{"credHelpers": "test"}"#).unwrap_err().contains("must be an object"));
     }
 }
