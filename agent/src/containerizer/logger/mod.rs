@@ -9,6 +9,7 @@ mod rotate;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -122,7 +123,8 @@ impl Inner {
 
     fn run(&self) {
         let mut fast = false;
-        let mut before: BTreeMap<PathBuf, i64> = BTreeMap::new();
+        // Paths are compared by their components, which is slow for long common prefixes.
+        let mut before: BTreeMap<OsString, [i64; 2]> = BTreeMap::new();
         loop {
             let idle = |state: &mut State| !state.stopped && state.is_idle();
             let mut state =
@@ -141,30 +143,27 @@ impl Inner {
             fast = false;
             let mut sizes = BTreeMap::new();
             for sandbox in sandboxes {
-                let seen = sandbox.clone();
-                sizes.extend(
-                    ["stdout", "stderr"].iter().filter_map(|name| before.remove_entry(&seen.join(name))),
-                );
-                fast |= self.check(&sandbox, &mut sizes);
+                let mut own = before.remove(sandbox.as_os_str()).unwrap_or_default();
+                fast |= self.check(&sandbox, &mut own);
+                sizes.insert(sandbox.into_os_string(), own);
             }
             before = sizes;
         }
     }
 
-    /// Checks the output files of one sandbox. Returns whether one of them is too large, or may soon be.
-    fn check(&self, sandbox: &Path, sizes: &mut BTreeMap<PathBuf, i64>) -> bool {
+    /// Checks the output files of one sandbox, and updates their sizes. Returns whether one of them is too large, or may soon be.
+    fn check(&self, sandbox: &Path, sizes: &mut [i64; 2]) -> bool {
         let settings = &self.settings;
         let mut any = false;
-        for (name, max_bytes) in
-            [("stdout", settings.max_stdout_bytes), ("stderr", settings.max_stderr_bytes)]
-        {
+        let limits = [("stdout", settings.max_stdout_bytes), ("stderr", settings.max_stderr_bytes)];
+        for ((name, max_bytes), last_size) in limits.into_iter().zip(sizes) {
             let max_bytes = max_bytes.max(MIN_BYTES);
             let path = sandbox.join(name);
             // The file may not have been created yet, or the task may have deleted it.
             let Ok(metadata) = lstat(&path) else { continue };
             let max_size = i64::try_from(max_bytes).unwrap_or(i64::MAX);
             let size = used_bytes(&metadata);
-            let before = sizes.insert(path.clone(), size).unwrap_or_default();
+            let before = std::mem::replace(last_size, size);
             // Checks a fast-growing file again soon, before it exceeds its limit by much.
             any |= size - before > max_size / 16;
             if size > max_size {
