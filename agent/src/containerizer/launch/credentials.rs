@@ -136,7 +136,9 @@ fn apply_capabilities(requested: &Capabilities, user: Option<Account>) -> Result
         user.switch_to()?;
     }
     syscalls::set_capabilities(effective, effective).map_err(failed)?;
-    for capability in (0..=last).filter(|one| effective & (1 << one) != 0) {
+    // Programs of root get the bounding set anyway.
+    let ambient = if becomes_root && effective == bounding { 0 } else { effective };
+    for capability in (0..=last).filter(|one| ambient & (1 << one) != 0) {
         syscalls::raise_ambient(capability).map_err(failed)?;
     }
     Ok(())

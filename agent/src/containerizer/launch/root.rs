@@ -5,11 +5,13 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Component, Path};
 
-use nix::fcntl::AtFlags;
+use nix::NixPath;
+use nix::dir::Dir;
+use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
@@ -71,7 +73,8 @@ pub(super) fn enter(
     let (Some(root), Some(user)) = (&plan.root, &plan.confinement.user) else { return Ok(()) };
     let container = &Account::from_numbers(user, root.overlay.first_id);
     let owners = &Owners { task, container, user_namespace: confinement.user_namespace.as_ref() };
-    hand_over(sandbox, owners, MAX_SANDBOX_DEPTH).during("cannot change the owner of the sandbox")?;
+    hand_over(AT_FDCWD, sandbox, owners, MAX_SANDBOX_DEPTH)
+        .during("cannot change the owner of the sandbox")?;
     let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container), surroundings)
         .map_err(|error| error.to_string())?;
     for (request, source) in plan.mounts.iter().zip(&sources) {
@@ -83,7 +86,7 @@ pub(super) fn enter(
     plan.cgroups.iter().try_for_each(make_readable).during("cannot show its cgroups to the container")?;
     root.overlay.mount().during("cannot mount the image")?;
     pivot(&root.overlay.directory).during("cannot change the root directory")?;
-    let null = create_devices(&plan.devices).during("cannot create /dev")?;
+    let masks = create_devices(&plan.devices).during("cannot create /dev")?;
     mount_sys(plan).during("cannot mount /sys")?;
     let (uid, gid) = owners.container.ids();
     let (user, first) = ((uid.as_raw(), gid.as_raw()), (root.overlay.first_id, root.overlay.first_id));
@@ -101,7 +104,7 @@ pub(super) fn enter(
     let entered = create(&root.working_dir, true, &[user, first], own.as_deref())
         .and_then(|()| std::env::set_current_dir(&root.working_dir));
     entered.during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
-    mount_proc(&null).during("cannot mount /proc")?;
+    mount_proc(&masks).during("cannot mount /proc")?;
     if root.read_only {
         make_read_only("/", MsFlags::MS_NODEV).during("cannot make the image read-only")?;
     }
@@ -112,20 +115,28 @@ fn device(path: &Path) -> Option<u64> {
     fs::metadata(path).ok().map(|about| about.dev())
 }
 
-fn open_unfollowed(path: &Path) -> io::Result<File> {
-    File::options().read(true).custom_flags(nix::libc::O_PATH | nix::libc::O_NOFOLLOW).open(path)
+fn open_unfollowed(directory: BorrowedFd<'_>, path: &(impl NixPath + ?Sized)) -> io::Result<File> {
+    Ok(openat(directory, path, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?.into())
 }
 
 /// Gives the files of the task's user in the sandbox to the user of the container. The former may rename them meanwhile.
-fn hand_over(path: &Path, owners: &Owners<'_>, depth: u32) -> io::Result<()> {
-    let file = open_unfollowed(path)?;
+fn hand_over(
+    parent: BorrowedFd<'_>,
+    path: &(impl NixPath + ?Sized),
+    owners: &Owners<'_>,
+    depth: u32,
+) -> io::Result<()> {
+    let file = open_unfollowed(parent, path)?;
     let (metadata, (uid, gid)) = (file.metadata()?, owners.container.ids());
     if metadata.uid() != owners.task.map_or(0, |task| task.ids().0.as_raw()) {
         return Ok(());
     }
     if metadata.is_dir() && depth > 0 {
-        for entry in fs::read_dir(format!("/proc/self/fd/{}", file.as_raw_fd()))? {
-            hand_over(&entry?.path(), owners, depth - 1)?;
+        for entry in Dir::openat(&file, ".", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty())? {
+            let entry = entry?;
+            if ![c".", c".."].contains(&entry.file_name()) {
+                hand_over(file.as_fd(), entry.file_name(), owners, depth - 1)?;
+            }
         }
     }
     Ok(fchownat(&file, "", Some(uid), Some(gid), AtFlags::AT_EMPTY_PATH)?)
@@ -184,10 +195,17 @@ fn make_read_only(target: &str, flags: MsFlags) -> io::Result<()> {
     mount_new("none", target, flags | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY, "")
 }
 
-/// Creates `/dev`. Returns its `null`, which a volume may hide later.
-fn create_devices(further: &[DeviceFile]) -> io::Result<OwnedFd> {
+/// Files that hide others. They are open, because volumes may be mounted at their paths.
+struct Masks {
+    null: OwnedFd,
+    empty_directory: OwnedFd,
+}
+
+/// Creates `/dev` with the standard devices and these further ones.
+fn create_devices(further: &[DeviceFile]) -> io::Result<Masks> {
     mount_new("tmpfs", "/dev", NO_PROGRAMS, "mode=755,size=64k")?;
     ["/dev/pts", "/dev/shm"].into_iter().try_for_each(fs::create_dir)?;
+    let empty_directory = nofollow::open_path(Path::new("/dev/pts"))?;
     mount_new("devpts", "/dev/pts", NO_PROGRAMS, "newinstance,ptmxmode=0666,mode=0620")?;
     LINKS.iter().try_for_each(|(link, target)| symlink(target, link))?;
     further.iter().filter_map(|device| device.path.parent()).try_for_each(fs::create_dir_all)?;
@@ -209,7 +227,7 @@ fn create_devices(further: &[DeviceFile]) -> io::Result<OwnedFd> {
         }
     }
     umask(mask);
-    nofollow::open_path(Path::new("/dev/null"))
+    Ok(Masks { null: nofollow::open_path(Path::new("/dev/null"))?, empty_directory })
 }
 
 /// Mounts `/sys` with the container's own cgroups, in which runtimes such as the JVM find their limits.
@@ -229,24 +247,33 @@ fn mount_sys(plan: &LaunchPlan) -> io::Result<()> {
 
 /// Undoes the agent's umask for a cgroup.
 fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
-    fs::set_permissions(&cgroup, fs::Permissions::from_mode(fs::metadata(&cgroup)?.mode() | 0o055))
+    match fs::metadata(&cgroup)?.mode() {
+        mode if mode & 0o055 == 0o055 => Ok(()),
+        mode => fs::set_permissions(&cgroup, fs::Permissions::from_mode(mode | 0o055)),
+    }
 }
 
-fn mount_proc(null: &OwnedFd) -> io::Result<()> {
+fn mount_proc(masks: &Masks) -> io::Result<()> {
+    let ignore_missing = |result: io::Result<()>| match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    };
     mount_new("proc", "/proc", ONLY_DATA, "")?;
-    for path in READ_ONLY {
-        match bind(Path::new(path), Path::new(path)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            bound => bound.and_then(|()| make_read_only(path, ONLY_DATA))?,
-        }
-    }
-    let null = format!("/proc/self/fd/{}", null.as_raw_fd());
+    // Bind mounts inherit the flags of their source.
+    make_read_only("/proc", ONLY_DATA)?;
+    READ_ONLY.map(Path::new).into_iter().try_for_each(|path| ignore_missing(bind(path, path)))?;
+    mount_new("none", "/proc", ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND, "")?;
+    let [null, empty] =
+        [&masks.null, &masks.empty_directory].map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
     for path in MASKED.split(' ') {
-        match fs::symlink_metadata(path) {
-            Ok(found) if found.is_dir() => mount_new("tmpfs", path, ONLY_DATA | MsFlags::MS_RDONLY, "")?,
-            Ok(_) => bind(Path::new(&null), Path::new(path))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
+        let is_directory = match fs::symlink_metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            found => found?.is_dir(),
+        };
+        let source = if is_directory { &empty } else { &null };
+        mount(Some(source.as_str()), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+        if is_directory {
+            make_read_only(path, ONLY_DATA)?;
         }
     }
     Ok(())
@@ -309,7 +336,7 @@ fn create(path: &Path, directory: bool, owners: &[(u32, u32)], own: Option<&[u64
             }
             make()?;
             // In a volume, a process of the host could have put another file in its place.
-            let made = open_unfollowed(part)?;
+            let made = open_unfollowed(AT_FDCWD, part)?;
             if made.metadata()?.dev() == fs::metadata("/")?.dev() {
                 fchownat(
                     &made,

@@ -1,6 +1,7 @@
 //! Filters of system calls: the default profile, and profiles in Docker's JSON format.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use nix::libc::{self, sock_filter};
 use protocol::wire::v1::capability_info::Capability;
@@ -31,6 +32,10 @@ const LAST_REVIEWED: u32 = 462;
 const LAST_NATIVE: u32 = 0x3fff_ffff;
 /// All `CLONE_NEW*` flags of `clone`.
 const NEW_NAMESPACES: u32 = 0x7e02_0000;
+
+/// The default filter of containers that have none of the capabilities in [`DENIED`].
+static USUAL_FILTER: LazyLock<Result<Vec<sock_filter>, String>> =
+    LazyLock::new(|| compile_default(&|_| false));
 
 // Instructions of classic BPF. Source: `linux/bpf_common.h`.
 const LOAD: u16 = 0x20;
@@ -121,6 +126,18 @@ fn search(ranges: &[(u32, &[sock_filter])]) -> Vec<sock_filter> {
 
 /// Returns the default filter for a container with these capabilities.
 pub(super) fn default_filter(has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, String> {
+    match DENIED.iter().any(|(capability, _)| capability.is_some_and(has)) {
+        true => compile_default(has),
+        false => USUAL_FILTER.clone(),
+    }
+}
+
+/// Compiles the usual filter, so that the processes that are forked afterwards need not.
+pub(super) fn prepare() {
+    LazyLock::force(&USUAL_FILTER);
+}
+
+fn compile_default(has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, String> {
     let denied = DENIED.iter().filter(|(capability, _)| !capability.is_some_and(has));
     let denied = denied.flat_map(|(_, names)| names.split(' ')).filter_map(number);
     let mut calls: Verdicts = denied.map(|call| (call, vec![fail(libc::EPERM)])).collect();

@@ -56,6 +56,7 @@ pub(super) fn serve() -> io::Result<Served> {
     os::new_session()?;
     // Initializes the source of randomness once; all forked processes inherit it.
     let _ = libactor::entropy();
+    super::seccomp::prepare();
     while let Some(request) = receive(&control)? {
         let is_monitor = request.flags & MONITOR_FLAG != 0;
         let forked =

@@ -21,11 +21,11 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use protocol::wire::v1::NetworkInfo;
 use protocol::{ContainerId, Resources};
-use tokio::sync::oneshot;
+use tokio::runtime::{Builder, Runtime};
 
 use super::context::During;
 use super::docker::{self, DockerDaemon, DockerSettings};
@@ -41,6 +41,8 @@ pub(super) use admit::Provision;
 pub const SANDBOX_DIRECTORY: &str = "/mnt/mesos/sandbox";
 /// Default of `--user_namespace_first_id`: above the ranges that `useradd` and systemd assign.
 const DEFAULT_FIRST_ID: u32 = 0x7000_0000;
+/// Maximum number of steps that run at once: so many that hanging plugins delay no other container. Not in Mesos.
+const MAX_THREADS: usize = 1 << 16;
 /// File with the images of a container.
 const IMAGES_FILE: &str = "images.json";
 /// File with the daemon of a Docker container.
@@ -123,16 +125,19 @@ pub(super) fn with_executor_socket<T>(
     call(format!("/proc/self/fd/{}/executor-{}", directory.as_raw_fd(), libactor::pipe::VERSION))
 }
 
-/// Runs work that waits for another program. The threads of the runtime are limited, and would delay the agent's exit.
+/// Runs work that waits for another program. The threads of the agent's runtime are limited, and would delay its exit.
 async fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    let (sender, result) = oneshot::channel();
-    std::thread::Builder::new()
-        .name("provisioner".into())
-        .spawn(move || drop(sender.send(work())))
-        .during("cannot start a thread")?;
-    result.await.during("the thread has panicked")?
+    static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        Builder::new_current_thread().thread_name("provisioner").max_blocking_threads(MAX_THREADS).build()
+    });
+    THREADS
+        .as_ref()
+        .during("cannot start threads")?
+        .spawn_blocking(work)
+        .await
+        .during("the thread has panicked")?
 }
 
 impl Provisioner {

@@ -8,6 +8,7 @@ fn root_in_an_image_has_no_access_to_the_host() {
     let Some(mut test) = ImageCluster::start("", &[]) else { return };
     let script = "not mount -t tmpfs a /tmp; not unshare -U true; not mknod /tmp/disk b 7 0; not hostname a; not ip link set lo down
         not cat /proc/1/exe; not readlink /proc/1/fd/0; test $PPID = 1; test -z \"$(cat /proc/timer_list; ls /sys/firmware)\"
+        grep -q ' /proc proc rw' /proc/mounts; grep -q ' /sys/firmware tmpfs ro' /proc/mounts; grep -q 'CapEff:.*[1-9a-f]' /proc/self/status
         grep -q ' /proc/sys proc ro' /proc/mounts; not grep 'cgroup2* rw' /proc/mounts; touch /a; chown 5:5 /a; true </dev/ptmx
         ls /dev /proc/self/fd; grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status; cat /proc/self/uid_map";
     let expected = "/dev: fd full null ptmx pts random shm stderr stdin stdout tty urandom zero /proc/self/fd: 0 1 2 3 NoNewPrivs: 1 Seccomp: 2";
