@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::activity::Activity;
+use super::turns::Turns;
 use crate::sync::lock;
 
 /// Part of the connections that is closed at a time, so that not every new connection must search for a silent one.
@@ -23,6 +24,8 @@ pub(crate) struct Connections {
     start: Instant,
     next: AtomicU64,
     open: Mutex<BTreeMap<u64, Arc<ConnectionRecord>>>,
+    /// Includes the handshakes of dialed connections.
+    pub(super) handshakes: Turns,
 }
 
 struct ConnectionRecord {
@@ -63,6 +66,7 @@ impl Connections {
             start: Instant::now(),
             next: AtomicU64::new(0),
             open: Mutex::default(),
+            handshakes: Turns::new(),
         })
     }
 

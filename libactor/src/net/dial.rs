@@ -76,7 +76,8 @@ async fn dial_plain(node: &Node, address: SocketAddr) -> Result<Stream, Connecti
 
 async fn dial_tls(node: &Node, address: SocketAddr, tls: &Tls) -> Result<Stream, ConnectionError> {
     let stream = connect(node, address).await?;
-    let secured = timeout(HANDSHAKE_TIMEOUT, tls.connect(stream, node.clock().now())).await;
+    let handshake = node.connections().handshakes.run(tls.connect(stream, node.clock().now()));
+    let secured = timeout(HANDSHAKE_TIMEOUT, Box::pin(handshake)).await;
     let secured = secured.map_err(|_| ConnectionError::Handshake)?;
     let secured = secured.map_err(|error| match error.kind() {
         ErrorKind::InvalidData => ConnectionError::Tls(error.to_string()),

@@ -25,6 +25,7 @@ mod outbox;
 mod peer;
 mod room;
 mod stream;
+mod turns;
 mod writer;
 
 pub(crate) use accept::{Sniffed, accept, listen};
