@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use libactor::detect::{self, Address, Leader};
 use libactor::security::{NodeRole, Policy, Security};
-use libactor::{Clock, Node, NodeConfig, Pid, Random};
+use libactor::{Clock, Node, NodeConfig, Pid, Random, Time};
 use protocol::access::messages;
 use protocol::messages::MasterInfo;
 use protocol::{
@@ -17,10 +17,11 @@ use protocol::{
 };
 use scheduler_driver::{Scheduler, SchedulerDriver};
 use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 
 use super::super::{Measurement, Results, STALL_TIMEOUT, Scale};
 use super::processes::Masters;
-use super::simulated_agents;
+use super::simulated_agents::{self, Registered};
 use crate::runtime;
 
 const MASTERS: usize = 3;
@@ -47,6 +48,14 @@ pub(super) fn run(scale: Scale, directory: &Path) -> Results {
             let median = times[times.len() / 2].as_secs_f64();
             results.push(Measurement::new("B5b", &params, metric, median, "s").with_percentiles(times));
         }
+        let unplanned = measured.unplanned_elections.into();
+        results.push(Measurement::new(
+            "B5b",
+            &params,
+            "elections without a kill, in total",
+            unplanned,
+            "elections",
+        ));
     }
     Ok(results)
 }
@@ -71,12 +80,74 @@ struct FailoverTimes {
     elected: Vec<Duration>,
     task_running: Vec<Duration>,
     agents_reregistered: Vec<Duration>,
+    /// A leader that gets no CPU for an election timeout is replaced too.
+    unplanned_elections: u32,
+}
+
+/// The agents and the framework of the benchmark.
+struct Followers {
+    agents: Vec<(Node, Pid)>,
+    registrations: mpsc::Receiver<Registered>,
+    running: mpsc::Receiver<()>,
+    leaders: LeaderDetector,
+    /// The master with which the agents register.
+    leader: Pid,
+    random: Random,
+    unplanned_elections: u32,
+}
+
+impl Followers {
+    /// Registers all agents with the leader, and with each further one as real agents do. Returns the time at which all were
+    /// registered, and that at which a task was running if the framework `has_task`.
+    async fn follow(&mut self, backoff: Duration, has_task: bool) -> Result<(Time, Time), Box<dyn Error>> {
+        let clock = Clock::real();
+        let mut running_at = (!has_task).then(|| clock.now());
+        loop {
+            let register = async {
+                simulated_agents::register(&self.agents, &self.leader, backoff, &mut self.random).await;
+                let mut missing = self.agents.len();
+                while missing > 0 {
+                    let event = timeout(STALL_TIMEOUT, self.registrations.recv()).await;
+                    let event = event
+                        .ok()
+                        .flatten()
+                        .ok_or_else(|| format!("{missing} agents have not registered"))?;
+                    missing -= usize::from(event.0.as_ref() == Some(&self.leader));
+                }
+                Ok::<_, String>(clock.now())
+            };
+            let run_task = async {
+                if running_at.is_none() {
+                    timeout(STALL_TIMEOUT, self.running.recv())
+                        .await
+                        .map_err(|_| "the task has not started")?;
+                }
+                Ok(*running_at.get_or_insert(clock.now()))
+            };
+            self.leader = tokio::select! {
+                biased;
+                times = async { tokio::try_join!(register, run_task) } => return Ok(times?),
+                Ok(next) = self.leaders.next(Some(&self.leader)) => next,
+            };
+            self.unplanned_elections += 1;
+        }
+    }
+
+    /// Follows a leader that was elected since the last round.
+    async fn catch_up(&mut self) -> Result<(), Box<dyn Error>> {
+        let current = self.leaders.next(None).await?;
+        if std::mem::replace(&mut self.leader, current) != self.leader {
+            self.unplanned_elections += 1;
+            self.follow(BACKOFF, false).await?;
+        }
+        Ok(())
+    }
 }
 
 async fn measure(directory: &Path, count: usize, rounds: usize) -> Result<FailoverTimes, Box<dyn Error>> {
     let mut masters = Masters::start(directory, MASTERS)?;
     let mut nodes = Vec::new();
-    let (sender, mut registrations) = mpsc::channel(2 * count);
+    let (sender, registrations) = mpsc::channel(2 * count);
     let mut agents = Vec::new();
     for first in (0..count).step_by(AGENTS_PER_NODE) {
         let node = Node::bind(NodeConfig { security: security(), ..NodeConfig::default() }).await?;
@@ -84,12 +155,18 @@ async fn measure(directory: &Path, count: usize, rounds: usize) -> Result<Failov
         agents.extend(simulated_agents::spawn(&node, indices, |_| None, &sender)?);
         nodes.push(node);
     }
-    let mut random = Random::new(1);
     let mut leaders = LeaderDetector::start(&nodes[0], &masters)?;
-    let mut leader = leaders.next(None).await?;
-    simulated_agents::register(&agents, &leader, Duration::ZERO, &mut random).await;
-    simulated_agents::wait_for_all(&mut registrations, count).await?;
-    let (launcher, mut running) = TaskLauncher::new();
+    let leader = leaders.next(None).await?;
+    let (launcher, running) = TaskLauncher::new();
+    let mut followers = Followers {
+        agents,
+        registrations,
+        running,
+        leaders,
+        leader,
+        random: Random::new(1),
+        unplanned_elections: 0,
+    };
     let next_task = launcher.next_task.clone();
     let driver = SchedulerDriver::new(
         launcher,
@@ -98,28 +175,20 @@ async fn measure(directory: &Path, count: usize, rounds: usize) -> Result<Failov
     )?;
     launch(&next_task, "warmup");
     driver.start();
-    tokio::time::timeout(STALL_TIMEOUT, running.recv()).await?;
+    followers.follow(Duration::ZERO, true).await?;
     let clock = Clock::real();
     let mut times = FailoverTimes::default();
     for round in 0..rounds {
-        let killed = index_of(&masters, &leader)?;
+        followers.catch_up().await?;
+        let killed = index_of(&masters, &followers.leader)?;
         launch(&next_task, &format!("task-{round}"));
         let start = clock.now();
         masters.kill(killed)?;
-        leader = leaders.next(Some(&leader)).await?;
+        followers.leader = followers.leaders.next(Some(&followers.leader)).await?;
         times.elected.push(clock.now().since(start));
-        let reregister = async {
-            simulated_agents::register(&agents, &leader, BACKOFF, &mut random).await;
-            simulated_agents::wait_for_all(&mut registrations, count).await?;
-            Ok::<_, Box<dyn Error>>(clock.now().since(start))
-        };
-        let run_task = async {
-            tokio::time::timeout(STALL_TIMEOUT, running.recv()).await?;
-            Ok::<_, Box<dyn Error>>(clock.now().since(start))
-        };
-        let (reregistered, task_running) = tokio::try_join!(reregister, run_task)?;
-        times.agents_reregistered.push(reregistered);
-        times.task_running.push(task_running);
+        let (reregistered, task_running) = followers.follow(BACKOFF, true).await?;
+        times.agents_reregistered.push(reregistered.since(start));
+        times.task_running.push(task_running.since(start));
         masters.start_master(killed)?;
         wait_until_following(&nodes[0], &masters, killed).await?;
     }
@@ -128,7 +197,7 @@ async fn measure(directory: &Path, count: usize, rounds: usize) -> Result<Failov
     for node in nodes {
         node.shutdown().await;
     }
-    Ok(times)
+    Ok(FailoverTimes { unplanned_elections: followers.unplanned_elections, ..times })
 }
 
 /// Detects the leading master as agents and frameworks do.
@@ -144,7 +213,7 @@ impl LeaderDetector {
     async fn next(&mut self, previous: Option<&Pid>) -> Result<Pid, Box<dyn Error>> {
         let is_new =
             |leader: &Option<Leader>| leader.as_ref().is_some_and(|leader| Some(&leader.pid) != previous);
-        let leader = tokio::time::timeout(STALL_TIMEOUT, self.0.wait_for(is_new)).await??.clone();
+        let leader = timeout(STALL_TIMEOUT, self.0.wait_for(is_new)).await??.clone();
         leader.map(|leader| leader.pid).ok_or_else(|| "no master leads".into())
     }
 }
@@ -153,7 +222,7 @@ impl LeaderDetector {
 async fn wait_until_following(node: &Node, masters: &Masters, index: usize) -> Result<(), Box<dyn Error>> {
     let address = Address::list(&masters.addresses[index].to_string())?;
     let mut leader = detect::spawn(node, &format!("detector-{index}"), master::replication::NAME, address)?;
-    tokio::time::timeout(STALL_TIMEOUT, leader.wait_for(Option::is_some)).await??;
+    timeout(STALL_TIMEOUT, leader.wait_for(Option::is_some)).await??;
     Ok(())
 }
 
@@ -162,7 +231,7 @@ fn index_of(masters: &Masters, leader: &Pid) -> Result<usize, Box<dyn Error>> {
     index.ok_or_else(|| format!("{leader} is not one of the masters").into())
 }
 
-/// ID of the task to launch at the next leader. A launch on an offer of the killed leader would be lost.
+/// Name of the task to launch at each further leader, until it runs. A launch on an offer of a former leader is lost.
 type NextTask = Arc<Mutex<Option<String>>>;
 
 fn launch(next_task: &NextTask, id: &str) {
@@ -174,6 +243,7 @@ struct TaskLauncher {
     next_task: NextTask,
     /// ID of the task to launch with the next offer.
     due: Option<String>,
+    attempts: u32,
     launched: Option<TaskId>,
     running: mpsc::Sender<()>,
 }
@@ -181,13 +251,13 @@ struct TaskLauncher {
 impl TaskLauncher {
     fn new() -> (Self, mpsc::Receiver<()>) {
         let (running, events) = mpsc::channel(64);
-        (Self { next_task: NextTask::default(), due: None, launched: None, running }, events)
+        (Self { next_task: NextTask::default(), due: None, attempts: 0, launched: None, running }, events)
     }
 
     fn take_next_task(&mut self) {
-        if let Some(id) = self.next_task.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            self.due = Some(id);
-        }
+        self.attempts += 1;
+        let name = self.next_task.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        self.due = name.map(|name| format!("{name}-{}", self.attempts));
     }
 }
 
@@ -214,7 +284,8 @@ impl Scheduler for TaskLauncher {
 
     fn status_update(&mut self, _: &SchedulerDriver, status: &TaskStatus) {
         if status.state == TaskState::Running
-            && self.launched.as_ref() == Some(&status.task_id)
+            && self.launched.take_if(|id| *id == status.task_id).is_some()
+            && self.next_task.lock().unwrap_or_else(PoisonError::into_inner).take().is_some()
             && self.running.try_send(()).is_err()
         {
             tracing::error!("an event of the benchmark is lost");

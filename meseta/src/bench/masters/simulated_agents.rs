@@ -19,9 +19,9 @@ use super::super::STALL_TIMEOUT;
 /// Capacity of an agent's mailbox, in messages.
 const MAILBOX: usize = 64;
 
-/// Event that an agent sends whenever it has registered or reregistered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Registered;
+/// Event that an agent sends whenever it has registered or reregistered, with the address of the master.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Registered(pub(super) Option<Pid>);
 
 /// Agent from an earlier run of the master: its ID, and the tasks that it runs.
 pub(super) type FormerAgent = (AgentId, FrameworkInfo, Vec<Task>);
@@ -112,7 +112,7 @@ impl Agent {
     }
 
     fn report_registered(&self) {
-        if self.events.try_send(Registered).is_err() {
+        if self.events.try_send(Registered(self.leader.clone())).is_err() {
             tracing::error!("an event of the benchmark is lost");
         }
     }
