@@ -32,13 +32,19 @@ impl Bench {
         Self { allocator, clock: Clock::real(), now: Time::default() }
     }
 
-    fn add_frameworks(&mut self, frameworks: usize, per_role: usize) {
-        for framework in 0..frameworks {
+    /// Adds frameworks, and returns the time that the allocator has needed for that.
+    fn add_frameworks(&mut self, frameworks: usize, per_role: usize) -> Duration {
+        let describe = |framework| {
             let id = FrameworkId::from(format!("6a9d0d6e-2f0a-4d2c-8f3c-1d6f1e1c2b3a-{framework:04}"));
             let roles = BTreeSet::from([role(framework / per_role)]);
-            let demand = FrameworkDemand { roles, active: true, ..FrameworkDemand::default() };
-            self.allocator.add_framework(&id, demand, &BTreeMap::new());
-        }
+            (id, FrameworkDemand { roles, active: true, ..FrameworkDemand::default() })
+        };
+        let all: Vec<_> = (0..frameworks).map(describe).collect();
+        let add = |bench: &mut Self| {
+            all.into_iter()
+                .for_each(|(id, demand)| bench.allocator.add_framework(&id, demand, &BTreeMap::new()));
+        };
+        self.time(add).0
     }
 
     fn time<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> (Duration, T) {
@@ -148,7 +154,7 @@ pub(super) fn run_quotas(scale: Scale) -> Results {
     let quotas = (0..count).map(|number| (role(number), quota.clone())).collect();
     let mut bench = Bench::new(count);
     let (set, ()) = bench.time(|bench| bench.allocator.set_quotas(&quotas));
-    let (add, ()) = bench.time(|bench| bench.add_frameworks(count, 1));
+    let add = bench.add_frameworks(count, 1);
     let (full, idle) = bench.cycles();
     let result = |metric: &str, time| Measurement::new("B2", params.clone(), metric, millis(time), "ms");
     Ok(vec![

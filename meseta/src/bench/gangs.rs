@@ -18,6 +18,8 @@ use super::{Measurement, Results, Scale};
 use crate::commands::CommandError;
 
 const ROUNDS: usize = 5;
+/// Number of outputs that are answered together. The mailbox of a real master is bounded too.
+const WINDOW: usize = 1024;
 
 /// A master whose agents obey kills at once, and whose frameworks acknowledge all updates.
 struct GangBench {
@@ -97,12 +99,14 @@ impl GangBench {
         self.execute(out);
     }
 
-    fn execute(&mut self, mut out: Vec<Output>) {
-        let mut inputs = VecDeque::new();
-        loop {
-            inputs.extend(out.drain(..).filter_map(|output| self.answer(output)));
-            let Some(input) = inputs.pop_front() else { return };
-            self.master.handle(self.now, input, &mut out);
+    fn execute(&mut self, outputs: Vec<Output>) {
+        let (mut outputs, mut out, mut inputs) = (outputs.into_iter(), Vec::new(), VecDeque::new());
+        while outputs.len() > 0 {
+            inputs.extend(outputs.by_ref().take(WINDOW).filter_map(|output| self.answer(output)));
+            while let Some(input) = inputs.pop_front() {
+                self.master.handle(self.now, input, &mut out);
+                inputs.extend(out.drain(..).filter_map(|output| self.answer(output)));
+            }
         }
     }
 

@@ -24,7 +24,7 @@ const IMAGE_MB: usize = 100;
 /// Number of times that tasks with and without the image alternate, so that both meet the same conditions.
 const ROUNDS: u64 = 4;
 
-pub(super) async fn measure(plain: BenchCluster, scale: Scale) -> Results {
+pub(super) async fn measure(plain: BenchCluster, scale: Scale, isolation: &str) -> Results {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let image = Some(protocol::container::image(format!("http://{}/image.tar", listener.local_addr()?)));
     let downloads = Arc::new(AtomicU32::new(0));
@@ -42,26 +42,15 @@ pub(super) async fn measure(plain: BenchCluster, scale: Scale) -> Results {
             *used += (cpu_milliseconds()? - before) / tasks as f64;
         }
     }
-    let (new, cached) =
-        (format!("{PULLING_TASKS} tasks of a new image of {IMAGE_MB} MB"), format!("{tasks} tasks"));
+    let params = format!("{tasks} tasks {isolation}");
+    let result = |metric: &str, value, unit| Measurement::new("B7b", params.clone(), metric, value, unit);
+    let new = format!("{PULLING_TASKS} tasks of a new image of {IMAGE_MB} MB");
     Ok(vec![
-        Measurement::new(
-            "B7b",
-            new.clone(),
-            "downloads",
-            downloads.load(Ordering::Relaxed).into(),
-            "downloads",
-        ),
-        Measurement::new("B7b", new, "time until all have finished", pulled.as_secs_f64() * 1_000.0, "ms"),
-        Measurement::new("B7b", cached.clone(), "CPU time of a task without an image", used[0], "ms"),
-        Measurement::new("B7b", cached.clone(), "CPU time of a task in a cached image", used[1], "ms"),
-        Measurement::new(
-            "B7b",
-            cached,
-            "CPU time with an image, relative to none",
-            used[1] / used[0] * 100.0,
-            "%",
-        ),
+        result(&format!("{new}: downloads"), downloads.load(Ordering::Relaxed).into(), "downloads"),
+        result(&format!("{new}: until all have finished"), pulled.as_secs_f64() * 1_000.0, "ms"),
+        result("CPU time of a task without an image", used[0], "ms"),
+        result("CPU time of a task in a cached image", used[1], "ms"),
+        result("CPU time with an image, relative to none", used[1] / used[0] * 100.0, "%"),
     ])
 }
 
@@ -88,8 +77,10 @@ async fn serve(listener: TcpListener, archive: Vec<u8>, downloads: Arc<AtomicU32
 fn archive() -> io::Result<Vec<u8>> {
     let libraries = std::process::Command::new("ldd").arg("/bin/true").output()?.stdout;
     let libraries = String::from_utf8_lossy(&libraries);
-    let paths: BTreeSet<&str> =
-        libraries.split_whitespace().filter(|word| word.starts_with('/')).chain(["/bin/true"]).collect();
+    // Without its cache, the dynamic linker would search dozens of directories, which it does not on the host.
+    let cache = Some("/etc/ld.so.cache").filter(|path| std::path::Path::new(path).exists());
+    let libraries = libraries.split_whitespace().filter(|word| word.starts_with('/'));
+    let paths: BTreeSet<&str> = libraries.chain(["/bin/true"]).chain(cache).collect();
     let mut files = vec![("data", vec![1; IMAGE_MB << 20])];
     for path in paths {
         files.push((&path[1..], std::fs::read(path)?));

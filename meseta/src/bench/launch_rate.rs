@@ -57,15 +57,21 @@ const ISOLATIONS: [Isolation; 2] = [
     },
 ];
 
+const DEFAULT_ISOLATION: Isolation =
+    Isolation { name: "with the default isolators", isolators: "auto", cgroups: &[] };
+
 pub(super) fn run(scale: Scale) -> Results {
     in_directory(scale, measure)
 }
 
 pub(super) fn run_images(scale: Scale) -> Results {
     in_directory(scale, |scale, directory| {
-        runtime::block_on(with_cluster(&ISOLATIONS[1], directory, |cluster| {
-            super::images::measure(cluster, scale)
-        }))
+        let mut results = Vec::new();
+        for isolation in [&ISOLATIONS[1], &DEFAULT_ISOLATION] {
+            let measure = |cluster| super::images::measure(cluster, scale, isolation.name);
+            results.extend(runtime::block_on(with_cluster(isolation, directory, measure))?);
+        }
+        Ok(results)
     })
 }
 
