@@ -44,7 +44,7 @@ pub const MAX_METRICS: usize = 65_536;
 
 /// Timeout for connecting to a peer.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of steps of TLS handshakes between two turns of the established connections. Each takes about 0.2 ms.
+/// Maximum number of steps of TLS handshakes between two turns of the established connections. Each takes up to 2 ms.
 pub const MAX_HANDSHAKE_TURNS: usize = 8;
 /// Timeout for the preface of a connection, from its first byte.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
