@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::frame::DIAL_MAGIC;
 use super::handshake::PeerCertificate;
+use super::turns::Origin;
 use super::{AcceptedConnection, Stream, inbound};
 use crate::Node;
 use crate::http::HttpServer;
@@ -97,9 +98,10 @@ async fn serve_tls(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
         let about = format_args!("{address} uses TLS, but this node has no certificate");
         return node.report_incident(Incident::BadPreface, &about);
     };
-    let turns = &node.connections().handshakes;
+    let (turns, origin) = (&node.connections().handshakes, Origin::Client(address.ip()));
+    let handshake = Box::pin(turns.run(origin, tls.accept(stream, node.clock().now())));
     let handshake = tokio::select! {
-        handshake = timeout(HANDSHAKE_TIMEOUT, Box::pin(turns.run(tls.accept(stream, node.clock().now())))) => handshake,
+        handshake = timeout(HANDSHAKE_TIMEOUT, handshake) => handshake,
         () = connection.must_close() => return node.report_incident(Incident::TooManyConnections, &address),
     };
     let Secured { stream, protocol, peer } = match handshake {
@@ -120,7 +122,7 @@ async fn serve_tls(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
         Protocol::Join => {
             let certificate = peer.map(|(certificate, _)| certificate);
             let joined = node.security().serve_join(stream, client, certificate, node.clock().now());
-            match timeout(HANDSHAKE_TIMEOUT, Box::pin(turns.run(joined))).await {
+            match timeout(HANDSHAKE_TIMEOUT, Box::pin(turns.run(origin, joined))).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(%address, %error, "a request for a certificate has failed"),
                 Err(_) => node.report_incident(Incident::HandshakeTimeout, &address),

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::Stream;
 use super::frame::{self, ACCEPT_MAGIC, ConnectionError, DIAL_MAGIC, LOGIN_MAGIC, TLS_MAGIC};
+use super::turns::Origin;
 use crate::Node;
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::security::{local, tls::Tls};
@@ -76,7 +77,7 @@ async fn dial_plain(node: &Node, address: SocketAddr) -> Result<Stream, Connecti
 
 async fn dial_tls(node: &Node, address: SocketAddr, tls: &Tls) -> Result<Stream, ConnectionError> {
     let stream = connect(node, address).await?;
-    let handshake = node.connections().handshakes.run(tls.connect(stream, node.clock().now()));
+    let handshake = node.connections().handshakes.run(Origin::Own, tls.connect(stream, node.clock().now()));
     let secured = timeout(HANDSHAKE_TIMEOUT, Box::pin(handshake)).await;
     let secured = secured.map_err(|_| ConnectionError::Handshake)?;
     let secured = secured.map_err(|error| match error.kind() {

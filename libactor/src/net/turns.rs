@@ -4,6 +4,8 @@
 //! otherwise delay every message by seconds, including the heartbeats that prevent the next election.
 
 use std::future::poll_fn;
+use std::hash::{BuildHasher, RandomState};
+use std::net::IpAddr;
 use std::pin::pin;
 use std::task::Poll;
 
@@ -11,19 +13,50 @@ use tokio::sync::Semaphore;
 
 use crate::limits::MAX_HANDSHAKE_TURNS;
 
-/// The queue of handshakes that are ready to compute.
-pub(crate) struct Turns(Semaphore);
+/// Number of queues that the addresses of clients are spread over.
+const CLIENT_QUEUES: usize = 256;
+
+/// The side that has opened a connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Origin {
+    /// This node has dialed a peer.
+    Own,
+    /// The client at this address.
+    Client(IpAddr),
+}
+
+/// The handshakes that are ready to compute. They wait in the queue of their origin first, so one client that starts thousands
+/// delays others by a few steps only (stochastic fair queueing).
+pub(crate) struct Turns {
+    shared: Semaphore,
+    own: Semaphore,
+    clients: Box<[Semaphore]>,
+    /// Clients must not know which addresses share a queue.
+    hasher: RandomState,
+}
 
 impl Turns {
     pub(crate) fn new() -> Self {
-        Self(Semaphore::new(MAX_HANDSHAKE_TURNS))
+        let queue = || Semaphore::new(MAX_HANDSHAKE_TURNS);
+        let clients = std::iter::repeat_with(queue).take(CLIENT_QUEUES).collect();
+        Self { shared: queue(), own: queue(), clients, hasher: RandomState::new() }
+    }
+
+    fn queue_of(&self, origin: Origin) -> &Semaphore {
+        let Origin::Client(address) = origin else { return &self.own };
+        let network = match address.to_canonical() {
+            IpAddr::V4(address) => address.to_bits().into(),
+            // One host can use all addresses of its /64 network.
+            IpAddr::V6(address) => address.to_bits() >> 64,
+        };
+        &self.clients[self.hasher.hash_one(network) as usize % CLIENT_QUEUES]
     }
 
     /// Runs a future that needs a turn each time it is woken. It has none while it waits, so slow peers delay no others.
-    pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        let mut work = pin!(work);
+    pub(crate) async fn run<T>(&self, origin: Origin, work: impl Future<Output = T>) -> T {
+        let (queue, mut work) = (self.queue_of(origin), pin!(work));
         loop {
-            let turn = self.0.acquire().await;
+            let turn = (queue.acquire().await, self.shared.acquire().await);
             tokio::task::yield_now().await;
             let mut turn = Some(turn);
             let polled = poll_fn(|context| match turn.take() {
@@ -39,6 +72,7 @@ impl Turns {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -46,19 +80,42 @@ mod tests {
 
     use super::*;
 
+    const HANDSHAKES: usize = 500;
+
+    fn client(number: usize) -> Origin {
+        Origin::Client(Ipv4Addr::from_bits(number as u32).into())
+    }
+
+    #[tokio::test]
+    async fn storm_of_one_client_delays_other_handshakes_by_a_few_steps() {
+        let (turns, steps) = (Arc::new(Turns::new()), Arc::new(AtomicUsize::new(0)));
+        let start = |origin| {
+            let (turns, steps) = (turns.clone(), steps.clone());
+            tokio::spawn(
+                async move { turns.run(origin, async { steps.fetch_add(1, Ordering::Relaxed) }).await },
+            )
+        };
+        let is_apart = |other: &Origin| !std::ptr::eq(turns.queue_of(*other), turns.queue_of(client(0)));
+        let other = (1..100).map(client).find(is_apart).unwrap();
+        let _storm: Vec<_> = (0..HANDSHAKES).map(|_| start(client(0))).collect();
+        for handshake in [start(other), start(Origin::Own)] {
+            let before = handshake.await.unwrap();
+            assert!(before < HANDSHAKES / 4, "{before} steps came first");
+        }
+    }
+
     #[tokio::test]
     async fn storm_of_handshakes_delays_other_tasks_by_a_few_steps() {
-        const HANDSHAKES: usize = 500;
         let (turns, steps) = (Arc::new(Turns::new()), Arc::new(AtomicUsize::new(0)));
         let (reply, replies) = watch::channel(false);
-        for _ in 0..HANDSHAKES {
+        for number in 0..HANDSHAKES {
             let (turns, steps, mut replies) = (turns.clone(), steps.clone(), replies.clone());
             let handshake = async move {
                 steps.fetch_add(1, Ordering::Relaxed);
                 replies.wait_for(|has_replied| *has_replied).await.unwrap();
                 steps.fetch_add(1, Ordering::Relaxed);
             };
-            tokio::spawn(async move { turns.run(handshake).await });
+            tokio::spawn(async move { turns.run(client(number), handshake).await });
         }
         let heartbeats = tokio::spawn(async move {
             let (mut before, mut longest) = (0, 0);
