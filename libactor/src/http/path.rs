@@ -21,7 +21,7 @@ pub(crate) fn segments(path: &str) -> Result<Vec<String>, BadPath> {
     let segments = path.split('/').filter(|segment| !segment.is_empty());
     let segments: Option<Vec<String>> = segments.map(|segment| decode(segment, false)).collect();
     let segments = segments.ok_or(BadPath::Escape)?;
-    if segments.iter().any(|one| one == ".." || one.contains(['/', '\\', '\0'])) {
+    if segments.iter().any(|one| one == ".." || one.bytes().any(|byte| matches!(byte, b'/' | b'\\' | 0))) {
         return Err(BadPath::Nowhere);
     }
     Ok(segments)
@@ -42,6 +42,9 @@ pub(crate) fn query(query: &str) -> Option<BTreeMap<String, String>> {
 }
 
 fn decode(text: &str, plus_is_space: bool) -> Option<String> {
+    if !plus_is_space && !text.contains('%') {
+        return Some(text.to_owned());
+    }
     String::from_utf8(decode_bytes(text, plus_is_space)?).ok()
 }
 

@@ -54,6 +54,8 @@ impl DialedPeers {
 struct DialedPeer {
     /// Encoded messages, which the connection writes together.
     queue: Vec<u8>,
+    /// The peer's address as text.
+    host: String,
     links: BTreeSet<Pid>,
     wake: Arc<Notify>,
 }
@@ -90,8 +92,9 @@ impl Endpoint {
         }
         let peer = self.peer(&mut table, address);
         let (actor, headers, length) = (escaped(to.name()), &self.0.headers, body.len());
-        write!(peer.queue, "POST /{actor}/{name} HTTP/1.1\r\n{headers}Host: {address}\r\n")
-            .expect("a vector takes all bytes");
+        for part in ["POST /", &actor, "/", name, " HTTP/1.1\r\n", headers, "Host: ", &peer.host, "\r\n"] {
+            peer.queue.extend_from_slice(part.as_bytes());
+        }
         if !body.is_empty() {
             // In one chunk, as libprocess does.
             write!(peer.queue, "Transfer-Encoding: chunked\r\n\r\n{length:x}\r\n")
@@ -151,7 +154,7 @@ impl Endpoint {
 
     fn peer<'a>(&self, table: &'a mut DialedPeers, address: SocketAddr) -> &'a mut DialedPeer {
         table.peers.entry(address).or_insert_with(|| {
-            let peer = DialedPeer::default();
+            let peer = DialedPeer { host: address.to_string(), ..DialedPeer::default() };
             self.0.node.spawn_task(self.0.clone().run(address, peer.wake.clone()));
             peer
         })
