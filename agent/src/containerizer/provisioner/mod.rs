@@ -14,6 +14,7 @@ mod admit;
 mod finish;
 mod provide;
 mod release;
+mod threads;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,28 +22,27 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use protocol::wire::v1::NetworkInfo;
 use protocol::{ContainerId, Resources};
-use tokio::runtime::{Builder, Runtime};
 
 use super::context::During;
 use super::docker::{self, DockerDaemon, DockerSettings};
 use super::image::store::ImageLease;
+use super::image::users::UserFiles;
 use super::image::{ImageSettings, ImageStore};
 use super::namespace::{ID_COUNT, create_user_namespace};
 use super::network::NetworkSettings;
 use super::plugins::VolumePlugins;
 use super::{ProcessConfig, Usage, nofollow, usage};
 pub(super) use admit::Provision;
+use threads::on_thread;
 
 /// Default of `--sandbox_directory`. Source: Mesos.
 pub const SANDBOX_DIRECTORY: &str = "/mnt/mesos/sandbox";
 /// Default of `--user_namespace_first_id`: above the ranges that `useradd` and systemd assign.
 const DEFAULT_FIRST_ID: u32 = 0x7000_0000;
-/// Maximum number of steps that run at once: so many that hanging plugins delay no other container. Not in Mesos.
-const MAX_THREADS: usize = 1 << 16;
 /// File with the images of a container.
 const IMAGES_FILE: &str = "images.json";
 /// File with the daemon of a Docker container.
@@ -109,6 +109,8 @@ pub(super) struct Provisioner {
     /// The user namespace of all images, once one has needed it. `None` if images have none.
     user_namespace: OnceLock<Option<File>>,
     containers: Mutex<BTreeMap<ContainerId, Holdings>>,
+    /// The users of the image that has started last.
+    last_users: Mutex<Option<Arc<UserFiles>>>,
 }
 
 /// Returns the directory of a container, which includes its changes to its images.
@@ -125,21 +127,6 @@ pub(super) fn with_executor_socket<T>(
     call(format!("/proc/self/fd/{}/executor-{}", directory.as_raw_fd(), libactor::pipe::VERSION))
 }
 
-/// Runs work that waits for another program. The threads of the agent's runtime are limited, and would delay its exit.
-async fn on_thread<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
-        Builder::new_current_thread().thread_name("provisioner").max_blocking_threads(MAX_THREADS).build()
-    });
-    THREADS
-        .as_ref()
-        .during("cannot start threads")?
-        .spawn_blocking(work)
-        .await
-        .during("the thread has panicked")?
-}
-
 impl Provisioner {
     pub(super) fn new(config: &ProcessConfig) -> Result<Arc<Self>, String> {
         let (settings, work_dir) = (&config.provisioner, &config.work_dir);
@@ -152,6 +139,7 @@ impl Provisioner {
             plugins: VolumePlugins::new(settings.csi_config_dir.clone(), work_dir),
             user_namespace: OnceLock::new(),
             containers: Mutex::default(),
+            last_users: Mutex::default(),
             config: config.clone(),
         };
         if settings.user_namespaces == Some(true) {
