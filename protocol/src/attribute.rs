@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -28,10 +29,16 @@ pub enum AttributeValue {
     Text(String),
 }
 
-/// The attributes of an agent, in the order of its flags.
+/// The attributes of an agent, in the order of its flags. Clones are cheap: each offer has one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Attributes(pub Vec<Attribute>);
+pub struct Attributes(pub Arc<[Attribute]>);
+
+impl FromIterator<Attribute> for Attributes {
+    fn from_iter<I: IntoIterator<Item = Attribute>>(attributes: I) -> Self {
+        Self(attributes.into_iter().collect())
+    }
+}
 
 /// The error for a text that does not contain valid attributes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,7 +68,7 @@ impl FromStr for Attributes {
             }
             attributes.push(parse_one(part).map_err(error)?);
         }
-        Ok(Self(attributes))
+        Ok(Self(attributes.into()))
     }
 }
 

@@ -104,6 +104,7 @@ pub enum Call {
     /// Requests a gang, if the framework has the label `meseta.gangs=true`. Otherwise the call is ignored, as in Mesos.
     Request {
         /// The requested resources.
+        #[serde(deserialize_with = "Request::deserialize_shared")]
         requests: Vec<Request>,
     },
     /// Changes the description of the framework without a new subscription. Offers for roles that the framework
@@ -173,6 +174,22 @@ pub struct Request {
     pub resources: Resources,
     /// The role that the resources are for. Needed only if the framework has several.
     pub role: Option<Role>,
+}
+
+impl Request {
+    /// Lets equal requests in a row share their memory. A gang has thousands of them, which the master's only thread would
+    /// otherwise have to compare and free one by one.
+    pub(crate) fn shared(requests: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut shared: Vec<Self> = Vec::new();
+        for request in requests {
+            shared.push(shared.last().filter(|last| **last == request).cloned().unwrap_or(request));
+        }
+        shared
+    }
+
+    fn deserialize_shared<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<Self>, D::Error> {
+        Vec::deserialize(deserializer).map(Self::shared)
+    }
 }
 
 /// A master, as it describes itself to schedulers.

@@ -1,15 +1,28 @@
 //! Sums and differences of resources.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
+use std::sync::Arc;
 
 use super::{Resource, Resources};
 
 /// Minimum number of entries for which a sum sorts all entries once, instead of inserting them one by one.
 const MERGE_FROM: usize = 16;
+/// Number of entries that are scanned for a name before a binary search.
+const MAX_SCANNED: usize = 8;
 
 /// Returns the index of the entry with the same identity, or the index at which to insert it.
 #[inline]
 fn position(entries: &[Resource], resource: &Resource) -> Result<usize, usize> {
+    // Most lists are short, and their names are shared.
+    let has_name = |have: &Resource| Arc::ptr_eq(&have.name, &resource.name);
+    match entries.iter().take(MAX_SCANNED).position(has_name) {
+        Some(at) if entries[at].compare_identity(resource).is_eq() => Ok(at),
+        _ => search(entries, resource),
+    }
+}
+
+#[inline(never)]
+fn search(entries: &[Resource], resource: &Resource) -> Result<usize, usize> {
     entries.binary_search_by(|have| have.compare_identity(resource))
 }
 

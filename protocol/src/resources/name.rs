@@ -34,16 +34,18 @@ pub(super) fn compare(a: &Arc<str>, b: &Arc<str>) -> Ordering {
 /// Checks that the text format can represent a name: it must not be empty or contain whitespace or punctuation of the
 /// format.
 pub(crate) fn check(name: &str) -> Result<(), String> {
-    let excerpt: String = name.escape_debug().take(80).collect();
+    let excerpt = || name.escape_debug().take(80).collect::<String>();
     if name.is_empty() {
         return Err("the name is empty".into());
     }
     if name.len() > MAX_ID_BYTES {
-        return Err(format!("the name '{excerpt}' is longer than {MAX_ID_BYTES} bytes"));
+        return Err(format!("the name '{}' is longer than {MAX_ID_BYTES} bytes", excerpt()));
     }
-    if name.contains(|c: char| c.is_whitespace() || c.is_control() || "(){}[],;:".contains(c)) {
+    let is_reserved = |c: char| c.is_whitespace() || c.is_control() || "(){}[],;:".contains(c);
+    if name.contains(|c: char| !c.is_ascii_alphanumeric() && is_reserved(c)) {
         return Err(format!(
-            "'{excerpt}' is not a valid name: it must not contain whitespace or any of (){{}}[],;:"
+            "'{}' is not a valid name: it must not contain whitespace or any of (){{}}[],;:",
+            excerpt()
         ));
     }
     Ok(())

@@ -129,7 +129,7 @@ fn agent_size(agent: &AgentInfo) -> usize {
     agent.hostname.len()
         + agent.domain.as_ref().map_or(0, |domain| domain.region.len() + domain.zone.len())
         + resources_size(&agent.resources)
-        + list(&agent.attributes.0, |attribute| {
+        + list(&*agent.attributes.0, |attribute| {
             attribute.name.len()
                 + match &attribute.value {
                     AttributeValue::Scalar(_) => 0,

@@ -403,7 +403,7 @@ fn descriptions_are_limited_in_size() {
         hostname: "host".into(),
         port: 1,
         resources: Default::default(),
-        attributes: Attributes(vec![Attribute {
+        attributes: Attributes::from_iter([Attribute {
             name: "rack".into(),
             value: AttributeValue::Text("r".repeat(bytes)),
         }]),

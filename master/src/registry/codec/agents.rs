@@ -37,7 +37,7 @@ pub(super) fn agent(stored: stored::AgentInfo) -> Decoded<(Arc<AgentInfo>, Optio
         hostname: stored.hostname,
         port: u16::try_from(stored.port).map_err(|_| format!("{} is not a port", stored.port))?,
         resources: resources(stored.resources)?,
-        attributes: Attributes(stored.attributes.into_iter().map(attribute).collect::<Decoded<_>>()?),
+        attributes: stored.attributes.into_iter().map(attribute).collect::<Decoded<Attributes>>()?,
     };
     Ok((Arc::new(info), node))
 }

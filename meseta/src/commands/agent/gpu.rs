@@ -24,11 +24,11 @@ pub(super) fn detect(flags: &Flags, isolation: &str) -> Result<GpuSettings, Comm
 
 /// Returns `--attributes`, and with `--gpu_attributes` those attributes of the GPUs that have other names.
 pub(super) fn attributes(flags: &Flags, gpus: &GpuSettings) -> Attributes {
-    let mut attributes = flags.parsed::<Attributes>("attributes").unwrap_or_default();
+    let mut attributes = flags.parsed::<Attributes>("attributes").unwrap_or_default().0.to_vec();
     for detected in gpus.attributes.iter().filter(|_| flags.switch("gpu_attributes")) {
-        if attributes.0.iter().all(|given| given.name != detected.name) {
-            attributes.0.push(detected.clone());
+        if attributes.iter().all(|given| given.name != detected.name) {
+            attributes.push(detected.clone());
         }
     }
-    attributes
+    attributes.into_iter().collect()
 }

@@ -22,7 +22,7 @@ pub fn attributes(attributes: Vec<v1::Attribute>) -> Result<Attributes, String> 
         })?;
         Ok(Attribute { name: attribute.name, value })
     };
-    attributes.into_iter().map(read).collect::<Result<_, _>>().map(Attributes)
+    attributes.into_iter().map(read).collect()
 }
 
 fn value(attribute: &v1::Attribute) -> Result<AttributeValue, String> {

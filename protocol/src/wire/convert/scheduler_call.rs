@@ -163,5 +163,5 @@ pub(super) fn request(wire: call::Request) -> Call {
         let resources = resources(&request.resources).unwrap_or_default();
         Request { agent_id: request.agent_id.map(Into::into), resources, role: role.map(Into::into) }
     };
-    Call::Request { requests: wire.requests.into_iter().map(request).collect() }
+    Call::Request { requests: Request::shared(wire.requests.into_iter().map(request)) }
 }

@@ -59,7 +59,7 @@ mod tests {
 
     fn describe(inventory: &Inventory, indices: &[u32]) -> String {
         let devices = inventory.devices(|device| indices.contains(&device.index));
-        protocol::Attributes(inventory.attributes(&devices.all)).to_string()
+        protocol::Attributes(inventory.attributes(&devices.all).into()).to_string()
     }
 
     #[test]

@@ -234,8 +234,8 @@ prop_compose! {
         ]), 0..3),
         domain in of((text(), text())),
     ) -> AgentInfo {
-        let attributes = attributes.into_iter().map(|(name, value)| Attribute { name, value }).collect();
-        AgentInfo { domain: domain.map(|(region, zone)| FaultDomain { region, zone }), hostname, port, resources, attributes: Attributes(attributes), id }
+        let attributes: Vec<_> = attributes.into_iter().map(|(name, value)| Attribute { name, value }).collect();
+        AgentInfo { domain: domain.map(|(region, zone)| FaultDomain { region, zone }), hostname, port, resources, attributes: Attributes::from_iter(attributes), id }
     }
 }
 

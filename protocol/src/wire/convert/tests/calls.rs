@@ -228,9 +228,16 @@ fn calls_are_converted_completely() {
         let cpus = format!(r#"{{"name": "cpus", "type": "SCALAR", "scalar": {{"value": {amount}}}}}"#);
         format!(r#"{{"agent_id": {{"value": "s"}}, "resources": [{cpus}]}}"#)
     };
-    let json = format!(r#""type": "REQUEST", "request": {{"requests": [{}, {}]}}"#, wish("1"), wish("-1"));
-    let Call::Request { requests } = accepted(&json) else { panic!() };
-    assert_eq!(requests.iter().map(|one| one.resources.to_string()).collect::<Vec<_>>(), ["cpus:1", ""]);
+    let wishes = ["1", "1", "-1"].map(wish).join(",");
+    let call = accepted(&format!(r#""type": "REQUEST", "request": {{"requests": [{wishes}]}}"#));
+    let decoded = serde_json::from_value(serde_json::to_value(&call).unwrap()).unwrap();
+    for call in [call, decoded] {
+        let Call::Request { requests } = call else { panic!() };
+        let texts: Vec<_> = requests.iter().map(|one| one.resources.to_string()).collect();
+        assert_eq!(texts, ["cpus:1", "cpus:1", ""]);
+        let [first, second] = [0, 1].map(|at| requests[at].resources.named("cpus"));
+        assert!(std::ptr::eq(first, second), "equal members must share their memory");
+    }
 }
 
 #[test]

@@ -98,7 +98,8 @@ fn attributes() -> impl Strategy<Value = Attributes> {
         vec((0..9u64, 9..20u64), 0..3).prop_map(|all| AttributeValue::Ranges(all.into_iter().collect())),
         text().prop_map(AttributeValue::Text),
     ];
-    vec((text(), value).prop_map(|(name, value)| Attribute { name, value }), 0..4).prop_map(Attributes)
+    vec((text(), value).prop_map(|(name, value)| Attribute { name, value }), 0..4)
+        .prop_map(Attributes::from_iter)
 }
 
 prop_compose! {
