@@ -1,21 +1,23 @@
 //! A map with a maximum size.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+use std::hash::Hash;
+
+use super::hashed_map::{Entry, HashedMap};
 
 /// A map that drops its oldest entry when it exceeds its capacity.
 #[derive(Clone, Debug)]
 pub struct BoundedMap<K, V> {
     capacity: usize,
     next: u64,
-    entries: BTreeMap<K, (u64, V)>,
+    entries: HashedMap<K, (u64, V)>,
     /// Oldest first. An item whose number differs from that in `entries` is stale.
     order: VecDeque<(u64, K)>,
 }
 
-impl<K: Ord + Clone, V> BoundedMap<K, V> {
+impl<K: Hash + Eq + Clone, V> BoundedMap<K, V> {
     pub fn new(capacity: usize) -> Self {
-        Self { capacity, next: 0, entries: BTreeMap::new(), order: VecDeque::new() }
+        Self { capacity, next: 0, entries: HashedMap::default(), order: VecDeque::new() }
     }
 
     /// Inserts an entry, or replaces the one of the same key. Returns the key of an entry that was dropped.
@@ -34,7 +36,7 @@ impl<K: Ord + Clone, V> BoundedMap<K, V> {
             if let Entry::Occupied(entry) = self.entries.entry(key)
                 && entry.get().0 == number
             {
-                dropped = Some(entry.remove_entry().0);
+                dropped = Some(entry.swap_remove_entry().0);
             }
         }
         if self.order.len() > 2 * self.capacity {
@@ -45,7 +47,7 @@ impl<K: Ord + Clone, V> BoundedMap<K, V> {
     }
 
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        self.entries.remove(key).map(|(_, value)| value)
+        self.entries.swap_remove(key).map(|(_, value)| value)
     }
 
     pub fn get(&self, key: &K) -> Option<&V> {
@@ -61,7 +63,7 @@ impl<K: Ord + Clone, V> BoundedMap<K, V> {
         self.entries.contains_key(key)
     }
 
-    /// Returns all entries in the order of their keys.
+    /// Returns all entries in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.entries.iter().map(|(key, (_, value))| (key, value))
     }
@@ -82,6 +84,8 @@ impl<K: Ord + Clone, V> BoundedMap<K, V> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]
@@ -96,7 +100,7 @@ mod tests {
         assert_eq!(map.remove(&"a"), Some(3));
         map.insert("d", 5);
         map.insert("e", 6);
-        assert_eq!(map.iter().map(|(key, _)| *key).collect::<Vec<_>>(), ["d", "e"]);
+        assert_eq!(BTreeMap::from_iter(map.iter()), [(&"d", &5), (&"e", &6)].into());
     }
 
     #[test]

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol::{Reason, Source, TaskState};
 
+use super::hashed_map::HashedMap;
+
 /// Counters of features that this master does not have. They stay at zero, so that dashboards find them.
 const ABSENT: [&str; 11] = [
     "invalid_operation_status_update_acknowledgements",
@@ -77,7 +79,7 @@ const NAMES: [&str; 52] = [
 
 #[derive(Clone, Debug)]
 pub struct Counters {
-    named: BTreeMap<&'static str, u64>,
+    named: HashedMap<&'static str, u64>,
     withheld: BTreeMap<&'static str, u64>,
     terminated: BTreeMap<(TaskState, Source, Option<Reason>), u64>,
     /// Number of tasks in each state that is not terminal.
@@ -86,7 +88,7 @@ pub struct Counters {
 
 impl Default for Counters {
     fn default() -> Self {
-        let mut named: BTreeMap<&'static str, u64> =
+        let mut named: HashedMap<&'static str, u64> =
             NAMES.iter().chain(&ABSENT).map(|name| (*name, 0)).collect();
         named.insert("valid_status_update_acknowledgements", 0);
         Self { named, withheld: BTreeMap::new(), terminated: BTreeMap::new(), live: BTreeMap::new() }

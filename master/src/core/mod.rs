@@ -61,6 +61,7 @@ pub mod counters;
 pub mod explain;
 pub mod frameworks;
 mod gangs;
+pub mod hashed_map;
 mod input;
 pub mod limits;
 pub mod observer;

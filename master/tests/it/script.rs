@@ -21,7 +21,7 @@
 //! | `heartbeats` | shows heartbeats from now on |
 //! | `silent a1` | stops the agent from answering pings; answered pings are not shown |
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -386,7 +386,7 @@ impl Script {
             let state = if framework.pid.is_some() { "connected" } else { "disconnected" };
             lines.push(format!("  framework {id} {state}"));
             let task = |task: &Task| format!("{} {} @{}", task.task_id, task.state, task.agent_id);
-            lines.extend(framework.tasks.values().map(|one| {
+            lines.extend(BTreeMap::from_iter(&framework.tasks).values().map(|one| {
                 let role = if one.role.is_default() { String::new() } else { format!(" for {}", one.role) };
                 format!("    task {}{role}", task(&one.task))
             }));

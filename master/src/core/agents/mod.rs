@@ -17,7 +17,6 @@ mod drain;
 mod health;
 mod history;
 mod maintenance;
-mod pid_key;
 mod register;
 mod registry_gc;
 mod removal;

@@ -42,10 +42,10 @@ use libactor::Pid;
 use protocol::{AgentId, AgentInfo, MasterId, UnixTime};
 
 use super::Agent;
-use super::pid_key::PidKey;
 use super::reregister::Reregistration;
 use super::unreachable::RemovalQueue;
 use crate::core::bounded_map::BoundedMap;
+use crate::core::hashed_map::HashedMap;
 use crate::core::limits::MAX_REMOVED_AGENTS;
 use crate::registry::State;
 
@@ -63,7 +63,7 @@ pub(in crate::core) struct Agents {
     superseded: BTreeSet<AgentId>,
     removed: BoundedMap<AgentId, ()>,
     /// Agents by address. An address has one agent, registered or arriving.
-    by_pid: BTreeMap<PidKey, AgentId>,
+    by_pid: HashedMap<Pid, AgentId>,
     next_number: u64,
     /// Agents that are due to become unreachable.
     pub(super) removal_queue: RemovalQueue,
@@ -111,7 +111,7 @@ impl Default for Agents {
             withdrawn: BTreeSet::new(),
             superseded: BTreeSet::new(),
             removed: BoundedMap::new(MAX_REMOVED_AGENTS),
-            by_pid: BTreeMap::new(),
+            by_pid: HashedMap::default(),
             next_number: 0,
             removal_queue: RemovalQueue::default(),
             drains_to_check: BTreeSet::new(),
@@ -148,12 +148,12 @@ impl Agents {
 
     /// Returns the registered agent that sends from an address, connected or not.
     pub(super) fn sender(&mut self, pid: &Pid) -> Option<&mut Agent> {
-        self.registered.get_mut(self.by_pid.get(&PidKey::of(pid))?)
+        self.registered.get_mut(self.by_pid.get(pid)?)
     }
 
     /// Reports whether the process at this address waits to be admitted as a new agent.
     pub(super) fn is_admitting(&self, pid: &Pid) -> bool {
-        let arrival = self.by_pid.get(&PidKey::of(pid)).and_then(|id| self.arriving.get(id));
+        let arrival = self.by_pid.get(pid).and_then(|id| self.arriving.get(id));
         matches!(arrival, Some(Arrival::Admission { .. }))
     }
 
@@ -284,15 +284,15 @@ impl Agents {
     }
 
     fn arrive(&mut self, id: AgentId, arrival: Arrival) {
-        self.by_pid.insert(PidKey::of(arrival.pid()), id.clone());
+        self.by_pid.insert(arrival.pid().clone(), id.clone());
         self.arriving.insert(id, arrival);
     }
 
     /// Ends the arrival of the process at this address, because it has exited or was replaced. Returns the
     /// agent's ID.
     pub(super) fn cancel_arrival(&mut self, pid: &Pid) -> Option<AgentId> {
-        let id = self.by_pid.get(&PidKey::of(pid)).filter(|id| self.arriving.contains_key(*id))?.clone();
-        self.by_pid.remove(&PidKey::of(pid));
+        let id = self.by_pid.get(pid).filter(|id| self.arriving.contains_key(*id))?.clone();
+        self.by_pid.swap_remove(pid);
         self.arriving.remove(&id);
         Some(id)
     }
@@ -323,7 +323,7 @@ impl Agents {
 
     fn take_arrival(&mut self, id: &AgentId) -> Option<Arrival> {
         let arrival = self.arriving.remove(id)?;
-        self.by_pid.remove(&PidKey::of(arrival.pid()));
+        self.by_pid.swap_remove(arrival.pid());
         Some(arrival)
     }
 
@@ -334,7 +334,7 @@ impl Agents {
 
     /// ADMITTING, RETURNING → REGISTERED
     pub(super) fn register(&mut self, agent: Agent) {
-        self.by_pid.insert(PidKey::of(&agent.pid), agent.id.clone());
+        self.by_pid.insert(agent.pid.clone(), agent.id.clone());
         self.registered.insert(agent.id.clone(), agent);
     }
 
@@ -343,7 +343,7 @@ impl Agents {
         let previous = self.release_pid(id);
         if let Some(agent) = self.registered.get_mut(id) {
             agent.pid = pid.clone();
-            self.by_pid.insert(PidKey::of(&pid), id.clone());
+            self.by_pid.insert(pid.clone(), id.clone());
         }
         previous
     }
@@ -352,10 +352,10 @@ impl Agents {
     /// the link of a disconnected agent is gone already.
     pub(super) fn release_pid(&mut self, id: &AgentId) -> Option<Pid> {
         let agent = self.registered.get(id)?;
-        if self.by_pid.get(&PidKey::of(&agent.pid)) != Some(id) {
+        if self.by_pid.get(&agent.pid) != Some(id) {
             return None;
         }
-        self.by_pid.remove(&PidKey::of(&agent.pid));
+        self.by_pid.swap_remove(&agent.pid);
         agent.connected.then(|| agent.pid.clone())
     }
 
@@ -431,17 +431,13 @@ fn without<'a, K: Ord, V, W>(
 impl Agents {
     /// Panics if the tables contradict each other.
     pub(in crate::core) fn check(&self, registry: &State) {
-        for (PidKey { pid, .. }, id) in &self.by_pid {
+        for (pid, id) in &self.by_pid {
             let registered = self.registered.get(id).map(|agent| &agent.pid);
             let owner = registered.or_else(|| self.arriving.get(id).map(Arrival::pid));
             assert_eq!(owner, Some(pid), "agent {id}: does not send from {pid}");
         }
         for (id, arrival) in &self.arriving {
-            assert_eq!(
-                self.by_pid.get(&PidKey::of(arrival.pid())),
-                Some(id),
-                "agent {id}: not found by its address"
-            );
+            assert_eq!(self.by_pid.get(arrival.pid()), Some(id), "agent {id}: not found by its address");
             assert!(!self.registered.contains_key(id), "agent {id}: arrives although it is registered");
         }
         for id in &self.superseded {

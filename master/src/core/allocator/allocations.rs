@@ -33,7 +33,7 @@ impl Hierarchical {
         let gone = |framework: &Framework| framework.demand.is_none() && framework.clients.is_empty();
         if self.frameworks.find(slot).is_some_and(gone) {
             let framework = self.frameworks.remove(slot);
-            self.framework_slots.remove(&framework.id);
+            self.framework_slots.swap_remove(&framework.id);
         }
     }
 

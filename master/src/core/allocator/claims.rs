@@ -97,6 +97,11 @@ impl RoleState {
 }
 
 impl Agent {
+    /// Whether any gang still waits for resources of this agent.
+    pub(super) fn has_open_claims(&self) -> bool {
+        self.claims.iter().any(|claim| !claim.missing.is_empty())
+    }
+
     /// Subtracts a grant from the claim of a client, if it has one.
     pub(super) fn reduce_claim(&mut self, role: u32, client: u32, granted: &Resources) {
         if let Some(claim) = self.claims.iter_mut().find(|claim| (claim.role, claim.client) == (role, client))

@@ -33,6 +33,8 @@ pub(super) struct Cycle {
     skipped: Vec<u32>,
     /// Whether quotas have withheld anything of the current agent.
     limited: bool,
+    /// Whether all active frameworks wait for gangs, so that nobody wants what they do not claim.
+    only_gangs: bool,
 }
 
 impl Cycle {
@@ -59,6 +61,8 @@ impl Hierarchical {
         let minimums =
             self.config.min_allocatable.iter().filter_map(|least| least.vector(&self.names)).collect();
         let mut cycle = Cycle { minimums, grants: Vec::with_capacity(candidates.len()), ..Cycle::default() };
+        cycle.only_gangs = !candidates.is_empty()
+            && self.roles.iter().all(|(_, role)| role.sorter.are_all_active_in(&role.claimants));
         if self.quotas.any_needs() {
             self.run_pass(&candidates, Pass::Guarantees, &mut cycle);
             candidates.retain(|agent| !self.agents[*agent].free.is_empty());
@@ -190,6 +194,9 @@ impl Hierarchical {
 
     /// Returns false if the free resources of an agent are too little for every framework.
     fn may_be_enough(&self, agent: &Agent, cycle: &Cycle) -> bool {
+        if cycle.only_gangs && !agent.has_open_claims() {
+            return false;
+        }
         // The vector usually decides, and is in the CPU's cache already.
         !agent.free.is_empty()
             && (cycle.is_enough(&agent.free_vector)

@@ -30,6 +30,7 @@ use super::special::ClientsByKinds;
 use super::vector::{Names, Totals};
 use super::withheld::OfferCheck;
 use super::{Allocator, FrameworkDemand, Grant, Withheld};
+use crate::core::hashed_map::HashedMap;
 use crate::core::remainder::Remainder;
 use crate::registry::Quota;
 
@@ -43,9 +44,9 @@ pub struct Hierarchical {
     agent_totals: Interner,
     pub(super) remainder: Remainder,
     pub(super) agents: Slots<Agent>,
-    pub(super) agent_slots: BTreeMap<AgentId, u32>,
+    pub(super) agent_slots: HashedMap<AgentId, u32>,
     pub(super) frameworks: Slots<Framework>,
-    pub(super) framework_slots: BTreeMap<FrameworkId, u32>,
+    pub(super) framework_slots: HashedMap<FrameworkId, u32>,
     /// Indexed by the slots of [`Hierarchical::tree`].
     pub(super) roles: BySlot<RoleState>,
     pub(super) tree: RoleTree,
@@ -119,9 +120,9 @@ impl Hierarchical {
             agent_totals: Interner::default(),
             remainder: Remainder::default(),
             agents: Slots::default(),
-            agent_slots: BTreeMap::new(),
+            agent_slots: HashedMap::default(),
             frameworks: Slots::default(),
-            framework_slots: BTreeMap::new(),
+            framework_slots: HashedMap::default(),
             roles: BySlot::default(),
             expiries: Expiries::default(),
             expiries_bound: 0,
@@ -243,7 +244,7 @@ impl Allocator for Hierarchical {
     }
 
     fn remove_agent(&mut self, agent_id: &AgentId) {
-        let Some(slot) = self.agent_slots.remove(agent_id) else { return };
+        let Some(slot) = self.agent_slots.swap_remove(agent_id) else { return };
         self.drop_agent_filters(slot);
         let allocations = std::mem::take(&mut self.agents[slot].allocations);
         for allocation in allocations {

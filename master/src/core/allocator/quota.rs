@@ -12,6 +12,7 @@ use protocol::Role;
 
 use super::metrics::MAX_MEASURED_ROLES;
 use super::vector::{Names, Vector, WIDTH};
+use crate::core::hashed_map::HashedMap;
 use crate::registry::{Amounts, Quota};
 
 /// The quotas of all roles, and their use.
@@ -19,7 +20,7 @@ use crate::registry::{Amounts, Quota};
 pub(super) struct Quotas {
     /// Parents come before their descendants.
     entries: Vec<RoleQuota>,
-    slots: BTreeMap<Role, u32>,
+    slots: HashedMap<Role, u32>,
     /// What all roles need.
     needs: Vector,
     /// Free resources that are neither reserved nor revocable, on all active agents.

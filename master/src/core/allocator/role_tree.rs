@@ -5,7 +5,6 @@
 //! `DRFSorter`.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use libactor::Random;
 use protocol::Role;
@@ -15,6 +14,7 @@ use super::share::{Share, UNIT_WEIGHT};
 use super::slots::Slots;
 use super::sorter::Sorter;
 use super::vector::{Totals, Vector};
+use crate::core::hashed_map::{Entry, HashedMap};
 
 /// The name of the child that stands for the frameworks of a role itself. No role has this name.
 const OWN: &str = ".";
@@ -25,7 +25,7 @@ const ROOT: u32 = 0;
 #[derive(Debug)]
 pub(super) struct RoleTree {
     nodes: Slots<Node>,
-    slots: BTreeMap<Role, u32>,
+    slots: HashedMap<Role, u32>,
     weights: BTreeMap<Role, u64>,
     priorities: BTreeMap<Role, i32>,
     kind: SorterKind,
@@ -60,7 +60,7 @@ impl RoleTree {
     pub(super) fn new(kind: SorterKind, priorities: BTreeMap<Role, i32>) -> Self {
         let mut nodes = Slots::default();
         nodes.insert(Node { branch: Some(Branch::new(kind)), ..Node::new(Role::from("")) });
-        Self { nodes, slots: BTreeMap::new(), weights: BTreeMap::new(), priorities, kind, visit: 0 }
+        Self { nodes, slots: HashedMap::default(), weights: BTreeMap::new(), priorities, kind, visit: 0 }
     }
 
     /// Returns the slot of a role that has frameworks.
@@ -97,7 +97,7 @@ impl RoleTree {
             && self.nodes[slot].is_unused()
         {
             let node = self.nodes.remove(slot);
-            self.slots.remove(&node.role);
+            self.slots.swap_remove(&node.role);
             self.nodes[parent].branch_mut().children.remove(position);
             slot = parent;
         }

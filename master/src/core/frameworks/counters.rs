@@ -66,6 +66,27 @@ const NAMES: [&str; 58] = [
     "tasks/terminal/task_lost",
 ];
 
+/// The position of a counter in [`NAMES`].
+#[derive(Clone, Copy)]
+struct CounterIndex(usize);
+
+impl CounterIndex {
+    const fn named(name: &str) -> Self {
+        let mut index = 0;
+        while !NAMES[index].as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
+            index += 1;
+        }
+        Self(index)
+    }
+}
+
+/// Finds a counter at compile time. An unknown name does not compile.
+macro_rules! counter {
+    ($name:literal) => {
+        const { CounterIndex::named($name) }
+    };
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FrameworkCounters {
     values: [u64; NAMES.len()],
@@ -88,60 +109,52 @@ impl FrameworkCounters {
         NAMES.binary_search(&name).map_or(0, |index| self.values[index])
     }
 
-    fn slot(&mut self, name: &str) -> Option<&mut u64> {
-        let index = NAMES.binary_search(&name).ok();
-        debug_assert!(index.is_some(), "{name} is not a counter");
-        index.map(|index| &mut self.values[index])
-    }
-
-    fn add(&mut self, name: &str, count: u64) {
-        if let Some(slot) = self.slot(name) {
-            *slot += count;
-        }
+    fn add(&mut self, counter: CounterIndex, count: u64) {
+        self.values[counter.0] += count;
     }
 
     pub(in crate::core) fn call(&mut self, call: &Call) {
-        self.add("calls", 1);
+        self.add(counter!("calls"), 1);
         self.add(call_counter(call), 1);
     }
 
     /// Counts a subscription. It is a call of this framework only once it is confirmed.
     pub(in crate::core) fn subscribed(&mut self) {
-        self.add("calls", 1);
-        self.add("calls/subscribe", 1);
+        self.add(counter!("calls"), 1);
+        self.add(counter!("calls/subscribe"), 1);
     }
 
     /// Counts an event that is sent to the framework.
     pub(in crate::core) fn event(&mut self, event: &Event) {
-        self.add("events", 1);
-        let name = match event {
-            Event::Subscribed { .. } => "events/subscribed",
+        self.add(counter!("events"), 1);
+        let counter = match event {
+            Event::Subscribed { .. } => counter!("events/subscribed"),
             Event::Offers(offers) => {
-                self.add("offers/sent", offers.len() as u64);
-                "events/offers"
+                self.add(counter!("offers/sent"), offers.len() as u64);
+                counter!("events/offers")
             }
             Event::Rescind(_) => {
-                self.add("offers/rescinded", 1);
-                "events/rescind"
+                self.add(counter!("offers/rescinded"), 1);
+                counter!("events/rescind")
             }
-            Event::InverseOffers(_) => "events/inverse_offers",
-            Event::RescindInverseOffer(_) => "events/rescind_inverse_offer",
-            Event::Update(_) => "events/update",
-            Event::Message { .. } => "events/message",
-            Event::Failure { .. } => "events/failure",
-            Event::Error(_) => "events/error",
-            Event::Heartbeat => "events/heartbeat",
-            Event::OperationUpdate(_) => "events/update_operation_status",
+            Event::InverseOffers(_) => counter!("events/inverse_offers"),
+            Event::RescindInverseOffer(_) => counter!("events/rescind_inverse_offer"),
+            Event::Update(_) => counter!("events/update"),
+            Event::Message { .. } => counter!("events/message"),
+            Event::Failure { .. } => counter!("events/failure"),
+            Event::Error(_) => counter!("events/error"),
+            Event::Heartbeat => counter!("events/heartbeat"),
+            Event::OperationUpdate(_) => counter!("events/update_operation_status"),
         };
-        self.add(name, 1);
+        self.add(counter, 1);
     }
 
     pub(in crate::core) fn operation(&mut self, operation: &Operation) {
-        self.add("operations", 1);
+        self.add(counter!("operations"), 1);
         self.add(
             match operation {
-                Operation::Launch { .. } => "operations/launch",
-                Operation::LaunchGroup { .. } => "operations/launch_group",
+                Operation::Launch { .. } => counter!("operations/launch"),
+                Operation::LaunchGroup { .. } => counter!("operations/launch_group"),
                 Operation::Change { change, .. } => operation_counter(change.kind()),
                 Operation::Rejected { kind, .. } => operation_counter(*kind),
             },
@@ -150,11 +163,11 @@ impl FrameworkCounters {
     }
 
     pub(in crate::core) fn offers_accepted(&mut self, count: usize) {
-        self.add("offers/accepted", count as u64);
+        self.add(counter!("offers/accepted"), count as u64);
     }
 
     pub(in crate::core) fn offer_declined(&mut self) {
-        self.add("offers/declined", 1);
+        self.add(counter!("offers/declined"), 1);
     }
 
     /// Counts a task that has terminated or was rejected.
@@ -173,9 +186,8 @@ impl FrameworkCounters {
 
     /// Counts a task that leaves a state.
     pub(in crate::core) fn leave(&mut self, state: TaskState) {
-        if has_gauge(state)
-            && let Some(slot) = self.slot(state_counter(state))
-        {
+        if has_gauge(state) {
+            let slot = &mut self.values[state_counter(state).0];
             debug_assert!(*slot > 0, "a task leaves {state} without having entered it");
             *slot = slot.saturating_sub(1);
         }
@@ -187,56 +199,56 @@ fn has_gauge(state: TaskState) -> bool {
     !state.is_terminal() && state != TaskState::Unreachable
 }
 
-fn state_counter(state: TaskState) -> &'static str {
+fn state_counter(state: TaskState) -> CounterIndex {
     match state {
-        TaskState::Staging => "tasks/active/task_staging",
-        TaskState::Starting => "tasks/active/task_starting",
-        TaskState::Running => "tasks/active/task_running",
-        TaskState::Killing => "tasks/active/task_killing",
-        TaskState::Unreachable | TaskState::Unknown => "tasks/active/task_unknown",
-        TaskState::Finished => "tasks/terminal/task_finished",
-        TaskState::Failed => "tasks/terminal/task_failed",
-        TaskState::Killed => "tasks/terminal/task_killed",
-        TaskState::Error => "tasks/terminal/task_error",
-        TaskState::Lost => "tasks/terminal/task_lost",
-        TaskState::Dropped => "tasks/terminal/task_dropped",
-        TaskState::Gone => "tasks/terminal/task_gone",
-        TaskState::GoneByOperator => "tasks/terminal/task_gone_by_operator",
+        TaskState::Staging => counter!("tasks/active/task_staging"),
+        TaskState::Starting => counter!("tasks/active/task_starting"),
+        TaskState::Running => counter!("tasks/active/task_running"),
+        TaskState::Killing => counter!("tasks/active/task_killing"),
+        TaskState::Unreachable | TaskState::Unknown => counter!("tasks/active/task_unknown"),
+        TaskState::Finished => counter!("tasks/terminal/task_finished"),
+        TaskState::Failed => counter!("tasks/terminal/task_failed"),
+        TaskState::Killed => counter!("tasks/terminal/task_killed"),
+        TaskState::Error => counter!("tasks/terminal/task_error"),
+        TaskState::Lost => counter!("tasks/terminal/task_lost"),
+        TaskState::Dropped => counter!("tasks/terminal/task_dropped"),
+        TaskState::Gone => counter!("tasks/terminal/task_gone"),
+        TaskState::GoneByOperator => counter!("tasks/terminal/task_gone_by_operator"),
     }
 }
 
-fn operation_counter(kind: OperationKind) -> &'static str {
+fn operation_counter(kind: OperationKind) -> CounterIndex {
     match kind {
-        OperationKind::Reserve => "operations/reserve",
-        OperationKind::Unreserve => "operations/unreserve",
-        OperationKind::Create => "operations/create",
-        OperationKind::Destroy => "operations/destroy",
-        OperationKind::GrowVolume => "operations/grow_volume",
-        OperationKind::ShrinkVolume => "operations/shrink_volume",
-        OperationKind::CreateDisk => "operations/create_disk",
-        OperationKind::DestroyDisk => "operations/destroy_disk",
+        OperationKind::Reserve => counter!("operations/reserve"),
+        OperationKind::Unreserve => counter!("operations/unreserve"),
+        OperationKind::Create => counter!("operations/create"),
+        OperationKind::Destroy => counter!("operations/destroy"),
+        OperationKind::GrowVolume => counter!("operations/grow_volume"),
+        OperationKind::ShrinkVolume => counter!("operations/shrink_volume"),
+        OperationKind::CreateDisk => counter!("operations/create_disk"),
+        OperationKind::DestroyDisk => counter!("operations/destroy_disk"),
     }
 }
 
-fn call_counter(call: &Call) -> &'static str {
+fn call_counter(call: &Call) -> CounterIndex {
     match call {
-        Call::Subscribe { .. } => "calls/subscribe",
-        Call::Teardown => "calls/teardown",
-        Call::Accept { .. } => "calls/accept",
-        Call::Decline { .. } => "calls/decline",
-        Call::Revive { .. } => "calls/revive",
-        Call::Suppress { .. } => "calls/suppress",
-        Call::Kill { .. } => "calls/kill",
-        Call::Shutdown { .. } => "calls/shutdown",
-        Call::Acknowledge { .. } => "calls/acknowledge",
-        Call::Reconcile { .. } => "calls/reconcile",
-        Call::Message { .. } => "calls/message",
-        Call::Request { .. } => "calls/request",
-        Call::UpdateFramework { .. } => "calls/update_framework",
-        Call::AcceptInverseOffers { .. } => "calls/accept_inverse_offers",
-        Call::DeclineInverseOffers { .. } => "calls/decline_inverse_offers",
-        Call::ReconcileOperations { .. } => "calls/reconcile_operations",
-        Call::AcknowledgeOperation { .. } => "calls/acknowledge_operation_status",
+        Call::Subscribe { .. } => counter!("calls/subscribe"),
+        Call::Teardown => counter!("calls/teardown"),
+        Call::Accept { .. } => counter!("calls/accept"),
+        Call::Decline { .. } => counter!("calls/decline"),
+        Call::Revive { .. } => counter!("calls/revive"),
+        Call::Suppress { .. } => counter!("calls/suppress"),
+        Call::Kill { .. } => counter!("calls/kill"),
+        Call::Shutdown { .. } => counter!("calls/shutdown"),
+        Call::Acknowledge { .. } => counter!("calls/acknowledge"),
+        Call::Reconcile { .. } => counter!("calls/reconcile"),
+        Call::Message { .. } => counter!("calls/message"),
+        Call::Request { .. } => counter!("calls/request"),
+        Call::UpdateFramework { .. } => counter!("calls/update_framework"),
+        Call::AcceptInverseOffers { .. } => counter!("calls/accept_inverse_offers"),
+        Call::DeclineInverseOffers { .. } => counter!("calls/decline_inverse_offers"),
+        Call::ReconcileOperations { .. } => counter!("calls/reconcile_operations"),
+        Call::AcknowledgeOperation { .. } => counter!("calls/acknowledge_operation_status"),
     }
 }
 

@@ -33,6 +33,7 @@ use protocol::{
 
 use super::allocator::{CompiledConstraints, FrameworkDemand, Quantities};
 use super::bounded_map::BoundedMap;
+use super::hashed_map::HashedMap;
 use super::tasks::TaskRecord;
 use super::turn::Turn;
 use super::{Change, Master, MasterConfig};
@@ -74,7 +75,7 @@ pub struct Framework {
     pub offers: BTreeSet<OfferId>,
     pub counters: FrameworkCounters,
     /// Tasks on registered agents whose termination the framework has not acknowledged.
-    pub tasks: BTreeMap<TaskId, TaskRecord>,
+    pub tasks: HashedMap<TaskId, TaskRecord>,
     /// Tasks on unreachable agents.
     pub unreachable: BoundedMap<TaskId, TaskRecord>,
     /// Tasks that have terminated.
@@ -112,7 +113,7 @@ impl Framework {
             constraints: Arc::default(),
             offers: BTreeSet::new(),
             counters: FrameworkCounters::default(),
-            tasks: BTreeMap::new(),
+            tasks: HashedMap::default(),
             unreachable: BoundedMap::new(config.max_unreachable_tasks_per_framework),
             completed: BoundedMap::new(config.max_completed_tasks_per_framework),
         }
@@ -166,12 +167,15 @@ impl Framework {
     }
 
     pub(in crate::core) fn take_task(&mut self, task_id: &TaskId) -> Option<TaskRecord> {
-        let record = self.tasks.remove(task_id)?;
+        let record = self.tasks.swap_remove(task_id)?;
+        if self.tasks.len() < self.tasks.capacity() / 8 {
+            self.tasks.shrink_to(2 * self.tasks.len());
+        }
         self.counters.leave(record.task.state);
         Some(record)
     }
 
-    pub(in crate::core) fn take_all_tasks(&mut self) -> BTreeMap<TaskId, TaskRecord> {
+    pub(in crate::core) fn take_all_tasks(&mut self) -> HashedMap<TaskId, TaskRecord> {
         let tasks = std::mem::take(&mut self.tasks);
         tasks.values().for_each(|record| self.counters.leave(record.task.state));
         tasks
@@ -249,8 +253,8 @@ impl Master {
         self.frameworks.all()
     }
 
-    /// Returns the frameworks that were removed. The oldest are dropped.
+    /// Returns the frameworks that were removed, sorted by ID. The oldest are dropped.
     pub fn completed_frameworks(&self) -> impl Iterator<Item = &Framework> {
-        self.frameworks.completed().iter().map(|(_, framework)| framework)
+        BTreeMap::from_iter(self.frameworks.completed().iter()).into_values()
     }
 }

@@ -21,7 +21,7 @@ mod request;
 use std::collections::BTreeMap;
 
 use libactor::Time;
-use protocol::{AgentId, FrameworkId, OfferId, Resources, Role};
+use protocol::{AgentId, FrameworkId, Offer, OfferId, Resources, Role};
 
 use super::Master;
 use super::allocator::{Grant, Withheld};
@@ -184,8 +184,26 @@ impl Master {
         self.allocator.set_claims(id, &role, Some(missing));
     }
 
+    /// Holds the grants of one allocation for a gang. If they are all that it claims, they are added to `offers` at once.
+    pub(super) fn serve_gang(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: &FrameworkId,
+        mut grants: Vec<Grant>,
+        offers: &mut Vec<Offer>,
+    ) {
+        grants.sort_by(|one, other| one.agent_id.cmp(&other.agent_id));
+        let gang = &self.gangs.waiting[id];
+        if gang.held.is_empty() && grants.iter().map(|one| (&one.agent_id, &one.resources)).eq(&gang.claims) {
+            self.remove_gang(id);
+            offers.extend(grants.into_iter().filter_map(|grant| self.offer(turn, grant)));
+        } else {
+            grants.into_iter().for_each(|grant| self.hold_for_gang(turn, grant));
+        }
+    }
+
     /// Adds a grant to the offer that a gang holds of the same agent.
-    pub(super) fn hold_for_gang(&mut self, turn: &mut Turn<'_>, mut grant: Grant) {
+    fn hold_for_gang(&mut self, turn: &mut Turn<'_>, mut grant: Grant) {
         let (id, agent_id) = (grant.framework_id.clone(), grant.agent_id.clone());
         let previous = self.gangs.waiting[&id].held.get(&agent_id).cloned();
         if let Some(offer) = previous.and_then(|offer_id| self.remove_offer(turn, &offer_id)) {

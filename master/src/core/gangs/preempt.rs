@@ -12,13 +12,14 @@ use protocol::{
 
 use crate::core::Master;
 use crate::core::agents::Agent;
+use crate::core::hashed_map::HashedMap;
 use crate::core::limits::PREEMPTION_KILL_GRACE;
 use crate::core::tasks::TaskRecord;
 use crate::core::turn::Turn;
 
 /// The tasks whose resources the current plans need.
 #[derive(Debug, Default)]
-pub(super) struct Victims(BTreeMap<(AgentId, FrameworkId), BTreeSet<TaskId>>);
+pub(super) struct Victims(HashedMap<(AgentId, FrameworkId), BTreeSet<TaskId>>);
 
 /// An inverse offer for tasks of one framework on one agent.
 #[derive(Debug)]
@@ -105,26 +106,32 @@ impl Master {
             victims.0.get(&owner(record)).is_some_and(|tasks| tasks.contains(&record.task.task_id))
         };
         candidates.retain(|record| record.kill.is_none() && !is_chosen(record));
-        // Tasks are spared in this order while the rest is enough: those without a notice, high priorities, old tasks.
-        candidates.sort_by_cached_key(|TaskRecord { task, role, preemption, .. }| {
-            let top_priority =
-                role.with_ancestors().filter_map(|role| self.config.allocator.priorities.get(&role)).last();
-            let priority = (
-                top_priority.copied().unwrap_or(0),
-                self.frameworks()[&task.framework_id].scheduling.priority,
-            );
-            let started =
-                task.statuses.first().and_then(|status| status.timestamp).map_or(u64::MAX, |time| time.0);
-            (preemption.is_some(), Reverse(priority), started)
-        });
-        for record in candidates {
-            if spare.contains(&record.task.resources) {
+        if !spare.is_empty() {
+            candidates.sort_by_cached_key(|record| self.sparing_order(record));
+        }
+        candidates.retain(|record| {
+            let is_spared = spare.contains(&record.task.resources);
+            if is_spared {
                 spare -= &record.task.resources;
-            } else {
-                victims.0.entry(owner(record)).or_default().insert(record.task.task_id.clone());
             }
+            !is_spared
+        });
+        for records in candidates.chunk_by(|one, other| one.task.framework_id == other.task.framework_id) {
+            let tasks = records.iter().map(|record| record.task.task_id.clone());
+            victims.0.entry(owner(records[0])).or_default().extend(tasks);
         }
         !missing.is_empty()
+    }
+
+    /// Returns the order in which tasks are spared while the rest is enough: those without a notice, high priorities, old tasks.
+    fn sparing_order(&self, TaskRecord { task, role, preemption, .. }: &TaskRecord) -> impl Ord + use<> {
+        let of_role =
+            role.with_ancestors().filter_map(|role| self.config.allocator.priorities.get(&role)).last();
+        let priority =
+            (of_role.copied().unwrap_or(0), self.frameworks()[&task.framework_id].scheduling.priority);
+        let started =
+            task.statuses.first().and_then(|status| status.timestamp).map_or(u64::MAX, |time| time.0);
+        (preemption.is_some(), Reverse(priority), started)
     }
 
     /// Notifies the frameworks of new victims, spares former ones, and kills those whose deadline has passed.

@@ -32,7 +32,7 @@ impl Master {
         }
         let valid = match self.gangs.waiting.len() {
             MAX_GANGS.. => Err(format!("{MAX_GANGS} gangs are waiting already: try again later")),
-            _ => role_of(framework, &requests).and_then(|role| Ok((role, members(requests)?))),
+            _ => role_of(framework, &requests).and_then(|role| Ok((role, members(&requests)?))),
         };
         let (role, members) = match valid {
             Ok(valid) => valid,
@@ -113,19 +113,18 @@ fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, String> 
 }
 
 /// Validates the members of a gang, and groups equal ones.
-fn members(requests: Vec<Request>) -> Result<Vec<GangMembers>, String> {
+fn members(requests: &[Request]) -> Result<Vec<GangMembers>, String> {
     if requests.len() > MAX_TASKS_IN_CALL {
         return Err(format!("A gang can have at most {MAX_TASKS_IN_CALL} members, not {}", requests.len()));
     }
-    let (mut counts, mut requests) = (BTreeMap::new(), requests.into_iter().peekable());
-    while let Some(first) = requests.next() {
-        let equal = 1 + std::iter::from_fn(|| requests.next_if_eq(&first)).count();
-        let Request { agent_id, resources, .. } = first;
+    let mut counts = BTreeMap::new();
+    for equal in requests.chunk_by(Request::eq) {
+        let Request { agent_id, resources, .. } = equal[0].clone();
         if resources.is_empty() || resources.iter().any(|one| one.revocable || one.disk.is_some()) {
             let problem = "valid resources, without revocable ones, volumes and disk sources";
             return Err(format!("Each member of a gang needs {problem}"));
         }
-        *counts.entry((agent_id, resources)).or_insert(0) += equal as u64;
+        *counts.entry((agent_id, resources)).or_insert(0) += equal.len() as u64;
     }
     if counts.keys().filter(|(agent_id, _)| agent_id.is_none()).count() > MAX_GANG_SHAPES {
         return Err(format!("The members of a gang can have at most {MAX_GANG_SHAPES} different sizes"));

@@ -123,18 +123,19 @@ impl Master {
         }
         self.offers.pause = None;
         self.plan_gangs(turn);
-        let (mut offers, mut held) = (Vec::new(), Vec::new());
+        let (mut offers, mut for_gangs) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for grant in self.allocator.allocate(turn.now, due) {
             match self.gangs.waits_in(&grant.framework_id, &grant.role) {
-                true => held.push(grant),
-                false => offers.extend(self.add_offer(turn, grant)),
+                true => for_gangs.entry(grant.framework_id.clone()).or_default().push(grant),
+                false => offers.extend(self.offer(turn, grant)),
             }
         }
-        // Gangs are planned and published in this order, so neighbours in the master's maps follow each other.
-        held.sort_by(|one, other| one.agent_id.cmp(&other.agent_id));
-        held.into_iter().for_each(|grant| self.hold_for_gang(turn, grant));
-        offers.extend(self.take_complete_gangs());
-        let offers: Vec<Offer> = offers.into_iter().filter_map(|id| self.publish_offer(turn, id)).collect();
+        for (id, grants) in for_gangs {
+            self.serve_gang(turn, &id, grants, &mut offers);
+        }
+        for id in self.take_complete_gangs() {
+            offers.extend(self.publish_offer(turn, id));
+        }
         self.counters.add("offers_sent", offers.len() as u64);
         self.send_in_batches(turn, offers, |offer| &offer.framework_id, Event::Offers);
     }
@@ -147,17 +148,26 @@ impl Master {
         owner: fn(&T) -> &FrameworkId,
         event: fn(Vec<T>) -> Event,
     ) {
-        let mut by_framework: BTreeMap<FrameworkId, Vec<T>> = BTreeMap::new();
+        let mut by_framework: BTreeMap<FrameworkId, Vec<Vec<T>>> = BTreeMap::new();
         for offer in offers {
-            by_framework.entry(owner(&offer).clone()).or_default().push(offer);
-        }
-        for (framework_id, offers) in by_framework {
-            let Some(framework) = self.frameworks.get_mut(&framework_id) else { continue };
-            let mut offers = offers.into_iter();
-            while offers.len() > 0 {
-                framework.send(turn, event(offers.by_ref().take(MAX_OFFERS_PER_EVENT).collect()));
+            let batches = by_framework.entry(owner(&offer).clone()).or_default();
+            match batches.last_mut().filter(|batch| batch.len() < MAX_OFFERS_PER_EVENT) {
+                Some(batch) => batch.push(offer),
+                None => batches.push(vec![offer]),
             }
         }
+        for (framework_id, batches) in by_framework {
+            let Some(framework) = self.frameworks.get_mut(&framework_id) else { continue };
+            for batch in batches {
+                framework.send(turn, event(batch));
+            }
+        }
+    }
+
+    /// Records an offer, and returns it as its framework receives it.
+    pub(super) fn offer(&mut self, turn: &mut Turn<'_>, grant: Grant) -> Option<Offer> {
+        let id = self.add_offer(turn, grant)?;
+        self.publish_offer(turn, id)
     }
 
     /// Records an offer. It is held until it is published.

@@ -139,7 +139,7 @@ impl Master {
         if next.is_terminal() {
             self.counters.terminated(next, source, reason);
             if next != TaskState::Finished {
-                let reason = reason.map_or_else(|| "none".to_owned(), Reason::name);
+                let reason = reason.map_or("none", Reason::as_str);
                 let agent_id = &task.agent_id;
                 tracing::info!(%framework_id, %task_id, %agent_id, state = %next, reason, "task terminated");
             }

@@ -116,7 +116,8 @@ impl Master {
         let cause = (status.source, status.reason);
         let legal = record.task.state.may_become(latest);
         let needs_acknowledgement = status.uuid.is_some();
-        let (agent_id, executor_id) = (record.task.agent_id.clone(), record.task.executor_id.clone());
+        let is_custom = !record.task.command_executor;
+        let executor = is_custom.then(|| (record.task.agent_id.clone(), record.task.executor_id.clone()));
         let mut stored = status.clone();
         stored.data = Default::default();
         // An agent repeats its update until it is acknowledged.
@@ -132,8 +133,8 @@ impl Master {
         }
         let mut changed = (!repeated && !changes_state).then(|| record.task.clone());
         framework.send(turn, Event::Update(status));
-        if cause.0 == Source::Executor {
-            self.confirm_executor(&agent_id, framework_id, &executor_id, &task_id);
+        if let Some((agent_id, executor_id)) = executor.as_ref().filter(|_| cause.0 == Source::Executor) {
+            self.confirm_executor(agent_id, framework_id, executor_id, &task_id);
         }
         if changes_state {
             changed = self.change_state(turn, framework_id, &task_id, latest, cause);
@@ -141,8 +142,8 @@ impl Master {
         if let Some(task) = changed {
             turn.changed(Change::TaskUpdated { task, status: stored });
         }
-        if latest.is_terminal() {
-            self.remove_doubtful_executor(turn, &agent_id, framework_id, &executor_id);
+        if let Some((agent_id, executor_id)) = executor.as_ref().filter(|_| latest.is_terminal()) {
+            self.remove_doubtful_executor(turn, agent_id, framework_id, executor_id);
         }
         if !needs_acknowledgement && latest.is_terminal() {
             self.complete_task(turn, framework_id, &task_id);
