@@ -11,6 +11,7 @@ mod console;
 mod contexts;
 mod exit;
 mod flags;
+mod heap;
 mod logging;
 mod master_client;
 mod memory;
@@ -28,6 +29,8 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 
 use master::core::allocator::{AllocatorFactory, SortOrder};
+
+pub use heap::Heap;
 
 /// Code that is compiled into the program, and that the flags of a master select by name.
 #[derive(Clone, Copy, Debug, Default)]

@@ -66,6 +66,8 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     }
     let selected =
         |name: &str| names.is_empty() || names.iter().any(|given| given.eq_ignore_ascii_case(name));
+    // The benchmarks run masters in this process.
+    crate::heap::prefer_speed();
     let mut records = Vec::new();
     for benchmark in BENCHMARKS.iter().filter(|benchmark| selected(benchmark.name)) {
         let conditions = Conditions::read();

@@ -7,7 +7,7 @@ use super::root;
 
 /// Maximum number of packages that are compiled for the program `meseta`, its own packages included. Lower this
 /// number when a dependency is removed.
-const MAX_PACKAGES: usize = 197;
+const MAX_PACKAGES: usize = 198;
 
 /// Returns the distinct packages, with their versions, in the output of `cargo tree --prefix none`.
 fn packages(tree: &str) -> BTreeSet<&str> {

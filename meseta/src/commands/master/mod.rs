@@ -116,6 +116,7 @@ async fn run(
     let own_address = node.address().to_string();
     let opened = registry::open(&flags, &membership, work_dir.path(), &own_address)?;
     return_large_allocations();
+    crate::heap::prefer_speed();
     daemon::log_flags(&flags);
     tokio::task::spawn_local(release_startup_pages(node.clock().clone()));
     mesos_flags::warn_about_members(&membership, opened.created);
