@@ -14,6 +14,8 @@ use super::{Measurement, Results, Scale};
 const AGENT: &str = "cpus:24;mem:4096;disk:4096;ports:[31000-32000]";
 const FRAMEWORKS_PER_ROLE: usize = 10;
 const ROUNDS: usize = 7;
+/// Number of times that the sizes of B1 take turns. One series of cycles is shorter than most disturbances of a shared machine.
+const SERIES: usize = 15;
 
 /// An allocator with a number of agents and frameworks.
 struct Bench {
@@ -124,19 +126,28 @@ pub(super) fn run_cycles(scale: Scale) -> Results {
         Scale::Quick => &[(1_000, 100), (10_000, 1_000)],
         Scale::Full => &[(1_000, 100), (5_000, 500), (10_000, 1_000), (20_000, 2_000), (50_000, 6_000)],
     };
+    let cluster = |(agents, frameworks): &(usize, usize)| {
+        let mut bench = Bench::new(*agents);
+        bench.add_frameworks(*frameworks, FRAMEWORKS_PER_ROLE);
+        (bench, Vec::new())
+    };
+    let mut clusters: Vec<_> = sizes.iter().map(cluster).collect();
+    for _ in 0..SERIES {
+        clusters.iter_mut().for_each(|(bench, series)| series.push(bench.cycles()));
+    }
     let mut results = Vec::new();
-    for (agents, frameworks) in sizes.iter().copied() {
+    for ((agents, frameworks), (mut bench, series)) in sizes.iter().copied().zip(clusters) {
         let params = format!("{agents} agents, {frameworks} frameworks");
-        let mut bench = Bench::new(agents);
-        bench.add_frameworks(frameworks, FRAMEWORKS_PER_ROLE);
-        let (full, idle) = bench.cycles();
+        let (full, idle): (Vec<_>, Vec<_>) = series.into_iter().unzip();
+        let fastest = full.iter().copied().min().unwrap_or_default();
         let all: Vec<Resources> = (0..agents).map(|_| agent_resources()).collect();
         let naive = (0..ROUNDS)
             .map(|_| bench.time(|_| std::hint::black_box(naive_cycle(&all, frameworks))).0)
             .collect();
         for (metric, time) in [
-            ("all agents are offered", full),
-            ("nothing has changed", idle),
+            ("all agents are offered", median(full)),
+            ("all agents are offered, in the fastest series", fastest),
+            ("nothing has changed", median(idle)),
             ("naive allocator", median(naive)),
         ] {
             results.push(Measurement::new("B1", params.clone(), metric, millis(time), "ms"));
@@ -152,10 +163,13 @@ pub(super) fn run_quotas(scale: Scale) -> Results {
     let amounts = |cpus| Amounts::from([("cpus".to_owned(), Scalar::from_units(cpus))]);
     let quota = Quota { guarantees: amounts(12), limits: amounts(24) };
     let quotas = (0..count).map(|number| (role(number), quota.clone())).collect();
-    let mut bench = Bench::new(count);
-    let (set, ()) = bench.time(|bench| bench.allocator.set_quotas(&quotas));
-    let add = bench.add_frameworks(count, 1);
-    let (full, idle) = bench.cycles();
+    let (mut sets, mut adds, mut bench) = (Vec::new(), Vec::new(), Bench::new(0));
+    for _ in 0..ROUNDS {
+        bench = Bench::new(count);
+        sets.push(bench.time(|bench| bench.allocator.set_quotas(&quotas)).0);
+        adds.push(bench.add_frameworks(count, 1));
+    }
+    let (set, add, (full, idle)) = (median(sets), median(adds), bench.cycles());
     let result = |metric: &str, time| Measurement::new("B2", params.clone(), metric, millis(time), "ms");
     Ok(vec![
         result("set all quotas", set),

@@ -89,8 +89,9 @@ impl GangBench {
     }
 
     fn request(&self, id: &FrameworkId, members: usize, each: &str) -> Input {
-        let member = |_| Request { agent_id: None, resources: resources(each), role: None };
-        self.call(id, Call::Request { requests: (0..members).map(member).collect() })
+        // Equal members are clones, as after the decoding of a call.
+        let member = Request { agent_id: None, resources: resources(each), role: None };
+        self.call(id, Call::Request { requests: vec![member; members] })
     }
 
     fn feed(&mut self, input: Input) {

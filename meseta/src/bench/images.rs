@@ -21,8 +21,8 @@ use super::{Measurement, Results, Scale};
 /// Number of tasks that wait for the same pull.
 const PULLING_TASKS: u64 = 50;
 const IMAGE_MB: usize = 100;
-/// Number of times that tasks with and without the image alternate, so that both meet the same conditions.
-const ROUNDS: u64 = 4;
+/// Number of tasks after which those with and without the image alternate, so that both meet the same conditions.
+const ROUND_TASKS: u64 = 100;
 
 pub(super) async fn measure(plain: BenchCluster, scale: Scale, isolation: &str) -> Results {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -35,10 +35,10 @@ pub(super) async fn measure(plain: BenchCluster, scale: Scale, isolation: &str) 
     let (pulled, _) = in_image.clone().run_all(PULLING_TASKS).await?;
     let tasks = if scale == Scale::Quick { 100 } else { 1_000 };
     let mut used = [0.0; 2];
-    for _ in 0..ROUNDS {
+    for _ in 0..tasks / ROUND_TASKS {
         for (cluster, used) in [&plain, &in_image].into_iter().zip(&mut used) {
             let before = cpu_milliseconds()?;
-            cluster.clone().run_all(tasks / ROUNDS).await?;
+            cluster.clone().run_all(ROUND_TASKS).await?;
             *used += (cpu_milliseconds()? - before) / tasks as f64;
         }
     }

@@ -105,15 +105,8 @@ impl Followers {
         loop {
             let register = async {
                 simulated_agents::register(&self.agents, &self.leader, backoff, &mut self.random).await;
-                let mut missing = self.agents.len();
-                while missing > 0 {
-                    let event = timeout(STALL_TIMEOUT, self.registrations.recv()).await;
-                    let event = event
-                        .ok()
-                        .flatten()
-                        .ok_or_else(|| format!("{missing} agents have not registered"))?;
-                    missing -= usize::from(event.0.as_ref() == Some(&self.leader));
-                }
+                let (agents, leader) = (self.agents.len(), Some(&self.leader));
+                simulated_agents::wait_for_all(&mut self.registrations, agents, leader).await?;
                 Ok::<_, String>(clock.now())
             };
             let run_task = async {
@@ -254,7 +247,7 @@ impl TaskLauncher {
         (Self { next_task: NextTask::default(), due: None, attempts: 0, launched: None, running }, events)
     }
 
-    fn take_next_task(&mut self) {
+    fn name_next_task(&mut self) {
         self.attempts += 1;
         let name = self.next_task.lock().unwrap_or_else(PoisonError::into_inner).clone();
         self.due = name.map(|name| format!("{name}-{}", self.attempts));
@@ -263,11 +256,11 @@ impl TaskLauncher {
 
 impl Scheduler for TaskLauncher {
     fn registered(&mut self, _: &SchedulerDriver, _: &FrameworkId, _: &MasterInfo) {
-        self.take_next_task();
+        self.name_next_task();
     }
 
     fn reregistered(&mut self, _: &SchedulerDriver, _: &MasterInfo) {
-        self.take_next_task();
+        self.name_next_task();
     }
 
     fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {

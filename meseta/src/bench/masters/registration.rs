@@ -118,7 +118,7 @@ async fn register_agents(
     let clock = Clock::real();
     let start = clock.now();
     simulated_agents::register(&actors, &master.pid(), Duration::ZERO, &mut Random::new(1)).await;
-    simulated_agents::wait_for_all(&mut events, agents).await?;
+    simulated_agents::wait_for_all(&mut events, agents, None).await?;
     let elapsed = clock.now().since(start);
     node.shutdown().await;
     Ok(elapsed)

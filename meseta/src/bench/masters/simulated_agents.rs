@@ -1,7 +1,6 @@
 //! Simulated agents: actors that register with the leader that the benchmark names, and report each task as running at once.
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::time::Duration;
 
 use actix::Actor;
@@ -192,16 +191,19 @@ pub(super) async fn register(agents: &[(Node, Pid)], leader: &Pid, max_delay: Du
     }
 }
 
-/// Waits until this many agents have registered.
+/// Waits until this many agents have registered, with `leader` if one is given.
 ///
 /// # Errors
 /// No agent registers for [`STALL_TIMEOUT`].
 pub(super) async fn wait_for_all(
     events: &mut mpsc::Receiver<Registered>,
-    agents: usize,
-) -> Result<(), Box<dyn Error>> {
-    for _ in 0..agents {
-        tokio::time::timeout(STALL_TIMEOUT, events.recv()).await?.ok_or("the agents have stopped")?;
+    mut missing: usize,
+    leader: Option<&Pid>,
+) -> Result<(), String> {
+    while missing > 0 {
+        let event = tokio::time::timeout(STALL_TIMEOUT, events.recv()).await.ok().flatten();
+        let event = event.ok_or_else(|| format!("{missing} agents have not registered"))?;
+        missing -= usize::from(leader.is_none() || event.0.as_ref() == leader);
     }
     Ok(())
 }
