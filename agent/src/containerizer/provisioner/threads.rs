@@ -12,10 +12,10 @@ use crate::containerizer::context::During;
 /// Maximum number of threads that wait for further work. Not in Mesos.
 const MAX_IDLE_THREADS: usize = 4;
 
-type Step = Box<dyn FnOnce() + Send>;
+type PendingStep = Box<dyn FnOnce() + Send>;
 
 /// The inboxes of the idle threads.
-static IDLE: Mutex<Vec<SyncSender<Step>>> = Mutex::new(Vec::new());
+static IDLE: Mutex<Vec<SyncSender<PendingStep>>> = Mutex::new(Vec::new());
 
 /// Runs work on an idle thread, or else on a new one.
 ///
@@ -29,7 +29,7 @@ pub(super) async fn on_thread<T: Send + 'static>(
     result.await.during("the thread has panicked")?
 }
 
-fn start(step: Step) -> io::Result<()> {
+fn start(step: PendingStep) -> io::Result<()> {
     let idle = IDLE.lock().unwrap_or_else(PoisonError::into_inner).pop();
     let sent = match idle {
         Some(inbox) => inbox.send(step),
@@ -40,7 +40,7 @@ fn start(step: Step) -> io::Result<()> {
 }
 
 /// Runs a step, and further ones until enough other threads are idle.
-fn serve(first: Step) {
+fn serve(first: PendingStep) {
     let (inbox, steps) = sync_channel(1);
     let next = || {
         let mut idle = IDLE.lock().unwrap_or_else(PoisonError::into_inner);
