@@ -5,27 +5,9 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-use crate::containerizer::context::During;
 use crate::containerizer::http::read_document;
 use crate::containerizer::isolation::plan::UserIds;
 use crate::containerizer::nofollow::{self, Create};
-
-/// The files of an image that list its users and groups.
-#[derive(Debug)]
-pub(crate) struct UserFiles {
-    /// The layers of the image. Their names determine their contents.
-    pub(crate) layers: Vec<String>,
-    pub(crate) passwd: String,
-    pub(crate) groups: String,
-}
-
-impl UserFiles {
-    pub(crate) fn read(store: &Path, layers: &[String]) -> Result<Self, String> {
-        let read =
-            |path| read_file(store, layers, path).during(format_args!("cannot read /{path} of the image"));
-        Ok(Self { layers: layers.to_vec(), passwd: read("etc/passwd")?, groups: read("etc/group")? })
-    }
-}
 
 /// Reads a regular file from the highest layer that has the path. Returns nothing if the image has no such file.
 pub(crate) fn read_file(store: &Path, layers: &[String], path: &str) -> io::Result<String> {

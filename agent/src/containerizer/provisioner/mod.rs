@@ -30,7 +30,6 @@ use protocol::{ContainerId, Resources};
 use super::context::During;
 use super::docker::{self, DockerDaemon, DockerSettings};
 use super::image::store::ImageLease;
-use super::image::users::UserFiles;
 use super::image::{ImageSettings, ImageStore};
 use super::namespace::{ID_COUNT, create_user_namespace};
 use super::network::NetworkSettings;
@@ -109,8 +108,6 @@ pub(super) struct Provisioner {
     /// The user namespace of all images, once one has needed it. `None` if images have none.
     user_namespace: OnceLock<Option<File>>,
     containers: Mutex<BTreeMap<ContainerId, Holdings>>,
-    /// The users of the image that has started last.
-    last_users: Mutex<Option<Arc<UserFiles>>>,
 }
 
 /// Returns the directory of a container, which includes its changes to its images.
@@ -139,7 +136,6 @@ impl Provisioner {
             plugins: VolumePlugins::new(settings.csi_config_dir.clone(), work_dir),
             user_namespace: OnceLock::new(),
             containers: Mutex::default(),
-            last_users: Mutex::default(),
             config: config.clone(),
         };
         if settings.user_namespaces == Some(true) {

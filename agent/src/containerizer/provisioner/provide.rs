@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use protocol::container::image_name;
 use protocol::wire::v1::Volume;
@@ -18,7 +18,7 @@ use crate::containerizer::files;
 use crate::containerizer::image::manifest::RuntimeDefaults;
 use crate::containerizer::image::overlay::Overlay;
 use crate::containerizer::image::store::{EMPTY_LAYER, ImageLease};
-use crate::containerizer::image::users::{self, UserFiles};
+use crate::containerizer::image::users;
 use crate::containerizer::isolation::NewContainer;
 use crate::containerizer::isolation::filesystem::mount_point;
 use crate::containerizer::isolation::plan::{Mount, RootFilesystem, UserIds};
@@ -190,7 +190,7 @@ impl Provisioner {
         let overlay = self.overlay(provision, image, self.directory(&spec.container_id), top);
         let (defaults, mesos) =
             (image.image.defaults.clone(), provision.info.mesos.clone().unwrap_or_default());
-        let (user, home) = self.find_user(spec, &overlay, &defaults)?;
+        let (user, home) = find_user(spec, &overlay, &defaults)?;
         let sandbox = &self.settings().sandbox_directory;
         let absolute = |path: &str| Path::new("/").join(path);
         let named =
@@ -204,42 +204,6 @@ impl Provisioner {
         provision.plan.confinement.user = Some(user);
         provision.defaults = defaults;
         Ok(home.unwrap_or_else(|| sandbox.to_string_lossy().into_owned()))
-    }
-
-    /// Returns the user of a container and its home directory: that of the command, or else that of the image.
-    fn find_user(
-        &self,
-        spec: &ContainerSpec,
-        overlay: &Overlay,
-        defaults: &RuntimeDefaults,
-    ) -> Result<(UserIds, Option<String>), String> {
-        let on_host = host_user(spec.user.as_deref())?.map(|account| (account.numbers(), None));
-        // Without a user namespace, an image must not choose who it is on the host.
-        if let (Some(user), 0) = (&on_host, overlay.first_id) {
-            return Ok(user.clone());
-        }
-        let files = self.user_files(overlay)?;
-        let of_command = spec.executor.command.user.as_deref();
-        let name = of_command.or(defaults.user.as_deref()).unwrap_or_default();
-        let found = users::find(name, &files.passwd, &files.groups)
-            .or(on_host.filter(|_| of_command == spec.user.as_deref()));
-        let (mut user, home) = found.ok_or_else(|| format!("the image has no user '{name:.100}'"))?;
-        user.groups.retain(|group| *group < ID_COUNT);
-        match user.uid.max(user.gid) < ID_COUNT {
-            true => Ok((user, home)),
-            false => Err(format!("the IDs of the user '{name:.100}' must be below {ID_COUNT}")),
-        }
-    }
-
-    /// Reads the users of an image, unless the previous container had the same one.
-    fn user_files(&self, overlay: &Overlay) -> Result<Arc<UserFiles>, String> {
-        let last = || self.last_users.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(files) = last().clone().filter(|files| files.layers == overlay.layers) {
-            return Ok(files);
-        }
-        let files = Arc::new(UserFiles::read(&overlay.store, &overlay.layers)?);
-        *last() = Some(files.clone());
-        Ok(files)
     }
 
     /// Adds the variables of the image. They replace those that the agent has for programs of its host.
@@ -302,4 +266,31 @@ fn create_directory(
         json!(Vec::from_iter(images.iter().map(|lease| &lease.image))).to_string(),
     )?;
     docker.map_or(Ok(()), |daemon| files::write_json(&directory.join(DOCKER_FILE), daemon))
+}
+
+/// Returns the user of a container and its home directory: that of the command, or else that of the image.
+fn find_user(
+    spec: &ContainerSpec,
+    overlay: &Overlay,
+    defaults: &RuntimeDefaults,
+) -> Result<(UserIds, Option<String>), String> {
+    let on_host = host_user(spec.user.as_deref())?.map(|account| (account.numbers(), None));
+    // Without a user namespace, an image must not choose who it is on the host.
+    if let (Some(user), 0) = (&on_host, overlay.first_id) {
+        return Ok(user.clone());
+    }
+    let read = |path| {
+        users::read_file(&overlay.store, &overlay.layers, path)
+            .during(format_args!("cannot read /{path} of the image"))
+    };
+    let of_command = spec.executor.command.user.as_deref();
+    let name = of_command.or(defaults.user.as_deref()).unwrap_or_default();
+    let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?)
+        .or(on_host.filter(|_| of_command == spec.user.as_deref()));
+    let (mut user, home) = found.ok_or_else(|| format!("the image has no user '{name:.100}'"))?;
+    user.groups.retain(|group| *group < ID_COUNT);
+    match user.uid.max(user.gid) < ID_COUNT {
+        true => Ok((user, home)),
+        false => Err(format!("the IDs of the user '{name:.100}' must be below {ID_COUNT}")),
+    }
 }
