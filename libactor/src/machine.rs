@@ -40,6 +40,7 @@ impl Random {
     }
 
     /// Returns the next 64 bits.
+    #[inline]
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -54,6 +55,7 @@ impl Random {
     }
 
     /// Returns a number below `bound`, which must not be zero. The bias is below 2^-32 for bounds below 2^32.
+    #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "the bound must not be zero");
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64

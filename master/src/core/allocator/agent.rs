@@ -14,8 +14,9 @@ use super::vector::{Names, Vector};
 use crate::core::remainder::Remainder;
 
 /// An agent with its total, allocated and free resources. A cycle is limited by the speed of the memory, so the large
-/// fields that it seldom needs are boxed.
+/// fields that it seldom needs are boxed, and an agent starts at a line of the CPU's cache.
 #[derive(Clone, Debug)]
+#[repr(align(64))]
 pub(super) struct Agent {
     pub(super) id: AgentId,
     pub(super) active: bool,
@@ -192,15 +193,27 @@ impl Agent {
 
     /// Adds resources that were taken to a framework's allocation in a role. Returns whether the allocation is new.
     #[inline]
-    pub(super) fn allocate(&mut self, framework: u32, role: u32, taken: &Resources) -> bool {
+    pub(super) fn allocate(&mut self, framework: u32, role: u32, resources: Resources) -> bool {
+        if self.allocations.is_empty() {
+            self.allocations.push(Allocation { framework, role, resources });
+            return true;
+        }
+        self.allocate_more(framework, role, resources)
+    }
+
+    fn allocate_more(&mut self, framework: u32, role: u32, resources: Resources) -> bool {
         let position = self.position(framework, role);
-        let new = || Allocation { framework, role, resources: taken.clone() };
         match position {
-            Ok(at) => self.allocations[at].resources += taken,
-            Err(at) if at == self.allocations.len() => self.allocations.push(new()),
-            Err(at) => self.allocations.insert(at, new()),
+            Ok(at) => self.allocations[at].resources += &resources,
+            Err(at) => self.allocations.insert(at, Allocation { framework, role, resources }),
         }
         position.is_err()
+    }
+
+    /// Whether the agent excludes no framework of a role, which is the usual case.
+    #[inline(always)]
+    pub(super) fn admits_all(&self, role: u32, filter_gpus: bool) -> bool {
+        (!self.gpus || !filter_gpus) && !self.filters.any(role) && self.exclusions.of(role).is_none()
     }
 
     /// Returns a framework's allocation in a role.

@@ -43,7 +43,6 @@ impl Hierarchical {
         let sorter = self.config.framework_sorter;
         let state = self.roles.entry(role).get_or_insert_with(|| RoleState {
             sorter: Sorter::new(sorter),
-            clients: Default::default(),
             gpus: Bits::default(),
             claimants: Bits::default(),
             kinds: Default::default(),
@@ -53,9 +52,7 @@ impl Hierarchical {
         });
         let Framework { id, clients, .. } = &mut self.frameworks[framework];
         let client = *clients.entry(role).or_insert_with(|| {
-            let client = state.sorter.insert(id.clone(), UNIT_WEIGHT);
-            *state.clients.entry(client) = Some(Client { framework, ..Client::default() });
-            client
+            state.sorter.insert(id.clone(), UNIT_WEIGHT, Client { framework, ..Client::default() })
         });
         (role, client)
     }
@@ -68,13 +65,12 @@ impl Hierarchical {
         let subscribed = |demand: &FrameworkDemand| demand.roles.contains(name);
         let state = &mut self.roles[role];
         if self.frameworks[framework].demand.as_ref().is_some_and(subscribed)
-            || state.clients[client].agents > 0
+            || state.sorter[client].agents > 0
         {
             return;
         }
         state.sorter.remove(client);
         state.gpus.remove(client);
-        *state.clients.entry(client) = None;
         self.frameworks[framework].clients.remove(&role);
         if state.sorter.is_empty() {
             self.tree.remove(role);
@@ -135,7 +131,7 @@ impl Hierarchical {
         let state = &mut self.roles[role];
         state.sorter.add(client, &after);
         self.tree.add(role, &after);
-        state.clients[client].agents += usize::from(!had);
+        state.sorter[client].agents += usize::from(!had);
         self.subtract_released(framework, role, &before, has);
         self.wake(agent);
     }
@@ -162,7 +158,7 @@ impl Hierarchical {
         state.sorter.subtract(client, vector);
         self.tree.subtract(role, vector);
         if !left {
-            state.clients[client].agents -= 1;
+            state.sorter[client].agents -= 1;
             self.forget_client(framework, role);
         }
     }

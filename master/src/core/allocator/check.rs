@@ -40,6 +40,8 @@ impl Hierarchical {
             totals.add(&agent.total_vector);
         }
         assert_eq!(totals, self.totals.sum, "the cluster's total must be the sum of its agents");
+        let claimants = self.roles.iter().map(|(_, state)| state.claimants.to_vec().len());
+        assert_eq!(self.claimants, claimants.sum::<usize>());
         self.tree.check(&self.totals);
         for (role, state) in self.roles.iter() {
             state.sorter.check(&self.totals);
@@ -47,7 +49,7 @@ impl Hierarchical {
             assert_eq!(self.tree.allocated(role), sum, "a role's sum must equal that of its frameworks");
             assert_eq!(self.tree.is_active(role), state.sorter.any_active());
             assert!(!state.sorter.is_empty(), "a role without frameworks must be removed");
-            for (client, holder) in state.clients.iter() {
+            for (client, holder) in state.sorter.iter() {
                 let sum = sums.get(&(role, client)).copied().unwrap_or_default();
                 assert_eq!(
                     *state.sorter.allocated(client),
@@ -70,7 +72,7 @@ impl Hierarchical {
         let mut filters = 0;
         for (agent, state) in self.agents.iter() {
             for (role, client, until) in state.filters.iter() {
-                assert!(self.roles[role].clients[client].filtered.contains(&agent));
+                assert!(self.roles[role].sorter[client].filtered.contains(&agent));
                 assert!(
                     self.expiries.has(until, &Expiry { agent, role, client }),
                     "a filter must have an expiry"
@@ -80,7 +82,7 @@ impl Hierarchical {
         }
         assert!(filters <= self.expiries.len());
         for (role, state) in self.roles.iter() {
-            for (client, holder) in state.clients.iter() {
+            for (client, holder) in state.sorter.iter() {
                 let mut filtered = holder.filtered.iter().map(|agent| &self.agents[*agent].filters);
                 assert!(filtered.all(|filters| filters.iter().any(|one| (one.0, one.1) == (role, client))));
             }

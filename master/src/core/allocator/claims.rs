@@ -38,10 +38,11 @@ impl Hierarchical {
             claimed.push(agent);
         }
         let state = &mut self.roles[role];
-        let holder = &mut state.clients[client];
+        let holder = &mut state.sorter[client];
         holder.claimed = claimed;
         if is_claimant {
             state.claimants.insert(client);
+            self.claimants += 1;
         }
         if is_claimant != was_claimant {
             let framework = holder.framework;
@@ -53,13 +54,14 @@ impl Hierarchical {
     /// Removes all claims of a client. Returns whether it was waiting for a gang.
     pub(super) fn drop_claims(&mut self, role: u32, client: u32) -> bool {
         let state = &mut self.roles[role];
-        for agent in std::mem::take(&mut state.clients[client].claimed) {
+        for agent in std::mem::take(&mut state.sorter[client].claimed) {
             if self.agents.find(agent).is_some() {
                 self.agents[agent].claims.retain(|claim| (claim.role, claim.client) != (role, client));
             }
         }
         let was_claimant = state.claimants.contains(client);
         state.claimants.remove(client);
+        self.claimants -= usize::from(was_claimant);
         was_claimant
     }
 }

@@ -8,41 +8,31 @@ use protocol::Resources;
 
 use super::Grant;
 use super::agent::Agent;
-use super::batch::BatchEntry;
 use super::bits::Bits;
 use super::hierarchical::{Hierarchical, RoleState};
+use super::minimums::MinimumAmounts;
 use super::vector::Vector;
 
 /// Number of neighbouring agents that are visited together, because the CPU's cache makes that several times faster.
 const NEIGHBOURS: usize = 64;
 
 /// Number of agents by which loads into the CPU's cache are ahead of the cycle.
-const LOOKAHEAD: usize = 16;
+pub(super) const LOOKAHEAD: usize = 16;
 
 /// The state of a cycle.
 #[derive(Debug, Default)]
 pub(super) struct Cycle {
     pub(super) grants: Vec<Grant>,
-    /// Room for a batch.
-    pub(super) batch: Vec<BatchEntry>,
     /// Agents of which guarantees have taken only a part, with the positions of these grants.
     pub(super) partial: BTreeMap<u32, Range<usize>>,
-    /// Minimums of an offer. An agent needs one of them.
-    minimums: Vec<Vector>,
+    /// The master's minimums of an offer.
+    pub(super) minimums: MinimumAmounts,
     /// Roles that can have nothing for the rest of a pass. They are inactive until then, so that no agent visits them.
     skipped: Vec<u32>,
     /// Whether quotas have withheld anything of the current agent.
     limited: bool,
     /// Whether all active frameworks wait for gangs, so that nobody wants what they do not claim.
     only_gangs: bool,
-}
-
-impl Cycle {
-    /// Returns true if these amounts are enough for an offer. Some names have no amounts, so false is not certain.
-    #[inline]
-    pub(super) fn is_enough(&self, amounts: &Vector) -> bool {
-        self.minimums.iter().any(|least| amounts.contains(least))
-    }
 }
 
 /// The roles that a pass of a cycle visits.
@@ -58,10 +48,10 @@ impl Hierarchical {
     pub(super) fn cycle(&mut self, now: Time) -> Vec<Grant> {
         self.expire(now);
         let mut candidates = self.take_candidates();
-        let minimums =
-            self.config.min_allocatable.iter().filter_map(|least| least.vector(&self.names)).collect();
+        let minimums = MinimumAmounts::new(&self.config.min_allocatable, &self.names);
         let mut cycle = Cycle { minimums, grants: Vec::with_capacity(candidates.len()), ..Cycle::default() };
-        cycle.only_gangs = !candidates.is_empty()
+        cycle.only_gangs = self.claimants > 0
+            && !candidates.is_empty()
             && self.roles.iter().all(|(_, role)| role.sorter.are_all_active_in(&role.claimants));
         if self.quotas.any_needs() {
             self.run_pass(&candidates, Pass::Guarantees, &mut cycle);
@@ -75,18 +65,12 @@ impl Hierarchical {
         while !agents.is_empty() && (pass == Pass::All || self.quotas.any_needs()) {
             let granted = if self.uses_batches { self.offer_batch(agents, pass, cycle) } else { 0 };
             if granted == 0 {
-                self.prefetch_agent(agents);
+                agents.get(LOOKAHEAD).inspect(|agent| self.agents.prefetch(**agent));
                 self.visit(agents[0], pass, cycle);
             }
             agents = &agents[granted.max(1)..];
         }
         cycle.skipped.drain(..).for_each(|role| self.tree.set_active(role, true));
-    }
-
-    /// Starts to load the agent whose turn is a while after that of the first one into the CPU's cache.
-    #[inline(always)]
-    pub(super) fn prefetch_agent(&self, agents: &[u32]) {
-        agents.get(LOOKAHEAD).inspect(|agent| self.agents.prefetch(**agent));
     }
 
     /// Offers an agent to all roles of a pass, and parks it if the last pass leaves anything.
@@ -111,7 +95,7 @@ impl Hierarchical {
         for Grant { framework_id, role: name, agent_id, resources } in grants {
             let Some(&agent) = self.agent_slots.get(agent_id) else { continue };
             let Some((role, client)) = self.client_slots(framework_id, name) else { continue };
-            let framework = self.roles[role].clients[client].framework;
+            let framework = self.roles[role].sorter[client].framework;
             let held = self.agents[agent].allocation(framework, role).cloned().unwrap_or_default();
             self.agents[agent].reduce_claim(role, client, resources);
             self.set_allocation(agent, framework, name, held + resources.clone());
@@ -152,7 +136,7 @@ impl Hierarchical {
                 }
                 let none_left =
                     self.agents[expiry.agent].filters.remove(expiry.role, expiry.client, Some(now));
-                let clients = self.roles.find_mut(expiry.role).map(|role| &mut role.clients);
+                let clients = self.roles.find_mut(expiry.role).map(|role| &mut role.sorter);
                 if let Some(client) = clients.and_then(|clients| clients.find_mut(expiry.client))
                     && none_left
                 {
@@ -199,7 +183,7 @@ impl Hierarchical {
         }
         // The vector usually decides, and is in the CPU's cache already.
         !agent.free.is_empty()
-            && (cycle.is_enough(&agent.free_vector)
+            && (cycle.minimums.is_enough(&agent.free_vector)
                 || self.own_minimums > 0
                 || !agent.claims.is_empty()
                 || agent.special.shared
@@ -243,10 +227,10 @@ impl Hierarchical {
             Some((client, claimed)) => (client, Some(claimed)),
             None => (client?, special.or(part)),
         };
-        let holder = &mut state.clients[client];
+        let holder = &mut state.sorter[client];
         let agent = &mut self.agents[slot];
         let (resources, vector) = agent.take(holder.framework, role, part, &self.names, &mut self.remainder);
-        holder.agents += usize::from(agent.allocate(holder.framework, role, &resources));
+        holder.agents += usize::from(agent.allocate(holder.framework, role, resources.clone()));
         agent.reduce_claim(role, client, &resources);
         state.sorter.grant(client, &vector, &self.totals);
         self.tree.grant(role, &vector, &self.totals);
@@ -280,14 +264,10 @@ impl Hierarchical {
 }
 
 impl RoleState {
-    /// Whether nothing excludes any framework from an agent, which is the usual case.
+    /// Whether any framework of the role waits for a gang or has own minimums.
     #[inline]
-    pub(super) fn admits_all(&self, role: u32, agent: &Agent, filter_gpus: bool) -> bool {
-        (!agent.gpus || !filter_gpus)
-            && !agent.filters.any(role)
-            && agent.exclusions.of(role).is_none()
-            && self.claimants.words() == 0
-            && self.minimums.is_empty()
+    pub(super) fn is_selective(&self) -> bool {
+        self.claimants.words() > 0 || !self.minimums.is_empty()
     }
 
     /// Returns the first framework that can have an offer of the agent. `is_enough`: the offer is large enough for frameworks

@@ -107,7 +107,7 @@ impl Hierarchical {
         let home = self.config.region.as_deref();
         for (role, state) in self.roles.iter() {
             let name = self.tree.name(role);
-            for (client, holder) in state.clients.iter() {
+            for (client, holder) in state.sorter.iter() {
                 let demand = self.frameworks[holder.framework].demand.as_ref();
                 let demand = demand.filter(|demand| demand.roles.contains(name));
                 for (_, agent) in self.agents.iter() {

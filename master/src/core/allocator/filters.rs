@@ -103,7 +103,12 @@ impl Filters {
     /// Returns whether a role has any filters.
     #[inline]
     pub(super) fn any(&self, role: u32) -> bool {
-        self.hints & hint(role) != 0 && self.roles.binary_search_by_key(&role, |filters| filters.role).is_ok()
+        self.hints & hint(role) != 0 && self.has_role(role)
+    }
+
+    #[inline(never)]
+    fn has_role(&self, role: u32) -> bool {
+        self.roles.binary_search_by_key(&role, |filters| filters.role).is_ok()
     }
 
     /// Returns the sets of clients for which an offer of these resources is blocked.

@@ -63,6 +63,8 @@ pub struct Hierarchical {
     pub(super) wake_limited: bool,
     /// Number of clients with own minimums, in all roles.
     pub(super) own_minimums: usize,
+    /// Number of clients that wait for a gang, in all roles.
+    pub(super) claimants: usize,
     /// False only in tests that compare batches with single visits.
     pub(super) uses_batches: bool,
 }
@@ -80,9 +82,7 @@ pub(super) struct Framework {
 /// A role in which some framework has a subscription or allocations.
 #[derive(Debug)]
 pub(super) struct RoleState {
-    pub(super) sorter: Sorter<FrameworkId>,
-    /// Indexed by the slots of the sorter.
-    pub(super) clients: BySlot<Client>,
+    pub(super) sorter: Sorter<FrameworkId, Client>,
     /// Clients that can have agents with GPUs.
     pub(super) gpus: Bits,
     /// Clients that wait for a gang.
@@ -132,6 +132,7 @@ impl Hierarchical {
             wake_limited: false,
             wake_parked: false,
             own_minimums: 0,
+            claimants: 0,
             uses_batches: true,
         }
     }
@@ -411,7 +412,7 @@ impl Hierarchical {
         }
         let role = self.tree.slot(role).expect("a subscribed role must have a slot");
         let client = self.frameworks[framework].clients[&role];
-        let clients = &mut self.roles[role].clients;
+        let clients = &mut self.roles[role].sorter;
         for forgotten in self.agents[agent].filters.add(role, client, rejected, until) {
             clients[forgotten].filtered.remove(&agent);
         }
@@ -439,7 +440,7 @@ impl Hierarchical {
         let filters = std::mem::take(&mut self.agents[slot].filters);
         for (role, client, _) in filters.iter() {
             let role = &mut self.roles[role];
-            role.clients[client].filtered.remove(&slot);
+            role.sorter[client].filtered.remove(&slot);
         }
     }
 
@@ -447,7 +448,7 @@ impl Hierarchical {
     pub(super) fn drop_client_filters(&mut self, framework: u32, role: u32) {
         let Some(&client) = self.frameworks[framework].clients.get(&role) else { return };
         let state = &mut self.roles[role];
-        let filtered = &mut state.clients[client].filtered;
+        let filtered = &mut state.sorter[client].filtered;
         for agent in std::mem::take(filtered) {
             self.agents[agent].filters.remove(role, client, None);
             self.wake(agent);

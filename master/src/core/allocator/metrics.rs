@@ -11,7 +11,7 @@ impl Hierarchical {
         let mut gauges = self.quotas.gauges(&self.names, |role| self.tree.allocated_below(role));
         for (slot, state) in self.roles.iter().take(MAX_MEASURED_ROLES) {
             let role = self.tree.name(slot);
-            let filters: usize = state.clients.iter().map(|(_, client)| client.filtered.len()).sum();
+            let filters: usize = state.sorter.iter().map(|(_, client)| client.filtered.len()).sum();
             gauges.push((format!("offer_filters/roles/{role}/active"), filters as u64 * 1_000_000));
             gauges.push((
                 format!("roles/{role}/shares/dominant"),

@@ -8,6 +8,7 @@ use super::FrameworkDemand;
 use super::bits::Bits;
 use super::config::{AllocatorConfig, Quantities};
 use super::hierarchical::Hierarchical;
+use super::vector::{Names, Vector};
 
 /// Clients of a role with own minimums.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +27,33 @@ impl Minimums {
             bits.insert(*client);
         }
         (accept, reject)
+    }
+}
+
+/// Alternative minimums of an offer, without those whose names have no numbers.
+#[derive(Debug, Default)]
+pub(super) struct MinimumAmounts {
+    alternatives: Vec<Vector>,
+    /// Thousandths of CPUs that are enough without anything else. They usually decide.
+    cpus: u64,
+}
+
+impl MinimumAmounts {
+    pub(super) fn new(alternatives: &[Quantities], names: &Names) -> Self {
+        let alternatives: Vec<Vector> = alternatives.iter().filter_map(|least| least.vector(names)).collect();
+        let only_cpus = |least: &Vector| matches!(least.0, [_, 0, 0, 0, 0, 0, 0, 0]).then_some(least.0[0]);
+        Self { cpus: alternatives.iter().filter_map(only_cpus).min().unwrap_or(u64::MAX), alternatives }
+    }
+
+    /// Returns true if these amounts are enough for an offer. Some names have no amounts, so false is not certain.
+    #[inline(always)]
+    pub(super) fn is_enough(&self, amounts: &Vector) -> bool {
+        amounts.0[0] >= self.cpus || self.meets_any(amounts)
+    }
+
+    #[inline(never)]
+    fn meets_any(&self, amounts: &Vector) -> bool {
+        self.alternatives.iter().any(|least| amounts.contains(least))
     }
 }
 

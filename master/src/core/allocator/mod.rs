@@ -26,6 +26,7 @@ mod quota_use;
 mod role_tree;
 mod share;
 mod slots;
+mod sort_key;
 mod sorter;
 mod special;
 mod vector;

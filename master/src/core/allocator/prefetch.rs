@@ -4,12 +4,15 @@
 /// Size of a line of the cache, in bytes.
 const LINE_BYTES: usize = 64;
 
-/// Starts to load a value into the cache, without waiting for it. Does nothing on other CPUs than x86-64.
+/// Starts to load a value into the cache, without waiting for it. The address may be invalid. Does nothing on other
+/// CPUs than x86-64.
 #[inline]
-pub(super) fn prefetch<T>(value: &T) {
-    let start = std::ptr::from_ref(value).cast::<u8>();
+pub(super) fn prefetch<T>(value: *const T) {
+    let start = value.cast::<u8>();
     (0..size_of::<T>()).step_by(LINE_BYTES).for_each(|offset| prefetch_line(start.wrapping_add(offset)));
-    prefetch_line(start.wrapping_add(size_of::<T>() - 1));
+    if align_of::<T>() < LINE_BYTES {
+        prefetch_line(start.wrapping_add(size_of::<T>() - 1));
+    }
 }
 
 /// Starts to load the counter of references of a text in an `Arc`, which a clone changes. It lies before the text.

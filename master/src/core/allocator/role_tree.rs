@@ -30,6 +30,8 @@ pub(super) struct RoleTree {
     priorities: BTreeMap<Role, i32>,
     kind: SorterKind,
     visit: u64,
+    /// Number of roles that have a branch.
+    branches: usize,
 }
 
 #[derive(Debug)]
@@ -45,9 +47,8 @@ struct Node {
 /// The children of a node.
 #[derive(Debug)]
 struct Branch {
-    children: Sorter<Role>,
-    /// The nodes of the children, by their slots in the sorter. The slot of [`OWN`] has this node.
-    members: Vec<u32>,
+    /// The values are the nodes of the children. That of [`OWN`] is this node.
+    children: Sorter<Role, u32>,
     /// The slot of [`OWN`], if the role has frameworks.
     own: Option<u32>,
     /// The last visit that has reached this node.
@@ -60,7 +61,15 @@ impl RoleTree {
     pub(super) fn new(kind: SorterKind, priorities: BTreeMap<Role, i32>) -> Self {
         let mut nodes = Slots::default();
         nodes.insert(Node { branch: Some(Branch::new(kind)), ..Node::new(Role::from("")) });
-        Self { nodes, slots: HashedMap::default(), weights: BTreeMap::new(), priorities, kind, visit: 0 }
+        Self {
+            nodes,
+            slots: HashedMap::default(),
+            weights: BTreeMap::new(),
+            priorities,
+            kind,
+            visit: 0,
+            branches: 0,
+        }
     }
 
     /// Returns the slot of a role that has frameworks.
@@ -79,7 +88,7 @@ impl RoleTree {
         if !std::mem::replace(&mut node.has_frameworks, true)
             && let Some(branch) = &mut node.branch
         {
-            branch.own = Some(branch.add(OWN.into(), UNIT_WEIGHT, slot));
+            branch.own = Some(branch.children.insert(OWN.into(), UNIT_WEIGHT, slot));
         }
         slot
     }
@@ -98,6 +107,7 @@ impl RoleTree {
         {
             let node = self.nodes.remove(slot);
             self.slots.swap_remove(&node.role);
+            self.branches -= usize::from(node.branch.is_some());
             self.nodes[parent].branch_mut().children.remove(position);
             slot = parent;
         }
@@ -163,37 +173,26 @@ impl RoleTree {
         self.for_each_sorter(slot, |sorter, position| sorter.grant(position, amounts, totals));
     }
 
-    /// Adds a grant to the first role, if it is `eligible`. Returns that role.
+    /// Adds grants to the roles in the order of their shares, as long as `choose` returns one for the first role. The
+    /// sorters must be of the kind [`SorterKind::Drf`].
     #[inline(always)]
-    pub(super) fn grant_to_first(
+    pub(super) fn grant_in_turn<'a>(
         &mut self,
-        amounts: &Vector,
         totals: &Totals,
         random: &mut Random,
-        eligible: impl FnOnce(u32) -> bool,
-    ) -> Option<u32> {
-        let root = self.nodes[ROOT].branch_mut();
-        root.children.sort(totals, random);
-        let position = root.children.at(0)?;
-        let top = root.members[position as usize];
-        if self.nodes[top].branch.is_none() {
-            eligible(top).then(|| self.nodes[ROOT].branch_mut().children.grant(position, amounts, totals))?;
-            return Some(top);
+        mut choose: impl FnMut(u32) -> Option<&'a Vector>,
+    ) {
+        if self.branches == 0 {
+            let roles = &mut self.nodes[ROOT].branch_mut().children;
+            while roles.grant_to_first(totals, |_, _, role| choose(*role)) {}
+            return;
         }
         self.start_visit();
-        let role = self.next(totals, random)?;
-        eligible(role).then(|| self.grant(role, amounts, totals))?;
-        Some(role)
-    }
-
-    /// Starts to load the role of the top level that will probably get the grant after this many others into the CPU's cache.
-    /// Returns that role.
-    #[inline]
-    pub(super) fn prefetch_upcoming(&self, grants: usize) -> Option<u32> {
-        let root = self.nodes[ROOT].branch();
-        let position = root.children.at(grants)?;
-        root.children.prefetch(position);
-        Some(root.members[position as usize])
+        while let Some(role) = self.next(totals, random)
+            && let Some(amounts) = choose(role)
+        {
+            self.grant(role, amounts, totals);
+        }
     }
 
     /// Starts to visit the roles in the order of their shares.
@@ -215,7 +214,7 @@ impl RoleTree {
             branch.children.sort(totals, random);
             match branch.children.at(branch.rejected) {
                 Some(position) if branch.own == Some(position) => return Some(slot),
-                Some(position) => slot = branch.members[position as usize],
+                Some(position) => slot = branch.children[position],
                 None => {
                     (slot, _) = node.parent?;
                     self.nodes[slot].branch_mut().rejected += 1;
@@ -233,10 +232,11 @@ impl RoleTree {
 
     /// Panics if the sums or the order of any node are wrong.
     pub(super) fn check(&self, totals: &Totals) {
+        assert_eq!(self.nodes.iter().filter(|(_, node)| node.branch.is_some()).count(), self.branches + 1);
         for (slot, node) in self.nodes.iter() {
             node.branch.iter().for_each(|branch| branch.children.check(totals));
             let Some((parent, position)) = node.parent else { continue };
-            assert_eq!(self.nodes[parent].branch().members[position as usize], slot);
+            assert_eq!(self.nodes[parent].branch().children[position], slot);
             assert!(!node.is_unused(), "{}: an unused role must be removed", node.role);
             let Some(Branch { children, own, .. }) = node.branch.as_deref() else { continue };
             assert_eq!(own.is_some(), node.has_frameworks);
@@ -257,7 +257,7 @@ impl RoleTree {
         node.branch.as_ref().map_or(node.parent, |branch| Some((slot, branch.own?)))
     }
 
-    fn sorter(&self, slot: u32) -> &Sorter<Role> {
+    fn sorter(&self, slot: u32) -> &Sorter<Role, u32> {
         &self.nodes[slot].branch().children
     }
 
@@ -267,7 +267,7 @@ impl RoleTree {
 
     /// Calls `f` for each sorter from the role itself to the root, with the position in it.
     #[inline(always)]
-    fn for_each_sorter(&mut self, slot: u32, mut f: impl FnMut(&mut Sorter<Role>, u32)) {
+    fn for_each_sorter(&mut self, slot: u32, mut f: impl FnMut(&mut Sorter<Role, u32>, u32)) {
         let mut next = self.own_entry(slot);
         while let Some((slot, position)) = next {
             let node = &mut self.nodes[slot];
@@ -287,7 +287,11 @@ impl RoleTree {
             self.add_branch(parent);
         }
         let branch = self.nodes[parent].branch_mut();
-        let position = branch.add(role.clone(), self.weights.get(role).copied().unwrap_or(UNIT_WEIGHT), slot);
+        let position = branch.children.insert(
+            role.clone(),
+            self.weights.get(role).copied().unwrap_or(UNIT_WEIGHT),
+            slot,
+        );
         branch.children.set_priority(position, self.priorities.get(role).copied().unwrap_or(0));
         self.nodes[slot].parent = Some((parent, position));
         slot
@@ -297,11 +301,12 @@ impl RoleTree {
     fn add_branch(&mut self, slot: u32) {
         let (node, mut branch) = (&self.nodes[slot], Branch::new(self.kind));
         if let (Some((parent, position)), true) = (node.parent, node.has_frameworks) {
-            let own = branch.add(OWN.into(), UNIT_WEIGHT, slot);
+            let own = branch.children.insert(OWN.into(), UNIT_WEIGHT, slot);
             branch.children.copy_use(own, self.sorter(parent), position);
             branch.own = Some(own);
         }
         self.nodes[slot].branch = Some(branch);
+        self.branches += 1;
     }
 }
 
@@ -327,14 +332,6 @@ impl Node {
 
 impl Branch {
     fn new(kind: SorterKind) -> Box<Self> {
-        Box::new(Self { children: Sorter::new(kind), members: Vec::new(), own: None, visit: 0, rejected: 0 })
-    }
-
-    /// Adds an inactive child, and returns its position.
-    fn add(&mut self, name: Role, weight: u64, node: u32) -> u32 {
-        let position = self.children.insert(name, weight);
-        self.members.resize(self.members.len().max(position as usize + 1), node);
-        self.members[position as usize] = node;
-        position
+        Box::new(Self { children: Sorter::new(kind), own: None, visit: 0, rejected: 0 })
     }
 }

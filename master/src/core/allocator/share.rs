@@ -20,15 +20,29 @@ pub(super) struct Share {
 
 impl Default for Share {
     fn default() -> Self {
-        Self { allocated: 0, total: 1, weight: UNIT_WEIGHT }
+        Self::zero(UNIT_WEIGHT)
     }
 }
 
 impl Share {
-    /// Creates a share. A weight of zero counts as the smallest weight. Source: Ghodsi et al., Dominant Resource
-    /// Fairness, NSDI 2011.
-    #[inline(always)]
+    /// Creates the share of a client that has nothing. A weight of zero counts as the smallest weight.
+    pub(super) fn zero(weight: u64) -> Self {
+        Self { allocated: 0, total: 1, weight: weight.max(1) }
+    }
+
     pub(super) fn new(allocated: &Vector, totals: &Totals, weight: u64) -> Self {
+        let mut share = Self::zero(weight);
+        share.update(allocated, totals);
+        share
+    }
+
+    pub(super) fn weight(&self) -> u64 {
+        self.weight
+    }
+
+    /// Computes the largest fraction again. Source: Ghodsi et al., Dominant Resource Fairness, NSDI 2011.
+    #[inline(always)]
+    pub(super) fn update(&mut self, allocated: &Vector, totals: &Totals) {
         let fraction = |number: usize| (allocated.0[number], totals.sum.0[number]);
         let mut largest = if totals.sum.0[0] > 0 { fraction(0) } else { (0, 1) };
         for number in 1..USUAL_WIDTH {
@@ -37,7 +51,7 @@ impl Share {
         if totals.has_others {
             largest = (USUAL_WIDTH..WIDTH).map(fraction).fold(largest, larger);
         }
-        Self { allocated: largest.0, total: largest.1, weight: weight.max(1) }
+        (self.allocated, self.total) = largest;
     }
 
     /// Returns the share in millionths, rounded down.

@@ -33,7 +33,7 @@ impl<T> BySlot<T> {
     /// Starts to load a slot into the CPU's cache.
     #[inline]
     pub(super) fn prefetch(&self, slot: u32) {
-        self.0.get(slot as usize).inspect(|value| prefetch(*value));
+        prefetch(self.0.as_ptr().wrapping_add(slot as usize));
     }
 
     pub(super) fn find_mut(&mut self, slot: u32) -> Option<&mut T> {

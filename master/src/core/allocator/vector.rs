@@ -23,6 +23,12 @@ impl Vector {
         self.apply(other, u64::saturating_add);
     }
 
+    /// Adds another vector with the CPU's vector instructions. A sum wraps only after two million of the largest scalars.
+    #[inline(always)]
+    pub(super) fn wrapping_add(&mut self, other: &Vector) {
+        *self = self.combine(other, u64::wrapping_add);
+    }
+
     /// Subtracts another vector, saturating at zero.
     #[inline(always)]
     pub(super) fn subtract(&mut self, other: &Vector) {
@@ -64,6 +70,7 @@ impl Vector {
     }
 
     /// Combines two vectors name by name.
+    #[inline(always)]
     pub(super) fn combine(&self, other: &Vector, f: impl Fn(u64, u64) -> u64) -> Vector {
         Vector(std::array::from_fn(|number| f(self.0[number], other.0[number])))
     }

@@ -7,7 +7,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::core::allocator::{PlacementPolicy, SortOrder, SortedClient};
 
-const ROLES: [&str; 5] = ["a", "a/x", "a/y", "b", "b/x"];
+const ROLES: [&str; 6] = ["a", "b", "c", "a/x", "a/y", "b/x"];
+/// Number of the first roles, which have no parents. A tree without others has a loop of its own.
+const TOP_LEVEL: usize = 3;
 
 /// Returns the framework whose turn it is, computed from nothing. Each framework is given as its role, its priority, its CPUs
 /// and its number of grants; each role as its weight and its priority.
@@ -32,7 +34,8 @@ fn naive_first(frameworks: &[(Role, i32, u64, u64)], settings: &BTreeMap<Role, (
     (0..frameworks.len()).min_by_key(path).unwrap()
 }
 
-fn check_order(members: &[(usize, i32)], settings: &[(u64, i32)], agents: &[(u64, bool)]) {
+/// Runs one cycle for each entry of `cycles`: the CPUs of its new agents, and whether its offers are declined.
+fn check_order(members: &[(usize, i32)], settings: &[(u64, i32)], cycles: &[(Vec<u64>, bool)]) {
     let settings: BTreeMap<Role, _> =
         ROLES.map(Role::from).into_iter().zip(settings.iter().copied()).collect();
     let priorities = settings.iter().map(|(role, one)| (role.clone(), one.1)).collect();
@@ -45,8 +48,10 @@ fn check_order(members: &[(usize, i32)], settings: &[(u64, i32)], agents: &[(u64
         bench.0.add_framework(&format!("f{at}").into(), demand, &BTreeMap::new());
         frameworks.push((Role::from(ROLES[*role]), *priority, 0, 0));
     }
-    for (number, (cpus, are_declined)) in agents.iter().enumerate() {
-        bench.agent(&format!("a{number}"), &format!("cpus:{cpus}"));
+    for (cycle, (agents, are_declined)) in cycles.iter().enumerate() {
+        for (number, cpus) in agents.iter().enumerate() {
+            bench.agent(&format!("a{cycle}-{number}"), &format!("cpus:{cpus}"));
+        }
         let before: Vec<u64> = frameworks.iter().map(|one| one.2).collect();
         for Grant { framework_id, role, agent_id, resources } in bench.grants(0) {
             let first = naive_first(&frameworks, &settings);
@@ -71,15 +76,16 @@ fn priority() -> impl Strategy<Value = i32> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn incremental_order_equals_the_naive_one(
-        members in prop::collection::vec((0..ROLES.len(), priority()), 1..9),
+        members in prop_oneof![Just(TOP_LEVEL), Just(ROLES.len())]
+            .prop_flat_map(|roles| prop::collection::vec((0..roles, priority()), 1..9)),
         settings in prop::collection::vec((1..4_u64, priority()), ROLES.len()),
-        agents in prop::collection::vec((1..9_u64, any::<bool>()), 1..25),
+        cycles in prop::collection::vec((prop::collection::vec(1..9_u64, 1..20), any::<bool>()), 1..8),
     ) {
-        check_order(&members, &settings, &agents);
+        check_order(&members, &settings, &cycles);
     }
 }
 

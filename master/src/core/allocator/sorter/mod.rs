@@ -7,6 +7,7 @@
 
 use std::cmp::{Ordering, Reverse};
 use std::fmt::Display;
+use std::ops::{Index, IndexMut};
 
 use libactor::Random;
 
@@ -16,6 +17,7 @@ use super::plugins::{SortOrder, SortedClient};
 use super::queue::SlotQueue;
 use super::share::Share;
 use super::slots::Slots;
+use super::sort_key::SortKey;
 use super::vector::{Totals, Vector};
 
 /// Number of clients that are checked in order before the eligible ones are computed from the bit sets.
@@ -23,12 +25,11 @@ const MAX_CHECKED_IN_ORDER: usize = 16;
 /// Maximum number of eligible clients that are searched for the minimum, instead of walking the order.
 const MAX_SEARCHED: u32 = 64;
 
-/// Weighted dominant resource fairness: sorted by priority, then by the key of a custom order, then by share,
-/// then by number of grants, then by name.
+/// Clients with names of type `N`, in the order of their [`SortKey`]s. Each has a value of type `T`, which its slot indexes.
 #[derive(Clone, Debug)]
-pub(super) struct Sorter<N> {
+pub(super) struct Sorter<N, T> {
     kind: SorterKind,
-    clients: Slots<SorterClient<N>>,
+    clients: Slots<SorterClient<N, T>>,
     /// Slots of the active clients.
     order: SlotQueue,
     active: Bits,
@@ -41,48 +42,65 @@ pub(super) struct Sorter<N> {
 }
 
 #[derive(Clone, Debug)]
-struct SorterClient<N> {
+struct SorterClient<N, T> {
     name: N,
-    /// Position of the name among all names, so that comparisons need no strings.
-    rank: u32,
-    priority: i32,
-    /// The key of a custom order; otherwise zero.
-    key: u32,
-    weight: u64,
+    value: T,
+    key: SortKey,
     allocated: Vector,
-    grants: u64,
-    share: Share,
+    /// Whether the share and the custom key must be computed again.
     stale: bool,
 }
 
-impl<N: Display> SorterClient<N> {
+impl<N: Display, T> SorterClient<N, T> {
     /// Computes the share and the custom key again.
     fn refresh(&mut self, kind: SorterKind, totals: &Totals) {
-        self.share = Share::new(&self.allocated, totals, self.weight);
+        self.key.share.update(&self.allocated, totals);
         self.stale = false;
         if let SorterKind::Custom(order) = kind {
             self.refresh_key(order);
         }
     }
 
+    #[inline(always)]
+    fn grant(&mut self, amounts: &Vector, totals: &Totals) {
+        self.allocated.wrapping_add(amounts);
+        self.key.grants += 1;
+        self.key.share.update(&self.allocated, totals);
+    }
+
     /// Computes the custom key again, unless it would fall. Returns whether it is stale for that reason.
     #[cold]
     fn raise_key(&mut self, order: &dyn SortOrder) -> bool {
-        let previous = self.key;
+        let previous = self.key.custom;
         self.refresh_key(order);
-        self.stale = self.key < previous;
-        self.key = self.key.max(previous);
+        self.stale = self.key.custom < previous;
+        self.key.custom = self.key.custom.max(previous);
         self.stale
     }
 
     #[cold]
     fn refresh_key(&mut self, order: &dyn SortOrder) {
-        let (name, share) = (&self.name.to_string(), self.share.millionths());
-        self.key = order.key(&SortedClient { name, share, weight: self.weight, offers: self.grants });
+        let (name, SortKey { share, grants: offers, .. }) = (&self.name.to_string(), self.key);
+        let (share, weight) = (share.millionths(), share.weight());
+        self.key.custom = order.key(&SortedClient { name, share, weight, offers });
     }
 }
 
-impl<N: Ord + Display> Sorter<N> {
+impl<N, T> Index<u32> for Sorter<N, T> {
+    type Output = T;
+
+    fn index(&self, slot: u32) -> &T {
+        &self.clients[slot].value
+    }
+}
+
+impl<N, T> IndexMut<u32> for Sorter<N, T> {
+    fn index_mut(&mut self, slot: u32) -> &mut T {
+        &mut self.clients[slot].value
+    }
+}
+
+impl<N: Ord + Display, T> Sorter<N, T> {
     pub(super) fn new(kind: SorterKind) -> Self {
         Self {
             kind,
@@ -97,19 +115,27 @@ impl<N: Ord + Display> Sorter<N> {
     }
 
     /// Adds an inactive client.
-    pub(super) fn insert(&mut self, name: N, weight: u64) -> u32 {
+    pub(super) fn insert(&mut self, name: N, weight: u64, value: T) -> u32 {
         self.ranked = false;
-        self.clients.insert(SorterClient {
-            name,
-            rank: 0,
-            priority: 0,
-            key: 0,
-            weight,
-            allocated: Vector::default(),
-            grants: 0,
-            share: Share::default(),
-            stale: true,
-        })
+        let key = SortKey { share: Share::zero(weight), ..SortKey::default() };
+        self.clients.insert(SorterClient { name, value, key, allocated: Vector::default(), stale: true })
+    }
+
+    /// Returns the value of a client, if the slot has one.
+    pub(super) fn find_mut(&mut self, slot: u32) -> Option<&mut T> {
+        self.clients.find_mut(slot).map(|client| &mut client.value)
+    }
+
+    /// Returns the name and the value of a client.
+    #[inline(always)]
+    pub(super) fn entry(&mut self, slot: u32) -> (&N, &mut T) {
+        let client = &mut self.clients[slot];
+        (&client.name, &mut client.value)
+    }
+
+    /// Returns the slots and values of all clients, active or not.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
+        self.clients.iter().map(|(slot, client)| (slot, &client.value))
     }
 
     pub(super) fn remove(&mut self, slot: u32) {
@@ -171,28 +197,29 @@ impl<N: Ord + Display> Sorter<N> {
     }
 
     pub(super) fn set_weight(&mut self, slot: u32, weight: u64) {
-        if self.clients[slot].weight != weight {
-            self.clients[slot].weight = weight;
+        let share = &mut self.clients[slot].key.share;
+        if share.weight() != weight {
+            *share = Share::zero(weight);
             self.touch(slot);
         }
     }
 
     pub(super) fn set_priority(&mut self, slot: u32, priority: i32) {
-        if std::mem::replace(&mut self.clients[slot].priority, priority) != priority {
+        if std::mem::replace(&mut self.clients[slot].key.priority, priority) != priority {
             self.touch(slot);
         }
     }
 
     /// Gives a new client the allocation, the number of grants and the activity of a client of another sorter.
     pub(super) fn copy_use(&mut self, slot: u32, other: &Self, source: u32) {
-        self.clients[slot].grants = other.clients[source].grants;
+        self.clients[slot].key.grants = other.clients[source].key.grants;
         self.add(slot, other.allocated(source));
         self.set_active(slot, other.is_active(source));
     }
 
     /// Adds to a client's allocation.
     pub(super) fn add(&mut self, slot: u32, amounts: &Vector) {
-        self.clients[slot].allocated.add(amounts);
+        self.clients[slot].allocated.wrapping_add(amounts);
         self.touch(slot);
     }
 
@@ -218,50 +245,85 @@ impl<N: Ord + Display> Sorter<N> {
     }
 
     /// Adds a grant to an active client and moves it to its new position. The order must be current, and stays so.
-    #[inline(always)]
     pub(super) fn grant(&mut self, slot: u32, amounts: &Vector, totals: &Totals) {
         let (&[first, .., last], false) = (&self.order[..], matches!(self.kind, SorterKind::Random)) else {
-            self.clients[slot].grants += 1;
+            self.clients[slot].key.grants += 1;
             return self.add(slot, amounts);
         };
         let index = if slot == first { 0 } else { self.position(slot) };
         debug_assert_eq!(self.order[index], slot, "the clients must be in order");
         self.order.remove(index);
         let client = &mut self.clients[slot];
-        client.allocated.add(amounts);
-        client.grants += 1;
-        client.share = Share::new(&client.allocated, totals, client.weight);
+        client.grant(amounts, totals);
         if let SorterKind::Custom(order) = self.kind {
             self.has_lower_keys |= client.raise_key(order);
         }
+        let key = client.key;
+        self.put_back(slot, &key, last);
+    }
+
+    /// Adds the grant that `choose` returns for the first client, if any. Returns whether there was one. The kind of the
+    /// sorter must be [`SorterKind::Drf`].
+    #[inline(always)]
+    pub(super) fn grant_to_first<'a>(
+        &mut self,
+        totals: &Totals,
+        choose: impl FnOnce(u32, &N, &T) -> Option<&'a Vector>,
+    ) -> bool {
+        if !self.is_current(totals) {
+            self.sort_by_keys(totals);
+        }
+        let (Some(&first), Some(&last)) = (self.order.first(), self.order.last()) else { return false };
+        let client = &mut self.clients[first];
+        let Some(amounts) = choose(first, &client.name, &client.value) else { return false };
+        client.grant(amounts, totals);
+        let key = client.key;
+        self.order.remove(0);
+        self.put_back(first, &key, last);
+        true
+    }
+
+    /// Inserts a client into the order, whose `last` client may have been this one.
+    #[inline(always)]
+    fn put_back(&mut self, slot: u32, key: &SortKey, last: u32) {
         // Among clients with similar shares, the first one usually becomes the last.
-        match self.precedes(last, slot) {
+        match self.clients[last].key.precedes(key) {
             true => self.order.push(slot),
-            false => self.order.insert(self.position(slot), slot),
+            false => self.insert_in_order(slot),
         }
     }
 
-    /// Returns the number of clients in the order that come before a client.
     #[inline(never)]
+    fn insert_in_order(&mut self, slot: u32) {
+        self.order.insert(self.position(slot), slot);
+    }
+
+    /// Returns the number of clients in the order that come before a client.
     fn position(&self, slot: u32) -> usize {
-        self.order.partition_point(|other| self.precedes(*other, slot))
+        let key = &self.clients[slot].key;
+        self.order.partition_point(|other| self.clients[*other].key.precedes(key))
+    }
+
+    #[inline(always)]
+    fn is_current(&self, totals: &Totals) -> bool {
+        self.in_order && self.version == totals.version
     }
 
     /// Restores the order.
     #[inline]
     pub(super) fn sort(&mut self, totals: &Totals, random: &mut Random) {
         // A single client is in order, and its share is not needed.
-        if self.order.len() < 2 || (self.in_order && self.ranked && self.version == totals.version) {
+        if self.order.len() < 2 || self.is_current(totals) {
             return;
         }
-        self.sort_again(totals, random);
+        match self.kind {
+            SorterKind::Random => self.sort_randomly(random),
+            _ => self.sort_by_keys(totals),
+        }
     }
 
     #[cold]
-    fn sort_again(&mut self, totals: &Totals, random: &mut Random) {
-        if self.kind == SorterKind::Random {
-            return self.sort_randomly(random);
-        }
+    fn sort_by_keys(&mut self, totals: &Totals) {
         self.rank();
         let all = self.version != totals.version;
         let mut order = std::mem::take(&mut self.order);
@@ -271,7 +333,7 @@ impl<N: Ord + Display> Sorter<N> {
                 client.refresh(self.kind, totals);
             }
         }
-        order.sort_by(|a, b| self.compare(*a, *b));
+        order.sort_by(|a, b| self.clients[*a].key.compare(&self.clients[*b].key));
         self.order = order;
         self.version = totals.version;
         self.in_order = true;
@@ -284,8 +346,8 @@ impl<N: Ord + Display> Sorter<N> {
             return;
         }
         self.order.sort_by_cached_key(|slot| {
-            let client = &self.clients[*slot];
-            (Reverse(client.priority), (exponential(random) << 32) / client.weight.max(1))
+            let key = &self.clients[*slot].key;
+            (Reverse(key.priority), (exponential(random) << 32) / key.share.weight())
         });
     }
 
@@ -296,7 +358,7 @@ impl<N: Ord + Display> Sorter<N> {
         let mut slots: Vec<u32> = self.clients.iter().map(|(slot, _)| slot).collect();
         slots.sort_by(|a, b| self.clients[*a].name.cmp(&self.clients[*b].name));
         for (rank, slot) in slots.into_iter().enumerate() {
-            self.clients[slot].rank = rank as u32;
+            self.clients[slot].key.rank = rank as u32;
         }
     }
 
@@ -305,16 +367,10 @@ impl<N: Ord + Display> Sorter<N> {
         self.order.get(index).copied()
     }
 
-    /// Starts to load a client into the CPU's cache.
-    #[inline]
-    pub(super) fn prefetch(&self, slot: u32) {
-        self.clients.prefetch(slot);
-    }
-
     /// Starts to load the first client into the CPU's cache.
     #[inline]
     pub(super) fn prefetch_first(&self) {
-        self.order.first().inspect(|first| self.prefetch(**first));
+        self.order.first().inspect(|first| self.clients.prefetch(**first));
     }
 
     /// Returns the first active client that is in `among`, if given, and in none of `blocked`.
@@ -362,35 +418,24 @@ impl<N: Ord + Display> Sorter<N> {
             self.order.len(),
             (0..self.active.words()).map(|at| self.active.word(at).count_ones() as usize).sum::<usize>()
         );
-        let current = self.in_order && self.ranked && self.version == totals.version;
-        if !current || self.order.len() < 2 || self.kind == SorterKind::Random {
+        if !self.is_current(totals) || self.order.len() < 2 || self.kind == SorterKind::Random {
             return;
         }
         for slot in self.order.iter() {
             let client = &self.clients[*slot];
-            let share = Share::new(&client.allocated, totals, client.weight);
-            assert_eq!(share.compare(&client.share), Ordering::Equal, "a share is that of what is allocated");
+            let share = Share::new(&client.allocated, totals, client.key.share.weight());
+            assert_eq!(
+                share.compare(&client.key.share),
+                Ordering::Equal,
+                "a share is that of what is allocated"
+            );
         }
         let ascends = |at: usize| self.precedes(self.order[at - 1], self.order[at]);
         assert!((1..self.order.len()).all(ascends), "the order is that of the shares");
     }
 
-    #[inline(always)]
     fn precedes(&self, a: u32, b: u32) -> bool {
-        self.compare(a, b).is_lt()
-    }
-
-    #[inline(always)]
-    fn compare(&self, a: u32, b: u32) -> Ordering {
-        let (a, b) = (&self.clients[a], &self.clients[b]);
-        if (a.priority, a.key) != (b.priority, b.key) {
-            return b.priority.cmp(&a.priority).then(a.key.cmp(&b.key));
-        }
-        match a.share.compare(&b.share) {
-            Ordering::Equal if a.grants == b.grants => a.rank.cmp(&b.rank),
-            Ordering::Equal => a.grants.cmp(&b.grants),
-            by_share => by_share,
-        }
+        self.clients[a].key.precedes(&self.clients[b].key)
     }
 }
 
@@ -411,71 +456,4 @@ fn exponential(random: &mut Random) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use libactor::Random;
-
-    use super::*;
-
-    #[test]
-    fn grants_preserve_the_order() {
-        let mut random = Random::new(5);
-        let mut totals = Totals::default();
-        totals.replace(&Vector::default(), &Vector([1000, 700, 0, 0, 0, 0, 0, 0]));
-        let mut sorter = Sorter::new(SorterKind::Drf);
-        for name in 0..300u64 {
-            let slot = sorter.insert(name % 150 * 1000 + name, 1 + random.below(3));
-            sorter.set_active(slot, name % 7 > 0);
-        }
-        for round in 0..3000u64 {
-            sorter.sort(&totals, &mut random);
-            sorter.check(&totals);
-            let (mut among, mut first, mut second) = (Bits::default(), Bits::default(), Bits::default());
-            for slot in 0..300 {
-                for (bits, chance) in [(&mut among, 500), (&mut first, round % 11 * 90), (&mut second, 100)] {
-                    if random.chance(chance) {
-                        bits.insert(slot);
-                    }
-                }
-            }
-            let among = random.chance(500).then_some(&among);
-            let may = |slot: &&u32| {
-                among.is_none_or(|bits| bits.contains(**slot))
-                    && !first.contains(**slot)
-                    && !second.contains(**slot)
-            };
-            let expected = sorter.order.iter().find(may).copied();
-            assert_eq!(sorter.pick(among, &[&first, &second]), expected);
-            let Some(slot) = expected else { continue };
-            let amounts = Vector([random.below(3), random.below(3), 0, 0, 0, 0, 0, 0]);
-            sorter.grant(slot, &amounts, &totals);
-            sorter.check(&totals);
-            match random.below(20) {
-                0 => sorter.subtract(slot, &amounts),
-                1 => sorter.set_weight(slot, 1 + random.below(5)),
-                2 => totals.replace(&Vector::default(), &amounts),
-                3 => assert!(sorter.set_active(slot, false)),
-                _ => {}
-            }
-        }
-    }
-
-    #[test]
-    fn equal_shares_go_by_grants_then_name() {
-        let mut totals = Totals::default();
-        totals.replace(&Vector::default(), &Vector([9; 8]));
-        let mut random = Random::new(1);
-        let mut sorter = Sorter::new(SorterKind::Drf);
-        for name in ["c", "a", "b"] {
-            let slot = sorter.insert(name, 1000);
-            sorter.set_active(slot, true);
-        }
-        let mut seen = Vec::new();
-        for _ in 0..7 {
-            sorter.sort(&totals, &mut random);
-            let slot = sorter.pick(None, &[]).unwrap();
-            seen.push(*sorter.name(slot));
-            sorter.grant(slot, &Vector::default(), &totals);
-        }
-        assert_eq!(seen, ["a", "b", "c", "a", "b", "c", "a"]);
-    }
-}
+mod tests;
