@@ -132,14 +132,14 @@ impl Master {
             Reach::Leaving | Reach::Preemptible => {}
         }
         let mut outranked = Vec::new();
-        for (agent_id, claimed) in inventory.overdrawn(plan) {
+        for (agent_id, missing) in inventory.overdrawn(plan) {
             let agent = &self.agents()[agent_id];
             let is_outranked = |offer_id: &&OfferId| {
                 let offer = &self.offers()[*offer_id];
                 !offer.held && self.gang_outranks(id, &offer.framework_id, &offer.role)
             };
             outranked.extend(agent.offers.iter().filter(is_outranked).cloned());
-            if self.choose_victims(id, agent, claimed, victims) {
+            if self.choose_victims(id, agent, &missing, victims) {
                 status = GangStatus::Preempting;
             }
         }
@@ -203,12 +203,12 @@ impl Master {
     }
 
     /// Adds a grant to the offer that a gang holds of the same agent.
-    fn hold_for_gang(&mut self, turn: &mut Turn<'_>, mut grant: Grant) {
-        let (id, agent_id) = (grant.framework_id.clone(), grant.agent_id.clone());
-        let previous = self.gangs.waiting[&id].held.get(&agent_id).cloned();
-        if let Some(offer) = previous.and_then(|offer_id| self.remove_offer(turn, &offer_id)) {
-            grant.resources += offer.resources;
+    fn hold_for_gang(&mut self, turn: &mut Turn<'_>, grant: Grant) {
+        let previous = self.gangs.waiting[&grant.framework_id].held.get(&grant.agent_id).cloned();
+        if previous.is_some_and(|offer_id| self.enlarge_offer(turn, offer_id, &grant.resources)) {
+            return;
         }
+        let (id, agent_id) = (grant.framework_id.clone(), grant.agent_id.clone());
         if let Some(offer_id) = self.add_offer(turn, grant)
             && let Some(gang) = self.gangs.waiting.get_mut(&id)
         {

@@ -59,6 +59,8 @@ pub(super) struct Inventory {
 #[derive(Debug)]
 struct AgentSupply {
     id: AgentId,
+    /// Resources that no task or executor uses.
+    unused: Resources,
     /// Free and held resources that no gang claims yet.
     free: Resources,
     /// [`PlacementPolicy::amounts`] of the free resources. Each gang sorts all agents by them.
@@ -71,12 +73,14 @@ struct AgentSupply {
 impl Inventory {
     pub(super) fn of(master: &Master) -> Self {
         let supply = |agent: &Agent| {
-            let mut free = agent.unused();
+            let unused = agent.unused();
+            let mut free = unused.clone();
             let offers = agent.offers.iter().map(|id| &master.offers()[id]);
             offers.filter(|offer| !offer.held).for_each(|offer| free -= &offer.resources);
             AgentSupply {
                 id: agent.id.clone(),
                 amounts: PlacementPolicy::amounts(&free),
+                unused,
                 free,
                 claimed: Resources::new(),
                 overdrawn: false,
@@ -133,10 +137,12 @@ impl Inventory {
         plan.claims.iter().map(commit).collect()
     }
 
-    /// Returns the agents of a plan whose free resources are not enough, with the claims of all gangs.
-    pub(super) fn overdrawn(&self, plan: &GangPlan) -> impl Iterator<Item = (&AgentId, &Resources)> {
+    /// Returns the agents of a plan whose free resources are not enough, with what tasks use of the claims of all gangs.
+    pub(super) fn overdrawn(&self, plan: &GangPlan) -> impl Iterator<Item = (&AgentId, Resources)> {
         let agents = plan.claims.keys().map(|at| &self.agents[*at]);
-        agents.filter(|agent| agent.overdrawn).map(|agent| (&agent.id, &agent.claimed))
+        agents
+            .filter(|agent| agent.overdrawn)
+            .map(|agent| (&agent.id, agent.claimed.clone() - agent.unused.clone()))
     }
 
     /// Whether an agent has less free than these [`PlacementPolicy::amounts`], which is faster to check than its resources.
@@ -293,11 +299,11 @@ impl Planner<'_> {
             Reach::Free => return agent.free.clone(),
             Reach::Total => self.master.agents()[&agent.id].info.resources.clone(),
             Reach::Leaving | Reach::Preemptible => {
-                let agent = &self.master.agents()[&agent.id];
                 let leaving =
                     || self.inventory.leaving.get_or_init(|| self.master.agents_with_leaving_tasks());
-                let mut supply = agent.unused();
+                let mut supply = agent.unused.clone();
                 if reach == Reach::Preemptible || leaving().contains(&agent.id) {
+                    let agent = &self.master.agents()[&agent.id];
                     self.inventory.count_steps(agent.tasks.len());
                     let tasks = self.master.evictable_tasks(self.id, agent);
                     let within = tasks.filter(|one| reach == Reach::Preemptible || one.is_leaving());
@@ -316,11 +322,12 @@ impl Planner<'_> {
         }
         let (mut more, mut released) = (Resources::new(), Resources::new());
         for (at, claim) in &plan.claims {
-            let agent = &self.master.agents()[&self.inventory.agents[*at].id];
+            let AgentSupply { id, unused, .. } = &self.inventory.agents[*at];
+            let agent = &self.master.agents()[id];
             let missing =
                 claim.clone() - self.master.held_by(self.gang, &agent.id).cloned().unwrap_or_default();
             more += &missing;
-            released += missing - (agent.unused() - agent.offered.clone());
+            released += missing - (unused.clone() - agent.offered.clone());
         }
         self.master.allocator.denied_by_quotas(&self.gang.role, &more, &released)
     }

@@ -12,6 +12,7 @@ use protocol::{
 
 use crate::core::Master;
 use crate::core::agents::Agent;
+use crate::core::frameworks::Framework;
 use crate::core::hashed_map::HashedMap;
 use crate::core::limits::PREEMPTION_KILL_GRACE;
 use crate::core::tasks::TaskRecord;
@@ -53,11 +54,15 @@ impl Master {
         agent: &Agent,
     ) -> impl Iterator<Item = &TaskRecord> {
         let tasks = self.config.preemption_notice.iter().flat_map(move |_| &agent.tasks);
-        let records = tasks.map(move |(owner, task_id)| &self.frameworks()[owner].tasks[task_id]);
+        // Consecutive tasks usually have the same owner.
+        let mut framework: Option<&Framework> = None;
+        let records = tasks.map(move |(owner, task_id)| {
+            framework = framework.filter(|last| last.id == *owner);
+            &framework.get_or_insert_with(|| &self.frameworks()[owner]).tasks[task_id]
+        });
         let mut last: Option<(TaskOwner<'_>, Preemptible)> = None;
         records.filter(move |record| {
             let owner = (&record.task.framework_id, &record.role);
-            // Consecutive tasks usually have the same owner.
             last = last.filter(|(other, _)| *other == owner);
             let is_preemptible = match last.get_or_insert_with(|| (owner, self.preemptible_by(id, owner))).1 {
                 Preemptible::None => false,
@@ -89,19 +94,18 @@ impl Master {
         if all { Preemptible::All } else { Preemptible::Revocable }
     }
 
-    /// Adds the tasks to the victims that must end before an agent has the `claimed` resources. Returns whether any task must
+    /// Adds the tasks to the victims that must end before an agent has the `missing` resources. Returns whether any task must
     /// end, including those that are being killed already.
     pub(super) fn choose_victims(
         &self,
         id: &FrameworkId,
         agent: &Agent,
-        claimed: &Resources,
+        missing: &Resources,
         victims: &mut Victims,
     ) -> bool {
-        let missing = claimed.clone() - agent.unused();
         let mut candidates: Vec<&TaskRecord> = self.evictable_tasks(id, agent).collect();
         let mut spare: Resources = candidates.iter().map(|record| &record.task.resources).sum();
-        spare -= &missing;
+        spare -= missing;
         let is_chosen = |record: &TaskRecord| {
             victims.0.get(&owner(record)).is_some_and(|tasks| tasks.contains(&record.task.task_id))
         };

@@ -192,6 +192,17 @@ impl Master {
         Some(id)
     }
 
+    /// Adds resources to an offer that is held. Returns false if it is not outstanding.
+    pub(super) fn enlarge_offer(&mut self, turn: &mut Turn<'_>, id: OfferId, more: &Resources) -> bool {
+        let Some(record) = self.offers.outstanding.get_mut(&id) else { return false };
+        let Some(agent) = self.agents.get_mut(&record.agent_id) else { return false };
+        let more = agent.info.resources.describe(more.clone());
+        agent.offered += &more;
+        record.resources += more;
+        turn.changed(Change::Offer(record.framework_id.clone(), record.agent_id.clone(), id));
+        true
+    }
+
     /// Starts the time for the answer to an offer, and returns the offer as its framework receives it.
     fn publish_offer(&mut self, turn: &mut Turn<'_>, id: OfferId) -> Option<Offer> {
         let record = self.offers.outstanding.get_mut(&id)?;
