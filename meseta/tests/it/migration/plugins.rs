@@ -1,11 +1,18 @@
 //! The example plug-ins, and plug-ins that fail.
 
+use std::io::BufReader;
+use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use protocol::wire::convert::libprocess::{pack, unpack};
+use protocol::wire::convert::{framework_info_to_wire, task_info_to_wire};
+use protocol::wire::v1::internal;
+use protocol::{CommandInfo, FrameworkInfo, TaskInfo};
 
 use super::configuration::write;
+use super::wire::{post, receive};
 use crate::support::{Meseta, get_with, start_agent_with, start_master, start_master_with};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/plugins");
@@ -50,6 +57,31 @@ fn hooks_of_a_master_label_tasks_and_learn_of_removed_agents() {
     assert!(tasks.contains(r#"{"key":"owner","value":"operator"}"#), "{tasks}");
     kill(Pid::from_raw(agent.id() as i32), Signal::SIGUSR1).unwrap();
     master.wait_for("hook: removed agents: ");
+}
+
+#[test]
+fn hooks_of_a_master_label_the_tasks_of_a_libprocess_driver() {
+    let root = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master_with(root.path(), &[&format!("--hooks={EXAMPLES}/master_hook.py")]);
+    let _agent = start_agent_with(root.path(), &address, &[], &[]);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (master, driver) =
+        (format!("master@{address}"), format!("driver@{}", listener.local_addr().unwrap()));
+    let framework = framework_info_to_wire(&FrameworkInfo::new("old"));
+    post(&master, &driver, &pack(&internal::RegisterFrameworkMessage { framework }));
+    let mut messages = BufReader::new(listener.accept().unwrap().0);
+    let offers: internal::ResourceOffersMessage =
+        unpack(&receive(&mut messages, "ResourceOffersMessage")).unwrap();
+    let offer = offers.offers.into_iter().next().unwrap();
+    let resources = "cpus:0.1;mem:32".parse().unwrap();
+    let task = TaskInfo::command("t", offer.agent_id.into(), resources, CommandInfo::shell("true"));
+    let (tasks, offer_ids) = (vec![task_info_to_wire(&task, false)], vec![offer.id]);
+    let launch =
+        internal::LaunchTasksMessage { framework_id: offer.framework_id, tasks, offer_ids, filters: None };
+    post(&master, &driver, &pack(&launch));
+    receive(&mut messages, "StatusUpdateMessage");
+    let tasks = get_with(&address, "/tasks", "");
+    assert!(tasks.contains(r#"{"key":"owner","value":"operator"}"#), "{tasks}");
 }
 
 #[test]

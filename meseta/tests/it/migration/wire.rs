@@ -1,6 +1,6 @@
 //! Clients of libprocess that a closed cluster must reject.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
 use protocol::wire::convert::libprocess::{Packet, pack};
@@ -15,7 +15,7 @@ fn connect(address: &str) -> TcpStream {
 }
 
 /// Sends a message with HTTP/1.0, and returns the response.
-fn post(to: &str, from: &str, Packet { name, body }: &Packet) -> String {
+pub(super) fn post(to: &str, from: &str, Packet { name, body }: &Packet) -> String {
     let (actor, address) = to.split_once('@').unwrap();
     let (mut socket, mut response) = (connect(address), String::new());
     let head = format!(
@@ -25,6 +25,22 @@ fn post(to: &str, from: &str, Packet { name, body }: &Packet) -> String {
     socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
     socket.read_to_string(&mut response).unwrap();
     response
+}
+
+/// Returns the body of the next message with a name.
+pub(super) fn receive(messages: &mut BufReader<TcpStream>, name: &str) -> Vec<u8> {
+    messages.get_ref().set_read_timeout(Some(TIMEOUT)).unwrap();
+    loop {
+        let head = Vec::from_iter(messages.lines().map(Result::unwrap).take_while(|line| !line.is_empty()));
+        // The master sends a body as one chunk.
+        let length = usize::from_str_radix(&messages.lines().next().unwrap().unwrap(), 16).unwrap();
+        let mut body = vec![0; length + "\r\n0\r\n\r\n".len()];
+        messages.read_exact(&mut body).unwrap();
+        body.truncate(length);
+        if head[0].contains(name) {
+            return body;
+        }
+    }
 }
 
 #[test]
