@@ -1,15 +1,20 @@
 //! Claims: a framework that waits for a gang is granted exactly the resources that the master has planned for it.
 //!
-//! A claim gives no precedence. It is served at the framework's turn, within the quotas of its role.
+//! A claim is served at the framework's turn, within the quotas of its role. It comes first only after other frameworks have
+//! declined its resources several times: idle frameworks have the lowest shares, and could pass them around forever.
 
 use std::collections::BTreeMap;
 
 use protocol::{AgentId, FrameworkId, Resources, Role};
 use smallvec::SmallVec;
 
+use super::Grant;
 use super::agent::Agent;
 use super::bits::Bits;
 use super::hierarchical::{Hierarchical, RoleState};
+
+/// Number of declined offers of its resources after which a claim comes first. Not in Mesos.
+const MAX_DECLINES: u8 = 3;
 
 /// Resources of an agent that a framework still waits for.
 #[derive(Clone, Debug)]
@@ -17,6 +22,8 @@ pub(super) struct GangClaim {
     role: u32,
     client: u32,
     missing: Resources,
+    /// Number of times that other frameworks have declined any of them since the last grant.
+    declines: u8,
 }
 
 impl Hierarchical {
@@ -28,12 +35,14 @@ impl Hierarchical {
         claims: Option<BTreeMap<AgentId, Resources>>,
     ) {
         let Some((role, client)) = self.client_slots(id, role) else { return };
+        let declines = self.declines_of(role, client);
         let was_claimant = self.drop_claims(role, client);
         let is_claimant = claims.is_some();
         let mut claimed = Vec::new();
         for (agent_id, missing) in claims.into_iter().flatten() {
             let Some(&agent) = self.agent_slots.get(&agent_id) else { continue };
-            self.agents[agent].claims.push(GangClaim { role, client, missing });
+            let declines = declines.get(&agent).copied().unwrap_or(0);
+            self.agents[agent].claims.push(GangClaim { role, client, missing, declines });
             self.wake(agent);
             claimed.push(agent);
         }
@@ -49,6 +58,52 @@ impl Hierarchical {
             self.wake_parked |= was_claimant;
             self.set_demand(framework, self.frameworks[framework].demand.clone());
         }
+    }
+
+    /// Returns the agents on which the claims of a client have been declined, and how often. A new plan keeps these numbers.
+    fn declines_of(&self, role: u32, client: u32) -> BTreeMap<u32, u8> {
+        let declines = |slot: &u32| {
+            let mut claims = self.agents.find(*slot)?.claims.iter();
+            let claim = claims.find(|claim| (claim.role, claim.client) == (role, client))?;
+            (claim.declines > 0).then_some((*slot, claim.declines))
+        };
+        self.roles[role].sorter[client].claimed.iter().filter_map(declines).collect()
+    }
+
+    /// Counts declined resources of an agent for the claims that need any of them.
+    pub(super) fn count_decline(&mut self, agent: u32, declined: &Resources) {
+        for claim in &mut self.agents[agent].claims {
+            if !claim.missing.intersection(declined).is_empty() {
+                claim.declines = MAX_DECLINES.min(claim.declines + 1);
+                if claim.declines == MAX_DECLINES {
+                    self.overdue.insert(agent);
+                }
+            }
+        }
+    }
+
+    /// Serves the claims whose resources were declined too often, before any framework has its turn.
+    pub(super) fn serve_overdue_claims(&mut self) -> Vec<Grant> {
+        let mut grants = Vec::new();
+        for slot in std::mem::take(&mut self.overdue).to_vec() {
+            let claims =
+                self.agents.find(slot).filter(|agent| agent.active).map(|agent| agent.claims.clone());
+            for claim in claims.into_iter().flatten().filter(|claim| claim.declines == MAX_DECLINES) {
+                let agent = &self.agents[slot];
+                let allowed = self.part_for(agent, claim.role);
+                let grant = Grant {
+                    framework_id: self.roles[claim.role].sorter.name(claim.client).clone(),
+                    role: self.tree.name(claim.role).clone(),
+                    agent_id: agent.id.clone(),
+                    resources: claim.missing.intersection(allowed.as_ref().unwrap_or(&agent.free)),
+                };
+                if !grant.resources.is_empty() {
+                    self.record_grant(&grant);
+                    grants.push(grant);
+                }
+            }
+        }
+        grants
     }
 
     /// Removes all claims of a client. Returns whether it was waiting for a gang.
@@ -109,6 +164,7 @@ impl Agent {
         if let Some(claim) = self.claims.iter_mut().find(|claim| (claim.role, claim.client) == (role, client))
         {
             claim.missing -= granted;
+            claim.declines = 0;
         }
     }
 }

@@ -47,9 +47,11 @@ impl Hierarchical {
     /// Visits all candidates and grants their resources.
     pub(super) fn cycle(&mut self, now: Time) -> Vec<Grant> {
         self.expire(now);
+        let mut grants = self.serve_overdue_claims();
         let mut candidates = self.take_candidates();
+        grants.reserve(candidates.len());
         let minimums = MinimumAmounts::new(&self.config.min_allocatable, &self.names);
-        let mut cycle = Cycle { minimums, grants: Vec::with_capacity(candidates.len()), ..Cycle::default() };
+        let mut cycle = Cycle { minimums, grants, ..Cycle::default() };
         cycle.only_gangs = self.claimants > 0
             && !candidates.is_empty()
             && self.roles.iter().all(|(_, role)| role.sorter.are_all_active_in(&role.claimants));
@@ -92,14 +94,17 @@ impl Hierarchical {
     /// Records the grants of another allocator in place of a cycle.
     pub(crate) fn adopt(&mut self, now: Time, grants: &[Grant]) {
         self.expire(now);
-        for Grant { framework_id, role: name, agent_id, resources } in grants {
-            let Some(&agent) = self.agent_slots.get(agent_id) else { continue };
-            let Some((role, client)) = self.client_slots(framework_id, name) else { continue };
-            let framework = self.roles[role].sorter[client].framework;
-            let held = self.agents[agent].allocation(framework, role).cloned().unwrap_or_default();
-            self.agents[agent].reduce_claim(role, client, resources);
-            self.set_allocation(agent, framework, name, held + resources.clone());
-        }
+        grants.iter().for_each(|grant| self.record_grant(grant));
+    }
+
+    /// Records a grant that no visit has made.
+    pub(super) fn record_grant(&mut self, Grant { framework_id, role: name, agent_id, resources }: &Grant) {
+        let Some(&agent) = self.agent_slots.get(agent_id) else { return };
+        let Some((role, client)) = self.client_slots(framework_id, name) else { return };
+        let framework = self.roles[role].sorter[client].framework;
+        let held = self.agents[agent].allocation(framework, role).cloned().unwrap_or_default();
+        self.agents[agent].reduce_claim(role, client, resources);
+        self.set_allocation(agent, framework, name, held + resources.clone());
     }
 
     /// Returns the candidates in the order of their visits.

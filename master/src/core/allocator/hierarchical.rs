@@ -57,6 +57,8 @@ pub struct Hierarchical {
     pub(super) candidates: Bits,
     pub(super) parked: Bits,
     pub(super) limited: Bits,
+    /// Agents with claims that come first in the next cycle. They may have been removed since.
+    pub(super) overdue: Bits,
     /// Whether some framework can have more than before, so that parked agents become candidates again.
     pub(super) wake_parked: bool,
     /// Whether quotas may allow more than before, so that limited agents become candidates again.
@@ -129,6 +131,7 @@ impl Hierarchical {
             candidates: Bits::default(),
             parked: Bits::default(),
             limited: Bits::default(),
+            overdue: Bits::default(),
             wake_limited: false,
             wake_parked: false,
             own_minimums: 0,
@@ -273,6 +276,9 @@ impl Allocator for Hierarchical {
         let Some(&agent) = self.agent_slots.get(agent_id) else { return };
         let Some(&framework) = self.framework_slots.get(framework_id) else { return };
         self.release(agent, framework, role, resources);
+        if refuse.is_some() {
+            self.count_decline(agent, resources);
+        }
         if let Some(refuse) = refuse.filter(|refuse| !refuse.is_zero() && !resources.is_empty()) {
             let until = now + refuse.min(MAX_REFUSE).max(self.config.allocation_interval);
             self.add_filter(agent, framework, role, resources, until);

@@ -155,7 +155,8 @@ pub trait Allocator: Send + std::fmt::Debug {
     /// An inactive agent is not offered.
     fn set_agent_active(&mut self, agent_id: &AgentId, active: bool);
     fn remove_agent(&mut self, agent_id: &AgentId);
-    /// Releases resources that were granted. `refuse` adds a filter of this duration, at least the allocation interval.
+    /// Releases resources that were granted. `refuse` is present if the framework has declined them. Unless it is zero, it adds
+    /// a filter of this duration, at least the allocation interval.
     fn recover(
         &mut self,
         now: Time,
@@ -189,8 +190,8 @@ pub trait Allocator: Send + std::fmt::Debug {
         needed: &Resources,
         agent_ids: &[&AgentId],
     ) -> Vec<Withheld>;
-    /// Restricts the grants of a framework in a role to these resources, for a gang. They are granted once, at its turn, in
-    /// parts if need be, even if it suppresses or filters offers. `None` ends the restriction.
+    /// Restricts the grants of a framework in a role to these resources, for a gang. They are granted once, in parts if
+    /// need be, even if it suppresses or filters offers. `None` ends the restriction.
     fn set_claims(
         &mut self,
         framework_id: &FrameworkId,

@@ -123,7 +123,7 @@ impl Master {
         let Pool { agent_id, role, offered, resources } = pool;
         let converted = resources.clone() - offered;
         let unused = resources - converted.clone();
-        for (resources, refuse) in [(converted, None), (unused, refuse_duration(filters))] {
+        for (resources, refuse) in [(converted, None), (unused, Some(refuse_duration(filters)))] {
             if !resources.is_empty() {
                 self.allocator.recover(turn.now, framework_id, &role, &agent_id, &resources, refuse);
             }
@@ -198,7 +198,7 @@ impl Master {
         tracing::info!(%framework_id, reason, "cannot accept offers");
         for offer_id in offer_ids {
             if self.offers.of_framework(offer_id, framework_id).is_some() {
-                self.return_offer(turn, offer_id, refuse_duration(filters));
+                self.return_offer(turn, offer_id, Some(refuse_duration(filters)));
             }
         }
         let message = format!("Task launched with invalid offers: {reason}");

@@ -177,7 +177,7 @@ impl Master {
                 && negotiation.offer.take_if(|(own, _)| own == id).is_some()
             {
                 outstanding.remove(id);
-                negotiation.filtered_until = turn.now + refuse_duration(filters).unwrap_or_default();
+                negotiation.filtered_until = turn.now + refuse_duration(filters);
                 negotiation.answer = Some(InverseOfferAnswer {
                     framework_id: framework_id.clone(),
                     accepted,

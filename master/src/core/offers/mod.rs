@@ -269,7 +269,7 @@ impl Master {
                 if let Some(framework) = self.frameworks.get_mut(id) {
                     framework.counters.offer_declined();
                 }
-                self.return_offer(turn, offer_id, refuse_duration(filters));
+                self.return_offer(turn, offer_id, Some(refuse_duration(filters)));
             } else {
                 tracing::debug!(%offer_id, framework_id = %id, "ignoring a declined offer that is not outstanding");
             }
@@ -318,7 +318,7 @@ fn short_text(value: impl Display) -> String {
     text
 }
 
-/// Returns how long a framework rejects the resources of an offer, or nothing if it sets no filter.
-fn refuse_duration(filters: Filters) -> Option<Duration> {
-    (filters.refuse > Duration::ZERO).then(|| filters.refuse.min(Filters::MAX_REFUSE))
+/// Returns how long a framework rejects the resources of an offer; zero if it sets no filter.
+fn refuse_duration(filters: Filters) -> Duration {
+    filters.refuse.min(Filters::MAX_REFUSE)
 }

@@ -1,5 +1,6 @@
 //! Behaviour of the allocator, case by case.
 
+mod claims;
 mod order;
 mod quotas;
 
