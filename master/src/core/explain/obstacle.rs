@@ -10,6 +10,7 @@ use crate::core::agents::Agent;
 use crate::core::allocator::{FrameworkDemand, Withheld};
 use crate::core::frameworks::Framework;
 use crate::core::gangs::GangStatus;
+use crate::core::offers::OfferRecord;
 
 /// The offers that a question is about.
 #[derive(Clone, Copy, Debug)]
@@ -98,6 +99,9 @@ impl Master {
         } else if let Some(reason) = &framework.gang_error {
             Obstacle::GangRejected(reason.clone())
         } else if let Some(status) = self.gangs.status(&framework.id, role) {
+            if let Some(offer) = self.offer_delaying_gang(&framework.id) {
+                return Some(offered_to(now, offer));
+            }
             Obstacle::Gang(status.clone())
         } else if framework.suppressed.contains(role) {
             Obstacle::Suppressed
@@ -189,12 +193,14 @@ impl Master {
             others.iter().filter(|offer| holds_missing(&offer.resources)).min_by_key(|offer| offer.made_at);
         match oldest.filter(|_| !is_enough(&left)) {
             Some(offer) if offer.held => (Obstacle::HeldFor(offer.framework_id.clone()), None),
-            Some(offer) => (
-                Obstacle::OfferedTo(Some(offer.framework_id.clone())),
-                Some(now.since(offer.made_at).as_secs()),
-            ),
+            Some(offer) => offered_to(now, offer),
             None if others.len() < agent.offers.len() => (Obstacle::Offered, None),
             None => (Obstacle::Capability, None),
         }
     }
+}
+
+/// Returns the obstacle that an offer to another framework is, with its age in seconds.
+fn offered_to(now: Time, offer: &OfferRecord) -> (Obstacle, Option<u64>) {
+    (Obstacle::OfferedTo(Some(offer.framework_id.clone())), Some(now.since(offer.made_at).as_secs()))
 }

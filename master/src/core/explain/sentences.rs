@@ -82,9 +82,10 @@ fn gang_texts(status: &GangStatus) -> (&'static str, &'static str) {
             "GANG_YIELDING",
             "The gang has exceeded --gang_hold_timeout, and holds nothing for the same time.",
         ),
-        GangStatus::AwaitingOffers => {
-            ("GANG_AWAITING_OFFERS", "The gang waits for resources that are offered to other frameworks.")
-        }
+        GangStatus::AwaitingOffers => (
+            "GANG_AWAITING_OFFERS",
+            "The gang waits for its turn. Higher priorities and lower shares are offered its resources first.",
+        ),
         GangStatus::Preempting => {
             ("GANG_PREEMPTING", "The gang waits for tasks that are being preempted or killed.")
         }

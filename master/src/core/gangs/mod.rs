@@ -25,6 +25,7 @@ use protocol::{AgentId, FrameworkId, Offer, OfferId, Resources, Role};
 
 use super::Master;
 use super::allocator::{Grant, Withheld};
+use super::offers::OfferRecord;
 use super::turn::Turn;
 use plan::{GangPlan, Inventory, Reach};
 use preempt::{PreemptionNotice, Victims};
@@ -219,6 +220,20 @@ impl Master {
     /// Returns the resources that a gang holds of an agent.
     fn held_by(&self, gang: &Gang, agent_id: &AgentId) -> Option<&Resources> {
         Some(&self.offers.get(gang.held.get(agent_id)?)?.resources)
+    }
+
+    /// Returns the oldest offer to another framework with resources that a gang lacks, if the gang waits only for offers.
+    pub(super) fn offer_delaying_gang(&self, id: &FrameworkId) -> Option<&OfferRecord> {
+        let gang = self.gangs.waiting.get(id).filter(|gang| gang.status == GangStatus::AwaitingOffers)?;
+        let of_agent = |(agent_id, claim): (&AgentId, &Resources)| {
+            let missing = claim.clone() - self.held_by(gang, agent_id).cloned().unwrap_or_default();
+            let offers = self.agents().get(agent_id)?.offers.iter().filter_map(|id| self.offers.get(id));
+            let others = offers.filter(|offer| !offer.held && offer.framework_id != *id);
+            others
+                .filter(|offer| !offer.resources.intersection(&missing).is_empty())
+                .min_by_key(|offer| offer.made_at)
+        };
+        gang.claims.iter().filter_map(of_agent).min_by_key(|offer| offer.made_at)
     }
 
     /// Removes the gangs that hold all of their claims, and returns their offers.
