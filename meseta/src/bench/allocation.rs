@@ -183,9 +183,11 @@ pub(super) fn run_quotas(scale: Scale) -> Results {
 pub(super) fn run_filters(scale: Scale) -> Results {
     let (agents, frameworks) = if scale == Scale::Quick { (5_000, 500) } else { (50_000, 6_000) };
     let params = format!("{agents} agents, {frameworks} frameworks");
-    let mut bench = Bench::new(agents);
-    bench.add_frameworks(frameworks, FRAMEWORKS_PER_ROLE);
-    let (without, _) = bench.cycles();
+    let [mut plain, mut bench] = [(); 2].map(|()| {
+        let mut bench = Bench::new(agents);
+        bench.add_frameworks(frameworks, FRAMEWORKS_PER_ROLE);
+        bench
+    });
     for _ in 0..3 {
         let (_, grants) = bench.cycle();
         let declines = |grant: &Grant| grant.framework_id.as_str().ends_with(['0', '2', '4', '6', '8']);
@@ -193,7 +195,9 @@ pub(super) fn run_filters(scale: Scale) -> Results {
         bench.decline(declined, Some(Duration::from_secs(3600)));
         bench.decline(others, None);
     }
-    let (with, _) = bench.cycles();
+    // Both take turns, so that they meet the same conditions.
+    let (without, with) = (0..ROUNDS).map(|_| (plain.cycles().0, bench.cycles().0)).unzip();
+    let (without, with) = (median(without), median(with));
     Ok(vec![
         Measurement::new("B3", params.clone(), "without filters", millis(without), "ms"),
         Measurement::new("B3", params, "half of the frameworks have declined offers", millis(with), "ms"),
