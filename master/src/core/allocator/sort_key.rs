@@ -31,6 +31,12 @@ impl SortKey {
     }
 
     pub(super) fn compare(&self, other: &Self) -> Ordering {
-        if self.precedes(other) { Ordering::Less } else { other.precedes(self).cmp(&false) }
+        if self.precedes(other) {
+            Ordering::Less
+        } else if other.precedes(self) {
+            Ordering::Greater
+        } else {
+            Ordering::Equal
+        }
     }
 }

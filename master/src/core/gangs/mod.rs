@@ -217,16 +217,17 @@ impl Master {
         }
     }
 
-    /// Returns the resources that a gang holds of an agent.
-    fn held_by(&self, gang: &Gang, agent_id: &AgentId) -> Option<&Resources> {
-        Some(&self.offers.get(gang.held.get(agent_id)?)?.resources)
+    /// Returns the part of a claim on an agent that a gang does not hold yet.
+    fn missing_part(&self, gang: &Gang, agent_id: &AgentId, claim: &Resources) -> Resources {
+        let held = gang.held.get(agent_id).and_then(|id| self.offers.get(id));
+        claim.clone() - held.map(|offer| offer.resources.clone()).unwrap_or_default()
     }
 
     /// Returns the oldest offer to another framework with resources that a gang lacks, if the gang waits only for offers.
     pub(super) fn offer_delaying_gang(&self, id: &FrameworkId) -> Option<&OfferRecord> {
         let gang = self.gangs.waiting.get(id).filter(|gang| gang.status == GangStatus::AwaitingOffers)?;
         let of_agent = |(agent_id, claim): (&AgentId, &Resources)| {
-            let missing = claim.clone() - self.held_by(gang, agent_id).cloned().unwrap_or_default();
+            let missing = self.missing_part(gang, agent_id, claim);
             let offers = self.agents().get(agent_id)?.offers.iter().filter_map(|id| self.offers.get(id));
             let others = offers.filter(|offer| !offer.held && offer.framework_id != *id);
             others

@@ -324,8 +324,7 @@ impl Planner<'_> {
         for (at, claim) in &plan.claims {
             let AgentSupply { id, unused, .. } = &self.inventory.agents[*at];
             let agent = &self.master.agents()[id];
-            let missing =
-                claim.clone() - self.master.held_by(self.gang, &agent.id).cloned().unwrap_or_default();
+            let missing = self.master.missing_part(self.gang, id, claim);
             more += &missing;
             released += missing - (unused.clone() - agent.offered.clone());
         }
