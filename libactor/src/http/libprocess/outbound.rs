@@ -81,6 +81,14 @@ impl Endpoint {
     /// # Errors
     /// Too many bytes wait for this peer, or there are too many peers without a link.
     pub fn send(&self, to: &Pid, name: &str, body: &[u8]) -> Result<(), SendError> {
+        self.send_for(self, to, name, body)
+    }
+
+    /// Sends a message of another endpoint over a connection of this one, as the actors of one libprocess program share theirs.
+    ///
+    /// # Errors
+    /// As for [`Self::send`].
+    pub fn send_for(&self, sender: &Self, to: &Pid, name: &str, body: &[u8]) -> Result<(), SendError> {
         let (mut table, address) = (lock(&self.0.table), to.address());
         let has_room = match table.peers.get(&address) {
             Some(peer) => peer.queue.len() < PEER_QUEUE_BYTES,
@@ -91,7 +99,7 @@ impl Endpoint {
             return Err(SendError::Full(to.clone()));
         }
         let peer = self.peer(&mut table, address);
-        let (actor, headers, length) = (escaped(to.name()), &self.0.headers, body.len());
+        let (actor, headers, length) = (escaped(to.name()), &sender.0.headers, body.len());
         for part in ["POST /", &actor, "/", name, " HTTP/1.1\r\n", headers, "Host: ", &peer.host, "\r\n"] {
             peer.queue.extend_from_slice(part.as_bytes());
         }

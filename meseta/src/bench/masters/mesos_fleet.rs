@@ -1,5 +1,5 @@
-//! B20: simulated agents of Apache Mesos and a driver, which speak libprocess with a master in another process. Each agent has its own
-//! connection to the master; a hundred share an address.
+//! B20: simulated agents of Apache Mesos and a driver, which speak libprocess with a master in another process. A hundred agents
+//! share an address. In one fleet they also share their connection to the master; in the other, each has its own.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -34,6 +34,8 @@ const REPORTED_TASKS: usize = 10;
 /// An agent, or the driver.
 struct FleetMember {
     endpoint: Endpoint,
+    /// The member whose connection this one uses, if it has none of its own.
+    carrier: Option<Arc<FleetMember>>,
     master: Pid,
     info: Mutex<AgentInfo>,
     /// Gets a permit for each registration and each acknowledgement.
@@ -44,26 +46,41 @@ pub(super) fn run(scale: Scale, directory: &Path) -> Results {
     let count = if matches!(scale, Scale::Quick) { 1000 } else { 10_000 };
     runtime::raise_open_file_limit();
     let other = std::env::var(OTHER_MASTER).ok().map(|text| text.parse::<SocketAddr>()).transpose()?;
-    let mut own = Masters::start(directory, usize::from(other.is_none()))?;
+    let mut results = measure_fleet(count, AGENTS_PER_NODE, other, directory)?;
+    // Another master is not empty any more.
+    if other.is_none() {
+        results.extend(measure_fleet(count, 1, None, directory)?);
+    }
+    Ok(results)
+}
+
+fn measure_fleet(
+    count: usize,
+    per_connection: usize,
+    other: Option<SocketAddr>,
+    directory: &Path,
+) -> Results {
+    let connections = count / per_connection;
+    let mut own = Masters::start(&directory.join(connections.to_string()), usize::from(other.is_none()))?;
     let master = other.unwrap_or_else(|| own.addresses[0]);
     runtime::block_on(async {
         wait_for_leader(&own).await?;
         let progress = Arc::new(Semaphore::new(0));
-        let mut agents = fleet(count + 1, master, &progress).await?;
+        let mut agents = fleet(count + 1, per_connection, master, &progress).await?;
         let driver = agents.pop().ok_or("the fleet is empty")?;
         let measure =
             async |metric: String, steps: usize, senders: &[Arc<FleetMember>], packets: Vec<Packet>| {
                 let clock = Clock::real();
                 let start = clock.now();
                 for (sender, packet) in senders.iter().zip(&packets) {
-                    sender.endpoint.link(&sender.master);
+                    sender.connection().link(&sender.master);
                     sender.send(packet);
                     tokio::task::coop::consume_budget().await;
                 }
                 timeout(STALL_TIMEOUT * 5, progress.acquire_many(steps as u32)).await??.forget();
                 Ok::<_, CommandError>(Measurement::new(
                     "B20",
-                    format!("{count} agents"),
+                    format!("{count} agents on {connections} connections"),
                     metric,
                     clock.now().since(start).as_secs_f64(),
                     "s",
@@ -114,20 +131,23 @@ async fn wait_for_leader(masters: &Masters) -> Result<(), CommandError> {
 
 async fn fleet(
     count: usize,
+    per_connection: usize,
     master: SocketAddr,
     progress: &Arc<Semaphore>,
 ) -> Result<Vec<Arc<FleetMember>>, CommandError> {
     let mut members = Vec::new();
     for first in (0..count).step_by(AGENTS_PER_NODE) {
         let node = Node::bind(NodeConfig { connect_timeout: STALL_TIMEOUT, ..NodeConfig::default() }).await?;
-        members.extend((first..count.min(first + AGENTS_PER_NODE)).map(|index| {
-            Arc::new_cyclic(|me: &Weak<FleetMember>| FleetMember {
+        for index in first..count.min(first + AGENTS_PER_NODE) {
+            let carrier = members.get(index - index % per_connection).cloned();
+            members.push(Arc::new_cyclic(|me: &Weak<FleetMember>| FleetMember {
                 endpoint: Endpoint::new(&node, &format!("slave({index})"), me.clone()),
+                carrier,
                 master: Pid::libprocess("master", master),
                 info: Mutex::new(simulated_agents::info(index)),
                 progress: progress.clone(),
-            })
-        }));
+            }));
+        }
     }
     Ok(members)
 }
@@ -145,8 +165,16 @@ fn tasks(agent: &str, count: usize) -> impl Iterator<Item = TaskInfo> {
 }
 
 impl FleetMember {
+    fn connection(&self) -> &Endpoint {
+        &self.carrier.as_deref().unwrap_or(self).endpoint
+    }
+
     fn send(&self, packet: &Packet) {
-        self.endpoint.post(&self.master, &packet.name, &packet.body);
+        if let Err(error) =
+            self.connection().send_for(&self.endpoint, &self.master, &packet.name, &packet.body)
+        {
+            tracing::error!(%error, "a message of the benchmark is lost");
+        }
     }
 
     fn registration(&self) -> Packet {
@@ -175,9 +203,7 @@ impl FleetMember {
                 self.progress.add_permits(1);
             }
             "SlaveReregisteredMessage" | "StatusUpdateAcknowledgementMessage" => self.progress.add_permits(1),
-            "PingSlaveMessage" => {
-                self.endpoint.post(&message.from, &pack(&internal::PongSlaveMessage {}).name, &[])
-            }
+            "PingSlaveMessage" => self.send(&pack(&internal::PongSlaveMessage {})),
             "RunTaskMessage" => {
                 let internal::RunTaskMessage { framework, task, .. } = unpack(&message.body)?;
                 let (agent_id, mut status) = (
