@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use protocol::{ContainerId, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Task, TaskId};
+use protocol::{ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Task, TaskId};
 
 use crate::core::Output;
 use crate::core::limits::{
@@ -192,9 +192,11 @@ impl Agent {
     fn evict_oldest_run(&mut self, framework_id: &FrameworkId, out: &mut Vec<Output>) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
         let Some(run) = framework.completed_executors.pop_front() else { return };
-        let same_executor = |executor_id: &ExecutorId| *executor_id == run.info.executor_id;
-        let last = !framework.executors.keys().any(same_executor)
-            && !framework.completed_executors.iter().any(|other| same_executor(&other.info.executor_id));
+        let last = !framework.executors.contains_key(&run.info.executor_id)
+            && !framework
+                .completed_executors
+                .iter()
+                .any(|other| other.info.executor_id == run.info.executor_id);
         self.evict_run(framework_id, &run, last, out);
     }
 

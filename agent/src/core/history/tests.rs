@@ -1,7 +1,7 @@
 use libactor::detect::Leader;
 use libactor::{Machine, Pid, Time};
 use protocol::messages::{AgentCall, AgentEvent, ExecutorCallKind};
-use protocol::{AgentInfo, CommandInfo, Source, TaskInfo, TaskState, TaskStatus, Uuid};
+use protocol::{AgentInfo, CommandInfo, ExecutorId, Source, TaskInfo, TaskState, TaskStatus, Uuid};
 
 use super::*;
 use crate::core::{AgentConfig, Input, RequestId};
