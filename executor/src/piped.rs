@@ -1,5 +1,6 @@
 //! Runs a session over the socket that the agent passed to the process: without a node or a connection, until the agent
 //! exits. An executor in a network of its own then waits until the next agent process connects to it.
+//! Without checkpointing, the session needs no further agent, and ends here.
 
 use std::collections::VecDeque;
 use std::io;
@@ -55,10 +56,10 @@ pub(crate) async fn run_session(
                 if let Some(error) = error {
                     tracing::warn!(%error, "the agent's socket failed");
                 }
-                let Some(listener) = &listener else {
+                if listener.is_none() && piped.session.config().checkpoint {
                     return Ok(PipeEnd::Disconnected(Box::new(piped.session)));
-                };
-                match Box::pin(piped.accept(listener, calls)).await? {
+                }
+                match Box::pin(piped.accept(listener.as_ref(), calls)).await? {
                     Ok(stream) => (piped.sender, receiver) = pipe::pipe(stream)?,
                     Err(outcome) => return Ok(PipeEnd::Terminated(outcome)),
                 }
@@ -109,18 +110,23 @@ impl PipedSession<'_> {
     /// the session repeats its subscription.
     async fn accept(
         &mut self,
-        listener: &UnixListener,
+        listener: Option<&UnixListener>,
         calls: &mut Calls<Input>,
     ) -> io::Result<Result<UnixStream, Outcome>> {
-        listener.set_nonblocking(true)?;
-        let listener = tokio::net::UnixListener::from_std(listener.try_clone()?)?;
+        let register = |listener: &UnixListener| {
+            listener.set_nonblocking(true)?;
+            tokio::net::UnixListener::from_std(listener.try_clone()?)
+        };
+        let listener = listener.map(register).transpose()?;
         let mut next = Some(Input::Exited { pid: self.session.config().agent.clone() });
         loop {
             if let Some(outcome) = self.handle(next) {
                 return Ok(Err(outcome));
             }
             next = tokio::select! {
-                accepted = listener.accept() => return Ok(Ok(accepted?.0.into_std()?)),
+                Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => {
+                    return Ok(Ok(accepted?.0.into_std()?));
+                }
                 Some(input) = calls.recv() => Some(input),
                 () = sleep_until(self.clock, self.session.deadline()) => None,
             };
