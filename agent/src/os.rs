@@ -156,3 +156,13 @@ fn sysconf(variable: SysconfVar, default: u64) -> u64 {
     let value = unistd::sysconf(variable).ok().flatten();
     value.and_then(|value| u64::try_from(value).ok()).filter(|value| *value > 0).unwrap_or(default)
 }
+
+/// Returns the numbers at the start of a version such as `6.8.0-45-generic`.
+pub(crate) fn parse_version(text: &str) -> Vec<u32> {
+    text.trim().split(['.', '-']).map_while(|part| part.parse().ok()).collect()
+}
+
+/// Returns the version of the running kernel, or no numbers if that is unknown.
+pub(crate) fn kernel_version() -> Vec<u32> {
+    parse_version(&std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default())
+}

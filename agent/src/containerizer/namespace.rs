@@ -1,9 +1,10 @@
-//! Namespaces without a process: those of threads, and user namespaces that only a descriptor holds.
+//! Namespaces without a process: those of threads, and those that only a descriptor holds.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::path::Path;
 
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::CloneFlags;
 
 use super::syscalls;
@@ -27,6 +28,24 @@ pub(super) fn unshare_mounts() -> io::Result<()> {
     let nothing = None::<&str>;
     nix::sched::unshare(CloneFlags::CLONE_NEWNS)?;
     Ok(mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)?)
+}
+
+/// Makes a mount the root directory, and removes all mounts outside it from the namespace, which must not be the host's.
+pub(super) fn pivot(root: &Path) -> io::Result<()> {
+    std::env::set_current_dir(root)?;
+    nix::unistd::pivot_root(".", ".")?;
+    umount2(".", MntFlags::MNT_DETACH)?;
+    std::env::set_current_dir("/")
+}
+
+/// Creates a mount namespace that has only an empty, read-only root directory. `mount_point` is any directory.
+pub(super) fn create_empty_mounts(mount_point: &Path) -> io::Result<File> {
+    on_own_thread(|| {
+        unshare_mounts()?;
+        let namespace = File::open("/proc/thread-self/ns/mnt")?;
+        mount(Some("empty"), mount_point, Some("tmpfs"), MsFlags::MS_RDONLY, Some("mode=555"))?;
+        pivot(mount_point).map(|()| namespace)
+    })
 }
 
 /// Creates a user namespace with maps in the format of `/proc/PID/uid_map`.

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Component, Path};
 
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, open, openat, openat2};
@@ -24,10 +24,20 @@ pub(super) enum Create {
 /// The path is missing and `create` does not cover it, or a component, including the last, is a symbolic
 /// link.
 pub(super) fn open_below(base: &OwnedFd, path: &Path, create: Create) -> io::Result<OwnedFd> {
+    if !path.components().all(|name| matches!(name, Component::Normal(_))) {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    match open_without_links_at(base, path) {
+        Ok(opened) => return Ok(opened),
+        Err(error @ nix::Error::ENOENT) if create == Create::Nothing && path != Path::new("") => {
+            return Err(error.into());
+        }
+        // The steps below create components, and also work before Linux 5.6.
+        Err(_) => {}
+    }
     let mut current = base.try_clone()?;
-    let mut names = path.components().peekable();
+    let mut names = path.iter().peekable();
     while let Some(name) = names.next() {
-        let Component::Normal(name) = name else { return Err(io::ErrorKind::InvalidInput.into()) };
         let last = names.peek().is_none();
         let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let flags = if last { flags } else { flags | OFlag::O_DIRECTORY };
@@ -58,9 +68,13 @@ pub(super) fn open_path(path: &Path) -> io::Result<OwnedFd> {
 
 /// Opens a path as `O_PATH` with one system call. Fails if a component is a symbolic link, and before Linux 5.6.
 pub(super) fn open_without_links(path: &Path) -> io::Result<OwnedFd> {
+    Ok(open_without_links_at(AT_FDCWD, path)?)
+}
+
+fn open_without_links_at(base: impl AsFd, path: &Path) -> nix::Result<OwnedFd> {
     let how =
         OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
-    Ok(openat2(AT_FDCWD, path, how)?)
+    openat2(base, path, how)
 }
 
 /// Opens any directory as `O_PATH`, following symbolic links.

@@ -207,6 +207,48 @@ pub(super) fn set_mount_attributes(mount: BorrowedFd<'_>, set: u64) -> io::Resul
     change_mount(mount, MountAttributes { set, ..MountAttributes::default() })
 }
 
+/// Sets attributes like [`set_mount_attributes`], and stops the propagation from these mounts to their peers.
+pub(super) fn make_slave(mount: BorrowedFd<'_>, set: u64) -> io::Result<()> {
+    change_mount(
+        mount,
+        MountAttributes { set, propagation: libc::MS_SLAVE as _, ..MountAttributes::default() },
+    )
+}
+
+/// A file system that is being configured. Source: Linux, `fsopen(2)`.
+pub(super) struct NewFileSystem(OwnedFd);
+
+impl NewFileSystem {
+    pub(super) fn open(kind: &CStr) -> io::Result<Self> {
+        const CLOSE_ON_EXEC: c_uint = 1;
+        // SAFETY: `kind` outlives the call.
+        descriptor(unsafe { libc::syscall(libc::SYS_fsopen, kind.as_ptr(), CLOSE_ON_EXEC) }).map(Self)
+    }
+
+    /// Sets an option, or a flag if there is no value.
+    pub(super) fn set(&self, name: &CStr, value: Option<&CStr>) -> io::Result<()> {
+        const SET_FLAG: c_uint = 0;
+        const SET_STRING: c_uint = 1;
+        self.configure(if value.is_some() { SET_STRING } else { SET_FLAG }, Some(name), value)
+    }
+
+    /// Creates the file system, and returns a detached mount of it with these attributes.
+    pub(super) fn mount(self, attributes: u64) -> io::Result<OwnedFd> {
+        const CREATE: c_uint = 6;
+        const CLOSE_ON_EXEC: c_uint = 1;
+        self.configure(CREATE, None, None)?;
+        // SAFETY: takes numbers only.
+        descriptor(unsafe { libc::syscall(libc::SYS_fsmount, self.0.as_raw_fd(), CLOSE_ON_EXEC, attributes) })
+    }
+
+    fn configure(&self, command: c_uint, name: Option<&CStr>, value: Option<&CStr>) -> io::Result<()> {
+        let [name, value] = [name, value].map(|text| text.map_or(std::ptr::null(), CStr::as_ptr));
+        // SAFETY: the strings outlive the call. Commands that need none require null pointers.
+        checked(unsafe { libc::syscall(libc::SYS_fsconfig, self.0.as_raw_fd(), command, name, value, 0) })
+            .map(drop)
+    }
+}
+
 /// Maps the owners of the files of a detached mount, as a user namespace maps its IDs.
 pub(super) fn map_mount(mount: BorrowedFd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
     let user_namespace = namespace.as_raw_fd() as u64;

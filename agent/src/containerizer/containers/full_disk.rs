@@ -91,7 +91,8 @@ fn largest(
     // The sandbox of a container includes those of its children.
     let records = records.filter(|record| record.container_id.parent().is_none() && record.result.is_none());
     let measured = records.filter_map(|record| {
-        let in_image = disk::measure(&provisioner::directory(work_dir, &record.container_id)).unwrap_or(0);
+        let directories = provisioner::directories(work_dir, &record.container_id);
+        let in_image: u64 = directories.iter().map(|path| disk::measure(path).unwrap_or(0)).sum();
         let used = disk::measure(&record.sandbox).ok()? + in_image;
         let excess = used.checked_sub(disk::limit(&record.resources).unwrap_or(0))?;
         (excess >= MIN_EXCESS_BYTES).then_some((excess, record, used))

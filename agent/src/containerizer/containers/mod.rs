@@ -160,8 +160,10 @@ struct Inner {
     logger: Logger,
     /// Permits for [`MAX_CONCURRENT_STARTS`].
     starting: Semaphore,
+    /// The same for containers within others, so that pods and sessions need not wait for a burst of new executors.
+    starting_nested: Semaphore,
     /// Permits for [`MAX_CONCURRENT_TEARDOWNS`].
-    stopping: Semaphore,
+    stopping: Arc<Semaphore>,
     /// Containers that are starting or running.
     controls: Mutex<BTreeMap<ContainerId, Arc<Control>>>,
     events: mpsc::Sender<ContainerEvent>,
@@ -230,8 +232,8 @@ impl ProcessContainerizer {
         log_features(&tree, &isolators);
         let (events, receiver) = mpsc::channel(EVENT_CAPACITY);
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-        let starting = Semaphore::new(cpus.clamp(2, MAX_CONCURRENT_STARTS));
-        let stopping = Semaphore::new(MAX_CONCURRENT_TEARDOWNS);
+        let [starting, starting_nested] = [cpus.clamp(2, MAX_CONCURRENT_STARTS); 2].map(Semaphore::new);
+        let stopping = Arc::new(Semaphore::new(MAX_CONCURRENT_TEARDOWNS));
         let zygote = config.zygote.clone().unwrap_or_else(|| Zygote::start(config.launcher.clone()));
         let controls = Mutex::default();
         let fetcher = Fetcher::new(config.fetcher.clone(), &config.work_dir)
@@ -248,6 +250,7 @@ impl ProcessContainerizer {
             fetcher,
             logger,
             starting,
+            starting_nested,
             stopping,
             controls,
             events,

@@ -11,7 +11,7 @@ use super::family::ContainerKind;
 use super::start::{StartError, fetch};
 use super::{Inner, run_blocking};
 use crate::containerizer::ContainerEvent;
-use crate::containerizer::provisioner::Provision;
+use crate::containerizer::provisioner::{Provision, RunningContainers};
 use crate::core::{ContainerReport, ContainerSpec};
 
 /// Time until the progress of a pull is reported for the first time. Doubled each time. Not in Mesos.
@@ -20,6 +20,7 @@ const FIRST_REPORT: Duration = Duration::from_secs(1);
 const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(8);
 
 /// Provides the files, images, networks and volumes of a container. Returns the container as the isolators must see it.
+/// A [local](Provision::is_local) one only gets its files and images: the thread that forks it provides the rest.
 pub(super) async fn provision(
     inner: &Arc<Inner>,
     mut spec: ContainerSpec,
@@ -29,17 +30,24 @@ pub(super) async fn provision(
         return fetch(inner, &spec, control).await.map(|()| (spec, None));
     }
     let provisioner = inner.provisioner.clone();
-    let (admitted, spec) = run_blocking(move || (provisioner.admit(&mut spec), spec)).await;
+    let (admitted, spec) = match provisioner.admission_may_block(&spec) {
+        true => run_blocking(move || (provisioner.admit(&mut spec), spec)).await,
+        false => (provisioner.admit(&mut spec), spec),
+    };
     let mut provision = admitted.map_err(StartError::Provision)?;
     fetch(inner, &spec, control).await?;
     let (progress, reports) = watch::channel(String::new());
-    let images = tokio::select! {
-        images = inner.provisioner.pull(&mut provision, &spec, progress) => images.map_err(StartError::Provision)?,
-        never = report_progress(inner, &spec.container_id, reports) => match never {},
+    tokio::select! {
+        biased;
         () = control.must_kill() => return Err(StartError::Killed),
-    };
-    let (provision, spec) =
-        inner.provisioner.provide(provision, spec, images).await.map_err(StartError::Provision)?;
+        pulled = inner.provisioner.pull(&mut provision, &spec, progress) => pulled.map_err(StartError::Provision)?,
+        never = report_progress(inner, &spec.container_id, reports) => match never {},
+    }
+    if provision.is_local {
+        return Ok((spec, Some(provision)));
+    }
+    let provided = inner.provisioner.clone().provide_on_thread(provision, spec).await;
+    let (provision, spec) = provided.map_err(StartError::Provision)?;
     report_networks(inner, &spec.container_id).await;
     Ok((spec, Some(provision)))
 }
@@ -72,9 +80,9 @@ async fn report_networks(inner: &Inner, container_id: &ContainerId) {
 }
 
 /// Recovers the provisioner, and connects to the executors that cannot connect to the agent.
-pub(super) async fn recover(inner: &Inner, running: Vec<ContainerId>) {
-    inner.provisioner.recover(running.iter().cloned().collect()).await;
-    for container_id in running {
+pub(super) async fn recover(inner: &Inner, running: RunningContainers) {
+    inner.provisioner.recover(running.clone()).await;
+    for container_id in running.into_keys() {
         report_networks(inner, &container_id).await;
         if let Some(stream) = inner.provisioner.reconnect(&container_id).await {
             inner.report(ContainerEvent::ExecutorConnected { container_id, stream }).await;

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::family::ContainerResult;
 use super::family::heritage::Heritage;
+use crate::containerizer::image::store::StoredImage;
 use crate::containerizer::isolation::States;
 
 const FILE_NAME: &str = "containers";
@@ -44,6 +45,9 @@ pub(super) struct ContainerRecord {
     pub(super) resources: Resources,
     /// State that the isolators returned when they prepared the container.
     pub(super) states: States,
+    /// Images whose layers it has mounted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) images: Vec<StoredImage>,
     /// Absent if an older version of the agent has launched the container.
     #[serde(default)]
     pub(super) heritage: Option<Heritage>,
@@ -224,6 +228,7 @@ mod tests {
             sandbox: "/s\n".into(),
             resources: "cpus:1;ports:[1-2]".parse().unwrap(),
             states: States::from([("cgroups/cpu".into(), serde_json::json!({"a": 1}))]),
+            images: Vec::new(),
             heritage: None,
             result: None,
         }

@@ -79,11 +79,9 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
         found.entry(requested).or_insert_with(|| Found::Ended(ContainerEnd::default()));
     }
     let failed = recover_all_isolation(&inner, &running).await;
-    super::provision::recover(
-        &inner,
-        running.iter().map(|process| process.record.container_id.clone()).collect(),
-    )
-    .await;
+    let images =
+        running.iter().map(|process| (process.record.container_id.clone(), process.record.images.clone()));
+    super::provision::recover(&inner, images.collect()).await;
     lifecycle::recovered(&inner, records, &mut found).await;
     inner.report(ContainerEvent::Recovered { containers: found }).await;
     for (process, control) in running.into_iter().zip(controls) {

@@ -95,7 +95,8 @@ async fn try_start(
     process: &mut Option<MainProcess>,
 ) -> Result<Option<StdStream>, StartError> {
     let (spec, provision) = Box::pin(provision(inner, spec, control)).await?;
-    let permit = inner.starting.acquire().await.expect("the semaphore is never closed");
+    let queue = if spec.container_id.parent().is_some() { &inner.starting_nested } else { &inner.starting };
+    let permit = queue.acquire().await.expect("the semaphore is never closed");
     let ForkedContainer { record, registered, launch_spec, stream } = {
         let inner = inner.clone();
         run_blocking(move || fork(&inner, spec, provision)).await?
@@ -160,9 +161,12 @@ struct ForkedContainer {
 /// Creates the sandbox and the cgroups, prepares the isolators, and forks the main process. May block.
 fn fork(
     inner: &Inner,
-    spec: ContainerSpec,
-    provision: Option<Provision>,
+    mut spec: ContainerSpec,
+    mut provision: Option<Provision>,
 ) -> Result<ForkedContainer, StartError> {
+    if let Some(provision) = provision.as_mut().filter(|provision| provision.is_local) {
+        inner.provisioner.provide(provision, &mut spec).map_err(StartError::Provision)?;
+    }
     let sandbox = lifecycle::create_sandbox(inner, &spec.container_id, &spec.sandbox)?;
     crash_points::reached("sandbox-created");
     let cgroup = inner.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
@@ -238,6 +242,7 @@ fn record(
     let start_time = identity::start_time(pid).unwrap_or_default();
     let boot_id = inner.records.boot_id.clone();
     ContainerRecord {
+        images: inner.provisioner.images(&container_id),
         container_id,
         boot_id,
         pid,

@@ -22,8 +22,12 @@ pub(super) async fn tear_down(
         descriptors::wait_until_free().await;
     }
     let killed = inner.tree.kill_remaining(container_id, main).await;
-    problems.extend(inner.provisioner.clone().release(container_id.clone()).await);
-    let permit = inner.stopping.acquire().await.expect("the semaphore is never closed");
+    // Docker and plugins may use what the isolators release. Files can wait, and most need no further thread.
+    let is_local = inner.provisioner.is_local(container_id);
+    if !is_local {
+        problems.extend(inner.provisioner.clone().release(container_id.clone()).await);
+    }
+    let permit = inner.stopping.clone().acquire_owned().await.expect("the semaphore is never closed");
     let (exceeded, removed, failures) = {
         let (inner, container_id) = (inner.clone(), container_id.clone());
         run_blocking(move || {
@@ -34,11 +38,15 @@ pub(super) async fn tear_down(
             if inner.family.kind(&container_id) == ContainerKind::Executor {
                 inner.records.remove(&container_id);
             }
+            drop(permit);
+            inner.provisioner.release_unchanged(&container_id);
             (exceeded, removed, failures)
         })
         .await
     };
-    drop(permit);
+    if is_local {
+        problems.extend(inner.provisioner.clone().release(container_id.clone()).await);
+    }
     if let Err(error) = killed.and(removed) {
         tracing::error!(%container_id, %error, "failed to kill the remaining processes of a container");
         problems.push(format!("failed to kill its remaining processes: {error}"));

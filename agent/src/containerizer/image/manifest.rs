@@ -86,7 +86,7 @@ fn other_platform() -> io::Error {
 }
 
 /// Defaults for the process of a container. Tools write null for absent values.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct RuntimeDefaults {
     pub(crate) entrypoint: Option<Vec<String>>,

@@ -19,6 +19,7 @@ mod pull;
 pub(super) mod reference;
 mod registry;
 pub(super) mod store;
+pub(super) mod top_layer;
 pub(super) mod users;
 
 use std::path::PathBuf;

@@ -234,6 +234,7 @@ impl Puller<'_> {
     fn unpack(&self, archive: impl Read + Send, content: &Digest, layers: &[String]) -> io::Result<()> {
         let (name, below) = layers.split_last().expect("the layer is among the layers");
         let overlay = Overlay {
+            changes: None,
             store: self.store.path("layers"),
             layers: [&[EMPTY_LAYER.to_owned()], below].concat(),
             directory: self.store.path("staging").join(name),

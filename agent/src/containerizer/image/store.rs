@@ -10,9 +10,8 @@
 //! A layer stays as long as a record or a lease names it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
@@ -26,7 +25,7 @@ use super::digest::Digest;
 use super::manifest::RuntimeDefaults;
 use super::pull::{PullProgress, Puller};
 use super::reference::normalize;
-use super::{ImageSettings, Logins};
+use super::{ImageSettings, Logins, top_layer};
 use crate::containerizer::context::During;
 use crate::containerizer::files;
 use crate::os;
@@ -40,7 +39,7 @@ const DOWNLOAD_LIFETIME: Duration = Duration::from_secs(3600);
 /// Time between two updates of the progress of a pull.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredImage {
     pub(crate) name: String,
     /// Digest of its configuration.
@@ -48,6 +47,18 @@ pub(crate) struct StoredImage {
     /// Names in the directory `layers`, the lowest first.
     pub(crate) layers: Vec<String>,
     pub(crate) defaults: RuntimeDefaults,
+}
+
+impl StoredImage {
+    pub(crate) fn without_defaults(&self) -> Self {
+        let Self { name, id, layers, .. } = self;
+        Self {
+            name: name.clone(),
+            id: id.clone(),
+            layers: layers.clone(),
+            defaults: RuntimeDefaults::default(),
+        }
+    }
 }
 
 /// Protects an image from garbage collection, until all clones are dropped.
@@ -95,9 +106,7 @@ struct Catalog {
 impl Catalog {
     fn lease(&mut self, image: StoredImage) -> ImageLease {
         self.leases.retain(|lease| lease.strong_count() > 0);
-        let same = self
-            .leased()
-            .find(|other| (&other.id, &other.name, &other.layers) == (&image.id, &image.name, &image.layers));
+        let same = self.leased().find(|other| **other == image);
         let image = same.unwrap_or_else(|| {
             let image = Arc::new(image);
             self.leases.push(Arc::downgrade(&image));
@@ -172,7 +181,7 @@ impl ImageStore {
         Ok(store)
     }
 
-    fn create(&self) -> io::Result<()> {
+    pub(super) fn create(&self) -> io::Result<()> {
         let mut catalog = self.catalog();
         if catalog.lock.is_some() {
             return Ok(());
@@ -214,25 +223,6 @@ impl ImageStore {
             self.claim_ended.wait_while(self.catalog(), |catalog| !catalog.claimed.is_disjoint(&layers));
         catalog.unwrap_or_else(PoisonError::into_inner).claimed.extend(layers.iter().cloned());
         LayerClaim(self, layers)
-    }
-
-    /// Returns the top layer of all containers, with their mount points. It hides links that an image has in their place.
-    pub(crate) fn mount_points(&self, first_id: u32) -> io::Result<String> {
-        let name = format!("_mounts{first_id}");
-        let (staged, layer) = (self.path("staging").join(&name), self.path("layers").join(&name));
-        let _claim = self.claim([name.clone()].into());
-        if layer.exists() {
-            return Ok(name);
-        }
-        for entry in "proc sys dev mnt mnt/mesos mnt/mesos/sandbox etc etc/hosts etc/hostname etc/resolv.conf"
-            .split(' ')
-        {
-            let path = staged.join(entry);
-            if entry.starts_with("etc/") { fs::write(&path, "") } else { fs::create_dir_all(&path) }?;
-            fs::set_permissions(&path, Permissions::from_mode(0o755))?;
-            chown(&path, Some(first_id), Some(first_id))?;
-        }
-        fs::rename(staged, layer).map(|()| name)
     }
 
     /// Returns an image, which is pulled if necessary. Its user 0 has the ID `first_id` on the host. Cancel safe.
@@ -430,10 +420,12 @@ impl ImageStore {
         let images =
             catalog.images.values().map(|(image, _)| image).chain(leased.iter().map(|image| &**image));
         let needed: BTreeSet<&String> = images.flat_map(|image| &image.layers).collect();
+        // Containers of older agents use a top layer without a lease.
+        let is_permanent = |name: &str| name.starts_with('_') && !name.starts_with(top_layer::PREFIX);
         for kind in ["layers", "sizes", "downloads"] {
             for name in files::names(&self.path(kind))?
                 .iter()
-                .filter(|name| !name.starts_with('_') && !needed.contains(name))
+                .filter(|name| !is_permanent(name) && !needed.contains(name))
             {
                 let path = self.path(kind).join(name);
                 if kind != "downloads"

@@ -154,9 +154,11 @@ impl Inner {
                 }
             };
             // Only containers with an image have changes to it.
-            let changes =
-                usage(&provisioner::directory(&self.work_dir, &container_id), pacer).unwrap_or_default();
-            let (used, incomplete) = (used + changes.bytes, incomplete || changes.incomplete);
+            let (mut used, mut incomplete) = (used, incomplete);
+            for directory in provisioner::directories(&self.work_dir, &container_id) {
+                let changes = usage(&directory, pacer).unwrap_or_default();
+                (used, incomplete) = (used + changes.bytes, incomplete || changes.incomplete);
+            }
             let mut containers = self.lock();
             let Some(sandbox) = containers.get_mut(&container_id) else { continue };
             sandbox.used_bytes = Some(used);

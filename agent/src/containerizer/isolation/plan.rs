@@ -55,6 +55,15 @@ impl LaunchPlan {
     pub fn needs_mount_namespace(&self) -> bool {
         self.namespaces.mount || self.namespaces.pid || !self.mounts.is_empty()
     }
+
+    /// Returns the empty mount namespace that the container copies instead of the host's, if no step needs mounts of its own
+    /// before it enters its image. Its main process is in the host's mount namespace until then.
+    pub(crate) fn empty_mounts(&self) -> Option<&Path> {
+        let needs_own =
+            |mount: &Mount| mount.maps_owners || mount.content.is_some() || mount.parent_sandbox.is_some();
+        let namespace = self.root.as_ref()?.empty_mounts.as_deref();
+        namespace.filter(|_| self.overlays.is_empty() && !self.mounts.iter().any(needs_own))
+    }
 }
 
 /// New namespaces of a container.
@@ -66,6 +75,10 @@ pub struct Namespaces {
     pub ipc: bool,
     /// Mount namespace. Implied by [`LaunchPlan::mounts`], and by `pid`, which needs its own `/proc`.
     pub mount: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,23 +96,28 @@ pub struct Mount {
     pub read_only: bool,
     /// Whether the source is a path of the host that the framework has chosen. The container's user must have access to
     /// it: to write, unless the mount is read-only.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub checks_access: bool,
     /// Whether the source has owners of the host, which must be mapped into a user namespace.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub maps_owners: bool,
     /// Sandbox of the parent container, if the source is a path in the mounts of that container.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub parent_sandbox: Option<PathBuf>,
     /// Content of a file in memory, which is mounted instead of a source. Only the container's user can read it.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub content: Option<SecretContent>,
 }
 
 /// An image as the root directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RootFilesystem {
+    // An older launcher must reject the plan: it lacks `empty_mounts`, and would change the mounts of the host.
+    #[serde(rename = "image", alias = "overlay")]
     pub overlay: Overlay,
+    /// A mount namespace without the mounts of the host.
+    #[serde(default)]
+    pub empty_mounts: Option<PathBuf>,
     pub read_only: bool,
     /// Directories that are writable in any case.
     pub writable: Vec<PathBuf>,

@@ -49,7 +49,7 @@ pub(super) fn mount_all(
     user: Option<&Account>,
     surroundings: &Surroundings,
 ) -> Result<(), MountError> {
-    if !plan.needs_mount_namespace() {
+    if !plan.needs_mount_namespace() || plan.empty_mounts().is_some() {
         return Ok(());
     }
     // Later unmounts on the host propagate into the container; nothing propagates to the host.
@@ -174,10 +174,8 @@ fn clone_source(
         };
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
         let (flags, _) = options(request);
-        let attributes = attributes(flags);
-        if attributes != 0 {
-            syscalls::set_mount_attributes(copy.as_fd(), attributes)?;
-        }
+        // The source may be a shared mount of the host, which must not receive the mounts below this one.
+        syscalls::make_slave(copy.as_fd(), attributes(flags))?;
         Ok(copy)
     };
     copy().map(Some).map_err(|source| MountError::Source { path: path.clone(), source })

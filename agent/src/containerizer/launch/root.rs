@@ -1,7 +1,7 @@
 //! Makes an image the root file system of a container.
 //!
-//! The order of the steps is the protection. Sources of mounts are opened first. Every path in the image is resolved after
-//! `pivot_root`, when the host is out of reach, and before `/proc` is mounted, whose links would lead back to it.
+//! The order of the steps is the protection. Sources of mounts are opened first. Every path in the image is resolved when the
+//! mount namespace has no mount of the host any more, and before `/proc` is mounted, whose links would lead back to it.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,10 +12,10 @@ use std::path::{Component, Path};
 use nix::NixPath;
 use nix::dir::Dir;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sched::{CloneFlags, unshare};
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
-use nix::unistd::{fchownat, pivot_root, setfsgid, setfsuid};
+use nix::unistd::{chroot, fchdir, fchownat, setfsgid, setfsuid};
 
 use super::confinement::OpenConfinement;
 use super::monitor::Surroundings;
@@ -23,13 +23,16 @@ use super::mounts;
 use crate::account::Account;
 use crate::containerizer::context::During;
 use crate::containerizer::isolation::LaunchPlan;
-use crate::containerizer::isolation::plan::{CGROUPS, DeviceFile, Mount, hierarchy};
-use crate::containerizer::namespace::{ID_COUNT, create_user_namespace};
+use crate::containerizer::isolation::plan::{CGROUPS, DeviceFile, Mount, Overlay, hierarchy};
+use crate::containerizer::namespace::{ID_COUNT, create_user_namespace, pivot};
 use crate::containerizer::{nofollow, syscalls};
 
-/// Paths that reveal the host. Source: Docker.
-const MASKED: &str = "/proc/acpi /proc/asound /proc/interrupts /proc/kcore /proc/keys /proc/latency_stats /proc/sched_debug \
-    /proc/scsi /proc/timer_list /sys/firmware /sys/devices/virtual/powercap";
+/// Files that reveal the host. Source: Docker.
+const MASKED_FILES: &str =
+    "/proc/interrupts /proc/kcore /proc/keys /proc/latency_stats /proc/sched_debug /proc/timer_list";
+/// Directories that reveal the host. Source: Docker.
+const MASKED_DIRECTORIES: &str =
+    "/proc/acpi /proc/asound /proc/scsi /sys/firmware /sys/devices/virtual/powercap";
 /// Paths that change the host. Source: Docker.
 const READ_ONLY: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 /// Devices of every container. Source: the OCI runtime specification.
@@ -84,8 +87,7 @@ pub(super) fn enter(
         }
     }
     plan.cgroups.iter().try_for_each(make_readable).during("cannot show its cgroups to the container")?;
-    root.overlay.mount().during("cannot mount the image")?;
-    pivot(&root.overlay.directory).during("cannot change the root directory")?;
+    change_root(&root.overlay, plan.empty_mounts())?;
     let masks = create_devices(&plan.devices).during("cannot create /dev")?;
     mount_sys(plan).during("cannot mount /sys")?;
     let (uid, gid) = owners.container.ids();
@@ -173,11 +175,22 @@ fn map_owners(
     }
 }
 
-fn pivot(root: &Path) -> io::Result<()> {
-    std::env::set_current_dir(root)?;
-    pivot_root(".", ".")?;
-    umount2(".", MntFlags::MNT_DETACH)?;
-    std::env::set_current_dir("/")
+/// Mounts the image as the root of a mount namespace that has no other file system.
+fn change_root(overlay: &Overlay, empty_mounts: Option<&Path>) -> Result<(), String> {
+    let Some(empty_mounts) = empty_mounts else {
+        overlay.mount().during("cannot mount the image")?;
+        return pivot(&overlay.directory).during("cannot change the root directory");
+    };
+    let image = overlay.mount_detached().during("cannot mount the image")?;
+    let enter = || {
+        setns(File::open(empty_mounts)?, CloneFlags::CLONE_NEWNS)?;
+        unshare(CloneFlags::CLONE_NEWNS)?;
+        // `pivot_root` has removed the host from this namespace already. Another call would visit all threads of the host.
+        syscalls::attach_mount(image.as_fd(), nofollow::open_directory(Path::new("/"))?.as_fd())?;
+        fchdir(&image)?;
+        io::Result::Ok(chroot(".")?)
+    };
+    enter().during("cannot change the root directory")
 }
 
 fn mount_new(kind: &str, target: &str, flags: MsFlags, options: &str) -> io::Result<()> {
@@ -265,18 +278,13 @@ fn mount_proc(masks: &Masks) -> io::Result<()> {
     mount_new("none", "/proc", ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND, "")?;
     let [null, empty] =
         [&masks.null, &masks.empty_directory].map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
-    for path in MASKED.split(' ') {
-        let is_directory = match fs::symlink_metadata(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            found => found?.is_dir(),
-        };
-        let source = if is_directory { &empty } else { &null };
-        mount(Some(source.as_str()), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
-        if is_directory {
-            make_read_only(path, ONLY_DATA)?;
-        }
-    }
-    Ok(())
+    let hide = |path, mask: &str| {
+        io::Result::Ok(mount(Some(mask), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
+    };
+    MASKED_FILES.split(' ').try_for_each(|path| ignore_missing(hide(path, &null)))?;
+    MASKED_DIRECTORIES.split(' ').try_for_each(|path| {
+        ignore_missing(hide(path, &empty).and_then(|()| make_read_only(path, ONLY_DATA)))
+    })
 }
 
 fn attach(

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use syscall_names::Sysno;
 
 use crate::containerizer::image::manifest::architecture;
+use crate::os;
 
 /// Calls that the default profile denies, unless the container has the capability.
 const DENIED: [(Option<Capability>, &str); 7] = [
@@ -104,24 +105,36 @@ fn filter(calls: &Verdicts, default: sock_filter, last: u32) -> Result<Vec<sock_
     }
     let mut ranges = Vec::from_iter(starts);
     ranges.dedup_by_key(|(_, steps)| *steps);
-    Ok([prologue(last)?, search(&ranges)].concat())
+    let mut reversed = Vec::new();
+    search(&ranges, &mut reversed);
+    Ok(prologue(last)?.into_iter().chain(reversed.into_iter().rev()).collect())
 }
 
-/// Returns instructions that continue with those of the range that contains the loaded number. The ranges are sorted by their
-/// first numbers, and there is at least one.
-fn search(ranges: &[(u32, &[sock_filter])]) -> Vec<sock_filter> {
+/// Adds instructions that continue with those of the range that contains the loaded number. The ranges are sorted by their
+/// first numbers, and there is at least one. Jumps only lead forward, so the filter grows from its end. Returns the index of
+/// the instruction that runs first.
+fn search(ranges: &[(u32, &[sock_filter])], reversed: &mut Vec<sock_filter>) -> usize {
     let (lower, upper) = ranges.split_at(ranges.len() / 2);
     let (middle, steps) = upper[0];
     if lower.is_empty() {
-        return steps.to_vec();
+        // Ranges share their verdicts, which halves the work of the kernel's compiler.
+        return reversed.iter().rposition(|known| steps == [*known]).unwrap_or_else(|| {
+            reversed.extend(steps.iter().rev());
+            reversed.len() - 1
+        });
     }
-    let lower = search(lower);
-    // Only unconditional jumps reach further than 255 instructions.
-    let branch = match u8::try_from(lower.len()) {
-        Ok(distance) => vec![jump(IF_AT_LEAST, middle, distance, 0)],
-        Err(_) => vec![jump(IF_AT_LEAST, middle, 0, 1), step(ALWAYS, lower.len() as u32)],
-    };
-    [branch, lower, search(upper)].concat()
+    // Only unconditional jumps reach further than 255 instructions. That for the other target may come in between.
+    let targets = [upper, lower].map(|ranges| search(ranges, reversed)).map(|target| {
+        let distance = reversed.len() - target - 1;
+        if distance < usize::from(u8::MAX) {
+            return target;
+        }
+        reversed.push(step(ALWAYS, distance as u32));
+        reversed.len() - 1
+    });
+    let [if_true, if_false] = targets.map(|target| (reversed.len() - target - 1) as u8);
+    reversed.push(jump(IF_AT_LEAST, middle, if_true, if_false));
+    reversed.len() - 1
 }
 
 /// Returns the default filter for a container with these capabilities.
@@ -187,16 +200,13 @@ struct RuleScope {
 impl RuleScope {
     /// Returns for each condition whether it holds.
     fn conditions(&self, has: &dyn Fn(Capability) -> bool) -> Vec<bool> {
-        let version =
-            |text: &str| text.split(['.', '-']).map_while(|part| part.parse().ok()).collect::<Vec<u32>>();
-        let kernel = || std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let capabilities = self
             .caps
             .iter()
             .map(|name| Capability::from_str_name(name.trim_start_matches("CAP_")).is_some_and(has));
         capabilities
             .chain((!self.arches.is_empty()).then(|| self.arches.iter().any(|name| name == architecture())))
-            .chain(self.min_kernel.as_ref().map(|minimum| version(kernel().trim()) >= version(minimum)))
+            .chain(self.min_kernel.as_ref().map(|minimum| os::kernel_version() >= os::parse_version(minimum)))
             .collect()
     }
 }

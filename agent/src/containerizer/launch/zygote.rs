@@ -113,7 +113,7 @@ pub(crate) fn clone_flags(plan: &LaunchPlan) -> u64 {
     CLONE_PARENT
         | flag(namespaces.pid, CLONE_NEWPID)
         | flag(namespaces.ipc, CLONE_NEWIPC)
-        | flag(plan.needs_mount_namespace(), CLONE_NEWNS)
+        | flag(plan.needs_mount_namespace() && plan.empty_mounts().is_none(), CLONE_NEWNS)
 }
 
 impl LauncherProcess {

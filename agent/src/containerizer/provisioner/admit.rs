@@ -13,6 +13,7 @@ use crate::account::{Account, AccountError};
 use crate::containerizer::docker::description::{self, DockerContainer};
 use crate::containerizer::docker::native;
 use crate::containerizer::image::manifest::RuntimeDefaults;
+use crate::containerizer::image::store::ImageLease;
 use crate::containerizer::isolation::LaunchPlan;
 use crate::containerizer::isolation::filesystem::resolve;
 use crate::containerizer::isolation::plan::SeccompProfile;
@@ -34,6 +35,10 @@ pub(crate) struct Provision {
     pub(super) defaults: RuntimeDefaults,
     /// Steps to add to those of the isolators.
     pub(super) plan: LaunchPlan,
+    /// The images of the volumes, and then that of the container, once they are pulled.
+    pub(super) images: Vec<ImageLease>,
+    /// Whether it needs nothing of other programs, which may hang: no Docker, no network and no volume.
+    pub(crate) is_local: bool,
 }
 
 impl Provision {
@@ -51,7 +56,14 @@ impl Provisioner {
         spec.container.is_none() && !self.settings().docker_only && !self.settings().seccomp_for_all
     }
 
-    /// Checks a container, and leaves in `spec` what the fetcher and the isolators provide. May block.
+    /// Returns whether [`Self::admit`] may look up a user, read a file or create the user namespace for a container.
+    pub(crate) fn admission_may_block(&self, spec: &ContainerSpec) -> bool {
+        let settings = self.settings();
+        let needs_namespace = settings.user_namespaces != Some(false) && self.user_namespace.get().is_none();
+        spec.user.is_some() || needs_namespace || settings.seccomp_dir.is_some() || self.daemon.is_some()
+    }
+
+    /// Checks a container, and leaves in `spec` what the fetcher and the isolators provide.
     pub(crate) fn admit(&self, spec: &mut ContainerSpec) -> Result<Provision, String> {
         let mut info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
         let docker_type = info.r#type() == Type::Docker && info.docker.is_some();
@@ -90,11 +102,22 @@ impl Provisioner {
                     Some(source::Type::DockerVolume | source::Type::CsiVolume | source::Type::Tmpfs)
                 )
         };
-        let volumes = info.volumes.extract_if(.., is_own).collect();
+        let volumes: Vec<_> = info.volumes.extract_if(.., is_own).collect();
+        let is_local = docker.is_none() && volumes.is_empty() && !network::is_requested(&info);
         spec.container = Carried::new(&info);
         let (container_id, defaults) = (spec.container_id.clone(), RuntimeDefaults::default());
-        let mut provision =
-            Provision { container_id, info, docker_type, docker, volumes, first_id: 0, defaults, plan };
+        let mut provision = Provision {
+            container_id,
+            info,
+            docker_type,
+            docker,
+            volumes,
+            first_id: 0,
+            defaults,
+            plan,
+            images: Vec::new(),
+            is_local,
+        };
         if provision.needs_directory() && !os::is_root() {
             return Err("images, networks, host names and volumes need an agent that runs as root".into());
         }

@@ -65,7 +65,9 @@ impl Provisioner {
             None if has_image => run_in_image(&provision, launch)?,
             None => {}
         }
-        if launch.command.is_none() && (has_image || launch.plan.network.is_some()) {
+        let checkpoint = launch.environment.iter().rfind(|(name, _)| name == "MESOS_CHECKPOINT");
+        let outlives_agent = checkpoint.is_none_or(|(_, value)| value != "0");
+        if launch.command.is_none() && outlives_agent && (has_image || launch.plan.network.is_some()) {
             launch.plan.listener = Some(self.directory(&provision.container_id));
         }
         Ok(())

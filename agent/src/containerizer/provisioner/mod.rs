@@ -8,7 +8,8 @@
 //! | after the last process | `release` | removes everything, and retries until that succeeds |
 //!
 //! Unlike isolators, these steps delay no other container. Everything that must be removed is named in the container's
-//! directory, `provisioner/ID` in the work directory, which is created first and removed last.
+//! directory, `provisioner/ID` in the work directory, which is created first and removed last. The changes to
+//! its root file system are in `changes/ID`.
 
 mod admit;
 mod finish;
@@ -29,20 +30,23 @@ use protocol::{ContainerId, Resources};
 
 use super::context::During;
 use super::docker::{self, DockerDaemon, DockerSettings};
-use super::image::store::ImageLease;
+use super::image::overlay::Overlay;
+use super::image::store::{ImageLease, StoredImage};
+use super::image::top_layer::TopLayers;
 use super::image::{ImageSettings, ImageStore};
-use super::namespace::{ID_COUNT, create_user_namespace};
+use super::namespace::{ID_COUNT, create_empty_mounts, create_user_namespace};
 use super::network::NetworkSettings;
 use super::plugins::VolumePlugins;
 use super::{ProcessConfig, Usage, nofollow, usage};
 pub(super) use admit::Provision;
+pub(super) use release::RunningContainers;
 use threads::on_thread;
 
 /// Default of `--sandbox_directory`. Source: Mesos.
 pub const SANDBOX_DIRECTORY: &str = "/mnt/mesos/sandbox";
 /// Default of `--user_namespace_first_id`: above the ranges that `useradd` and systemd assign.
 const DEFAULT_FIRST_ID: u32 = 0x7000_0000;
-/// File with the images of a container.
+/// File with the images of a container that an older agent has launched. Newer ones list them in the container's record.
 const IMAGES_FILE: &str = "images.json";
 /// File with the daemon of a Docker container.
 const DOCKER_FILE: &str = "docker.json";
@@ -95,7 +99,9 @@ impl Default for ProvisionerSettings {
 /// A container that has a directory.
 #[derive(Default)]
 struct Holdings {
-    _images: Vec<ImageLease>,
+    images: Vec<ImageLease>,
+    /// See [`Provision::is_local`]. Unknown, and so false, after a restart of the agent.
+    is_local: bool,
     networks: Vec<NetworkInfo>,
     docker: Option<DockerDaemon>,
 }
@@ -107,12 +113,16 @@ pub(super) struct Provisioner {
     plugins: VolumePlugins,
     /// The user namespace of all images, once one has needed it. `None` if images have none.
     user_namespace: OnceLock<Option<File>>,
+    /// A mount namespace without the mounts of the host, once an image has needed it. `None` if the kernel is too old for it.
+    empty_mounts: OnceLock<Option<File>>,
+    top_layers: TopLayers,
     containers: Mutex<BTreeMap<ContainerId, Holdings>>,
 }
 
-/// Returns the directory of a container, which includes its changes to its images.
-pub(super) fn directory(work_dir: &Path, container_id: &ContainerId) -> PathBuf {
-    work_dir.join("provisioner").join(container_id.as_str())
+/// Returns the directory of a container, and that with the changes to its root file system. Both count as its disk usage.
+pub(super) fn directories(work_dir: &Path, container_id: &ContainerId) -> [PathBuf; 2] {
+    ["provisioner", "changes"]
+        .map(|parent| [work_dir, parent.as_ref(), container_id.as_str().as_ref()].iter().collect())
 }
 
 /// Calls a function with a short path of the socket on which a container's executor waits for a restarted agent.
@@ -121,7 +131,16 @@ pub(super) fn with_executor_socket<T>(
     call: impl FnOnce(String) -> io::Result<T>,
 ) -> io::Result<T> {
     let directory = nofollow::open_directory(directory)?;
-    call(format!("/proc/self/fd/{}/executor-{}", directory.as_raw_fd(), libactor::pipe::VERSION))
+    call(format!("/proc/self/fd/{}/{}", directory.as_raw_fd(), executor_socket()))
+}
+
+/// Returns a path of an open file for other processes, which is valid while this process runs.
+fn path_for_launcher(file: &File) -> PathBuf {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
+}
+
+fn executor_socket() -> String {
+    format!("executor-{}", libactor::pipe::VERSION)
 }
 
 impl Provisioner {
@@ -135,6 +154,8 @@ impl Provisioner {
             daemon: settings.docker.as_ref().map(|docker| DockerDaemon::new(docker, work_dir)),
             plugins: VolumePlugins::new(settings.csi_config_dir.clone(), work_dir),
             user_namespace: OnceLock::new(),
+            empty_mounts: OnceLock::new(),
+            top_layers: TopLayers::new("/etc"),
             containers: Mutex::default(),
             config: config.clone(),
         };
@@ -160,7 +181,15 @@ impl Provisioner {
     }
 
     fn directory(&self, container_id: &ContainerId) -> PathBuf {
-        directory(&self.config.work_dir, container_id)
+        let [directory, _] = directories(&self.config.work_dir, container_id);
+        directory
+    }
+
+    /// Returns the images of a container, with only the fields that a restarted agent needs to protect them.
+    pub(super) fn images(&self, container_id: &ContainerId) -> Vec<StoredImage> {
+        let containers = self.containers();
+        let leases = containers.get(container_id).into_iter().flat_map(|held| &held.images);
+        leases.map(|lease| lease.image.without_defaults()).collect()
     }
 
     /// Returns a path of the user namespace for images, which is valid while this process runs.
@@ -181,8 +210,18 @@ impl Provisioner {
             };
             self.user_namespace.get_or_init(|| namespace);
         }
-        let namespace = self.user_namespace.get().and_then(Option::as_ref);
-        Ok(namespace.map(|file| format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()))
+        Ok(self.user_namespace.get().and_then(Option::as_ref).map(path_for_launcher))
+    }
+
+    /// Returns a path of an empty mount namespace, from which containers can start faster than from a copy of the host's. May block.
+    fn empty_mounts(&self) -> Option<PathBuf> {
+        let create = || {
+            create_empty_mounts(&self.config.work_dir)
+                .inspect_err(|error| tracing::warn!(%error, "cannot create an empty mount namespace; images start more slowly"))
+                .ok()
+        };
+        let namespace = self.empty_mounts.get_or_init(|| Overlay::can_be_detached().then(create).flatten());
+        namespace.as_ref().map(path_for_launcher)
     }
 
     /// Returns the networks of a container with their addresses.

@@ -1,17 +1,15 @@
 //! Pulls the images of a container, adds its networks, and mounts its volumes.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::container::image_name;
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::{Mode, source};
-use serde_json::json;
 use tokio::sync::watch;
 
 use super::admit::host_user;
-use super::{DOCKER_FILE, Holdings, IMAGES_FILE, Provision, Provisioner, on_thread};
+use super::{DOCKER_FILE, Holdings, Provision, Provisioner, directories, on_thread};
 use crate::containerizer::context::During;
 use crate::containerizer::docker::{DockerDaemon, container_name};
 use crate::containerizer::files;
@@ -33,7 +31,7 @@ impl Provisioner {
         provision: &mut Provision,
         spec: &ContainerSpec,
         progress: watch::Sender<String>,
-    ) -> Result<Vec<ImageLease>, String> {
+    ) -> Result<(), String> {
         let reporter = |name: &str| {
             let (name, progress) = (name.to_owned(), progress.clone());
             move |state: String| progress.send(format!("Pulling image '{name}': {state}")).is_ok()
@@ -56,7 +54,6 @@ impl Provisioner {
         if let (Some(login), Some(docker)) = (login, root.as_mut().and_then(|image| image.docker.as_mut())) {
             docker.config.get_or_insert_default().value.get_or_insert_default().data = login.into();
         }
-        let mut leases = Vec::new();
         let images: Vec<_> =
             provision.volumes.iter().filter_map(|volume| volume.image.clone()).chain(root).collect();
         for image in images {
@@ -66,9 +63,9 @@ impl Provisioner {
             let name = image.docker.as_ref().map_or("", |docker| &docker.name);
             let report = reporter(name);
             let lease = self.store.get(&image, provision.first_id, |state| _ = report(state)).await;
-            leases.push(lease.during(format_args!("cannot pull the image '{name}'"))?);
+            provision.images.push(lease.during(format_args!("cannot pull the image '{name}'"))?);
         }
-        Ok(leases)
+        Ok(())
     }
 
     /// Returns the Docker configuration that the fetcher has put into the sandbox. Source: Mesos.
@@ -86,42 +83,42 @@ impl Provisioner {
         Ok(None)
     }
 
-    /// Creates everything that [`Self::release`] removes. Not cancel safe: the release must not overtake it.
-    pub(crate) async fn provide(
-        self: &Arc<Self>,
+    /// Calls [`Self::provide`] on a thread of its own. Not cancel safe: the release must not overtake it.
+    pub(crate) async fn provide_on_thread(
+        self: Arc<Self>,
         mut provision: Provision,
         mut spec: ContainerSpec,
-        images: Vec<ImageLease>,
     ) -> Result<(Provision, ContainerSpec), String> {
+        on_thread(move || self.provide(&mut provision, &mut spec).map(|()| (provision, spec))).await
+    }
+
+    /// Creates everything that [`Self::release`] removes. May block, and hang unless the container is local.
+    pub(crate) fn provide(&self, provision: &mut Provision, spec: &mut ContainerSpec) -> Result<(), String> {
         if !provision.needs_directory() {
-            return Ok((provision, spec));
+            return Ok(());
         }
         let docker = self.daemon.clone().filter(|_| provision.docker.is_some());
-        let held = Holdings { _images: images.clone(), networks: Vec::new(), docker: docker.clone() };
+        let (images, is_local) = (std::mem::take(&mut provision.images), provision.is_local);
+        let held =
+            Holdings { images: images.clone(), is_local, networks: Vec::new(), docker: docker.clone() };
         self.containers().insert(spec.container_id.clone(), held);
-        let this = self.clone();
-        on_thread(move || {
-            let directory = this.directory(&spec.container_id);
-            create_directory(&directory, &images, docker.as_ref()).during("cannot record the container")?;
-            let mut images = images.iter();
-            for volume in std::mem::take(&mut provision.volumes) {
-                let image = volume.image.as_ref().and_then(|_| images.next());
-                this.add_volume(&mut provision, &spec, &volume, image)
-                    .during(format_args!("cannot provide the volume '{}'", volume.container_path))?;
-            }
-            let home = images.next().map(|image| this.add_root(&mut provision, &spec, image)).transpose()?;
-            if image_name(&provision.info).is_some() {
-                this.set_environment(&mut spec, &provision.defaults, home);
-            }
-            match docker {
-                Some(_) => {
-                    spec.environment.push(("MESOS_CONTAINER_NAME".into(), container_name(&spec.container_id)))
-                }
-                None => this.add_network(&mut provision, &directory)?,
-            }
-            Ok((provision, spec))
-        })
-        .await
+        let directory = self.directory(&spec.container_id);
+        create_directory(&directory, docker.as_ref()).during("cannot record the container")?;
+        let mut images = images.iter();
+        for volume in std::mem::take(&mut provision.volumes) {
+            let image = volume.image.as_ref().and_then(|_| images.next());
+            self.add_volume(provision, spec, &volume, image)
+                .during(format_args!("cannot provide the volume '{}'", volume.container_path))?;
+        }
+        let home = images.next().map(|image| self.add_root(provision, spec, image)).transpose()?;
+        if image_name(&provision.info).is_some() {
+            self.set_environment(spec, &provision.defaults, home);
+        }
+        if docker.is_none() {
+            return self.add_network(provision, &directory);
+        }
+        spec.environment.push(("MESOS_CONTAINER_NAME".into(), container_name(&spec.container_id)));
+        Ok(())
     }
 
     fn overlay(&self, provision: &Provision, image: &ImageLease, directory: PathBuf, top: String) -> Overlay {
@@ -129,6 +126,7 @@ impl Provisioner {
             store: self.store.path("layers"),
             layers: image.image.layers.iter().cloned().chain([top]).collect(),
             directory,
+            changes: None,
             first_id: provision.first_id,
         }
     }
@@ -186,8 +184,12 @@ impl Provisioner {
         spec: &ContainerSpec,
         image: &ImageLease,
     ) -> Result<String, String> {
-        let top = self.store.mount_points(provision.first_id).during("cannot create the mount points")?;
-        let overlay = self.overlay(provision, image, self.directory(&spec.container_id), top);
+        let lease =
+            self.top_layers.current(&self.store, provision.first_id).during("cannot create the top layer")?;
+        let top = lease.image.layers[0].clone();
+        self.containers().entry(spec.container_id.clone()).or_default().images.push(lease);
+        let [directory, changes] = directories(&self.config.work_dir, &spec.container_id);
+        let overlay = Overlay { changes: Some(changes), ..self.overlay(provision, image, directory, top) };
         let (defaults, mesos) =
             (image.image.defaults.clone(), provision.info.mesos.clone().unwrap_or_default());
         let (user, home) = find_user(spec, &overlay, &defaults)?;
@@ -199,8 +201,13 @@ impl Provisioner {
             named.or(provision.docker_type.then_some("/")).map_or_else(|| sandbox.clone(), absolute);
         let volumes = defaults.volumes.iter().flatten().map(|(path, _)| path.as_str());
         let writable = volumes.chain(mesos.read_only().then_some("/tmp")).map(absolute).collect();
-        provision.plan.root =
-            Some(RootFilesystem { overlay, read_only: mesos.read_only(), writable, working_dir });
+        provision.plan.root = Some(RootFilesystem {
+            overlay,
+            read_only: mesos.read_only(),
+            writable,
+            working_dir,
+            empty_mounts: self.empty_mounts(),
+        });
         provision.plan.confinement.user = Some(user);
         provision.defaults = defaults;
         Ok(home.unwrap_or_else(|| sandbox.to_string_lossy().into_owned()))
@@ -243,9 +250,12 @@ impl Provisioner {
         } else if let Some(hostname) = &plan.hostname {
             own.rename(hostname)?;
         }
-        let source: PathBuf = if plan.hostname.is_some() { directory.into() } else { "/etc".into() };
-        for (source, target) in NAME_FILES.map(|name| (source.join(name), Path::new("/etc").join(name))) {
-            if source.exists() && (plan.root.is_some() || (source != target && target.exists())) {
+        // Other containers have the files of the host, or copies in the top layer of their image.
+        if plan.hostname.is_none() {
+            return Ok(());
+        }
+        for (source, target) in NAME_FILES.map(|name| (directory.join(name), Path::new("/etc").join(name))) {
+            if source.exists() && (plan.root.is_some() || target.exists()) {
                 plan.mounts
                     .insert(0, Mount { source: Some(source), target, read_only: true, ..Mount::default() });
             }
@@ -254,17 +264,8 @@ impl Provisioner {
     }
 }
 
-fn create_directory(
-    directory: &Path,
-    images: &[ImageLease],
-    docker: Option<&DockerDaemon>,
-) -> std::io::Result<()> {
+fn create_directory(directory: &Path, docker: Option<&DockerDaemon>) -> std::io::Result<()> {
     files::create_private(directory)?;
-    // Only running containers need this record, so it need not survive a reboot.
-    fs::write(
-        directory.join(IMAGES_FILE),
-        json!(Vec::from_iter(images.iter().map(|lease| &lease.image))).to_string(),
-    )?;
     docker.map_or(Ok(()), |daemon| files::write_json(&directory.join(DOCKER_FILE), daemon))
 }
 

@@ -1,6 +1,6 @@
 //! Removes what a container has held: when it ends, and after a restart of the agent.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use protocol::ContainerId;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, on_thread};
+use super::{DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, directories, executor_socket, on_thread};
 use crate::containerizer::context::During;
 use crate::containerizer::docker::{self, DockerDaemon};
 use crate::containerizer::files;
@@ -24,7 +24,30 @@ pub(super) const FIRST_RETRY: Duration = Duration::from_millis(250);
 /// Maximum of that pause, and the time between two searches for orphans in Docker. Not in Mesos.
 const MAX_RETRY: Duration = Duration::from_secs(30);
 
+/// The running containers with the images in their records.
+pub(crate) type RunningContainers = BTreeMap<ContainerId, Vec<StoredImage>>;
+
 impl Provisioner {
+    /// Returns whether a container has only files, whose removal needs no other program.
+    pub(crate) fn is_local(&self, container_id: &ContainerId) -> bool {
+        self.containers().get(container_id).is_some_and(|held| held.is_local)
+    }
+
+    /// Releases a local container that has not changed its image, with a few system calls. Leaves any other, and all errors,
+    /// to [`Self::release`]. May block.
+    pub(crate) fn release_unchanged(&self, container_id: &ContainerId) {
+        if !self.is_local(container_id) {
+            return;
+        }
+        let [directory, changes] = directories(&self.config.work_dir, container_id);
+        if files::remove(&directory.join(executor_socket()))
+            .and_then(|()| Overlay::remove_unchanged(&directory, &changes))
+            .is_ok()
+        {
+            self.containers().remove(container_id);
+        }
+    }
+
     /// Releases a container that has no processes any more. Returns the reason if the release continues in the background.
     pub(crate) async fn release(self: Arc<Self>, container_id: ContainerId) -> Option<String> {
         self.containers().get(&container_id)?;
@@ -45,7 +68,7 @@ impl Provisioner {
     }
 
     fn remove(&self, container_id: &ContainerId) -> Result<(), String> {
-        let directory = &self.directory(container_id);
+        let [directory, changes] = &directories(&self.config.work_dir, container_id);
         if let Some(daemon) = files::read_optional::<DockerDaemon>(&directory.join(DOCKER_FILE))
             .during("cannot read its record")?
         {
@@ -54,19 +77,21 @@ impl Provisioner {
             daemon.remove(container_id).during("cannot remove the Docker container")?;
         }
         ContainerNetwork { container_id, directory }.remove().and(self.plugins.unmount_all(directory))?;
-        Overlay::remove_unchanged(directory);
-        files::remove(directory).during(format_args!("cannot remove {}", directory.display()))?;
+        for path in [changes, directory] {
+            files::remove(path).during(format_args!("cannot remove {}", path.display()))?;
+        }
         self.containers().remove(container_id);
         Ok(())
     }
 
     /// Restores the state of the running containers, releases all others, and starts the collection of garbage.
-    pub(crate) async fn recover(self: &Arc<Self>, running: BTreeSet<ContainerId>) {
+    pub(crate) async fn recover(self: &Arc<Self>, running: RunningContainers) {
         let (this, kept) = (self.clone(), running.clone());
         if let Err(error) = on_thread(move || this.restore(&kept)).await {
             tracing::error!(%error, "cannot recover the images and networks of containers; no image will be removed");
         }
-        let ended: Vec<_> = self.containers().keys().filter(|id| !running.contains(id)).cloned().collect();
+        let ended: Vec<_> =
+            self.containers().keys().filter(|id| !running.contains_key(id)).cloned().collect();
         tokio::task::JoinSet::from_iter(ended.into_iter().map(|id| self.clone().release(id)))
             .join_all()
             .await;
@@ -77,14 +102,13 @@ impl Provisioner {
         }
     }
 
-    fn restore(&self, running: &BTreeSet<ContainerId>) -> Result<(), String> {
+    fn restore(&self, running: &RunningContainers) -> Result<(), String> {
         let mut outcome = Ok(());
         for name in files::names(&self.directory(&"".into())).during("cannot list them")? {
             let container_id = ContainerId::from(name);
-            let held = if running.contains(&container_id) {
-                self.read_holdings(&container_id)
-            } else {
-                Ok(Holdings::default())
+            let held = match running.get(&container_id) {
+                Some(images) => self.read_holdings(&container_id, images),
+                None => Ok(Holdings::default()),
             };
             let held = held.inspect_err(|error| outcome = Err(format!("{container_id}: {error}")));
             self.containers().insert(container_id, held.unwrap_or_default());
@@ -92,11 +116,13 @@ impl Provisioner {
         outcome.and_then(|()| self.store.finish_recovery().during("cannot remove interrupted pulls"))
     }
 
-    fn read_holdings(&self, container_id: &ContainerId) -> Result<Holdings, String> {
+    fn read_holdings(&self, container_id: &ContainerId, images: &[StoredImage]) -> Result<Holdings, String> {
         let directory = &self.directory(container_id);
-        let images: Vec<StoredImage> = files::read_json(&directory.join(IMAGES_FILE)).during(IMAGES_FILE)?;
+        let of_older_agent = files::read_optional(&directory.join(IMAGES_FILE)).during(IMAGES_FILE)?;
+        let images = of_older_agent.unwrap_or_else(|| images.to_vec());
         Ok(Holdings {
-            _images: images.into_iter().map(|image| self.store.lease(image)).collect(),
+            images: images.into_iter().map(|image| self.store.lease(image)).collect(),
+            is_local: false,
             networks: ContainerNetwork { container_id, directory }.status()?,
             docker: files::read_optional(&directory.join(DOCKER_FILE)).during(DOCKER_FILE)?,
         })

@@ -174,7 +174,11 @@ pub(super) fn forget(inner: &Inner, relative: &Relative) {
         inner.records.remove(&relative.id);
         all.remove(&relative.id);
         if relative.origin.kind != ContainerKind::Executor {
-            lock(results_like(inner, relative)).retain(|id| *id != relative.id);
+            let mut results = lock(results_like(inner, relative));
+            // Most results are removed soon.
+            if let Some(index) = results.iter().rposition(|id| *id == relative.id) {
+                results.remove(index);
+            }
         }
     }
 }

@@ -51,6 +51,51 @@ fn images_can_read_their_cgroups_with_any_isolation() {
 }
 
 #[test]
+fn mounts_in_an_image_do_not_propagate_to_a_host_with_shared_mounts() {
+    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    // As systemd sets them up.
+    shell("mount --make-rshared /");
+    test.start_agent(&[]);
+    let memory = |path| json!({"mode": "RW", "container_path": path, "source": {"type": "TMPFS"}});
+    let of_host = json!({"mode": "RW", "container_path": "/host", "host_path": test.cluster.shared_dir()});
+    let before = shell("cat /proc/self/mountinfo");
+    // A path of the host needs a copy of the host's mounts; other containers start from an empty namespace.
+    for (id, volumes) in [("empty", json!([memory("a")])), ("copy", json!([of_host, memory("/host/a")]))] {
+        test.launch(id, in_image("busybox", "sleep 600").with("container.volumes", volumes));
+        test.running(id, false);
+        assert_eq!(shell("cat /proc/self/mountinfo"), before, "{id}");
+        test.kill(id);
+    }
+    test.wait_until_clean();
+}
+
+#[test]
+fn each_image_gets_its_own_copy_of_the_current_hosts_file() {
+    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    shell("echo first >/run/hosts; mount --bind /run/hosts /etc/hosts");
+    test.start_agent(&[]);
+    let task = || in_image("busybox", "cat /etc/hosts; echo changed >/etc/hosts");
+    assert_eq!([test.run("a", task()), test.run("b", task()), shell("cat /etc/hosts")], ["first"; 3]);
+    shell("echo second >/run/hosts");
+    assert_eq!(test.run("c", task()), "second");
+    test.wait_until_clean();
+}
+
+#[test]
+fn image_without_checkpointing_and_network_is_stopped_gracefully_when_its_agent_dies() {
+    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    test.framework = TestFramework::start(&test.cluster, "volatile", false);
+    let task = in_image("busybox", "trap 'echo stopped; exit' TERM; echo started; sleep 600 & wait");
+    test.launch("task", task.with("container.network_infos", json!([{"name": "none"}])));
+    test.running("task", false);
+    poll("the task handles signals", || (test.output("task", "stdout") == "started").then_some(()));
+    test.cluster.kill_agent();
+    poll("the task is stopped", || (test.output("task", "stdout") == "started\nstopped").then_some(()));
+    test.start_agent_again();
+    test.wait_until_clean();
+}
+
+#[test]
 fn known_escapes_of_runtimes_fail() {
     let Some(test) = ImageCluster::start("", &[]) else { return };
     write("/run/host/victim", "intact");

@@ -236,6 +236,7 @@ impl ImageCluster {
     #[track_caller]
     fn wait_until_clean(&self) {
         poll("all containers are released", || self.entries("provisioner").is_empty().then_some(()));
+        assert_eq!(self.entries("changes"), [""; 0]);
         self.cluster.wait_until_clean();
         poll("all interfaces are removed", || shell("ip -o link show type veth").is_empty().then_some(()));
         let rest = shell("nft list ruleset; cat /proc/self/mounts");
