@@ -128,17 +128,19 @@ impl<'a> Inbound<'a> {
         let is_checked = CHECKS_ADDRESSES.unwrap_or(security.policy().is_some());
         if is_checked && self.checked != Some(claimed) && !message.comes_from(claimed) {
             let receiver = read(self.server.node.libprocess_receivers()).get(to).and_then(Weak::upgrade);
-            if receiver.is_some_and(|receiver| receiver.accepts_any_user(&message.name))
-                && is_same_host(self.client.address.ip(), claimed.ip())
-            {
+            let is_same_host = is_same_host(self.client.address.ip(), claimed.ip());
+            if is_same_host && receiver.is_some_and(|receiver| receiver.accepts_any_user(&message.name)) {
                 return Ok(());
             }
             // Source: libprocess.
-            let text = format!(
+            let mut text = format!(
                 "UPID IP address validation failed: Message from {} was sent from IP {}",
                 message.from,
                 self.client.address.ip()
             );
+            if is_same_host {
+                text += ", by another user than the one who listens there, or on a connection that was closed too early to identify its user";
+            }
             return Err(RequestError::bad(text).into());
         }
         self.checked = Some(claimed);
@@ -204,6 +206,9 @@ impl<'a> Inbound<'a> {
                 continue;
             };
             self.buffer.advance(line);
+            if length == 0 {
+                return self.skip_trailers(body.len(), start).await.map(|()| body.into());
+            }
             self.append(&mut body, length, start).await?;
             while self.buffer.len() < 2 {
                 self.fill_body(body.len(), start).await?;
@@ -212,9 +217,24 @@ impl<'a> Inbound<'a> {
                 return Err(RequestError::bad("Invalid chunk: expecting a line break after it").into());
             }
             self.buffer.advance(2);
-            if length == 0 {
-                return Ok(body.into());
+        }
+    }
+
+    /// Skips the lines after the last chunk, up to the empty one.
+    async fn skip_trailers(&mut self, received: usize, start: Instant) -> Result<(), Closing> {
+        let (mut searched, limit) = (0, self.server.node.http_limits().head_bytes);
+        loop {
+            let end =
+                if self.buffer.starts_with(b"\r\n") { Some(2) } else { end_of_head(&self.buffer, searched) };
+            if let Some(end) = end {
+                self.buffer.advance(end);
+                return Ok(());
             }
+            searched = self.buffer.len();
+            if searched > limit {
+                return Err(RequestError::large(limit).into());
+            }
+            self.fill_body(received, start).await?;
         }
     }
 

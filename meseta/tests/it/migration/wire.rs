@@ -92,7 +92,7 @@ fn messages_and_requests_share_a_connection_however_they_are_split() {
         )
     };
     let all = [
-        message("master", "1\r\na\r\n2\r\nbc\r\n0\r\n\r\n"),
+        message("master", "1\r\na\r\n2\r\nbc\r\n0\r\nA: trailer\r\n\r\n"),
         "GET /health HTTP/1.1\r\nHost: x\r\n\r\n".to_owned(),
         message("nobody", "0\r\n\r\n"),
         message("master", "ffffffffffff\r\n"),
