@@ -25,11 +25,11 @@ use tokio::task::JoinHandle;
 
 use super::agent::PreparedContainerizer;
 use super::daemon::ProcessInfo;
-use super::mesos_flags::{AGENT_SECURITY, MASTER_SECURITY, SECURITY};
+use super::mesos_flags::{AGENT_SECURITY, MASTER_SECURITY, PERMISSIONS, SECURITY};
 use super::run::CAPABILITIES;
 use super::shared_flags::{HTTP_LIMITS, LOG_DIR_FLAG, QUIET_FLAG};
 use super::{Command, CommandError, daemon, security_flags};
-use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
+use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, FlagSources, Flags, Positional};
 use crate::logging::LogControl;
 use crate::run::{JobOptions, JobScheduler, JobSignals, JobSpec, Reporter, run_job};
 use crate::runtime::{self, ListenConfig};
@@ -112,7 +112,7 @@ const TASK_NAME: &str = "local";
 const MAX_AGENTS: u64 = 1000;
 
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = Flags::load("local", FLAGS, Positional::None, arguments, &FlagSources::of_process())?;
+    let flags = load_flags(arguments)?;
     let agents = flags.parsed("agents").unwrap_or(2);
     if !(1..=MAX_AGENTS).contains(&agents) {
         return Err(flags.invalid("agents", format!("expected 1 to {MAX_AGENTS}")).into());
@@ -124,6 +124,7 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     }
     let log_level = if command.is_some() { daemon::JOB_LOG_LEVEL } else { "INFO" };
     let log = daemon::start_log(&flags, "local", log_level)?;
+    flags.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let directory = ClusterDirectory::new(&flags)?;
     runtime::block_on(async {
         let signals = JobSignals::listen()?;
@@ -139,6 +140,30 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
         cluster.stop().await;
         result
     })
+}
+
+/// Reads the flags. Variables with security settings that only separate daemons have are an error, and others a warning.
+fn load_flags(arguments: &[String]) -> Result<Flags, FlagError> {
+    const OF_DAEMONS: &[FlagGroup] = &[PERMISSIONS, security_flags::MASTER, security_flags::AGENT];
+    let mut sources = FlagSources::of_process();
+    let given = Flags::load("local", OF_DAEMONS, Positional::None, &[], &sources)?;
+    for Flag { name, kind, .. } in OF_DAEMONS.iter().flat_map(|group| group.flags) {
+        // Other values of Mesos's flags have been rejected, and a token concerns another cluster.
+        let is_harmless = matches!(kind, FlagKind::Mesos(_) | FlagKind::Secret(_))
+            || (*kind == FlagKind::Switch && !given.switch(name));
+        if given.is_set(name) && !is_harmless {
+            let advice =
+                "'meseta local' cannot apply it; unset it, or start 'meseta master' and 'meseta agent'";
+            let origin = given.origin(name).unwrap_or_default().to_owned();
+            return Err(FlagError::Unsupported { name, origin, advice });
+        }
+    }
+    // Clients and tasks have these for their own cluster.
+    sources.environment.remove("MESOS_MASTER");
+    sources
+        .environment
+        .retain(|name, _| !name.starts_with("LIBPROCESS_") || name.starts_with("LIBPROCESS_SSL_"));
+    Flags::load("local", FLAGS, Positional::None, arguments, &FlagSources { is_daemon: true, ..sources })
 }
 
 /// Waits for a signal that ends the cluster. SIGHUP ends it if its terminal was closed, and otherwise reopens the log file.

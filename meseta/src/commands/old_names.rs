@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use nix::unistd::Uid;
 
 use super::{Command, CommandError, print, zookeeper};
-use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
+use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
 use crate::master_client::MasterClient;
 use crate::{exit, runtime};
 
@@ -24,8 +24,27 @@ pub const RESOLVE: Command = Command {
 };
 
 /// Flags of `mesos-execute` that have another name in `meseta run`.
-const RENAMED: [(&str, &str); 3] =
-    [("--docker_image", "--image"), ("--kill_after", "--timeout"), ("--networks", "--network")];
+const RENAMED: [(&str, &str); 4] = [
+    ("--docker_image", "--image"),
+    ("--force_pull_image", "--pull"),
+    ("--kill_after", "--timeout"),
+    ("--networks", "--network"),
+];
+/// Flags of `mesos-execute` that `meseta run` lacks, with advice.
+const MISSING: [(&[&str], &str); 6] = [
+    (
+        &["task", "tty", "rlimits", "effective_capabilities", "bounding_capabilities"],
+        "Describe the task in a TaskGroupInfo, and pass that as --task_group",
+    ),
+    (&["shell"], "Put the program and its arguments after '--', in place of --command"),
+    (&["volumes"], "Use --volume=SOURCE:PATH"),
+    (&["package", "overwrite", "hadoop", "hdfs"], "Send files with --file"),
+    (&["appc_image", "containerizer"], "Run a Docker or OCI image with --docker_image alone"),
+    (
+        &["checkpoint", "partition_aware", "framework_capabilities", "content_type"],
+        "Its value is fixed; remove it",
+    ),
+];
 /// Arguments of `mesos-execute` that request what `meseta run` does anyway.
 const IMPLIED: [&str; 7] = [
     "--checkpoint",
@@ -61,13 +80,32 @@ pub fn expand(arguments: Vec<String>) -> Vec<String> {
     let translate = |argument: String| match argument.split_once('=') {
         _ if command != "run" => Some(argument),
         _ if IMPLIED.contains(&argument.trim_end_matches("=true")) => None,
-        Some((name, value)) => {
-            let name = RENAMED.iter().find(|(old, _)| *old == name).map_or(name, |(_, new)| new);
-            Some(format!("{name}={value}"))
-        }
-        None => Some(argument),
+        Some((name, value)) => Some(format!("{}={value}", renamed(name))),
+        None => Some(renamed(&argument).to_owned()),
     };
     [command.to_owned()].into_iter().chain(arguments.into_iter().filter_map(translate)).collect()
+}
+
+fn renamed(flag: &str) -> &str {
+    RENAMED.iter().find(|(old, _)| *old == flag).map_or(flag, |(_, new)| new)
+}
+
+/// Completes the result of loading the flags of `meseta run`, if it runs as `mesos-execute`.
+pub(super) fn adapt_run(loaded: Result<Flags, FlagError>) -> Result<Flags, FlagError> {
+    if own_command() != Some("run") {
+        return loaded;
+    }
+    let mut flags = loaded.map_err(|error| {
+        let FlagError::Unknown { given, origin, .. } = &error else { return error };
+        let given = given.trim_start_matches("--").trim_start_matches("no-");
+        let mut all = MISSING.iter().flat_map(|(names, advice)| names.iter().map(|name| (*name, *advice)));
+        match all.find(|(name, _)| *name == given) {
+            Some((name, advice)) => FlagError::Unsupported { name, origin: origin.clone(), advice },
+            None => error,
+        }
+    })?;
+    translate_master(&mut flags);
+    Ok(flags)
 }
 
 /// Applies [`translate`] if the daemon runs under a name of Mesos.
@@ -78,8 +116,7 @@ pub(super) fn adapt(daemon: &str, mut flags: Flags) -> Flags {
     flags
 }
 
-/// Replaces ZooKeeper where a wrong guess does no harm, and adds a missing work directory.
-pub(super) fn translate(daemon: &str, flags: &mut Flags) {
+fn translate_master(flags: &mut Flags) {
     if let Some(masters) = flags.text("master").and_then(zookeeper::masters) {
         flags.translate(
             "master",
@@ -87,8 +124,20 @@ pub(super) fn translate(daemon: &str, flags: &mut Flags) {
             "there is no ZooKeeper; list the masters if they run on other hosts",
         );
     }
+}
+
+/// Replaces ZooKeeper where a wrong guess does no harm, and adds a missing work directory.
+pub(super) fn translate(daemon: &str, flags: &mut Flags) {
+    translate_master(flags);
     if flags.is_set("zk") && flags.text("quorum") == Some("1") {
         flags.translate("zk", None, "with --quorum=1, this is the only master");
+    }
+    if daemon == "master"
+        && !["ip", "advertise_ip", "zk", "peers", "join"].iter().any(|name| flags.is_set(name))
+    {
+        flags
+            .warnings
+            .push("without --ip, only this host reaches the master; set --ip for other hosts".to_owned());
     }
     if !flags.is_set("work_dir") {
         // Mesos's default was in /tmp, where other users could prepare the directory.

@@ -151,7 +151,8 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
 pub(super) struct UsageError(String);
 
 fn try_run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = Flags::load("run", FLAGS, Positional::Trailing, arguments, &FlagSources::of_process())?;
+    let loaded = Flags::load("run", FLAGS, Positional::Trailing, arguments, &FlagSources::of_process());
+    let flags = super::old_names::adapt_run(loaded)?;
     if flags.switch("detach") {
         return super::job::submit::detach(&flags);
     }

@@ -197,7 +197,10 @@ impl Flags {
             })?,
         };
         let text = if flag.kind == FlagKind::Duration { with_long_unit(text) } else { text };
-        if let Err(problem) = flag.kind.check(&text) {
+        if let Err(mut problem) = flag.kind.check(&text) {
+            if text.starts_with("org_apache_mesos_") {
+                problem += ". Meseta loads no modules; see docs/plugins.md for what replaces them";
+            }
             return Err(FlagError::InvalidValue { name: flag.name, origin, value: text, problem });
         }
         if let FlagKind::Mesos(mesos) = flag.kind

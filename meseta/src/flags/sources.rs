@@ -118,7 +118,7 @@ pub struct FlagSources {
     /// Whether the command is a daemon, whose environment is made for it: unknown variables are probably mistakes, and those
     /// of libprocess apply.
     pub is_daemon: bool,
-    /// The directory with `mesos/zk` and `default/mesos*`. `--flags_dir` replaces these too.
+    /// The directory with `mesos/` and `default/mesos*`. `--flags_dir` replaces these too.
     pub etc: Option<PathBuf>,
     /// Whether unsupported flags are listed in [`Flags::refusals`] instead of being an error.
     pub lists_refusals: bool,
@@ -213,34 +213,34 @@ impl Flags {
         directory: &Path,
         required: bool,
     ) -> Result<(), FlagError> {
-        let failed = |path: &Path, error| {
-            let purpose = format!("flags of 'meseta {command}'");
-            FlagError::File { path: path.to_owned(), purpose, error }
-        };
         let paths = match self.configuration_files(directory) {
             Ok(paths) => paths,
             Err(error) if error.kind() == io::ErrorKind::NotFound && !required => return Ok(()),
-            Err(error) => return Err(failed(directory, error)),
+            Err(error) => return Err(unreadable_flags(command, directory, error)),
         };
-        for (name, path) in paths {
-            if path.is_dir() {
-                self.read_directory_flag(&name, &path).map_err(|error| failed(&path, error))??;
-                continue;
-            }
-            let origin = format!("file {}", path.display());
-            // An empty file '?quiet' sets a switch, and '?no-quiet' clears it.
-            let switch = name.strip_prefix('?');
-            let Some((flag, negated)) = self.find(switch.unwrap_or(&name)) else {
-                return Err(self.unknown(name, origin, command));
-            };
-            let value = match switch {
-                Some(_) => None,
-                None => Some(read_value(&path).map_err(|error| failed(&path, error))?),
-            };
-            let value = given_value(flag, negated, &name, value, &origin)?;
-            self.set(flag, value, origin)?;
+        paths.iter().try_for_each(|(name, path)| self.read_flag_file(command, name, path))
+    }
+
+    /// Reads the file or the directory of one flag.
+    pub(super) fn read_flag_file(
+        &mut self,
+        command: &'static str,
+        name: &str,
+        path: &Path,
+    ) -> Result<(), FlagError> {
+        let failed = |error| unreadable_flags(command, path, error);
+        if path.is_dir() {
+            return self.read_directory_flag(name, path).map_err(failed)?;
         }
-        Ok(())
+        let origin = format!("file {}", path.display());
+        // An empty file '?quiet' sets a switch, and '?no-quiet' clears it.
+        let switch = name.strip_prefix('?');
+        let Some((flag, negated)) = self.find(switch.unwrap_or(name)) else {
+            return Err(self.unknown(name.to_owned(), origin, command));
+        };
+        let value = switch.is_none().then(|| read_value(path)).transpose().map_err(failed)?;
+        let value = given_value(flag, negated, name, value, &origin)?;
+        self.set(flag, value, origin)
     }
 
     /// Reads a directory with one file per attribute or resource, such as `attributes/rack`.
@@ -261,7 +261,7 @@ impl Flags {
     }
 
     /// Returns the names and paths of a directory's entries in order, without hidden files and backups.
-    fn configuration_files(&mut self, directory: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    pub(super) fn configuration_files(&mut self, directory: &Path) -> io::Result<Vec<(String, PathBuf)>> {
         let mut files = Vec::new();
         for entry in std::fs::read_dir(directory)? {
             let entry = entry?;
@@ -277,6 +277,10 @@ impl Flags {
         files.sort();
         Ok(files)
     }
+}
+
+fn unreadable_flags(command: &str, path: &Path, error: io::Error) -> FlagError {
+    FlagError::File { path: path.to_owned(), purpose: format!("flags of 'meseta {command}'"), error }
 }
 
 /// Reads a value from a file, without the line breaks at its end.

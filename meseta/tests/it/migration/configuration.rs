@@ -50,6 +50,101 @@ fn files_of_the_packages_become_command_lines() {
 }
 
 #[test]
+fn no_line_of_a_default_file_hides_a_security_setting() {
+    let root = tempfile::tempdir().unwrap();
+    let migrate = |text: &str, code, expected: &[&str]| {
+        write(root.path(), "etc/default/mesos-master", text);
+        assert_migrates(root.path().to_str().unwrap(), code, expected);
+    };
+    for line in [
+        "export MESOS_CLUSTER=a MESOS_AUTHENTICATE=true # B=c",
+        "MESOS_CLUSTER='a';export MESOS_AUTHENTICATE=true",
+        "ZK=`cat /etc/mesos/zk` MESOS_CLUSTER=a; MESOS_AUTHENTICATE=true\nexport MESOS_AUTHENTICATE\nulimit -n 8192",
+    ] {
+        migrate(line, 0, &[" --cluster=a ", " --authenticate_frameworks=true"]);
+    }
+    migrate("MESOS_CLUSTER='a B=c; #'", 0, &["'--cluster=a B=c; #'"]);
+    for line in [
+        ". /etc/more",
+        "A=1; source /etc/more",
+        "[ -f x ] && export MESOS_AUTHENTICATE=true",
+        "if true; then",
+    ] {
+        migrate(&format!("# comment\n{line}"), 64, &["mesos-master, line 2: the line needs a shell"]);
+    }
+}
+
+#[test]
+fn shared_directory_sets_the_flags_of_both_daemons() {
+    let root = tempfile::tempdir().unwrap();
+    for (name, text) in [
+        ("mesos/acls", r#"{"permissive":false}"#),
+        ("mesos/?authenticate", ""),
+        ("mesos/attributes/rack", "r1"),
+        ("mesos/cluster", "overridden"),
+        ("mesos/credentials", "ann secret"),
+        ("mesos/server.pem", ""),
+        ("mesos-master/cluster", "main"),
+        ("mesos-slave/port", "5052"),
+    ] {
+        write(root.path(), name, text);
+    }
+    let expected = [
+        r#"{"permissive":false}"#,
+        " --authenticate_frameworks=true",
+        " --cluster=main",
+        " --attributes=rack:r1",
+        "mesos/credentials is ignored: to use it, pass --credentials=",
+        "without --ip, only this host reaches the master",
+    ];
+    assert_migrates(root.path().to_str().unwrap(), 0, &expected);
+}
+
+#[test]
+fn local_cluster_ignores_no_variable_in_silence() {
+    let start = |variable| Meseta::start_with(&["local", "--agents=1", "--run=true"], &[variable]).wait();
+    for variable in [
+        ("MESOS_AUTHENTICATE", "true"),
+        ("MESOS_ACLS", "{}"),
+        ("MESOS_CREDENTIALS", "/etc/mesos/credentials"),
+        ("MESOS_AUTHENTICATE_HTTP_EXECUTORS", "true"),
+    ] {
+        let (status, _, errors) = start(variable);
+        assert!(
+            !status.success() && errors.concat().contains("'meseta local' cannot apply it"),
+            "{errors:?}"
+        );
+    }
+    for variable in [("MESOS_AUTHENTICATE", "false"), ("MESOS_ISOLATION", "linux/seccomp")] {
+        let (status, _, errors) = start(variable);
+        assert!(
+            status.success() && errors.concat().contains(&format!("{} is ignored", variable.0)),
+            "{errors:?}"
+        );
+    }
+    let variables = [("LIBPROCESS_SSL_ENABLED", "true"), ("LIBPROCESS_SSL_REQUIRE_CERT", "true")];
+    let (_, _, errors) = Meseta::start_with(&["local", "--run=true"], &variables).wait();
+    assert!(errors.concat().contains("LIBPROCESS_SSL_REQUIRE_CERT is not supported"), "{errors:?}");
+}
+
+#[test]
+fn mesos_execute_translates_zookeeper_and_explains_missing_flags() {
+    let root = tempfile::tempdir().unwrap();
+    let link = root.path().join("mesos-execute");
+    std::os::unix::fs::symlink(PROGRAM, &link).unwrap();
+    for (flag, expected) in [
+        ("--master_timeout=100ms", "192.0.2.1:5050"),
+        ("--no-shell", "after '--'"),
+        ("--volumes=[]", "Use --volume="),
+        ("--tty", "--task_group"),
+    ] {
+        let arguments = ["--master=zk://192.0.2.1:2181/mesos", "--command=true", flag];
+        let errors = Meseta::start_as(Command::new(&link), &arguments, &[]).wait().2.concat();
+        assert!(errors.contains(expected) && !errors.contains("invalid value"), "{errors}");
+    }
+}
+
+#[test]
 fn migration_lists_every_refusal() {
     let line = "MESOS_FIREWALL_RULES=a /usr/sbin/mesos-slave --master=zk://a:2181/mesos --resources='cpus(prod):8;mem:1' --modules=b";
     assert_migrates(
