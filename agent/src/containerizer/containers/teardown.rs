@@ -34,6 +34,7 @@ pub(super) async fn tear_down(
             let exceeded = inner.isolators.limitation(&container_id);
             let removed = inner.tree.remove(&container_id);
             let failures = inner.isolators.cleanup(&container_id);
+            lifecycle::return_share(&inner, &container_id);
             // The records of other containers receive their results.
             if inner.family.kind(&container_id) == ContainerKind::Executor {
                 inner.records.remove(&container_id);

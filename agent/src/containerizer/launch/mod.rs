@@ -109,6 +109,11 @@ impl LaunchSpec {
     }
 }
 
+/// Returns whether an executor with these variables waits for the next agent process when its agent exits.
+pub(crate) fn outlives_agent(environment: &[(String, String)]) -> bool {
+    environment.iter().rfind(|(name, _)| name == "MESOS_CHECKPOINT").is_none_or(|(_, value)| value != "0")
+}
+
 /// Arguments of the command executor that [`launch_main`] runs.
 #[derive(Debug)]
 pub struct CommandExecutorArgs {

@@ -5,6 +5,7 @@
 //!
 //! - it stores the exit status of the first process, and kills what that leaves behind;
 //! - it ends the container when the parent container ends, on SIGTERM, and a session also when the agent exits;
+//! - it sends SIGTERM to the command if the agent exits and the executor shuts down, because that can only kill through the agent;
 //! - it serves the container's terminal ([`Switchboard`]).
 //!
 //! The agent sends a [`MonitorSpec`] as JSON, with the three standard streams of a session. The reply is the ID of the
@@ -19,9 +20,10 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2, readlink, readlinkat};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::socket::{MsgFlags, recv};
+use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use super::init;
@@ -48,6 +50,12 @@ pub(crate) struct MonitorSpec {
     pub(crate) parent: Option<(i32, u64)>,
     /// Becomes a symbolic link whose text is the wait status. With the extension `sock`, the switchboard's socket.
     pub(crate) status_link: PathBuf,
+    /// Whether the command gets SIGTERM when the agent exits.
+    #[serde(default)]
+    pub(crate) stops_with_agent: bool,
+    /// Whether the command is a child of the first process.
+    #[serde(default)]
+    pub(crate) has_init: bool,
     /// Size of a terminal to create, and the file for its output.
     pub(crate) terminal: Option<(TerminalSize, PathBuf)>,
 }
@@ -97,6 +105,8 @@ struct Monitor {
     surroundings: Surroundings,
     /// Process descriptor of the agent, if the container is a session.
     agent: Option<OwnedFd>,
+    /// The same for other containers that stop with the agent, until it has exited.
+    awaited_agent: Option<OwnedFd>,
     signals: SignalFd,
     switchboard: Option<Switchboard>,
     /// Standard streams of the container, unless it has the usual files.
@@ -138,8 +148,9 @@ impl Monitor {
         SigSet::all().thread_block()?;
         let signals = SignalFd::with_flags(&(Signal::SIGCHLD | Signal::SIGTERM), SfdFlags::SFD_NONBLOCK)?;
         let is_session = !streams.is_empty();
-        let agent =
-            is_session.then(|| syscalls::open_process(nix::unistd::getppid().as_raw())).transpose()?;
+        let open_agent = || syscalls::open_process(nix::unistd::getppid().as_raw());
+        let agent = is_session.then(open_agent).transpose()?;
+        let awaited_agent = (!is_session && spec.stops_with_agent).then(open_agent).transpose()?;
         let parent = spec.parent.map(|(pid, _)| syscalls::open_process(pid)).transpose()?;
         if spec.parent.is_some_and(|(pid, start_time)| !identity::is_running(pid, start_time)) {
             return Err(nix::Error::ESRCH.into());
@@ -159,7 +170,7 @@ impl Monitor {
         if spec.flags & syscalls::CLONE_NEWPID == 0 {
             surroundings.join(CloneFlags::CLONE_NEWPID)?;
         }
-        Ok(Self { spec, surroundings, agent, signals, switchboard, streams })
+        Ok(Self { spec, surroundings, agent, awaited_agent, signals, switchboard, streams })
     }
 
     /// Undoes in the first process what only the monitor needs.
@@ -196,10 +207,12 @@ impl Monitor {
             let lifelines = || self.agent.iter().chain(&self.surroundings.parent).map(AsFd::as_fd);
             let served = self.switchboard.iter().flat_map(Switchboard::descriptors);
             let all = lifelines().chain(served).chain([self.signals.as_fd()]);
+            let all = all.chain(self.awaited_agent.as_ref().map(AsFd::as_fd));
             let mut polled: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
             let mut must_end =
                 poll(&mut polled, PollTimeout::NONE).is_err_and(|error| error != nix::Error::EINTR);
             must_end |= polled[..lifelines().count()].iter().any(|one| one.any() == Some(true));
+            let must_stop = self.awaited_agent.is_some() && polled.last().and_then(PollFd::any) == Some(true);
             while let Ok(Some(signal)) = self.signals.read_signal() {
                 must_end |= signal.ssi_signo == Signal::SIGTERM as u32;
             }
@@ -208,6 +221,14 @@ impl Monitor {
             }
             if must_end {
                 return Signal::SIGKILL as i32;
+            }
+            if must_stop {
+                self.awaited_agent = None;
+                // The kernel lists adopted children last.
+                let command =
+                    if self.spec.has_init { procfs::children(first).first().copied() } else { Some(first) };
+                // Fails if the command has just exited.
+                let _ = command.map(|group| killpg(Pid::from_raw(group), Signal::SIGTERM));
             }
             if let Some(switchboard) = &mut self.switchboard {
                 switchboard.serve();

@@ -15,7 +15,8 @@ use crate::containerizer::docker::description::DockerContainer;
 use crate::containerizer::isolation::plan::{Capabilities, DeviceFile, Mount, hierarchy};
 use crate::containerizer::isolation::privileges::ENUM_OFFSET;
 use crate::containerizer::isolation::{DeviceRule, LaunchPlan};
-use crate::containerizer::launch::LaunchSpec;
+use crate::containerizer::launch::{self, LaunchSpec};
+use crate::containerizer::network::NAME_FILES;
 
 /// Capabilities of root in an image. Source: Docker, without MKNOD and NET_RAW.
 const DEFAULT_CAPABILITIES: [Capability; 12] = {
@@ -65,8 +66,7 @@ impl Provisioner {
             None if has_image => run_in_image(&provision, launch)?,
             None => {}
         }
-        let checkpoint = launch.environment.iter().rfind(|(name, _)| name == "MESOS_CHECKPOINT");
-        let outlives_agent = checkpoint.is_none_or(|(_, value)| value != "0");
+        let outlives_agent = launch::outlives_agent(&launch.environment);
         if launch.command.is_none() && outlives_agent && (has_image || launch.plan.network.is_some()) {
             launch.plan.listener = Some(self.directory(&provision.container_id));
         }
@@ -84,6 +84,16 @@ impl Provisioner {
         for mount in &mut plan.mounts {
             if let Ok(rest) = mount.target.strip_prefix(&sandbox) {
                 mount.target = self.settings().sandbox_directory.iter().chain(rest).collect();
+            }
+        }
+        let has_mount = |plan: &LaunchPlan, path: &Path| plan.mounts.iter().any(|mount| mount.target == path);
+        // Such a volume hides the copies in the top layer.
+        if plan.root.is_some() && has_mount(plan, Path::new("/etc")) {
+            for target in NAME_FILES.map(|name| Path::new("/etc").join(name)) {
+                if target.is_file() && !has_mount(plan, &target) {
+                    let source = Some(target.clone());
+                    plan.mounts.push(Mount { source, target, read_only: true, ..Mount::default() });
+                }
             }
         }
         plan.mounts.sort_by_key(|mount| mount.target.components().count());

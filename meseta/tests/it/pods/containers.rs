@@ -62,3 +62,38 @@ fn containers_nest_up_to_a_limit_and_end_with_their_parent() {
     assert_eq!(cluster.on("REMOVE_CONTAINER", &root), 200);
     assert!(!cluster.path("agent/containers/alone").exists());
 }
+
+#[test]
+fn parent_gets_the_memory_of_an_ended_child_back() {
+    if !is_root() {
+        return;
+    }
+    let mut cluster = PodCluster::start(&[]);
+    let root = json!({ "value": "alone" });
+    let launch = |cluster: &PodCluster, id: &Value, mem, script: &str| {
+        let container = json!({ "type": "MESOS", "linux_info": { "share_cgroups": false } });
+        let fields = json!({ "container_id": id, "command": { "value": script }, "resources": resources(mem), "container": container });
+        assert_eq!(cluster.call("LAUNCH_CONTAINER", fields), (200, String::new()));
+    };
+    let use_memory = |cluster: &PodCluster, name| {
+        cluster.launch(&child(&root, name), "dd if=/dev/zero of=/dev/null bs=200M count=1");
+        assert_eq!(cluster.wait(&child(&root, name))["exit_status"], 0, "{name}");
+    };
+    launch(&cluster, &root, 512, "exec sleep 600");
+    launch(&cluster, &child(&root, "short"), 450, "true");
+    cluster.wait(&child(&root, "short"));
+    use_memory(&cluster, "first");
+
+    let (go, before) = (cluster.path("go"), cluster.processes().len());
+    launch(
+        &cluster,
+        &child(&root, "long"),
+        450,
+        &format!("until [ -e {} ]; do sleep 0.05; done", go.display()),
+    );
+    cluster.agent = None;
+    fs::write(go, "").unwrap();
+    eventually(before, || cluster.processes().len());
+    cluster.start_agent();
+    use_memory(&cluster, "second");
+}

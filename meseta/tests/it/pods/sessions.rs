@@ -161,3 +161,13 @@ fn thousand_dropped_sessions_leave_nothing() {
         count(&cluster).iter().zip(allowed).map(|(now, most)| now.saturating_sub(most)).collect()
     });
 }
+
+#[test]
+fn input_of_a_terminal_ends_also_within_a_line() {
+    let cluster = PodCluster::start(&[]);
+    let _run = cluster.sleeper(&[]);
+    for input in ["abc", "ab\\n"] {
+        let output = cluster.shell(&format!("printf '{input}' | $EXEC -it p.a -- wc -c"));
+        assert!(output.ends_with('3'), "{output}");
+    }
+}

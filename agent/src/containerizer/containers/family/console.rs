@@ -206,6 +206,8 @@ fn unreachable_terminal(error: io::Error) -> ContainerCallError {
 pub(crate) struct InputAttachment<'a> {
     of_session: tokio::sync::MutexGuard<'a, Option<Port>>,
     of_monitor: Option<Port>,
+    /// Whether the last data ended within a line.
+    has_open_line: bool,
 }
 
 pub(super) async fn attach_input<'a>(
@@ -222,7 +224,7 @@ pub(super) async fn attach_input<'a>(
         Some(link) => Some(receive_master(link).await.map_err(unreachable_terminal)?),
         None => None,
     };
-    Ok(InputAttachment { of_session, of_monitor })
+    Ok(InputAttachment { of_session, of_monitor, has_open_line: false })
 }
 
 async fn receive_master(status_link: &Path) -> io::Result<Port> {
@@ -239,8 +241,11 @@ impl InputAttachment<'_> {
 
     /// Writes to the input, and waits while it is full. Empty data is the end of the input.
     pub(crate) async fn write(&mut self, data: &[u8]) -> io::Result<()> {
+        // Within a line, the first of these characters only ends the line.
+        let end = &[END_OF_TRANSMISSION; 2][..1 + usize::from(self.has_open_line)];
+        self.has_open_line = !matches!(data.last(), None | Some(b'\n' | b'\r' | &END_OF_TRANSMISSION));
         match (self.port().ok_or(io::ErrorKind::BrokenPipe)?, data) {
-            (port @ Port { is_terminal: true, .. }, []) => port.write(&[END_OF_TRANSMISSION]).await?,
+            (port @ Port { is_terminal: true, .. }, []) => port.write(end).await?,
             (_, []) => *self.of_session = None,
             (port, data) => port.write(data).await?,
         }

@@ -27,7 +27,7 @@ use crate::containerizer::launch::monitor::{MonitorSpec, NEVER_STARTED};
 use crate::containerizer::launch::zygote::clone_flags;
 use crate::containerizer::process_tree::identity;
 use crate::containerizer::syscalls::CLONE_PARENT;
-use crate::containerizer::terminal;
+use crate::containerizer::{launch, terminal};
 use crate::core::{ContainerEnd, Found, Limitation};
 
 /// Directory in the runtime directory with the exit statuses and sockets of monitors.
@@ -101,6 +101,21 @@ pub(in super::super) fn take_share(inner: &Inner, id: &ContainerId) -> Result<()
         .with_own_share(&parent.id, &parent.resources(), |share| inner.isolators.update(&parent.id, share))
 }
 
+/// Returns the CPUs and the memory of a container with its own cgroups to its parent, once it has no processes. May block.
+pub(in super::super) fn return_share(inner: &Inner, id: &ContainerId) {
+    let Some(child) = inner.family.find(id).filter(|child| child.origin.kind == ContainerKind::Limited)
+    else {
+        return;
+    };
+    // GPUs stay free: the master may offer those of a task before its executor has shrunk.
+    inner.family.set_resources(id, &child.resources().filtered(|one| &*one.name == "gpus"));
+    if parent_of(inner, id).is_some_and(|parent| parent.pid().is_some())
+        && let Err(error) = take_share(inner, id)
+    {
+        tracing::warn!(container_id = %id, %error, "cannot return the resources of a container to its parent");
+    }
+}
+
 /// Lets a new monitor fork the first process of its container, if the container has a monitor. May block.
 pub(in super::super) fn instruct_monitor(
     inner: &Inner,
@@ -127,6 +142,8 @@ pub(in super::super) fn instruct_monitor(
         flags: clone_flags(plan) & !CLONE_PARENT,
         parent,
         status_link: status_link(inner, record),
+        stops_with_agent: stops_with_agent(inner, id),
+        has_init: record.heritage.as_ref().is_some_and(|heritage| heritage.has_init),
         terminal: size.map(|size| (size, record.sandbox.join("stdout"))),
     };
     stream.set_nonblocking(false)?;
@@ -144,6 +161,14 @@ pub(in super::super) fn instruct_monitor(
         (error, _) => return Err(io::Error::from_raw_os_error(-error)),
     }
     Ok(())
+}
+
+/// Returns whether a container is nested in that of an executor which shuts down when the agent exits.
+fn stops_with_agent(inner: &Inner, id: &ContainerId) -> bool {
+    let outermost = id.parent().and_then(|_| inner.family.find(&id.root())?.record());
+    outermost.as_ref().and_then(|record| record.heritage.as_ref()).is_some_and(|heritage| {
+        heritage.origin.kind == ContainerKind::Executor && !launch::outlives_agent(&heritage.environment)
+    })
 }
 
 /// Ends all containers within a container, and accepts no further ones.
@@ -321,10 +346,13 @@ pub(in super::super) async fn recovered(
     records: Vec<ContainerRecord>,
     found: &mut BTreeMap<ContainerId, Found>,
 ) {
-    let mut in_use = BTreeSet::new();
+    let (mut in_use, mut ended) = (BTreeSet::new(), Vec::new());
     for record in records {
         let id = record.container_id.clone();
         let is_executor = inner.family.kind(&id) == ContainerKind::Executor;
+        if record.result.is_none() && !matches!(found.get(&id), Some(Found::Running(_))) {
+            ended.push(id.clone());
+        }
         match found.get(&id) {
             Some(Found::Ended(end)) => finish(inner, record, end),
             Some(Found::Running(_)) => {
@@ -338,7 +366,9 @@ pub(in super::super) async fn recovered(
         }
     }
     let directory = inner.config.runtime_dir.join(MONITORS);
+    let of_thread = inner.clone();
     let removed = run_blocking(move || {
+        ended.iter().for_each(|id| return_share(&of_thread, id));
         let files = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
         files.filter(|path| !in_use.contains(&path.with_extension(""))).try_for_each(fs::remove_file)
     });
