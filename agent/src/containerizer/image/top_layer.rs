@@ -13,6 +13,7 @@ use libactor::sync::lock;
 
 use super::digest::Digest;
 use super::store::{ImageLease, ImageStore, StoredImage};
+use crate::containerizer::context::During;
 use crate::containerizer::files;
 use crate::containerizer::network::NAME_FILES;
 
@@ -20,7 +21,7 @@ const DIRECTORIES: [&str; 7] = ["proc", "sys", "dev", "mnt", "mnt/mesos", "mnt/m
 /// Start of the names of these layers.
 pub(super) const PREFIX: &str = "_top";
 
-/// Inode, size and time of the last change of a file. Absent if the file is missing.
+/// Inode, size and time of the last change of a file. Absent if the file is missing, or is no regular file.
 type FileVersion = Option<(u64, u64, i64, i64)>;
 
 /// The inputs of a layer.
@@ -45,18 +46,21 @@ impl TopLayers {
     /// Returns the current layer as an image of its own. Its user 0 has the ID `first_id` on the host. May block.
     pub(crate) fn current(&self, store: &ImageStore, first_id: u32) -> io::Result<ImageLease> {
         let versions = NAME_FILES.map(|name| {
-            let about = fs::metadata(self.source.join(name)).ok()?;
+            let about = fs::metadata(self.source.join(name)).ok().filter(fs::Metadata::is_file)?;
             Some((about.ino(), about.size(), about.ctime(), about.ctime_nsec()))
         });
         let (inputs, mut newest) = (LayerInputs { first_id, versions }, lock(&self.newest));
         if let Some((_, lease)) = newest.as_ref().filter(|(known, _)| *known == inputs) {
             return Ok(lease.clone());
         }
-        let read = |name| match fs::read(self.source.join(name)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            read => read,
+        let read = |(name, version): (&str, FileVersion)| {
+            let path = self.source.join(name);
+            version
+                .map_or(Ok(Vec::new()), |_| fs::read(&path))
+                .during(path.display())
+                .map_err(io::Error::other)
         };
-        let contents = NAME_FILES.into_iter().map(read).collect::<io::Result<Vec<_>>>()?;
+        let contents = NAME_FILES.into_iter().zip(versions).map(read).collect::<io::Result<Vec<_>>>()?;
         let digests = Vec::from_iter(contents.iter().map(|content| Digest::of(content).to_string()));
         let id = Digest::of(format!("{first_id} {}", digests.join(" ")));
         let name = format!("{PREFIX}{}", &id.hex()[..20]);

@@ -7,7 +7,7 @@
 //! | after the isolators | `finish` | completes the launch specification |
 //! | after the last process | `release` | removes everything, and retries until that succeeds |
 //!
-//! Unlike isolators, these steps delay no other container. Everything that must be removed is named in the container's
+//! Steps that wait for other programs delay no other container. Everything that must be removed is named in the container's
 //! directory, `provisioner/ID` in the work directory, which is created first and removed last. The changes to
 //! its root file system are in `changes/ID`.
 

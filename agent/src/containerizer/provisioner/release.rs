@@ -1,6 +1,6 @@
 //! Removes what a container has held: when it ends, and after a restart of the agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -104,7 +104,11 @@ impl Provisioner {
 
     fn restore(&self, running: &RunningContainers) -> Result<(), String> {
         let mut outcome = Ok(());
-        for name in files::names(&self.directory(&"".into())).during("cannot list them")? {
+        // After a power failure, a container may have only one of its directories.
+        let [own, changes] =
+            directories(&self.config.work_dir, &"".into()).map(|parent| files::names(&parent));
+        let names = own.and_then(|own| Ok(BTreeSet::from_iter(own.into_iter().chain(changes?))));
+        for name in names.during("cannot list them")? {
             let container_id = ContainerId::from(name);
             let held = match running.get(&container_id) {
                 Some(images) => self.read_holdings(&container_id, images),

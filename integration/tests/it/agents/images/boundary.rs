@@ -13,6 +13,10 @@ fn root_in_an_image_has_no_access_to_the_host() {
         ls /dev /proc/self/fd; grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status; cat /proc/self/uid_map";
     let expected = "/dev: fd full null ptmx pts random shm stderr stdin stdout tty urandom zero /proc/self/fd: 0 1 2 3 NoNewPrivs: 1 Seccomp: 2";
     assert_eq!(test.run("mapped", in_image("busybox", script)), format!("{expected} 0 1879048192 65536"));
+    // With a path of the host, the mount namespace starts as a copy of the host's.
+    let volumes = json!([{"mode": "RO", "container_path": "/host", "host_path": test.cluster.shared_dir()}]);
+    let with_volume = in_image("busybox", script).with("container.volumes", volumes);
+    assert_eq!(test.run("volume", with_volume), format!("{expected} 0 1879048192 65536"));
     test.run(
         "master",
         in_image("busybox", &format!("wget -O- http://{}/flags 2>&1 | grep ' 40[13]'", test.cluster.address)),
@@ -79,6 +83,25 @@ fn each_image_gets_its_own_copy_of_the_current_hosts_file() {
     shell("echo second >/run/hosts");
     assert_eq!(test.run("c", task()), "second");
     test.wait_until_clean();
+}
+
+#[test]
+fn volume_at_etc_does_not_hide_the_hosts_file() {
+    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    shell("echo host >/run/hosts; mount --bind /run/hosts /etc/hosts");
+    test.start_agent(&[]);
+    let volumes = json!([{"mode": "RW", "container_path": "/etc", "source": {"type": "TMPFS"}}]);
+    assert_eq!(
+        test.run("task", in_image("busybox", "cat /etc/hosts").with("container.volumes", volumes)),
+        "host"
+    );
+}
+
+#[test]
+fn pipe_in_place_of_a_file_of_the_host_blocks_no_launch() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    shell("mkfifo /run/hostname; mount --bind /run/hostname /etc/hostname");
+    assert_eq!(test.run("task", in_image("busybox", "cat /etc/hostname")), "");
 }
 
 #[test]

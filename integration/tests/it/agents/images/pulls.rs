@@ -230,6 +230,7 @@ fn garbage_collection_spares_running_and_excluded_images() {
     });
     test.cluster.kill_agent();
     write(&format!("{}/images/records/damaged", test.cluster.work_dir().display()), "");
+    write(&format!("{}/changes/orphan/file", test.cluster.work_dir().display()), "");
     let excluded = json!([{"type": "DOCKER", "docker": {"name": "excluded"}}]);
     let config = json!({"image_disk_headroom": 1, "image_disk_watch_interval": {"nanoseconds": 100_000_000}, "excluded_images": excluded});
     test.start_agent(&[&format!("--image_gc_config={config}")]);
@@ -242,4 +243,5 @@ fn garbage_collection_spares_running_and_excluded_images() {
     fs::write(test.sandbox("long").join("go"), "").unwrap();
     assert_eq!(test.finished("long"), "running");
     poll("the image is removed after its task", || (test.entries("images/layers").len() == 2).then_some(()));
+    test.wait_until_clean();
 }
