@@ -194,10 +194,16 @@ pub(super) fn control_terminal() -> io::Result<()> {
 
 /// Clones a mount, with all mounts below it, without attaching the copy anywhere.
 pub(super) fn clone_mount(path: BorrowedFd<'_>) -> io::Result<OwnedFd> {
-    let flags = libc::AT_EMPTY_PATH as c_uint
-        | libc::AT_RECURSIVE as c_uint
-        | libc::OPEN_TREE_CLONE
-        | libc::OPEN_TREE_CLOEXEC;
+    open_tree(path, libc::AT_RECURSIVE as c_uint)
+}
+
+/// Works like [`clone_mount`], but without the mounts below it.
+pub(super) fn clone_single_mount(path: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    open_tree(path, 0)
+}
+
+fn open_tree(path: BorrowedFd<'_>, flags: c_uint) -> io::Result<OwnedFd> {
+    let flags = flags | libc::AT_EMPTY_PATH as c_uint | libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
     // SAFETY: the path is a literal.
     descriptor(unsafe { libc::syscall(libc::SYS_open_tree, path.as_raw_fd(), c"".as_ptr(), flags) })
 }

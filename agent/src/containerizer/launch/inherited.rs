@@ -15,6 +15,7 @@
 
 use std::fs;
 use std::io;
+use std::sync::OnceLock;
 
 use nix::sys::stat::{Mode, umask};
 
@@ -23,10 +24,19 @@ use crate::containerizer::syscalls;
 /// Default of `/proc/PID/coredump_filter`. Source: Linux, `core(5)`.
 const CORE_DUMP_FILTER: &str = "0x33";
 
+/// The umask that the launcher has inherited.
+static AGENT_UMASK: OnceLock<Mode> = OnceLock::new();
+
+/// Returns whether other users may be unable to read the directories that the agent creates.
+pub(super) fn agent_hides_new_files() -> bool {
+    AGENT_UMASK.get().is_none_or(|mask| mask.bits() & 0o055 != 0)
+}
+
 /// Sets all values that containers share. Some need privileges: without them the agent's own values remain, which
 /// is logged to the agent's standard error.
 pub(super) fn reset() {
-    umask(Mode::S_IWGRP | Mode::S_IWOTH);
+    let of_agent = umask(Mode::S_IWGRP | Mode::S_IWOTH);
+    AGENT_UMASK.get_or_init(|| of_agent);
     let steps: [(&str, io::Result<()>); 5] = [
         ("the OOM score adjustment", fs::write("/proc/self/oom_score_adj", "0")),
         ("the core dump filter", fs::write("/proc/self/coredump_filter", CORE_DUMP_FILTER)),

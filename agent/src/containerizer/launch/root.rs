@@ -15,41 +15,36 @@ use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
+use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use nix::unistd::{chroot, fchdir, fchownat, setfsgid, setfsuid};
 
 use super::confinement::OpenConfinement;
 use super::monitor::Surroundings;
-use super::mounts;
+use super::{inherited, mounts};
 use crate::account::Account;
 use crate::containerizer::context::During;
 use crate::containerizer::isolation::LaunchPlan;
 use crate::containerizer::isolation::plan::{CGROUPS, DeviceFile, Mount, Overlay, hierarchy};
 use crate::containerizer::namespace::{ID_COUNT, create_user_namespace, pivot};
-use crate::containerizer::{nofollow, syscalls};
+use crate::containerizer::nofollow;
+use crate::containerizer::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, MOUNT_READ_ONLY};
 
-/// Files that reveal the host. Source: Docker.
-const MASKED_FILES: &str =
-    "/proc/interrupts /proc/kcore /proc/keys /proc/latency_stats /proc/sched_debug /proc/timer_list";
-/// Directories that reveal the host. Source: Docker.
-const MASKED_DIRECTORIES: &str =
-    "/proc/acpi /proc/asound /proc/scsi /sys/firmware /sys/devices/virtual/powercap";
-/// Paths that change the host. Source: Docker.
-const READ_ONLY: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
-/// Devices of every container. Source: the OCI runtime specification.
-const DEVICES: [(&str, u64, u64); 6] = [
-    ("/dev/null", 1, 3),
-    ("/dev/zero", 1, 5),
-    ("/dev/full", 1, 7),
-    ("/dev/random", 1, 8),
-    ("/dev/urandom", 1, 9),
-    ("/dev/tty", 5, 0),
-];
+/// Files in `/proc` that reveal the host. Source: Docker.
+const MASKED_FILES: [&str; 6] = ["interrupts", "kcore", "keys", "latency_stats", "sched_debug", "timer_list"];
+/// Directories that reveal the host, relative to `/proc`. Source: Docker.
+const MASKED_DIRECTORIES: [&str; 5] =
+    ["acpi", "asound", "scsi", "/sys/firmware", "/sys/devices/virtual/powercap"];
+/// Paths in `/proc` that change the host. Source: Docker.
+const READ_ONLY: [&str; 5] = ["bus", "fs", "irq", "sys", "sysrq-trigger"];
+/// Devices in `/dev` of every container. Source: the OCI runtime specification.
+const DEVICES: [(&str, u64, u64); 6] =
+    [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
 const LINKS: [(&str, &str); 5] = [
-    ("/dev/fd", "/proc/self/fd"),
-    ("/dev/stdin", "fd/0"),
-    ("/dev/stdout", "fd/1"),
-    ("/dev/stderr", "fd/2"),
-    ("/dev/ptmx", "pts/ptmx"),
+    ("fd", "/proc/self/fd"),
+    ("stdin", "fd/0"),
+    ("stdout", "fd/1"),
+    ("stderr", "fd/2"),
+    ("ptmx", "pts/ptmx"),
 ];
 /// Fetched files in deeper directories keep their owner.
 const MAX_SANDBOX_DEPTH: u32 = 128;
@@ -86,14 +81,14 @@ pub(super) fn enter(
                 .during(format_args!("cannot map the owners of '{}'", request.target.display()))?;
         }
     }
-    plan.cgroups.iter().try_for_each(make_readable).during("cannot show its cgroups to the container")?;
+    let hierarchies = prepare_cgroups(plan).during("cannot show its cgroups to the container")?;
     change_root(&root.overlay, plan.empty_mounts())?;
     let masks = create_devices(&plan.devices).during("cannot create /dev")?;
-    mount_sys(plan).during("cannot mount /sys")?;
+    mount_sys(plan, hierarchies).during("cannot mount /sys")?;
     let (uid, gid) = owners.container.ids();
     let (user, first) = ((uid.as_raw(), gid.as_raw()), (root.overlay.first_id, root.overlay.first_id));
     let own: Option<Vec<u64>> =
-        task.map(|_| ["/", "/dev", CGROUPS].map(Path::new).into_iter().filter_map(device).collect());
+        task.map(|_| ["/", "/dev"].map(Path::new).into_iter().filter_map(device).collect());
     for path in &root.writable {
         let made = create(path, true, &[first], own.as_deref())
             .and_then(|()| if root.read_only { bind(path, path) } else { Ok(()) });
@@ -104,9 +99,11 @@ pub(super) fn enter(
             .during(format_args!("cannot mount at '{}'", request.target.display()))?;
     }
     let entered = create(&root.working_dir, true, &[user, first], own.as_deref())
-        .and_then(|()| std::env::set_current_dir(&root.working_dir));
-    entered.during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
+        .and_then(|()| nofollow::open_directory(&root.working_dir));
+    let working_dir = entered
+        .during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
     mount_proc(&masks).during("cannot mount /proc")?;
+    fchdir(working_dir).during("cannot enter the working directory")?;
     if root.read_only {
         make_read_only("/", MsFlags::MS_NODEV).during("cannot make the image read-only")?;
     }
@@ -214,12 +211,14 @@ struct Masks {
     empty_directory: OwnedFd,
 }
 
-/// Creates `/dev` with the standard devices and these further ones.
+/// Creates `/dev` with the standard devices and these further ones. Changes the working directory.
 fn create_devices(further: &[DeviceFile]) -> io::Result<Masks> {
     mount_new("tmpfs", "/dev", NO_PROGRAMS, "mode=755,size=64k")?;
-    ["/dev/pts", "/dev/shm"].into_iter().try_for_each(fs::create_dir)?;
-    let empty_directory = nofollow::open_path(Path::new("/dev/pts"))?;
-    mount_new("devpts", "/dev/pts", NO_PROGRAMS, "newinstance,ptmxmode=0666,mode=0620")?;
+    // Absolute paths would pass the overlay each time.
+    std::env::set_current_dir("/dev")?;
+    ["pts", "shm"].into_iter().try_for_each(fs::create_dir)?;
+    let empty_directory = nofollow::open_path(Path::new("pts"))?;
+    mount_new("devpts", "pts", NO_PROGRAMS, "newinstance,ptmxmode=0666,mode=0620")?;
     LINKS.iter().try_for_each(|(link, target)| symlink(target, link))?;
     further.iter().filter_map(|device| device.path.parent()).try_for_each(fs::create_dir_all)?;
     let standard =
@@ -240,13 +239,34 @@ fn create_devices(further: &[DeviceFile]) -> io::Result<Masks> {
         }
     }
     umask(mask);
-    Ok(Masks { null: nofollow::open_path(Path::new("/dev/null"))?, empty_directory })
+    Ok(Masks { null: nofollow::open_path(Path::new("null"))?, empty_directory })
+}
+
+/// Makes the cgroups of v1 readable. Returns a detached mount with the empty mount points of their hierarchies, if the host has one.
+fn prepare_cgroups(plan: &LaunchPlan) -> io::Result<Option<OwnedFd>> {
+    if plan.cgroups.is_empty() {
+        return Ok(None);
+    }
+    plan.cgroups.iter().try_for_each(make_readable)?;
+    let Ok(of_host) = nofollow::open_directory(Path::new(CGROUPS)) else { return Ok(None) };
+    if fstatfs(&of_host)?.filesystem_type() != TMPFS_MAGIC {
+        return Ok(None);
+    }
+    let copy = syscalls::clone_single_mount(of_host.as_fd())?;
+    let attributes = MOUNT_READ_ONLY | MOUNT_NOSUID | MOUNT_NODEV | MOUNT_NOEXEC;
+    syscalls::make_slave(copy.as_fd(), attributes).map(|()| Some(copy))
 }
 
 /// Mounts `/sys` with the container's own cgroups, in which runtimes such as the JVM find their limits.
-fn mount_sys(plan: &LaunchPlan) -> io::Result<()> {
+fn mount_sys(plan: &LaunchPlan, hierarchies: Option<OwnedFd>) -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWCGROUP)?;
     mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
+    if let Some(hierarchies) = hierarchies {
+        return syscalls::attach_mount(
+            hierarchies.as_fd(),
+            nofollow::open_directory(Path::new(CGROUPS))?.as_fd(),
+        );
+    }
     if !plan.cgroups.is_empty() {
         // The hierarchies of cgroup v1 are among the mounts of the plan.
         mount_new("tmpfs", CGROUPS, ONLY_DATA, "mode=755,size=4k")?;
@@ -260,29 +280,34 @@ fn mount_sys(plan: &LaunchPlan) -> io::Result<()> {
 
 /// Undoes the agent's umask for a cgroup.
 fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
+    if !inherited::agent_hides_new_files() {
+        return Ok(());
+    }
     match fs::metadata(&cgroup)?.mode() {
         mode if mode & 0o055 == 0o055 => Ok(()),
         mode => fs::set_permissions(&cgroup, fs::Permissions::from_mode(mode | 0o055)),
     }
 }
 
+/// Mounts `/proc`, and protects parts of it and of `/sys`. Changes the working directory.
 fn mount_proc(masks: &Masks) -> io::Result<()> {
     let ignore_missing = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     };
     mount_new("proc", "/proc", ONLY_DATA, "")?;
+    std::env::set_current_dir("/proc")?;
     // Bind mounts inherit the flags of their source.
-    make_read_only("/proc", ONLY_DATA)?;
+    make_read_only(".", ONLY_DATA)?;
     READ_ONLY.map(Path::new).into_iter().try_for_each(|path| ignore_missing(bind(path, path)))?;
-    mount_new("none", "/proc", ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND, "")?;
+    mount_new("none", ".", ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND, "")?;
     let [null, empty] =
-        [&masks.null, &masks.empty_directory].map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
+        [&masks.null, &masks.empty_directory].map(|file| format!("self/fd/{}", file.as_raw_fd()));
     let hide = |path, mask: &str| {
         io::Result::Ok(mount(Some(mask), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
     };
-    MASKED_FILES.split(' ').try_for_each(|path| ignore_missing(hide(path, &null)))?;
-    MASKED_DIRECTORIES.split(' ').try_for_each(|path| {
+    MASKED_FILES.into_iter().try_for_each(|path| ignore_missing(hide(path, &null)))?;
+    MASKED_DIRECTORIES.into_iter().try_for_each(|path| {
         ignore_missing(hide(path, &empty).and_then(|()| make_read_only(path, ONLY_DATA)))
     })
 }
