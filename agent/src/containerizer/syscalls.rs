@@ -8,6 +8,7 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
 use nix::libc;
+use nix::mount::MsFlags;
 
 /// The parent of the calling process becomes the parent of the new one.
 pub(super) const CLONE_PARENT: u64 = libc::CLONE_PARENT as u64;
@@ -213,11 +214,11 @@ pub(super) fn set_mount_attributes(mount: BorrowedFd<'_>, set: u64) -> io::Resul
     change_mount(mount, MountAttributes { set, ..MountAttributes::default() })
 }
 
-/// Sets attributes like [`set_mount_attributes`], and stops the propagation from these mounts to their peers.
-pub(super) fn make_slave(mount: BorrowedFd<'_>, set: u64) -> io::Result<()> {
+/// Works like [`set_mount_attributes`], and also sets the propagation to `MS_SLAVE` or `MS_PRIVATE`.
+pub(super) fn set_propagation(mount: BorrowedFd<'_>, propagation: MsFlags, set: u64) -> io::Result<()> {
     change_mount(
         mount,
-        MountAttributes { set, propagation: libc::MS_SLAVE as _, ..MountAttributes::default() },
+        MountAttributes { set, propagation: propagation.bits(), ..MountAttributes::default() },
     )
 }
 

@@ -175,7 +175,7 @@ fn clone_source(
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
         let (flags, _) = options(request);
         // The source may be a shared mount of the host, which must not receive the mounts below this one.
-        syscalls::make_slave(copy.as_fd(), attributes(flags))?;
+        syscalls::set_propagation(copy.as_fd(), MsFlags::MS_SLAVE, attributes(flags))?;
         Ok(copy)
     };
     copy().map(Some).map_err(|source| MountError::Source { path: path.clone(), source })

@@ -254,7 +254,8 @@ fn prepare_cgroups(plan: &LaunchPlan) -> io::Result<Option<OwnedFd>> {
     }
     let copy = syscalls::clone_single_mount(of_host.as_fd())?;
     let attributes = MOUNT_READ_ONLY | MOUNT_NOSUID | MOUNT_NODEV | MOUNT_NOEXEC;
-    syscalls::make_slave(copy.as_fd(), attributes).map(|()| Some(copy))
+    // A hierarchy that the host mounts later must not appear in the container.
+    syscalls::set_propagation(copy.as_fd(), MsFlags::MS_PRIVATE, attributes).map(|()| Some(copy))
 }
 
 /// Mounts `/sys` with the container's own cgroups, in which runtimes such as the JVM find their limits.

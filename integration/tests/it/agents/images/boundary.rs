@@ -74,6 +74,23 @@ fn mounts_in_an_image_do_not_propagate_to_a_host_with_shared_mounts() {
 }
 
 #[test]
+fn later_mounts_of_the_host_do_not_appear_among_the_cgroups_of_an_image() {
+    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    shell("mount --make-rshared /");
+    test.start_agent(&[]);
+    let script = "until [ -e go ]; do sleep 0.05; done; cat /proc/mounts; echo done; sleep 600";
+    test.launch("task", in_image("busybox", script));
+    test.running("task", false);
+    shell("mount -t tmpfs late /sys/fs/cgroup");
+    fs::write(test.sandbox("task").join("go"), "").unwrap();
+    let stdout = || test.output("task", "stdout");
+    poll("the task has listed its mounts", || stdout().ends_with("done").then_some(()));
+    shell("umount /sys/fs/cgroup");
+    assert!(!stdout().contains("late /sys"), "{}", stdout());
+    test.kill("task");
+}
+
+#[test]
 fn each_image_gets_its_own_copy_of_the_current_hosts_file() {
     let Some(mut test) = ImageCluster::without_agent("") else { return };
     shell("echo first >/run/hosts; mount --bind /run/hosts /etc/hosts");
