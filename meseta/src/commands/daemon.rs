@@ -191,6 +191,11 @@ pub fn adjust_log_over_http(node: &Node, log: LogControl) {
 pub fn log_flags(flags: &Flags) {
     let all: Vec<String> = flags.all().map(|(name, value)| format!("--{name}={value}")).collect();
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "started with {}", all.join(" "));
+    log_flag_warnings(flags);
+}
+
+/// Logs the parts of the configuration that have no effect.
+pub fn log_flag_warnings(flags: &Flags) {
     for warning in &flags.warnings {
         tracing::warn!("{warning}");
     }

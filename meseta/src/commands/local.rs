@@ -124,7 +124,7 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     }
     let log_level = if command.is_some() { daemon::JOB_LOG_LEVEL } else { "INFO" };
     let log = daemon::start_log(&flags, "local", log_level)?;
-    flags.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    daemon::log_flag_warnings(&flags);
     let directory = ClusterDirectory::new(&flags)?;
     runtime::block_on(async {
         let signals = JobSignals::listen()?;

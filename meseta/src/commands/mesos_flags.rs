@@ -2,11 +2,8 @@
 //! that request nothing, and rejects the others with advice: an operator who has configured a protection must not get a
 //! cluster without it.
 
+pub use crate::flags::NO_MODULES;
 use crate::flags::{Flag, FlagGroup, FlagKind};
-
-/// Advice for flags that load or select modules.
-pub const NO_MODULES: &str =
-    "Meseta loads no modules; remove the flag, and see docs/plugins.md for what replaces them";
 
 /// Flag for the fault domain of both daemons.
 pub const DOMAIN: Flag = Flag::new(

@@ -4,6 +4,10 @@ use std::path::PathBuf;
 
 use super::Flag;
 
+/// Advice for flags that load or select modules.
+pub const NO_MODULES: &str =
+    "Meseta loads no modules; remove the flag, and see docs/plugins.md for what replaces them";
+
 /// Error in the flags or arguments of a command: one line that says how to fix it.
 #[derive(Debug, thiserror::Error)]
 pub enum FlagError {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::notation::Span;
 
-use super::error::similar_flag;
+use super::error::{NO_MODULES, similar_flag};
 use super::sources::read_value;
 use super::{Flag, FlagError, FlagGroup, FlagKind, FlagSources};
 
@@ -199,7 +199,7 @@ impl Flags {
         let text = if flag.kind == FlagKind::Duration { with_long_unit(text) } else { text };
         if let Err(mut problem) = flag.kind.check(&text) {
             if text.starts_with("org_apache_mesos_") {
-                problem += ". Meseta loads no modules; see docs/plugins.md for what replaces them";
+                problem = format!("{problem}. {NO_MODULES}");
             }
             return Err(FlagError::InvalidValue { name: flag.name, origin, value: text, problem });
         }

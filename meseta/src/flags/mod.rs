@@ -20,7 +20,7 @@ mod sources;
 mod tests;
 mod usage;
 
-pub use error::{FlagError, most_similar};
+pub use error::{FlagError, NO_MODULES, most_similar};
 pub use flag::{Flag, FlagGroup, FlagKind, parse_weights};
 pub use load::{Flags, Positional};
 pub use packaged::shell_words;

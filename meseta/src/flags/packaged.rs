@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::load::given_value;
-use super::sources::read_value;
+use super::sources::{read_value, unreadable_flags};
 use super::{FlagError, FlagKind, Flags};
 
 /// Variables of the script, with their flags.
@@ -70,7 +70,7 @@ impl Flags {
     fn read_shared_directory(&mut self, command: &'static str, directory: &Path) -> Result<(), FlagError> {
         let files = match self.configuration_files(directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            files => files.map_err(|error| unreadable(directory, error))?,
+            files => files.map_err(|error| unreadable_flags(command, directory, error))?,
         };
         for (name, path) in files.into_iter().filter(|(name, _)| name != "zk") {
             let is_path = |text: String| text.starts_with('/') || text.starts_with("file://");
@@ -129,12 +129,12 @@ impl Flags {
 fn read_if_present(path: &Path) -> Result<String, FlagError> {
     match read_value(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-        result => result.map_err(|error| unreadable(path, error)),
+        result => result.map_err(|error| FlagError::File {
+            path: path.into(),
+            purpose: "configuration of Mesos".to_owned(),
+            error,
+        }),
     }
-}
-
-fn unreadable(path: &Path, error: std::io::Error) -> FlagError {
-    FlagError::File { path: path.into(), purpose: "configuration of Mesos".to_owned(), error }
 }
 
 fn is_name(text: &str) -> bool {

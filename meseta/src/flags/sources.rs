@@ -279,7 +279,7 @@ impl Flags {
     }
 }
 
-fn unreadable_flags(command: &str, path: &Path, error: io::Error) -> FlagError {
+pub(super) fn unreadable_flags(command: &str, path: &Path, error: io::Error) -> FlagError {
     FlagError::File { path: path.to_owned(), purpose: format!("flags of 'meseta {command}'"), error }
 }
 
