@@ -46,7 +46,8 @@ impl Flags {
                     || (words.len() > 1 && unquoted(statement).any(|(_, letter)| letter == ';'));
                 match (assignment(statement), words.as_slice()) {
                     // That file is read separately.
-                    (Some((_, value)), _) if value.contains("/etc/mesos/zk") && !runs_commands => {}
+                    (Some(("ZK" | "MASTER" | "MESOS_ZK" | "MESOS_MASTER", value)), _)
+                        if value.contains("/etc/mesos/zk") && !runs_commands => {}
                     (Some((name, value)), _) if !runs_commands => {
                         variables.insert(name.to_owned(), shell_words(value).map(|words| words.join(" ")));
                     }

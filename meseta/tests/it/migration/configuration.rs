@@ -63,6 +63,7 @@ fn no_line_of_a_default_file_hides_a_security_setting() {
     ] {
         migrate(line, 0, &[" --cluster=a ", " --authenticate_frameworks=true"]);
     }
+    migrate("MESOS_CREDENTIALS=/etc/mesos/zk-logins", 0, &[" --credentials=/etc/mesos/zk-logins"]);
     migrate("MESOS_CLUSTER='a B=c; #'", 0, &["'--cluster=a B=c; #'"]);
     for line in [
         ". /etc/more",
