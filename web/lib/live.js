@@ -43,8 +43,22 @@ export function watch(query, signal, listener) {
   if (topic.result) listener(topic.result);
 }
 
-/** Returns the first result of a query. */
-export const first = (query, signal) => new Promise((resolve) => watch(query, signal, resolve));
+/**
+ * Returns a new result of a query, for decisions that a page makes only once. The results of `watch` are shared with
+ * other pages, and can be seconds old.
+ */
+export function first(query, signal) {
+  const nextSignal = successiveSignals(signal);
+  const [nonce] = crypto.getRandomValues(new Uint32Array(1));
+  return new Promise((resolve) =>
+    watch({ ...query, nonce }, nextSignal(), (result) => {
+      nextSignal();
+      // The parts of the page that watch the same query start with this result.
+      if (!topics.has(keyOf(query))) topics.set(keyOf(query), { listeners: new Set(), result });
+      resolve(result);
+    }),
+  );
+}
 
 /** Returns a function that aborts its previous signal and returns a new one, which also ends with `parent`. */
 export function successiveSignals(parent) {

@@ -86,12 +86,11 @@ function overview(page, query, task) {
 /** The address has the IDs of the framework and the task, or only that of the task. */
 export async function detail(page, ...ids) {
   const query = { view: 'task', task: ids.at(-1), framework: ids.at(-2) };
-  let task = await first(query, page.signal);
+  const task = await first(query, page.signal);
   const { agent } = page.parameters;
   if (task.error && agent) return location.replace(address(['tasks'], { agent, framework: query.framework }));
   if (task.error) throw new Error(task.error);
-  const title = live(page, [query], (current) => {
-    task = current;
+  const title = live(page, [query], (task) => {
     const text = ['Task of ', ownerLink(task), ' on ', agentLink(task)];
     return heading(task.name || task.id, { state: taskBadge(task), text, actions: killAction(task) });
   });

@@ -156,6 +156,7 @@ describe('the web interface', () => {
     await page.getByLabel('Task', { exact: true }).selectOption({ index: 1 });
     await shows(page, '[role=log]', other);
     for (const name of ['Files', 'out', 'own']) await click(page, 'link', name);
+    await shows(page, '[role=log]', other);
     await page.reload();
     await shows(page, '[role=log]', other);
     await click(page, 'link', 'Terminal');
@@ -169,6 +170,17 @@ describe('the web interface', () => {
     await shows(page, '.empty', 'This task has ended');
     await visit(page, '#/jobs/pair?tab=terminal');
     await shows(page, '.empty', 'No task is running');
+  });
+
+  it('builds a page from the current state, although an older result is being shared', async (test) => {
+    const brief = cluster.run('brief', 'echo started; sleep 1000');
+    await brief.prints(/started\n/);
+    const { id, framework_id } = (await cluster.get('/tasks')).tasks.find(({ name }) => name === 'brief');
+    const page = await open(test, `#/tasks/${framework_id}/${id}?tab=definition`);
+    await shows(page, '.tabs', 'Terminal');
+    await brief.stop('SIGINT');
+    await visit(page, `#/tasks/${framework_id}/${id}?tab=logs`);
+    assert.deepEqual(await page.locator('.tabs a').allTextContents(), ['Overview', 'Logs', 'Files', 'Definition']);
   });
 
   it("shows the output of a job's task that the master has forgotten", async (test) => {

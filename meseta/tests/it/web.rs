@@ -45,6 +45,8 @@ fn run(script: &str) {
         Err(reason) => return writeln!(std::io::stderr().lock(), "SKIPPED: {script}: {reason}").unwrap(),
     };
     let mut node = Command::new("node");
+    // This reporter repeats the failures at the end, which remains when a log is cut.
+    node.arg("--test-reporter=spec");
     node.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(script));
     node.env("MESETA", env!("CARGO_BIN_EXE_meseta")).env("CHROMIUM", chromium).env("NODE_PATH", packages);
     let output = node.output().unwrap();

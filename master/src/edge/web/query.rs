@@ -43,6 +43,9 @@ pub(super) struct WebQuery {
     pub(super) path: String,
     #[serde(default)]
     pub(super) parameters: BTreeMap<String, String>,
+    /// A number that makes the query differ from those of other readers, so that its first result is a new one.
+    #[serde(default, rename = "nonce")]
+    _nonce: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
