@@ -13,6 +13,7 @@
 //! | [`logger`] | rotation of the containers' `stdout` and `stderr` |
 //! | [`usage`] | resource usage of containers |
 //! | `nofollow` | opens paths inside a sandbox without following symbolic links |
+//! | `sandbox_mounts` | mount points in sandboxes, as seen by clients that read files |
 //! | `syscalls` | system calls that need `unsafe` |
 //! | `terminal` | pseudo-terminals |
 //! | `volumes` | directories of persistent volumes |
@@ -36,6 +37,7 @@ mod nofollow;
 mod plugins;
 mod process_tree;
 pub mod provisioner;
+pub(crate) mod sandbox_mounts;
 mod syscalls;
 mod terminal;
 pub mod usage;

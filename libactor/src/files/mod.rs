@@ -35,7 +35,7 @@ mod roots;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
 use tokio::sync::Semaphore;
@@ -54,7 +54,11 @@ use roots::{ResolvedPath, Roots};
 
 /// The attached files of a node. Clones refer to the same set.
 #[derive(Clone, Debug)]
-pub struct Files(Arc<Shared>);
+pub struct Files(Arc<Shared>, Option<Redirect>);
+
+/// Takes an attached real path and a requested path below it. Returns the path below it that is served instead, or the reason
+/// why none is. May block.
+pub type Redirect = fn(&Path, &str) -> Result<String, String>;
 
 #[derive(Debug)]
 struct Shared {
@@ -80,12 +84,21 @@ impl Files {
     /// Creates an empty set for files that are limited in place: see [`MovedText`]. Clients that follow them by
     /// offset continue after a part was moved.
     pub fn with_moved_text(moved_text: ReadMovedText) -> Self {
-        Self(Arc::new(Shared {
-            moved_text,
-            roots: RwLock::default(),
-            threads: Arc::new(Semaphore::new(THREADS)),
-            downloads: Arc::new(Semaphore::new(DOWNLOADS)),
-        }))
+        Self(
+            Arc::new(Shared {
+                moved_text,
+                roots: RwLock::default(),
+                threads: Arc::new(Semaphore::new(THREADS)),
+                downloads: Arc::new(Semaphore::new(DOWNLOADS)),
+            }),
+            None,
+        )
+    }
+
+    /// Passes the path of each request to a function first. Its result cannot lead outside of the attached directory.
+    #[must_use]
+    pub fn with_redirects(self, redirect: Redirect) -> Self {
+        Self(self.0, Some(redirect))
     }
 
     /// Attaches a file or directory and replaces what was attached at the virtual path. Symbolic links in the
@@ -121,8 +134,7 @@ impl Files {
     /// # Errors
     /// The path does not exist, is not accessible, or has too many entries.
     pub async fn browse(&self, path: &str) -> Result<Vec<FileInfo>, FilesError> {
-        let found = self.find(path)?;
-        self.run_blocking(move || list::list(&found, ResolveMethod::Kernel)).await
+        self.access(self.find(path)?, |found| list::list(found, ResolveMethod::Kernel)).await
     }
 
     /// Returns a part of a file: `length` bytes, but at most [`READ_BYTES`](limits::READ_BYTES) and not
@@ -138,8 +150,10 @@ impl Files {
     ) -> Result<ReadFile, FilesError> {
         let found = self.find(path)?;
         let moved_text = self.0.moved_text;
-        self.run_blocking(move || content::read(&found, ResolveMethod::Kernel, moved_text, offset, length))
-            .await
+        self.access(found, move |found| {
+            content::read(found, ResolveMethod::Kernel, moved_text, offset, length)
+        })
+        .await
     }
 
     /// Opens a file for sending.
@@ -154,9 +168,9 @@ impl Files {
             ))
         })?;
         let files = self.clone();
-        self.run_blocking(move || {
-            let opened = content::open(&found, ResolveMethod::Kernel, "download")?;
-            Ok(Download::new(files, place, &found, opened))
+        self.access(found, move |found| {
+            let opened = content::open(found, ResolveMethod::Kernel, "download")?;
+            Ok(Download::new(files, place, found, opened))
         })
         .await
     }
@@ -168,6 +182,22 @@ impl Files {
 
     fn find(&self, path: &str) -> Result<ResolvedPath, FilesError> {
         read(&self.0.roots).find(path)
+    }
+
+    /// Redirects a path, and works with it on a blocking thread.
+    async fn access<T: Send + 'static>(
+        &self,
+        mut found: ResolvedPath,
+        work: impl FnOnce(&ResolvedPath) -> Result<T, FilesError> + Send + 'static,
+    ) -> Result<T, FilesError> {
+        let redirect = self.1;
+        self.run_blocking(move || {
+            if let Some(redirect) = redirect {
+                found.rest = redirect(&found.root, &found.rest).map_err(FilesError::Rejected)?;
+            }
+            work(&found)
+        })
+        .await
     }
 
     /// Runs a task that may take long on a blocking thread. The thread counts against the limit until the

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use super::leader::{CONNECTION_FLAGS, client, load_flags};
 use super::{Command, CommandError, print_progress};
-use crate::exit::usage;
+use crate::exit::{self, usage};
 use crate::flags::FlagGroup;
 use crate::master_client::{FileEntry, SandboxClient, TaskSandbox};
 use crate::output::{Progress, units};
@@ -51,6 +51,7 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
         files: SandboxClient::new(client),
         sandbox: task.sandbox(),
         progress: Progress::transient(),
+        status: ExitCode::SUCCESS,
     };
     let entry = transfer.describe(path)?;
     match Path::new(destination) {
@@ -67,13 +68,15 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
         }
         target => transfer.copy(path, &entry, target, 0)?,
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(transfer.status)
 }
 
 struct SandboxCopy {
     files: SandboxClient,
     sandbox: TaskSandbox,
     progress: Progress,
+    /// A failure if a part of a directory may not be read.
+    status: ExitCode,
 }
 
 impl SandboxCopy {
@@ -112,21 +115,25 @@ impl SandboxCopy {
                 fs::create_dir_all(target).map_err(|error| cannot_write(target, &error))?;
                 for child in children {
                     let name = plain_name(&child)?;
-                    self.copy(
-                        format!("{path}/{name}").trim_start_matches('/'),
-                        &child,
-                        &target.join(name),
-                        depth + 1,
-                    )?;
+                    let path = format!("{path}/{name}");
+                    match self.copy(path.trim_start_matches('/'), &child, &target.join(name), depth + 1) {
+                        Err(error) if exit::status_of(&error) == exit::DENIED => {
+                            self.status = exit::DENIED.into();
+                            self.report_skipped(&error.to_string());
+                        }
+                        copied => copied?,
+                    }
                 }
             }
             _ if depth == 0 => return Err(special().into()),
-            _ => {
-                self.progress.erase();
-                print_progress(COMMAND.name, &format!("skipped: {}", special()));
-            }
+            _ => self.report_skipped(&special()),
         }
         Ok(())
+    }
+
+    fn report_skipped(&mut self, reason: &str) {
+        self.progress.erase();
+        print_progress(COMMAND.name, &format!("skipped: {reason}"));
     }
 
     /// Replaces the target only by a complete file.

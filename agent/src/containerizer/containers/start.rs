@@ -25,6 +25,7 @@ use crate::containerizer::launch::zygote::ZygoteError;
 use crate::containerizer::launch::{COMMAND_EXECUTOR_READY, DEFAULT_PATH, LaunchSpec};
 use crate::containerizer::process_tree::{identity, orphans, session};
 use crate::containerizer::provisioner::Provision;
+use crate::containerizer::sandbox_mounts;
 use crate::core::ContainerSpec;
 use crate::crash_points;
 use crate::fetcher::{FetchError, FetchRequest};
@@ -201,6 +202,7 @@ fn fork(
         inner.provisioner.finish(provision, &mut launch).map_err(StartError::Provision)?;
     }
     let heritage = heritage::inherit(inner, &spec, &mut launch).map_err(StartError::Provision)?;
+    record_mounts(inner, &launch);
     let launch_spec = encode(&launch)?;
     let (stream, remote) = StdStream::pair().map_err(StartError::Socket)?;
     stream.set_nonblocking(true).map_err(StartError::Socket)?;
@@ -212,6 +214,14 @@ fn fork(
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(inner, &record));
     Ok(ForkedContainer { record, registered, launch_spec, stream })
+}
+
+/// Lets clients read the volumes in a sandbox. The container also works without that.
+fn record_mounts(inner: &Inner, LaunchSpec { sandbox, plan, .. }: &LaunchSpec) {
+    let inside = if plan.root.is_some() { &inner.config.provisioner.sandbox_directory } else { sandbox };
+    if let Err(error) = sandbox_mounts::record(sandbox, inside, &plan.mounts) {
+        tracing::warn!(sandbox = %sandbox.display(), %error, "cannot record the volumes of a sandbox: they will appear empty");
+    }
 }
 
 /// Records the container and informs its isolators, before the first instruction of its executor.

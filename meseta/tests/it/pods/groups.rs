@@ -25,8 +25,38 @@ fn pod_runs_init_tasks_and_sidecars_with_a_shared_directory() {
         assert_eq!(stdout, ["p.helper | p.helper", "p.main | prepared"]);
         assert_eq!(cluster.task("p.optional")["reason"], "REASON_CONTAINER_LAUNCH_FAILED");
         assert_eq!(cluster.meseta(&["logs", "p.main"]).wait().1, ["prepared"]);
+        assert_eq!(cluster.meseta(&["cp", "p.main:shared/file", "-"]).wait().1, ["prepared"]);
         eventually(vec![], || cluster.processes());
     }
+}
+
+#[test]
+fn volumes_can_be_copied_only_if_they_are_part_of_the_sandbox() {
+    if !is_root() {
+        return;
+    }
+    let mut cluster = PodCluster::start(&[]);
+    let mut framework = HttpFramework::subscribe(&cluster);
+    let volume = |target, source: &std::path::Path| json!({ "mode": "RW", "container_path": target, "host_path": source });
+    let volumes = [volume("host", cluster.directory.path()), volume("common", "a/b".as_ref())];
+    let container = json!({ "type": "MESOS", "volumes": volumes });
+    let executor = json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64), "container": container });
+    let mut task = framework.task("t", "echo 1 > common/one; echo 2 > own/two; ln -s /etc common/etc");
+    task["container"] = json!({ "type": "MESOS", "volumes": [volume("own", "c".as_ref())] });
+    framework.accept("LAUNCH_GROUP", json!({ "executor": executor, "task_group": { "tasks": [task] } }));
+    framework.expect(1, "TASK_FINISHED");
+    cluster.agent = None;
+    cluster.start_agent();
+
+    let copy = cluster.path("copy");
+    let (status, _, messages) = cluster.meseta(&["cp", "t:", copy.to_str().unwrap()]).wait();
+    assert_eq!(status.code(), Some(77), "{messages:#?}");
+    assert!(
+        messages.concat().contains("'host' is a volume that is not part of the sandbox"),
+        "{messages:#?}"
+    );
+    assert_eq!(cluster.shell("cd copy; cat common/* own/*; ls"), "1\n2\nc\ncommon\nown\nstderr\nstdout");
+    assert_eq!(cluster.meseta(&["cp", "t:common/etc/passwd", "-"]).wait().0.code(), Some(77));
 }
 
 #[test]

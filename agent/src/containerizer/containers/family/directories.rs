@@ -13,11 +13,10 @@ use std::path::{Path, PathBuf};
 use protocol::ContainerId;
 
 use super::{ContainerKind, Relative};
+use crate::containerizer::sandbox_mounts::CONTAINERS;
 use crate::containerizer::syscalls;
 use crate::{os, sandbox_gc};
 
-/// Directory with the sandboxes of a container's children. Source: Mesos.
-pub(super) const CONTAINERS: &str = "containers";
 /// Mode bits of a sticky directory whose group, or the users in its ACL, can write.
 const GUARDED: u32 = 0o1070;
 
