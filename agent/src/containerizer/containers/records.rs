@@ -5,6 +5,7 @@
 //!
 //! The file is never synced, because its content is meaningless after a reboot.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -59,8 +60,8 @@ pub(super) struct ContainerRecord {
 /// A line of the file.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Line {
-    Container(ContainerRecord),
+enum Line<'a> {
+    Container(Cow<'a, ContainerRecord>),
     #[serde(rename = "gone")]
     Removed(ContainerId),
 }
@@ -82,7 +83,8 @@ struct Log {
     length: u64,
     /// Number of lines, including obsolete ones.
     lines: usize,
-    records: BTreeMap<ContainerId, ContainerRecord>,
+    /// The current line of each container. Records are written often and read seldom.
+    records: BTreeMap<ContainerId, Vec<u8>>,
 }
 
 impl ContainerRecords {
@@ -106,9 +108,10 @@ impl ContainerRecords {
     /// # Errors
     /// The file cannot be written; the previous record, if any, remains.
     pub(super) fn write(&self, record: &ContainerRecord) -> io::Result<()> {
+        let line = encode(&Line::Container(Cow::Borrowed(record)))?;
         let mut log = self.log();
-        log.append(&Line::Container(record.clone()))?;
-        log.records.insert(record.container_id.clone(), record.clone());
+        log.append(&line)?;
+        log.records.insert(record.container_id.clone(), line);
         Ok(())
     }
 
@@ -122,7 +125,7 @@ impl ContainerRecords {
         let stale = log.lines - log.records.len().min(log.lines);
         let written = match stale > MAX_STALE_LINES.max(log.records.len()) {
             true => log.rewrite(),
-            false => log.append(&Line::Removed(container_id.clone())),
+            false => encode(&Line::Removed(container_id.clone())).and_then(|line| log.append(&line)),
         };
         if let Err(error) = written {
             tracing::warn!(%container_id, path = %log.path.display(), %error, "failed to record the removal of a container");
@@ -131,7 +134,8 @@ impl ContainerRecords {
 
     /// Returns the records of all containers.
     pub(super) fn all(&self) -> Vec<ContainerRecord> {
-        self.log().records.values().cloned().collect()
+        let log = self.log();
+        parse(&log.path, &text_of(&log.records)).into_values().collect()
     }
 }
 
@@ -141,19 +145,21 @@ impl Log {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             read => read?,
         };
-        let records = parse(&path, &text);
+        let mut records = BTreeMap::new();
+        for (container_id, record) in parse(&path, &text) {
+            records.insert(container_id, encode(&Line::Container(Cow::Owned(record)))?);
+        }
         let (file, length) = replace_file(&path, &records)?;
         Ok(Self { path, file, length, lines: records.len(), records })
     }
 
     /// Appends a line. If only part of it can be written, that part is truncated.
-    fn append(&mut self, line: &Line) -> io::Result<()> {
-        let text = encode(line)?;
-        if let Err(error) = self.file.write_all(&text) {
+    fn append(&mut self, line: &[u8]) -> io::Result<()> {
+        if let Err(error) = self.file.write_all(line) {
             self.file.set_len(self.length)?;
             return Err(error);
         }
-        self.length += text.len() as u64;
+        self.length += line.len() as u64;
         self.lines += 1;
         // Not all file systems can do this, and the line is written in any case.
         let _ = fallocate(
@@ -182,7 +188,9 @@ fn parse(path: &Path, text: &[u8]) -> BTreeMap<ContainerId, ContainerRecord> {
     let mut records = BTreeMap::new();
     for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         match serde_json::from_slice(line) {
-            Ok(Line::Container(record)) => drop(records.insert(record.container_id.clone(), record)),
+            Ok(Line::Container(record)) => {
+                drop(records.insert(record.container_id.clone(), record.into_owned()))
+            }
             Ok(Line::Removed(container_id)) => drop(records.remove(&container_id)),
             Err(error) => {
                 tracing::error!(path = %path.display(), %error, "skipping a damaged container record");
@@ -193,23 +201,24 @@ fn parse(path: &Path, text: &[u8]) -> BTreeMap<ContainerId, ContainerRecord> {
 }
 
 /// Writes a new file and renames it over the old one, so that there is a complete file at every moment.
-fn replace_file(path: &Path, records: &BTreeMap<ContainerId, ContainerRecord>) -> io::Result<(File, u64)> {
+fn replace_file(path: &Path, records: &BTreeMap<ContainerId, Vec<u8>>) -> io::Result<(File, u64)> {
     let new = path.with_extension("new");
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
     let mut file = File::options().append(true).create_new(true).mode(0o600).open(&new)?;
-    let mut text = Vec::new();
-    for record in records.values() {
-        text.extend(encode(&Line::Container(record.clone()))?);
-    }
+    let text = text_of(records);
     file.write_all(&text)?;
     fs::rename(&new, path)?;
     Ok((file, text.len() as u64))
 }
 
-fn encode(line: &Line) -> io::Result<Vec<u8>> {
+fn text_of(records: &BTreeMap<ContainerId, Vec<u8>>) -> Vec<u8> {
+    Vec::from_iter(records.values().map(Vec::as_slice)).concat()
+}
+
+fn encode(line: &Line<'_>) -> io::Result<Vec<u8>> {
     let mut text = serde_json::to_vec(line)?;
     text.push(b'\n');
     Ok(text)
@@ -291,8 +300,8 @@ mod tests {
             records.remove(&id.as_str().into());
         }
         let size = fs::metadata(runtime_dir.path().join(FILE_NAME)).unwrap().len();
-        let max =
-            (MAX_STALE_LINES as u64 + 2) * encode(&Line::Container(record("c1234"))).unwrap().len() as u64;
+        let max = (MAX_STALE_LINES as u64 + 2)
+            * encode(&Line::Container(Cow::Owned(record("c1234")))).unwrap().len() as u64;
         assert!(size <= max, "{size} of {max}");
         assert_eq!(ContainerRecords::open(runtime_dir.path()).unwrap().all(), [record("stays")]);
     }
