@@ -45,6 +45,8 @@ pub struct Job {
     pending: Vec<TaskId>,
     /// Launched tasks, including terminated ones.
     launched: BTreeMap<TaskId, LaunchedTask>,
+    /// Number of launched tasks in a terminal state.
+    terminated: usize,
     /// Exit status of the first task that failed.
     failure: Option<i32>,
     /// Exit status of the first killed task of a group, which counts if none has failed.
@@ -78,6 +80,7 @@ impl Job {
             pod: None,
             pending,
             launched: BTreeMap::new(),
+            terminated: 0,
             failure: None,
             killed: None,
             cancelled: false,
@@ -214,6 +217,7 @@ impl Job {
             return !offer_rescinded;
         }
         task.state = if is_lost { TaskState::Lost } else { status.state };
+        self.terminated += usize::from(task.state.is_terminal());
         let is_tolerated = task.may_fail && matches!(task.state, TaskState::Failed | TaskState::Killed);
         if task.state.is_terminal() && task.state != TaskState::Finished && !is_tolerated {
             // The updates of tasks that were killed with their group may overtake that of the cause.
@@ -241,7 +245,7 @@ impl Job {
 
     /// Returns the exit status of the job once all tasks have terminated.
     pub fn exit_status(&self) -> Option<i32> {
-        let done = self.pending.is_empty() && self.launched.values().all(|task| task.state.is_terminal());
+        let done = self.pending.is_empty() && self.terminated == self.launched.len();
         done.then(|| self.failure.or(self.killed).unwrap_or(0))
     }
 
