@@ -104,7 +104,13 @@ fn read_from_any_thread(directory: &Path) -> io::Result<Vec<u8>> {
     last
 }
 
-/// Returns the children of a process. Empty if the kernel was built without `CONFIG_PROC_CHILDREN`.
+/// Reports whether the kernel was built with `CONFIG_PROC_CHILDREN`.
+pub fn lists_children() -> bool {
+    Path::new("/proc/thread-self/children").exists()
+}
+
+/// Returns the children of a process. Empty unless the kernel [lists them](lists_children). The list can miss a child if another
+/// one is reaped while it is read.
 pub fn children(pid: i32) -> Vec<i32> {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return Vec::new() };
     let lists =

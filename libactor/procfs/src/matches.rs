@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::table::{newest_pid, started_since};
-use super::{Environment, ProcessTable, Stat, descendants, processes};
+use super::{Environment, ProcessTable, Stat, children, descendants, lists_children, processes};
 
 /// How often to look for new and undetermined processes. An exec takes a few of these rounds.
 const MAX_ROUNDS: usize = 200;
@@ -90,10 +90,16 @@ pub fn signal_all(
 /// `/proc` can't be read.
 pub fn signal_descendants(root: i32, mut signal: impl FnMut(i32)) -> io::Result<BTreeSet<i32>> {
     let mut newest = newest_pid()?;
-    let all = processes()?;
-    let mut found = descendants(&all, [root]);
-    found.retain(|pid| all.get(pid).is_some_and(Stat::is_alive));
-    found.iter().copied().for_each(&mut signal);
+    let mut found = BTreeSet::new();
+    // Many containers may end at once: if each scanned all processes, that would take quadratic time.
+    if lists_children() {
+        signal_listed(root, &mut found, &mut signal);
+    } else {
+        let all = processes()?;
+        found = descendants(&all, [root]);
+        found.retain(|pid| all.get(pid).is_some_and(Stat::is_alive));
+        found.iter().copied().for_each(&mut signal);
+    }
     for _ in 0..MAX_NEW_PROCESSES {
         let before = std::mem::replace(&mut newest, newest_pid()?);
         if newest == before {
@@ -108,4 +114,24 @@ pub fn signal_descendants(root: i32, mut signal: impl FnMut(i32)) -> io::Result<
         }
     }
     Ok(found)
+}
+
+/// Signals the running descendants of a process that are in the kernel's lists of children, and adds them to `found`.
+fn signal_listed(root: i32, found: &mut BTreeSet<i32>, signal: &mut impl FnMut(i32)) {
+    let mut seen = BTreeSet::new();
+    for _ in 0..MAX_ROUNDS {
+        // The children of a process that exits meanwhile move to the list of `root`.
+        let mut pending = children(root);
+        pending.retain(|pid| !seen.contains(pid));
+        if pending.is_empty() {
+            return;
+        }
+        while let Some(pid) = pending.pop() {
+            if seen.insert(pid) && Stat::read(pid).is_some_and(|stat| stat.is_alive()) {
+                found.insert(pid);
+                signal(pid);
+                pending.extend(children(pid));
+            }
+        }
+    }
 }

@@ -123,6 +123,9 @@ impl Sessions {
         // Subscribed before the first scan, so that no exit is missed.
         let mut exited = signal(SignalKind::child())?;
         let recovered = self.state().recovered.contains(container_id);
+        if !recovered && has_no_orphans() {
+            return Ok(());
+        }
         let mut search = Search { container_id, main, main_start: None, recovered, others: BTreeMap::new() };
         let mut undecided_scans = 0;
         loop {
@@ -238,6 +241,19 @@ fn reap_orphans() {
         }
         os::reap(pid);
     }
+}
+
+/// Returns whether this process certainly has no adopted children. Then nothing is left of a container whose main process it has
+/// reaped. This is much cheaper than a scan.
+fn has_no_orphans() -> bool {
+    let (own, session) = (std::process::id().cast_signed(), own_session());
+    let first = procfs::children(own);
+    let second = BTreeSet::from_iter(procfs::children(own));
+    // The first list is complete if none of its processes was reaped while it was read.
+    let is_complete = procfs::lists_children() && first.iter().all(|pid| second.contains(pid));
+    let others = &second - &*awaited();
+    is_complete
+        && others.into_iter().all(|pid| Stat::read(pid).is_some_and(|stat| Some(stat.session) == session))
 }
 
 fn awaited() -> MutexGuard<'static, BTreeSet<i32>> {

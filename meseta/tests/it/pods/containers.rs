@@ -97,3 +97,25 @@ fn parent_gets_the_memory_of_an_ended_child_back() {
     cluster.start_agent();
     use_memory(&cluster, "second");
 }
+
+/// The kernel counts the reads of a process together with those of its children that have ended.
+#[test]
+fn containers_that_end_together_do_not_each_scan_all_processes() {
+    const CONTAINERS: u64 = 200;
+    for flags in [&[][..], &["--launcher=posix", "--isolation=posix/cpu"]] {
+        let cluster = PodCluster::start(flags);
+        let (run, task) = cluster.sleeper(&[]);
+        (0..CONTAINERS)
+            .for_each(|number| cluster.launch(&child(&task, &number.to_string()), "exec sleep 600"));
+        let reads = || {
+            let script = format!("sed -n 's/syscr: //p' /proc/{}/io", cluster.agent.as_ref().unwrap().id());
+            cluster.shell(&script).parse::<u64>().unwrap()
+        };
+        let before = reads();
+        assert_eq!(cluster.on("KILL_CONTAINER", &task), 200);
+        run.wait();
+        let each = (reads() - before) / CONTAINERS;
+        // A scan reads a file for each of at least 400 processes.
+        assert!(each < 300, "{flags:?}: {each} reads for each container");
+    }
+}
