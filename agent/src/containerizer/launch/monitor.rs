@@ -6,12 +6,12 @@
 //! - it stores the exit status of the first process, and kills what that leaves behind;
 //! - it ends the container when the parent container ends, on SIGTERM, and a session also when the agent exits;
 //! - it sends SIGTERM to the command if the agent exits and the executor shuts down, because that can only kill through the agent;
-//! - it serves the container's terminal ([`Switchboard`]).
+//! - it serves the container's terminal ([`Switchboard`]), and continues the command of a session that stops in its terminal.
 //!
 //! The agent sends a [`MonitorSpec`] as JSON, with the three standard streams of a session. The reply is the ID of the
 //! first process, or a negative error number, in four bytes.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
@@ -23,6 +23,7 @@ use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::socket::{MsgFlags, recv};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
@@ -190,8 +191,10 @@ impl Monitor {
     }
 
     fn run(mut self, first: i32) -> ! {
+        let is_interactive =
+            self.agent.is_some() && self.streams.first().is_some_and(IsTerminal::is_terminal);
         self.streams.clear();
-        let status = self.wait(first);
+        let status = self.wait(first, is_interactive);
         init::kill_remaining();
         if let Some(switchboard) = &mut self.switchboard {
             switchboard.drain();
@@ -202,7 +205,7 @@ impl Monitor {
     }
 
     /// Returns the wait status of the first process, or that of SIGKILL if the container must end.
-    fn wait(&mut self, first: i32) -> i32 {
+    fn wait(&mut self, first: i32, is_interactive: bool) -> i32 {
         loop {
             let lifelines = || self.agent.iter().chain(&self.surroundings.parent).map(AsFd::as_fd);
             let served = self.switchboard.iter().flat_map(Switchboard::descriptors);
@@ -222,6 +225,9 @@ impl Monitor {
             if must_end {
                 return Signal::SIGKILL as i32;
             }
+            if is_interactive {
+                continue_if_stopped(Pid::from_raw(first));
+            }
             if must_stop {
                 self.awaited_agent = None;
                 // The kernel lists adopted children last.
@@ -234,5 +240,15 @@ impl Monitor {
                 switchboard.serve();
             }
         }
+    }
+}
+
+/// Programs such as `top` stop themselves at Ctrl-Z, and no shell is there to continue them. Source: tmux.
+fn continue_if_stopped(command: Pid) {
+    let status = waitid(Id::Pid(command), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG);
+    // After the other signals, the command would stop again at once.
+    if let Ok(WaitStatus::Stopped(_, Signal::SIGSTOP | Signal::SIGTSTP)) = status {
+        // Fails if the command has just been killed.
+        let _ = killpg(command, Signal::SIGCONT);
     }
 }

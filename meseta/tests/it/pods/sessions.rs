@@ -171,3 +171,20 @@ fn input_of_a_terminal_ends_also_within_a_line() {
         assert!(output.ends_with('3'), "{output}");
     }
 }
+
+#[test]
+fn command_that_stops_itself_in_a_terminal_continues() {
+    let cluster = PodCluster::start(&[]);
+    let (_run, task) = cluster.sleeper(&[]);
+    // That is how `top` handles Ctrl-Z.
+    cluster.session(&child(&task, "top"), "kill -STOP $$; echo continued", true).expect("continued");
+}
+
+#[test]
+fn session_that_has_stopped_its_monitor_ends_with_its_client() {
+    let cluster = PodCluster::start(&["--launcher=posix"]);
+    let (_run, task) = cluster.sleeper(&[]);
+    let id = child(&task, "stubborn");
+    cluster.session(&id, "kill -STOP $PPID; echo stopped; sleep 600", false).expect("stopped");
+    assert_eq!(cluster.wait(&id)["exit_status"], 9);
+}
