@@ -51,15 +51,12 @@ async fn volumes_outlive_their_containers() {
 
 #[tokio::test]
 async fn missing_volumes_are_not_replaced_by_empty_ones() {
-    for isolation in ["filesystem/linux", "filesystem/posix"] {
+    for isolation in ["filesystem/linux", "filesystem/posix", "posix/cpu"] {
         let Some(mut containers) = containers_with(isolation) else { return };
         let error = containers.rejection(with_volume("true", "disk(a/b)[lost:data]:1", None)).await;
         assert!(error.contains("persistent volume 'lost'") && error.contains("does not exist"), "{error}");
         assert!(!containers.directory.path().join("work/volumes").exists());
     }
-    let Some(mut containers) = containers_with("posix/cpu") else { return };
-    let error = containers.rejection(with_volume("true", "disk(a/b)[lost:data]:1", None)).await;
-    assert!(error.contains("requests persistent volumes, which needs 'filesystem/linux'"), "{error}");
 }
 
 #[tokio::test]

@@ -73,10 +73,7 @@ impl Isolator for FilesystemIsolator {
         }
         for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
             // The path may exist only in the image of its task, which mounts the volume itself.
-            let executor = &container.spec.executor;
-            let is_of_task =
-                executor.is_default() && executor.resources.iter().all(|one| one.volume() != Some(volume));
-            if is_of_task && volume.container_path.starts_with('/') {
+            if container.holds_for_task(volume) && volume.container_path.starts_with('/') {
                 continue;
             }
             let mount = persistent_volume_mount(volume, &directory, container).map_err(|reason| {

@@ -156,7 +156,11 @@ impl Isolators {
     /// # Errors
     /// A name is unknown, or this host does not support an isolator that was requested by name.
     pub fn from_names(names: &str, context: &IsolatorContext) -> Result<Self, IsolationFlagError> {
-        let names: Vec<&str> = names.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        let mut names: Vec<&str> = names.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        // Source: Mesos, whose default list relies on this.
+        if !names.iter().any(|name| *name == "auto" || name.starts_with("filesystem/")) {
+            names.push("filesystem/posix");
+        }
         let is_unknown = |name: &str| name != "auto" && !KINDS.iter().any(|kind| kind.is_named(name));
         if let Some(name) = names.iter().find(|name| is_unknown(name)) {
             let supported: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();

@@ -7,8 +7,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::ContainerId;
 use protocol::resources::PersistentVolume;
+use protocol::{ContainerId, Resources};
 use serde_json::Value;
 
 use super::{IsolationError, Isolator, IsolatorContext, LaunchPlan, NewContainer, RecoveredContainer};
@@ -83,6 +83,28 @@ fn link(
         {
             Ok(())
         }
+        // Each task of a pod links its own volumes, so they may use the same path.
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && container.holds_for_task(volume) => {
+            Ok(())
+        }
         linked => linked.map_err(|error| error.to_string()),
     }
+}
+
+/// Links the volumes that are links in the sandbox of a parent into that of a nested container, unless it has its own there.
+pub(in crate::containerizer) fn share(
+    resources: &Resources,
+    parent_sandbox: &Path,
+    sandbox: &Path,
+) -> io::Result<()> {
+    for name in resources.iter().filter_map(|one| Some(Path::new(&one.volume()?.container_path))) {
+        let source = parent_sandbox.join(name);
+        if name.file_name() == Some(name.as_os_str()) && source.is_symlink() {
+            match symlink(source, sandbox.join(name)) {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                linked => linked?,
+            }
+        }
+    }
+    Ok(())
 }

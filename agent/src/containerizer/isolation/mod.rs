@@ -87,6 +87,12 @@ impl NewContainer<'_> {
         self.spec.user.as_deref().map_or(Ok(None), Account::find)
     }
 
+    /// Returns whether this is the container of a default executor, and a volume among its resources belongs to a task.
+    fn holds_for_task(&self, volume: &protocol::resources::PersistentVolume) -> bool {
+        let executor = &self.spec.executor;
+        executor.is_default() && executor.resources.iter().all(|one| one.volume() != Some(volume))
+    }
+
     /// Whether the container runs as another user than the agent. Such a user must not gain privileges by what the
     /// framework requests.
     pub fn has_ordinary_user(&self) -> bool {

@@ -19,11 +19,14 @@ pub(super) fn requested(volume: &Volume) -> Option<&str> {
     (source.r#type() == sandbox_path::Type::Parent).then_some(&source.path)
 }
 
+fn parent_sandbox<'a>(container: &NewContainer<'a>) -> Option<&'a Path> {
+    container.sandbox.ancestors().nth(2).filter(|_| container.spec.container_id.parent().is_some())
+}
+
 /// Returns the sandbox of the parent and the path in it. Creates a directory there if the path does not exist.
 pub(super) fn prepare(path: &str, container: &NewContainer<'_>) -> Result<(PathBuf, PathBuf), String> {
-    let sandbox =
-        container.sandbox.ancestors().nth(2).filter(|_| container.spec.container_id.parent().is_some());
-    let sandbox = sandbox.ok_or("paths in the parent's sandbox are only supported for nested containers")?;
+    let sandbox = parent_sandbox(container)
+        .ok_or("paths in the parent's sandbox are only supported for nested containers")?;
     let below: PathBuf = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
     if below.as_os_str().is_empty() || below.starts_with("containers") {
         return Err("the path must be below the parent's sandbox, and not in 'containers'".to_owned());
@@ -68,7 +71,14 @@ pub(super) fn can_link(volume: &Volume) -> bool {
 /// Links the volumes of a container that nothing mounts.
 pub(super) fn link_all(container: &NewContainer<'_>) -> Result<(), String> {
     for volume in container.info().volumes.iter().filter(|volume| can_link(volume)) {
-        let (_, source) = prepare(requested(volume).unwrap_or_default(), container)?;
+        let path = Path::new(requested(volume).unwrap_or_default());
+        // The volumes of the parent are links too. Only the task follows them, with its own rights.
+        let linked = parent_sandbox(container).map(|sandbox| sandbox.join(path));
+        let source =
+            match linked.filter(|source| path.file_name() == Some(path.as_os_str()) && source.is_symlink()) {
+                Some(source) => source,
+                None => prepare(requested(volume).unwrap_or_default(), container)?.1,
+            };
         let link = container.sandbox.join(&volume.container_path);
         if !fs::read_link(&link).is_ok_and(|target| target == source) {
             let linked = std::os::unix::fs::symlink(source, link);

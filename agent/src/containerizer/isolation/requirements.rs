@@ -19,9 +19,11 @@ pub(in crate::containerizer) fn check(
     let capabilities = linux.capability_info.is_some()
         || linux.effective_capabilities.is_some()
         || linux.bounding_capabilities.is_some();
-    let needs_persistent_volumes = !enabled.contains(&"filesystem/posix")
-        && container.spec.resources.iter().any(|one| one.volume().is_some());
-    let is_link = |volume| enabled.contains(&"filesystem/posix") && super::parent_paths::can_link(volume);
+    // In an image, links would lead nowhere.
+    let can_link = enabled.contains(&"filesystem/posix") && !container.has_image();
+    let needs_persistent_volumes =
+        !can_link && container.spec.resources.iter().any(|one| one.volume().is_some());
+    let is_link = |volume| can_link && super::parent_paths::can_link(volume);
     let requirements = [
         (container.spec.limits.cpus.is_some(), "a limit of CPUs", "cgroups/cpu"),
         (container.spec.limits.mem.is_some(), "a limit of memory", "cgroups/mem"),

@@ -168,20 +168,37 @@ fn health_checks_have_no_rights_at_daemons() {
 }
 
 #[test]
-fn tasks_of_a_pod_have_persistent_volumes() {
-    let cluster = PodCluster::start(&[]);
-    let mut framework = HttpFramework::subscribe(&cluster);
-    let mut disk = json!({ "name": "disk", "type": "SCALAR", "scalar": { "value": 10 }, "role": "db", "reservation": {} });
-    framework.accept("RESERVE", json!({ "resources": [disk] }));
-    disk["disk"] =
-        json!({ "persistence": { "id": "v" }, "volume": { "mode": "RW", "container_path": "data" } });
-    let mut task = framework.task("a", "echo kept > data/file");
-    task["resources"].as_array_mut().unwrap().push(disk.clone());
-    framework.skip_offers_without("reservation");
-    framework.accept("CREATE", json!({ "volumes": [disk] }));
-    let executor = json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64) });
-    framework.skip_offers_without("persistence");
-    framework.accept("LAUNCH_GROUP", json!({ "executor": executor, "task_group": { "tasks": [task] } }));
-    framework.expect(1, "TASK_FINISHED");
-    assert_eq!(cluster.shell("cat agent/volumes/roles/db/v/file"), "kept");
+fn tasks_of_a_pod_have_their_own_persistent_volumes_and_those_of_the_executor() {
+    // Volumes are mounts, or links.
+    for flags in [&[][..], &["--isolation=posix/cpu,posix/mem"]] {
+        let cluster = PodCluster::start(flags);
+        let mut framework = HttpFramework::subscribe(&cluster);
+        let disk = |size| json!({ "name": "disk", "type": "SCALAR", "scalar": { "value": size }, "role": "db", "reservation": {} });
+        framework.accept("RESERVE", json!({ "resources": [disk(30)] }));
+        let volumes = [("a", "data"), ("b", "data"), ("e", "common")].map(|(id, path)| {
+            let mut volume = disk(10);
+            volume["disk"] =
+                json!({ "persistence": { "id": id }, "volume": { "mode": "RW", "container_path": path } });
+            volume
+        });
+        framework.skip_offers_without("reservation");
+        framework.accept("CREATE", json!({ "volumes": volumes }));
+        let executor =
+            json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64) });
+        let mut all = [
+            framework.task("a", "touch data/1 common/2"),
+            framework.task("b", "touch data/3 other/4"),
+            executor,
+        ];
+        for (owner, volume) in all.iter_mut().zip(volumes) {
+            owner["resources"].as_array_mut().unwrap().push(volume);
+        }
+        let source =
+            json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "PARENT", "path": "common" } });
+        all[1]["container"] = json!({ "type": "MESOS", "volumes": [{ "mode": "RW", "container_path": "other", "source": source }] });
+        framework.skip_offers_without("persistence");
+        framework.accept("LAUNCH_GROUP", json!({ "executor": all[2], "task_group": { "tasks": all[..2] } }));
+        framework.expect(2, "TASK_FINISHED");
+        assert_eq!(cluster.shell("cd agent/volumes/roles/db; echo */*"), "a/1 b/3 e/2 e/4", "{flags:?}");
+    }
 }

@@ -12,8 +12,8 @@ use super::super::Inner;
 use super::super::records::ContainerRecord;
 use super::ContainerCallError::{self, Conflict, NotFound};
 use super::{ContainerKind, ContainerOrigin, ContainerRequest, session};
-use crate::containerizer::isolation::LaunchPlan;
 use crate::containerizer::isolation::plan::Mount;
+use crate::containerizer::isolation::{LaunchPlan, links};
 use crate::containerizer::launch::LaunchSpec;
 use crate::containerizer::terminal::TerminalSize;
 use crate::core::ContainerSpec;
@@ -177,6 +177,8 @@ pub(in super::super) fn inherit(
                 sandbox = &inner.config.provisioner.sandbox_directory;
             }
             share_volumes(&mut launch.plan, sandbox, &parent.sandbox, volumes);
+            links::share(&parent.resources, &parent.sandbox, &launch.sandbox)
+                .map_err(|error| format!("cannot link the volumes of the parent: {error}"))?;
         }
     }
     if let (RootKind::Image { first_id, .. }, Some(user)) = (&root, &launch.plan.confinement.user) {
