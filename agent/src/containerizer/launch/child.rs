@@ -15,7 +15,7 @@ use nix::fcntl::OFlag;
 use protocol::Command;
 
 use super::confinement::{OpenConfinement, enter_network};
-use super::credentials::{self, CredentialsError};
+use super::credentials;
 use super::init::Init;
 use super::monitor::Surroundings;
 use super::{COMMAND_EXECUTOR_READY, LaunchError, LaunchSpec, mounts, root};
@@ -77,7 +77,7 @@ pub(super) fn prepare(
             .map_err(LaunchError::OomScore)?;
     }
     // Looked up now, because a mount may hide `/etc/passwd`.
-    let user = spec.user.as_deref().map(Account::find).transpose().map_err(CredentialsError::from)?.flatten();
+    let user = spec.user.as_deref().map(credentials::find_user).transpose()?.flatten();
     let confinement = OpenConfinement::open(&spec.plan).map_err(LaunchError::Confinement)?;
     let listen = |directory| provisioner::with_executor_socket(directory, UnixListener::bind);
     let listener = spec.plan.listener.as_deref().map(listen).transpose().map_err(LaunchError::Listen)?;

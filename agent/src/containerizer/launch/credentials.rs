@@ -15,6 +15,8 @@ use crate::containerizer::syscalls;
 const KNOWN_CAPABILITY: u8 = 37;
 /// Highest capability that a mask of 64 bits can hold.
 const MAX_CAPABILITY: u8 = 63;
+/// Number of `CAP_SETUID` in `linux/capability.h`.
+const SETUID: u8 = 7;
 /// `RLIM_INFINITY` of `sys/resource.h`.
 const INFINITE: u64 = u64::MAX;
 
@@ -23,6 +25,10 @@ const INFINITE: u64 = u64::MAX;
 pub(super) enum CredentialsError {
     #[error(transparent)]
     Account(#[from] AccountError),
+    #[error(
+        "cannot run as the user '{0}', because the agent is not root: use the agent's user, or start the agent with --no-switch_user"
+    )]
+    NeedsRoot(String),
     #[error("{0}")]
     Limit(String),
     #[error("cannot set the container's capabilities: {0}")]
@@ -33,6 +39,15 @@ pub(super) enum CredentialsError {
     ImageUser(nix::Error),
     #[error("cannot install the seccomp profile: {0}")]
     Seccomp(io::Error),
+}
+
+/// Looks up the user of a container, and checks that this process can become that user. `None` is the agent's own.
+pub(super) fn find_user(name: &str) -> Result<Option<Account>, CredentialsError> {
+    let account = Account::find(name)?;
+    if account.is_some() && syscalls::permitted_capabilities().is_ok_and(|held| held & 1 << SETUID == 0) {
+        return Err(CredentialsError::NeedsRoot(name.to_owned()));
+    }
+    Ok(account)
 }
 
 /// Applies everything in the plan that needs privileges which this process then gives up.
