@@ -21,7 +21,8 @@ pub trait Meter: Send + Sync + 'static {
     /// containers that have exited.
     fn read(&self, containers: &[(ContainerId, u32)]) -> BTreeMap<ContainerId, Usage>;
 
-    /// Returns the running processes of a container, given its main process. `None` if the containerizer does not know them.
+    /// Returns the running processes of a container, given its main process, without those of nested containers. `None` if the
+    /// containerizer does not know them.
     fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {
         let _ = (container_id, main);
         None

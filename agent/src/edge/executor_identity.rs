@@ -10,6 +10,8 @@ use protocol::{ExecutorId, FrameworkId};
 
 use super::api::Api;
 use super::error_response::ErrorResponse;
+use crate::account::Account;
+use crate::core::Executor;
 
 /// Reports whether an actor may make a call: an executor that has logged in only makes calls of its own run.
 pub(crate) fn may_send(identity: &Identity, call: &ExecutorCall) -> bool {
@@ -18,7 +20,7 @@ pub(crate) fn may_send(identity: &Identity, call: &ExecutorCall) -> bool {
 }
 
 /// Checks that a client may act for an executor. An executor has a token for its own run. Older executor libraries do not send
-/// it, so a process without a token may act for the executor in whose container it runs.
+/// it, so a process without a token may act for the executor in whose container it runs, but not from a nested container.
 ///
 /// # Errors
 /// 403 with the reason, or 503 if the executor is still starting.
@@ -67,9 +69,8 @@ async fn is_in_container(
     let Some(executor) = framework.and_then(|framework| framework.executors.get(executor_id)) else {
         return Ok(false);
     };
-    let sandbox = std::fs::metadata(api.work_dir.join(&executor.sandbox));
-    // A sandbox with nested ones belongs to root, and is sticky.
-    if sandbox.map_or(true, |metadata| metadata.uid() != user && metadata.mode() & 0o1000 == 0) {
+    // Default executors always have their token.
+    if executor.info.is_default() || user_of(api, executor).await != Some(user) {
         return Ok(false);
     }
     // The process may be faster than the report of its launch.
@@ -77,6 +78,20 @@ async fn is_in_container(
         ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, "The executor is starting; try again")
     })?;
     Ok(api.socket_owners.is_in(socket, &executor.container_id, main).await)
+}
+
+/// Returns the ID that the user of an executor has on the host.
+async fn user_of(api: &Api, executor: &Executor) -> Option<u32> {
+    let sandbox = std::fs::metadata(api.work_dir.join(&executor.sandbox)).ok()?;
+    // A sandbox with nested ones belongs to root, and is sticky.
+    if sandbox.uid() != 0 || sandbox.mode() & 0o1000 == 0 {
+        return Some(sandbox.uid());
+    }
+    let Some(name) = api.containers.as_ref()?.find(&executor.container_id).ok()?.origin.user.clone() else {
+        return Some(0);
+    };
+    let account = tokio::task::spawn_blocking(move || Account::find(&name)).await.ok()?.ok()?;
+    Some(account.map_or(0, |account| account.ids().0.as_raw()))
 }
 
 #[cfg(test)]

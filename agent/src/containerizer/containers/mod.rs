@@ -20,7 +20,7 @@ mod start;
 mod supervise;
 mod teardown;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
@@ -349,10 +349,14 @@ impl Meter for ContainerMeter {
 
     fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {
         let inner = self.0.upgrade()?;
-        Some(
-            [inner.tree.processes(container_id, main), inner.provisioner.docker_processes(container_id)]
-                .concat(),
-        )
+        let mut all = BTreeSet::from_iter(inner.tree.processes(container_id, main));
+        all.extend(inner.provisioner.docker_processes(container_id));
+        // Listed last, so that a process which starts meanwhile never counts as one of the parent.
+        for child in inner.family.children(container_id) {
+            let nested = inner.tree.processes_in_cgroup(&child);
+            nested.iter().for_each(|pid| _ = all.remove(pid));
+        }
+        Some(Vec::from_iter(all))
     }
 
     fn images(&self) -> Option<Arc<super::image::ImageStore>> {

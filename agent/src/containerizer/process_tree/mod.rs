@@ -135,6 +135,14 @@ impl ProcessTree {
         }
     }
 
+    /// Returns the processes in the cgroup of a container. Without cgroups, nested containers are not part of their parent.
+    pub(super) fn processes_in_cgroup(&self, container_id: &ContainerId) -> Vec<i32> {
+        match self {
+            ProcessTree::Cgroup(cgroups) => cgroups.processes(container_id),
+            ProcessTree::Posix(_) => Vec::new(),
+        }
+    }
+
     /// Returns all containers that have a cgroup, including those of a previous agent process.
     pub(super) fn containers(&self) -> Vec<ContainerId> {
         match self {

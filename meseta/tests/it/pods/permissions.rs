@@ -1,5 +1,7 @@
 //! Clients, executors and tasks gain nothing through the calls on containers.
 
+use std::os::unix::process::CommandExt;
+
 use super::*;
 
 #[test]
@@ -149,4 +151,60 @@ fn executor_gains_nothing_from_containers_of_operators_or_volumes_of_its_parent(
     let (_, reason) =
         launch(&child(&own, "c"), "true", &[("made/sub", "y"), ("made", "x"), ("stdout", "x/nologin")]);
     assert!(reason.contains("x/nologin") && reason.contains("Permission denied"), "{reason}");
+}
+
+#[test]
+fn nested_containers_cannot_speak_for_their_executor() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    // As soon as the file appears, the script sends a heartbeat without a token.
+    let script = r#"until [ -e $DIR/body ]; do sleep 0.05; done; body=$(cat $DIR/body)
+        exec 3<>/dev/tcp/127.0.0.1/$1
+        printf 'POST /api/v1/executor HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: %s\r\n\r\n%s' ${#body} "$body" >&3
+        head -1 <&3"#;
+    fs::write(cluster.path("call"), script.replace("$DIR", cluster.directory.path().to_str().unwrap()))
+        .unwrap();
+    let port = cluster.page("/slaves")["slaves"][0]["port"].clone();
+    let call = format!("bash {} {port}", cluster.path("call").display());
+    let mut run =
+        cluster.meseta(&["run", "--name=t", "--user=nobody", &format!("--command={call}; sleep 600")]);
+    let own = cluster.running("t");
+    let framework_id = json!({ "value": cluster.task("t")["framework_id"] });
+    let body = json!({ "type": "HEARTBEAT", "framework_id": framework_id, "executor_id": { "value": "t" } });
+    fs::write(cluster.path("new"), body.to_string()).unwrap();
+    fs::rename(cluster.path("new"), cluster.path("body")).unwrap();
+    assert_eq!(run.wait_for("HTTP/1.0 "), "202");
+    for user in ["nobody", "daemon"] {
+        let id = child(&own, user);
+        let command = json!({ "value": format!("{call} | grep 403"), "user": user });
+        assert_eq!(
+            cluster.call("LAUNCH_NESTED_CONTAINER", json!({ "container_id": id, "command": command })).0,
+            200
+        );
+        assert_eq!(cluster.wait(&id)["exit_status"], 0, "{user}");
+    }
+}
+
+#[test]
+fn agent_without_root_explains_why_it_cannot_switch_users() {
+    if !is_root() {
+        return;
+    }
+    // Other users may have no access to the directory of the build.
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o777)).unwrap();
+    let program = directory.path().join("meseta");
+    assert!(Command::new("cp").arg(PROGRAM).arg(&program).status().unwrap().success());
+    let start = |arguments: &[&str]| {
+        let mut command = Command::new(&program);
+        command.uid(65534).gid(65534).current_dir(directory.path()).env("TMPDIR", directory.path());
+        Meseta::start_as(command, arguments, &[])
+    };
+    let mut local = start(&["local", "--port=0"]);
+    let master = format!("--master={}", local.wait_for("master@"));
+    let (status, _, stderr) = start(&["run", &master, "--user=daemon", "--command=true"]).wait();
+    let expected = "cannot run as the user 'daemon', because the agent is not root";
+    assert!(!status.success() && stderr.concat().contains(expected), "{stderr:#?}");
 }

@@ -240,6 +240,14 @@ impl Family {
         apply(&share)
     }
 
+    /// Returns the children of a container, including those that are starting or ending.
+    pub(super) fn children(&self, id: &ContainerId) -> Vec<ContainerId> {
+        let all = lock(&self.relatives);
+        let children =
+            descendants(&all, id).filter(|one| !one.has_ended() && one.id.parent().as_ref() == Some(id));
+        children.map(|one| one.id.clone()).collect()
+    }
+
     /// Returns the running children of a container that its cgroups do not count, with their main processes.
     pub(super) fn limited_children(&self, id: &ContainerId) -> Vec<(ContainerId, u32)> {
         let all = lock(&self.relatives);
