@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 
 use journal::{GiveUp, JournalError};
@@ -14,9 +14,9 @@ use super::{OpenCheckpoint, Store, StoreStatus};
 use crate::core::checkpoint::Batch;
 use crate::crash_points;
 
-/// Maximum number of batches that wait for the disk. The machine usually has one or two in progress; more means that
-/// the disk is stuck, which is reported.
-const MAX_QUEUED_BATCHES: usize = 1024;
+/// Maximum number of batches that are not durable yet. Each task that ends causes a few, and thousands may end at once. More
+/// means that the disk is stuck, which is reported.
+const MAX_QUEUED_BATCHES: u64 = 1 << 16;
 
 /// Stores the agent's records in `<work_dir>/checkpoint`, as numbered groups of changes in a
 /// [journal](journal). The newest record of each key is valid; obsolete groups are removed as new ones are
@@ -25,7 +25,7 @@ const MAX_QUEUED_BATCHES: usize = 1024;
 /// A separate thread does the writing. Dropping the store waits until all batches are written.
 #[derive(Debug)]
 pub struct DiskStore {
-    batches: Option<SyncSender<Batch>>,
+    batches: Option<Sender<Batch>>,
     thread: Option<JoinHandle<()>>,
     status: watch::Sender<StoreStatus>,
     /// Ends the thread's wait for a full disk.
@@ -54,7 +54,11 @@ impl DiskStore {
         let Opened { mut writer, records, errors } = open(directory, strict, verify)?;
         crash_points::reached("checkpoint-opened");
         let (sender, status) = watch::channel(StoreStatus::default());
-        let (batches, queue) = sync_channel(MAX_QUEUED_BATCHES);
+        #[allow(
+            clippy::disallowed_methods,
+            reason = "`write` bounds it; a bounded channel would allocate all its slots"
+        )]
+        let (batches, queue) = channel();
         let (thread_status, give_up) = (sender.clone(), writer.wait_when_full());
         let thread = thread::Builder::new()
             .name("checkpoint".to_owned())
@@ -69,18 +73,16 @@ impl Store for DiskStore {
     fn write(&mut self, batch: Batch) {
         crash_points::reached("checkpoint-requested");
         let Some(batches) = &self.batches else { return };
-        match batches.try_send(batch) {
-            Ok(()) => {}
+        if batch.number.saturating_sub(self.status.borrow().number) > MAX_QUEUED_BATCHES {
+            self.batches = None;
+            let failure = format!(
+                "the disk of the checkpoint is too slow: {MAX_QUEUED_BATCHES} batches are waiting to be written"
+            );
+            tracing::error!("{failure}");
+            self.status.send_modify(|status| status.failure = Some(failure.into()));
+        } else if batches.send(batch).is_err() {
             // The thread has exited and reported the reason.
-            Err(TrySendError::Disconnected(_)) => self.batches = None,
-            Err(TrySendError::Full(_)) => {
-                self.batches = None;
-                let failure = format!(
-                    "the disk of the checkpoint is too slow: {MAX_QUEUED_BATCHES} batches are waiting to be written"
-                );
-                tracing::error!("{failure}");
-                self.status.send_modify(|status| status.failure = Some(failure.into()));
-            }
+            self.batches = None;
         }
     }
 }

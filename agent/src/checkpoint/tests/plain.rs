@@ -80,3 +80,14 @@ fn the_error_names_a_directory_that_cannot_be_created() {
     let message = open(&file.join("checkpoint")).err().unwrap().to_string();
     assert!(message.starts_with(&format!("cannot create the directory {}", file.display())), "{message}");
 }
+
+/// The end of a thousand tasks causes thousands of batches, faster than any disk syncs.
+#[test]
+fn burst_of_batches_is_not_mistaken_for_a_stuck_disk() {
+    let root = tempfile::tempdir().unwrap();
+    let mut store = open(root.path()).unwrap();
+    for _ in 0..20_000 {
+        store.submit(vec![Change::Remove(RecordKey::Drain)]);
+    }
+    assert_eq!(store.wait(20_000).number, 20_000);
+}
