@@ -59,6 +59,7 @@ pub(super) async fn supervise(
         inner.logger.watch(&container_id, &process.record.sandbox);
     }
     let status = run_until_exit(&inner, &container_id, &mut process, &control).await;
+    status.inspect(|status| inner.tree.exited(&container_id, *status));
     // Closes its descriptor, which the teardown may need.
     let record = { process }.record;
     let (exceeded, problems) = tear_down(&inner, &container_id, Some(pid)).await;

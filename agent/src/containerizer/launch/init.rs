@@ -9,19 +9,22 @@
 
 use std::fs::File;
 use std::io;
+use std::os::fd::AsFd;
 use std::process::ExitCode;
-use std::time::Duration;
 
+use nix::poll::{PollFd, PollFlags, poll};
 use nix::sched::{CloneFlags, setns};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
 
 use crate::containerizer::process_tree::frozen;
 use crate::containerizer::syscalls;
 use crate::os;
 
-/// Time that killed processes have to exit before they are searched again. Doubled each time. Not in Mesos.
-const FIRST_INTERVAL: Duration = Duration::from_millis(1);
-/// Maximum of that time, for processes that the kernel blocks. Not in Mesos.
-const MAX_INTERVAL: Duration = Duration::from_millis(100);
+/// Time after which killed processes are searched again, unless a child exits before. Doubled each time. Not in Mesos.
+const FIRST_INTERVAL_MS: u16 = 20;
+/// Maximum of that time. Thousands of containers may end at once, and their searches must not delay the exits. Not in Mesos.
+const MAX_INTERVAL_MS: u16 = 5_000;
 
 /// How the processes of a container end with its executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,19 +85,38 @@ fn reap_until_exit(executor: i32) -> u8 {
 /// Kills all descendants of this process, and waits until none is left.
 pub(super) fn kill_remaining() {
     let own = std::process::id().cast_signed();
-    let mut interval = FIRST_INTERVAL;
+    let mut interval = FIRST_INTERVAL_MS;
+    let mut exits = None;
     // Every orphan becomes a child of this process, so without children there are no descendants.
     while os::has_children() {
+        // Without this descriptor, only the interval ends the wait.
+        let exits = exits.get_or_insert_with(|| watch_exits().ok());
         // Stopped first, so that they cannot fork while the others are searched.
         let Ok(found) = syscalls::with_priority(|| procfs::signal_descendants(own, os::stop)) else { return };
         for pid in found {
             os::kill(pid);
             frozen::thaw(pid);
         }
-        std::thread::park_timeout(interval);
-        interval = MAX_INTERVAL.min(interval * 2);
+        wait_for_exit(exits.as_ref(), interval);
+        interval = MAX_INTERVAL_MS.min(interval * 2);
         while let Some(pid) = os::zombie_child() {
             os::reap(pid);
         }
+    }
+}
+
+fn watch_exits() -> nix::Result<SignalFd> {
+    let signals = SigSet::from(Signal::SIGCHLD);
+    signals.thread_block()?;
+    SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK)
+}
+
+/// Waits until a child exits or stops, but not if one has exited already.
+fn wait_for_exit(exits: Option<&SignalFd>, milliseconds: u16) {
+    while exits.is_some_and(|exits| matches!(exits.read_signal(), Ok(Some(_)))) {}
+    if os::zombie_child().is_none() {
+        let mut polled = Vec::from_iter(exits.map(|exits| PollFd::new(exits.as_fd(), PollFlags::POLLIN)));
+        // The caller searches again in any case.
+        let _ = poll(&mut polled, milliseconds);
     }
 }

@@ -159,6 +159,13 @@ impl ProcessTree {
         }
     }
 
+    /// Records the exit status of a main process, which is 128 + the signal if it was killed.
+    pub(super) fn exited(&self, container_id: &ContainerId, status: i32) {
+        if let (ProcessTree::Posix(sessions), ..128) = (self, status) {
+            sessions.exited(container_id);
+        }
+    }
+
     /// Kills all processes of a container, while its main process may still be running.
     pub(super) async fn kill(&self, container_id: &ContainerId, main: i32) -> io::Result<()> {
         match self {

@@ -77,6 +77,11 @@ impl Sessions {
         self.state().recovered.insert(container_id.clone());
     }
 
+    /// Records that the main process of a container has exited by itself. It has ended all others before.
+    pub(crate) fn exited(&self, container_id: &ContainerId) {
+        self.state().recovered.remove(container_id);
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
