@@ -64,6 +64,17 @@ impl VolumeDirectory {
         }
     }
 
+    /// Lets all users pass the directories above the volume, so that they can follow a link to it.
+    pub(crate) fn open_parents(&self) -> io::Result<()> {
+        let mut parents = self.below.ancestors().skip(1).filter(|parent| *parent != Path::new(""));
+        parents.try_for_each(|parent| {
+            let opened =
+                nofollow::open_below(&nofollow::open_directory(&self.root)?, parent, Create::Nothing)?;
+            let path = format!("/proc/self/fd/{}", opened.as_raw_fd());
+            fs::set_permissions(&path, fs::Permissions::from_mode(fs::metadata(&path)?.mode() | 0o011))
+        })
+    }
+
     /// Makes the user of a container the owner of the volume, as Mesos does before each use. Files in it keep theirs.
     /// A shared volume is not taken from a user other than root, whose tasks may still run.
     ///

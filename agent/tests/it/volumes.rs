@@ -1,7 +1,7 @@
 //! Persistent volumes in real containers.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
 use agent::core::ContainerSpec;
@@ -69,6 +69,14 @@ async fn agents_that_cannot_mount_link_volumes_into_the_sandbox() {
         assert_eq!(status, 0, "{output}");
     }
     assert_eq!(fs::read_to_string(path.join("file")).unwrap(), "1\n2\n");
+    // The umask of a daemon closes its directories.
+    for parent in path.ancestors().skip(1).take(3) {
+        fs::set_permissions(parent, fs::Permissions::from_mode(0o700)).unwrap();
+    }
+    fs::set_permissions(containers.directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let (status, output) =
+        containers.run(with_volume("touch data/new", "disk(a/b)[data:data]:1", Some("nobody"))).await;
+    assert_eq!(status, 0, "{output}");
     for path in ["a/b", "/data", ".."] {
         let error =
             containers.rejection(with_volume("true", &format!("disk(a/b)[data:{path}]:1"), None)).await;

@@ -74,6 +74,9 @@ fn link(
     }
     let user = container.user().map_err(|error| error.to_string())?;
     directory.prepare_for(volume.shared, user.as_ref())?;
+    if user.is_some() {
+        directory.open_parents().map_err(|error| error.to_string())?;
+    }
     let link = container.sandbox.join(name);
     match symlink(directory.path(), &link) {
         // An interrupted launch is repeated in the same sandbox.
