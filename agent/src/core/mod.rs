@@ -251,6 +251,7 @@ impl Agent {
             }
             Timer::Heartbeat(container_id) => self.send_heartbeat(now, container_id, out),
             Timer::DestroyContainer(container_id) => out.push(Output::DestroyContainer { container_id }),
+            Timer::EnforceKill(container_id) => self.enforce_kill(container_id, out),
             Timer::UpdateRetry(framework_id, task_id) => self.forward_update(now, framework_id, task_id, out),
             Timer::OperationRetry(uuid) => self.report_operation(now, uuid, out),
             Timer::Shutdown => self.shutdown_timed_out(out),

@@ -75,6 +75,7 @@ pub(super) enum Timer {
     ExecutorReregistration(ContainerId),
     Heartbeat(ContainerId),
     DestroyContainer(ContainerId),
+    EnforceKill(ContainerId),
     UpdateRetry(FrameworkId, TaskId),
     OperationRetry(Uuid),
     Shutdown,
@@ -117,6 +118,8 @@ pub struct Executor {
     pub completed_tasks: VecDeque<Arc<Task>>,
     /// Reason for the terminal updates of its tasks, if the agent killed the executor for a reason of its own.
     pub termination_reason: Option<(Reason, String)>,
+    /// Time by which a command executor must have ended its killed task.
+    pub kill_deadline: Option<libactor::Time>,
     /// Whether it has ever subscribed. No task is delivered before that.
     pub subscribed: bool,
     /// Whether it replaces a run that a previous agent process requested and that never subscribed.

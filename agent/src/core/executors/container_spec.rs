@@ -259,6 +259,7 @@ mod tests {
             queued: Default::default(),
             completed_tasks: Default::default(),
             termination_reason: None,
+            kill_deadline: None,
             subscribed: false,
             relaunched: false,
             agent_address: None,

@@ -10,7 +10,7 @@ mod subscription;
 use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
-use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId, TaskState};
 
 use crate::core::checkpoint::RecordKey;
 use crate::core::registration::RegistrationPhase;
@@ -159,6 +159,8 @@ impl Agent {
     ) {
         let Some(executor) = self.executor_mut(container_id) else { return };
         let limitation = end.limitation.as_ref();
+        let was_killed =
+            limitation.is_none() && executor.kill_deadline.is_some_and(|deadline| deadline <= now);
         let (reason, text) = match (limitation, executor.termination_reason.take()) {
             (Some(limitation), _) => (limitation.reason, limitation.message.clone()),
             (None, Some(reason)) => reason,
@@ -172,7 +174,7 @@ impl Agent {
             Some(message) => format!("{text}: {message}"),
             None => text,
         };
-        let state = self.state_after(container_id, reason);
+        let state = if was_killed { TaskState::Killed } else { self.state_after(container_id, reason) };
         let termination = TaskTermination { state, reason, message: &text, limitation };
         self.remove_executor(now, container_id, status, termination, out);
     }

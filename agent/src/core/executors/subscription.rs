@@ -162,6 +162,7 @@ impl Agent {
             if task.is_some_and(|task| !task.state.is_terminal()) {
                 let event = ExecutorEvent::Kill { task_id, kill_policy };
                 out.push(Output::ToExecutor { to: to.clone(), event });
+                self.set_kill_deadline(now, container_id, kill_policy);
             }
         }
     }
@@ -255,6 +256,7 @@ impl Agent {
             Timer::ExecutorReregistration(id()),
             Timer::Heartbeat(id()),
             Timer::DestroyContainer(id()),
+            Timer::EnforceKill(id()),
         ] {
             self.timers.cancel(&timer);
         }

@@ -77,6 +77,7 @@ impl Agent {
             queued: Default::default(),
             completed_tasks: Default::default(),
             termination_reason: None,
+            kill_deadline: None,
             subscribed: record.subscribed,
             relaunched: record.relaunched,
             agent_address: record.agent_address,

@@ -2,11 +2,11 @@
 
 use libactor::Time;
 use protocol::messages::ExecutorEvent;
-use protocol::{FrameworkId, KillPolicy, Reason, TaskId, TaskState};
+use protocol::{ContainerId, FrameworkId, KillPolicy, Reason, TaskId, TaskState};
 
 use crate::core::Output;
 use crate::core::checkpoint::DrainRecord;
-use crate::core::state::{Agent, ExecutorState};
+use crate::core::state::{Agent, ExecutorState, Timer};
 use crate::core::status_updates::TaskTermination;
 use crate::core::tasks::TaskOrGroup;
 
@@ -61,6 +61,8 @@ impl Agent {
                 }
                 let event = ExecutorEvent::Kill { task_id, kill_policy };
                 out.push(Output::ToExecutor { to: to.clone(), event });
+                let container_id = executor.container_id.clone();
+                self.set_kill_deadline(now, &container_id, kill_policy);
             }
             ExecutorState::Disconnected => {
                 tracing::info!(%task_id, "executor disconnected; the kill will be sent when it reconnects");
@@ -70,6 +72,43 @@ impl Agent {
                 tracing::info!(%task_id, "kill ignored: the executor is already terminating");
             }
         }
+    }
+
+    /// Limits the time that a command executor has for a kill. Its task has the same user, and can stop or replace it.
+    pub(in crate::core) fn set_kill_deadline(
+        &mut self,
+        now: Time,
+        container_id: &ContainerId,
+        policy: Option<KillPolicy>,
+    ) {
+        let Some((framework_id, executor_id)) = self.containers.get(container_id) else { return };
+        let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
+        let Some(executor) = framework.executors.get_mut(executor_id).filter(|one| one.command_executor)
+        else {
+            return;
+        };
+        let own = framework.tasks.get(&TaskId::new(executor_id.as_str())).and_then(|task| task.kill_policy);
+        let grace = policy.and_then(|policy| policy.grace_period).unwrap_or(own.unwrap_or_default().grace());
+        let deadline = now + grace + self.config.executor_shutdown_grace_period;
+        if executor.kill_deadline.is_none_or(|earlier| deadline < earlier) {
+            executor.kill_deadline = Some(deadline);
+            self.timers.set(Timer::EnforceKill(container_id.clone()), deadline);
+        }
+    }
+
+    /// Destroys the container of a command executor that has not ended its killed task in time.
+    pub(in crate::core) fn enforce_kill(&mut self, container_id: ContainerId, out: &mut Vec<Output>) {
+        let Some(executor) = self.executor_mut(&container_id) else { return };
+        // Another timer ends such an executor.
+        if matches!(executor.state, ExecutorState::Terminating(_)) {
+            return;
+        }
+        tracing::warn!(%container_id, "executor did not kill its task in time; destroying its container");
+        let message = "The executor did not kill the task in time, so the agent has destroyed its container";
+        executor.termination_reason = Some((Reason::ExecutorTerminated, message.to_owned()));
+        executor.state = ExecutorState::Terminating(executor.state.pid().cloned());
+        self.timers.cancel(&Timer::ExecutorReregistration(container_id.clone()));
+        out.push(Output::DestroyContainer { container_id });
     }
 
     /// Reports tasks as killed that were never delivered to their executor.

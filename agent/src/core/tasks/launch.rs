@@ -288,6 +288,7 @@ impl Agent {
             queued,
             completed_tasks: VecDeque::new(),
             termination_reason: None,
+            kill_deadline: None,
             subscribed: false,
             relaunched,
             agent_address: Some(self.config.pid.address()),
