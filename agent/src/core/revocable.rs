@@ -6,7 +6,7 @@
 use protocol::{Capability, ContainerId, Reason, Resources, TaskState};
 
 use super::Output;
-use super::state::{Agent, ExecutorState, Timer};
+use super::state::{Agent, ExecutorState};
 
 /// Returns the resources that are not revocable.
 pub(super) fn guaranteed(resources: &Resources) -> Resources {
@@ -38,12 +38,8 @@ impl Agent {
             return;
         }
         tracing::warn!(%container_id, executor_id = %executor.info.executor_id, reason = message, "executor preempted");
-        executor.termination_reason = Some((Reason::ContainerPreempted, message));
-        executor.state = ExecutorState::Terminating(executor.state.pid().cloned());
-        self.timers.cancel(&Timer::ExecutorRegistration(container_id.clone()));
-        self.timers.cancel(&Timer::ExecutorReregistration(container_id.clone()));
         self.counters.executors_preempted += 1;
-        out.push(Output::DestroyContainer { container_id });
+        self.destroy_executor(container_id, Reason::ContainerPreempted, message, out);
     }
 
     /// Returns the state of the tasks whose container has ended for a reason. Source: Mesos.

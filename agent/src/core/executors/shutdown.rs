@@ -2,7 +2,7 @@
 
 use libactor::Time;
 use protocol::messages::ExecutorEvent;
-use protocol::{ContainerId, ExecutorId, FrameworkId, TaskId};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, TaskId};
 
 use crate::core::Output;
 use crate::core::checkpoint::RecordKey;
@@ -82,6 +82,22 @@ impl Agent {
             }
             ExecutorState::Terminating(_) => {}
         }
+    }
+
+    /// Destroys the container of an executor without a grace period. Its tasks get this reason and message when it has exited.
+    pub(in crate::core) fn destroy_executor(
+        &mut self,
+        container_id: ContainerId,
+        reason: Reason,
+        message: String,
+        out: &mut Vec<Output>,
+    ) {
+        let Some(executor) = self.executor_mut(&container_id) else { return };
+        executor.termination_reason = Some((reason, message));
+        executor.state = ExecutorState::Terminating(executor.state.pid().cloned());
+        self.timers.cancel(&Timer::ExecutorRegistration(container_id.clone()));
+        self.timers.cancel(&Timer::ExecutorReregistration(container_id.clone()));
+        out.push(Output::DestroyContainer { container_id });
     }
 
     /// Once the single task of a command executor is terminal, the executor exits by itself; if it does not, its

@@ -105,10 +105,7 @@ impl Agent {
         }
         tracing::warn!(%container_id, "executor did not kill its task in time; destroying its container");
         let message = "The executor did not kill the task in time, so the agent has destroyed its container";
-        executor.termination_reason = Some((Reason::ExecutorTerminated, message.to_owned()));
-        executor.state = ExecutorState::Terminating(executor.state.pid().cloned());
-        self.timers.cancel(&Timer::ExecutorReregistration(container_id.clone()));
-        out.push(Output::DestroyContainer { container_id });
+        self.destroy_executor(container_id, Reason::ExecutorTerminated, message.to_owned(), out);
     }
 
     /// Reports tasks as killed that were never delivered to their executor.
