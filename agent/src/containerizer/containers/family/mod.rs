@@ -180,11 +180,14 @@ fn descendants<'a>(
     all.range(id.child("")..format!("{id}/").into()).map(|(_, relative)| relative)
 }
 
+/// Returns the containers directly within a container that have not ended.
+fn live_children<'a>(all: &'a Relatives, id: &'a ContainerId) -> impl Iterator<Item = &'a Arc<Relative>> {
+    descendants(all, id).filter(move |one| !one.has_ended() && one.id.parent().as_ref() == Some(id))
+}
+
 /// Returns the resources that the children of a container have in cgroups of their own.
 fn delegated(all: &Relatives, id: &ContainerId) -> Resources {
-    let limited =
-        descendants(all, id).filter(|one| one.origin.kind == ContainerKind::Limited && !one.has_ended());
-    let children = limited.filter(|one| one.id.parent().as_ref() == Some(id));
+    let children = live_children(all, id).filter(|one| one.origin.kind == ContainerKind::Limited);
     children.fold(Resources::new(), |sum, one| {
         sum + lock(&one.resources).filtered(|resource| matches!(&*resource.name, "cpus" | "mem" | "gpus"))
     })
@@ -242,19 +245,13 @@ impl Family {
 
     /// Returns the children of a container, including those that are starting or ending.
     pub(super) fn children(&self, id: &ContainerId) -> Vec<ContainerId> {
-        let all = lock(&self.relatives);
-        let children =
-            descendants(&all, id).filter(|one| !one.has_ended() && one.id.parent().as_ref() == Some(id));
-        children.map(|one| one.id.clone()).collect()
+        live_children(&lock(&self.relatives), id).map(|one| one.id.clone()).collect()
     }
 
     /// Returns the running children of a container that its cgroups do not count, with their main processes.
     pub(super) fn limited_children(&self, id: &ContainerId) -> Vec<(ContainerId, u32)> {
         let all = lock(&self.relatives);
-        let limited = descendants(&all, id).filter(|one| one.origin.kind == ContainerKind::Limited);
-        limited
-            .filter(|one| one.id.parent().as_ref() == Some(id))
-            .filter_map(|one| Some((one.id.clone(), one.pid()?)))
-            .collect()
+        let limited = live_children(&all, id).filter(|one| one.origin.kind == ContainerKind::Limited);
+        limited.filter_map(|one| Some((one.id.clone(), one.pid()?))).collect()
     }
 }
