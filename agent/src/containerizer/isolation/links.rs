@@ -1,6 +1,5 @@
 //! `filesystem/posix`: symbolic links to persistent volumes, for agents that cannot mount file systems.
 
-use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
@@ -69,7 +68,7 @@ fn link(
         return Err("an agent without 'filesystem/linux' cannot make it read-only".to_owned());
     }
     let name = Path::new(&volume.container_path);
-    if name.file_name() != Some(name.as_os_str()) || name == OsStr::new(".") {
+    if !is_single_name(name) {
         return Err("without 'filesystem/linux', 'container_path' must be a single name".to_owned());
     }
     let user = container.user().map_err(|error| error.to_string())?;
@@ -101,8 +100,7 @@ pub(in crate::containerizer) fn share(
     sandbox: &Path,
 ) -> io::Result<()> {
     for name in resources.iter().filter_map(|one| Some(Path::new(&one.volume()?.container_path))) {
-        let source = parent_sandbox.join(name);
-        if name.file_name() == Some(name.as_os_str()) && source.is_symlink() {
+        if let Some(source) = find_link(parent_sandbox, name) {
             match symlink(source, sandbox.join(name)) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 linked => linked?,
@@ -110,4 +108,14 @@ pub(in crate::containerizer) fn share(
         }
     }
     Ok(())
+}
+
+/// Returns whether a path is the name of a file directly in a sandbox, as that of a link must be.
+pub(super) fn is_single_name(path: &Path) -> bool {
+    path.file_name() == Some(path.as_os_str())
+}
+
+/// Returns the absolute path of the link with this name in a sandbox, if there is one.
+pub(super) fn find_link(sandbox: &Path, name: &Path) -> Option<PathBuf> {
+    Some(sandbox.join(name)).filter(|link| is_single_name(name) && link.is_symlink())
 }

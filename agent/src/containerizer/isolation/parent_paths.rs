@@ -10,8 +10,10 @@ use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::source::sandbox_path;
 
 use super::NewContainer;
+use super::links::{find_link, is_single_name};
 use super::plan::Mount;
 use crate::containerizer::nofollow::{self, Create};
+use crate::containerizer::sandbox_mounts::CONTAINERS;
 
 /// Returns the path that a volume names in the sandbox of the parent, or `None` for other volumes.
 pub(super) fn requested(volume: &Volume) -> Option<&str> {
@@ -28,7 +30,7 @@ pub(super) fn prepare(path: &str, container: &NewContainer<'_>) -> Result<(PathB
     let sandbox = parent_sandbox(container)
         .ok_or("paths in the parent's sandbox are only supported for nested containers")?;
     let below: PathBuf = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
-    if below.as_os_str().is_empty() || below.starts_with("containers") {
+    if below.as_os_str().is_empty() || below.starts_with(CONTAINERS) {
         return Err("the path must be below the parent's sandbox, and not in 'containers'".to_owned());
     }
     let create = |below: &Path, mode| {
@@ -62,23 +64,20 @@ pub(super) fn is_open_to_all(mount: &Mount) -> bool {
 
 /// Whether a symbolic link can take the place of a volume, on an agent that cannot mount.
 pub(super) fn can_link(volume: &Volume) -> bool {
-    let name = Path::new(&volume.container_path);
     requested(volume).is_some()
-        && name.file_name() == Some(name.as_os_str())
+        && is_single_name(Path::new(&volume.container_path))
         && volume.mode() == protocol::wire::v1::volume::Mode::Rw
 }
 
 /// Links the volumes of a container that nothing mounts.
 pub(super) fn link_all(container: &NewContainer<'_>) -> Result<(), String> {
     for volume in container.info().volumes.iter().filter(|volume| can_link(volume)) {
-        let path = Path::new(requested(volume).unwrap_or_default());
+        let path = requested(volume).unwrap_or_default();
         // The volumes of the parent are links too. Only the task follows them, with its own rights.
-        let linked = parent_sandbox(container).map(|sandbox| sandbox.join(path));
-        let source =
-            match linked.filter(|source| path.file_name() == Some(path.as_os_str()) && source.is_symlink()) {
-                Some(source) => source,
-                None => prepare(requested(volume).unwrap_or_default(), container)?.1,
-            };
+        let source = match parent_sandbox(container).and_then(|sandbox| find_link(sandbox, Path::new(path))) {
+            Some(link) => link,
+            None => prepare(path, container)?.1,
+        };
         let link = container.sandbox.join(&volume.container_path);
         if !fs::read_link(&link).is_ok_and(|target| target == source) {
             let linked = std::os::unix::fs::symlink(source, link);
