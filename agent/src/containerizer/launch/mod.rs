@@ -109,6 +109,12 @@ impl LaunchSpec {
     }
 }
 
+/// Returns the process that runs the command or the executor of a container, given its first process.
+pub(crate) fn command_of(first: i32, has_init: bool) -> Option<i32> {
+    // The kernel lists adopted children last.
+    if has_init { procfs::children(first).first().copied() } else { Some(first) }
+}
+
 /// Returns whether an executor with these variables waits for the next agent process when its agent exits.
 pub(crate) fn outlives_agent(environment: &[(String, String)]) -> bool {
     environment.iter().rfind(|(name, _)| name == "MESOS_CHECKPOINT").is_none_or(|(_, value)| value != "0")

@@ -230,9 +230,7 @@ impl Monitor {
             }
             if must_stop {
                 self.awaited_agent = None;
-                // The kernel lists adopted children last.
-                let command =
-                    if self.spec.has_init { procfs::children(first).first().copied() } else { Some(first) };
+                let command = super::command_of(first, self.spec.has_init);
                 // Fails if the command has just exited.
                 let _ = command.map(|group| killpg(Pid::from_raw(group), Signal::SIGTERM));
             }

@@ -14,7 +14,7 @@ use super::ContainerCallError::{self, Conflict, NotFound};
 use super::{ContainerKind, ContainerOrigin, ContainerRequest, session};
 use crate::containerizer::isolation::plan::Mount;
 use crate::containerizer::isolation::{LaunchPlan, links};
-use crate::containerizer::launch::LaunchSpec;
+use crate::containerizer::launch::{self, LaunchSpec};
 use crate::containerizer::terminal::TerminalSize;
 use crate::core::ContainerSpec;
 
@@ -90,8 +90,7 @@ pub(super) fn command_process(record: &ContainerRecord) -> Option<i32> {
     if first != record.pid && Stat::read(first)?.parent != record.pid {
         return None;
     }
-    // The kernel lists adopted children last.
-    if record.heritage.as_ref()?.has_init { procfs::children(first).first().copied() } else { Some(first) }
+    launch::command_of(first, record.heritage.as_ref()?.has_init)
 }
 
 /// Returns the process whose namespaces the children of a container join.
