@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use agent::containerizer::image::Digest;
-use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeValLike;
 use protocol::wire::v1::ContainerInfo;
 use protocol::wire::v1::container_info::{MesosInfo, Type};
 use serde_json::json;
@@ -15,14 +13,12 @@ use tar::{Builder, Header};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-use super::launch_rate::BenchCluster;
+use super::launch_rate::{BenchCluster, cpu_time_in_turns};
 use super::{Measurement, Results, Scale};
 
 /// Number of tasks that wait for the same pull.
 const PULLING_TASKS: u64 = 50;
 const IMAGE_MB: usize = 100;
-/// Number of tasks after which those with and without the image alternate, so that both meet the same conditions.
-const ROUND_TASKS: u64 = 100;
 
 pub(super) async fn measure(plain: BenchCluster, scale: Scale, isolation: &str) -> Results {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -34,14 +30,7 @@ pub(super) async fn measure(plain: BenchCluster, scale: Scale, isolation: &str) 
     in_image.container = Some(ContainerInfo { r#type: Type::Mesos.into(), mesos, ..Default::default() });
     let (pulled, _) = in_image.clone().run_all(PULLING_TASKS).await?;
     let tasks = if scale == Scale::Quick { 100 } else { 1_000 };
-    let mut used = [0.0; 2];
-    for _ in 0..tasks / ROUND_TASKS {
-        for (cluster, used) in [&plain, &in_image].into_iter().zip(&mut used) {
-            let before = cpu_milliseconds()?;
-            cluster.clone().run_all(ROUND_TASKS).await?;
-            *used += (cpu_milliseconds()? - before) / tasks as f64;
-        }
-    }
+    let used = cpu_time_in_turns([&plain, &in_image], tasks).await?;
     let params = format!("{tasks} tasks {isolation}");
     let result = |metric: &str, value, unit| Measurement::new("B7b", params.clone(), metric, value, unit);
     let new = format!("{PULLING_TASKS} tasks of a new image of {IMAGE_MB} MB");
@@ -52,12 +41,6 @@ pub(super) async fn measure(plain: BenchCluster, scale: Scale, isolation: &str) 
         result("CPU time of a task in a cached image", used[1], "ms"),
         result("CPU time with an image, relative to none", used[1] / used[0] * 100.0, "%"),
     ])
-}
-
-/// Returns the CPU time of master, agent and framework, and of all containers that have ended.
-fn cpu_milliseconds() -> nix::Result<f64> {
-    let time = |who| getrusage(who).map(|usage| (usage.user_time() + usage.system_time()).num_microseconds());
-    Ok((time(UsageWho::RUSAGE_SELF)? + time(UsageWho::RUSAGE_CHILDREN)?) as f64 / 1_000.0)
 }
 
 async fn serve(listener: TcpListener, archive: Vec<u8>, downloads: Arc<AtomicU32>) -> io::Result<()> {

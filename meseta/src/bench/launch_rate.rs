@@ -34,6 +34,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Number of tasks that run one after the other.
 const SINGLE_TASKS: usize = 50;
 
+/// Number of tasks after which two kinds of tasks alternate, so that both meet the same conditions.
+const ROUND_TASKS: u64 = 100;
+
 struct Isolation {
     /// Name in the results.
     name: &'static str,
@@ -94,15 +97,12 @@ fn measure(scale: Scale, directory: &Path) -> Results {
     let mut results = Vec::new();
     for isolation in ISOLATIONS {
         let kernel = start_with_kernel_alone(tasks, &isolation)?;
-        let before = cpu_seconds()?;
         let (elapsed, durations) =
             runtime::block_on(with_cluster(&isolation, directory, |cluster| cluster.run_all(tasks)))?;
-        let between = cpu_seconds()?;
-        let pod = Some(pod_of_two()?);
-        runtime::block_on(with_cluster(&isolation, directory, |cluster| {
-            BenchCluster { pod, ..cluster }.run_all(tasks)
+        let [of_task, of_pod] = runtime::block_on(with_cluster(&isolation, directory, async |plain| {
+            let pods = BenchCluster { pod: Some(pod_of_two()?), ..plain.clone() };
+            cpu_time_in_turns([&plain, &pods], tasks).await
         }))?;
-        let (of_tasks, of_pods) = (between - before, cpu_seconds()? - between);
         let result =
             |metric: &str, value, unit| Measurement::new("B7", params(&isolation), metric, value, unit);
         let rate = |duration: Duration| tasks as f64 / duration.as_secs_f64();
@@ -110,8 +110,8 @@ fn measure(scale: Scale, directory: &Path) -> Results {
             result("tasks run at once", rate(elapsed), "tasks/s").with_percentiles(durations),
             result("processes started by the kernel alone", rate(kernel), "processes/s"),
             result("share of the kernel's rate", kernel.as_secs_f64() / elapsed.as_secs_f64() * 100.0, "%"),
-            result("CPU time of a task", of_tasks * 1_000.0 / tasks as f64, "ms"),
-            result("CPU time of a pod of two tasks, relative to that", of_pods / of_tasks * 100.0, "%"),
+            result("CPU time of a task", of_task, "ms"),
+            result("CPU time of a pod of two tasks, relative to that", of_pod / of_task * 100.0, "%"),
         ]);
     }
     for isolation in ISOLATIONS {
@@ -131,11 +131,26 @@ fn measure(scale: Scale, directory: &Path) -> Results {
     Ok(results)
 }
 
-/// Returns the CPU time of this process and of all its descendants that have ended.
-fn cpu_seconds() -> nix::Result<f64> {
-    let microseconds =
-        |who| getrusage(who).map(|usage| (usage.user_time() + usage.system_time()).num_microseconds());
-    Ok((microseconds(UsageWho::RUSAGE_SELF)? + microseconds(UsageWho::RUSAGE_CHILDREN)?) as f64 / 1e6)
+/// Runs this many instances of two kinds in turns. Returns the CPU time of one instance of each, in milliseconds.
+pub(super) async fn cpu_time_in_turns(
+    kinds: [&BenchCluster; 2],
+    tasks: u64,
+) -> Result<[f64; 2], Box<dyn Error>> {
+    let mut used = [0.0; 2];
+    for _ in 0..tasks / ROUND_TASKS {
+        for (cluster, used) in kinds.into_iter().zip(&mut used) {
+            let before = cpu_milliseconds()?;
+            cluster.clone().run_all(ROUND_TASKS).await?;
+            *used += (cpu_milliseconds()? - before) / tasks as f64;
+        }
+    }
+    Ok(used)
+}
+
+/// Returns the CPU time of master, agent and framework, and of all containers that have ended.
+fn cpu_milliseconds() -> nix::Result<f64> {
+    let time = |who| getrusage(who).map(|usage| (usage.user_time() + usage.system_time()).num_microseconds());
+    Ok((time(UsageWho::RUSAGE_SELF)? + time(UsageWho::RUSAGE_CHILDREN)?) as f64 / 1_000.0)
 }
 
 fn pod_of_two() -> Result<PodSpec, Box<dyn Error>> {
