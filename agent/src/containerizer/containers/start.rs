@@ -194,7 +194,7 @@ fn fork(
         pipe: Some(pipe::VERSION),
         adopts_orphans: cgroup.is_none(),
         session_directory: None,
-        stream_owner: None,
+        first_id: 0,
         agent_directory: is_default.then(|| inner.config.work_dir.clone()),
     };
     heritage::share_cgroups(inner, &spec, &mut launch.plan);

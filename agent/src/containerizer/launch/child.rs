@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -12,6 +12,7 @@ use std::process::Command as Process;
 
 use libactor::pipe;
 use nix::fcntl::OFlag;
+use nix::unistd::fchdir;
 use protocol::Command;
 
 use super::confinement::{OpenConfinement, enter_network};
@@ -82,15 +83,27 @@ pub(super) fn prepare(
     let listen = |directory| provisioner::with_executor_socket(directory, UnixListener::bind);
     let listener = spec.plan.listener.as_deref().map(listen).transpose().map_err(LaunchError::Listen)?;
     enter_network(&spec.plan).map_err(LaunchError::Confinement)?;
+    let image_user =
+        spec.plan.confinement.user.as_ref().map(|user| Account::from_numbers(user, spec.first_id));
     if surroundings.has_streams {
-        let owner = spec.stream_owner.or(user.as_ref().map(|user| user.ids().0.as_raw()));
+        let owner = image_user.as_ref().or(user.as_ref()).map(|user| user.ids().0.as_raw());
         own_streams(owner).map_err(LaunchError::Streams)?;
     }
+    // The task chooses its mounts, so root uses the path of the sandbox only before them.
+    let at_sandbox = |source| LaunchError::Sandbox { path: spec.sandbox.clone(), source };
+    let sandbox = File::open(&spec.sandbox).map_err(at_sandbox)?;
     if let Some(directory) = &spec.session_directory {
-        surroundings.enter(directory).map_err(LaunchError::Parent)?;
+        surroundings.enter_mounts().map_err(LaunchError::Parent)?;
+        let entered = match &image_user {
+            Some(user) => root::open_working_directory(directory, user).and_then(|open| Ok(fchdir(open)?)),
+            None => enter_sandbox(directory, &sandbox),
+        };
+        entered.map_err(LaunchError::Parent)?;
     } else {
+        open_output(&spec.sandbox, user.as_ref(), (!surroundings.has_streams).then_some(&null))?;
+        user.iter().try_for_each(|user| user.chown(&sandbox)).map_err(at_sandbox)?;
         mounts::mount_all(&spec.plan, &spec.sandbox, user.as_ref(), &surroundings)?;
-        enter_sandbox(&spec.sandbox, user.as_ref(), (!surroundings.has_streams).then_some(&null))?;
+        enter_sandbox(&spec.sandbox, &sandbox).map_err(at_sandbox)?;
         root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement, &surroundings)
             .map_err(LaunchError::Confinement)?;
     }
@@ -157,9 +170,18 @@ fn read_spec(stream: &mut UnixStream) -> Result<LaunchSpec, LaunchError> {
     Ok(serde_json::from_slice(&json)?)
 }
 
-/// Opens the output files, changes their owner to the task's user, and makes the sandbox the working
-/// directory. Without `null`, the standard streams stay as they are.
-fn enter_sandbox(sandbox: &Path, user: Option<&Account>, null: Option<&File>) -> Result<(), LaunchError> {
+/// Makes a sandbox the working directory, with the volumes in it. `expected` was opened before the mounts changed.
+fn enter_sandbox(path: &Path, expected: &File) -> io::Result<()> {
+    let found = File::from(nofollow::open_directory(path)?);
+    let identity = |directory: &File| directory.metadata().map(|about| (about.dev(), about.ino()));
+    if identity(&found)? != identity(expected)? {
+        return Err(io::Error::other("a mount hides the sandbox; choose another path for it"));
+    }
+    Ok(fchdir(found)?)
+}
+
+/// Opens the output files and changes their owner to the task's user. Without `null`, the standard streams stay as they are.
+fn open_output(sandbox: &Path, user: Option<&Account>, null: Option<&File>) -> Result<(), LaunchError> {
     let at = |path: &Path| {
         let path = path.to_path_buf();
         move |source| LaunchError::Sandbox { path, source }
@@ -172,15 +194,15 @@ fn enter_sandbox(sandbox: &Path, user: Option<&Account>, null: Option<&File>) ->
         let file = OpenOptions::new().append(true).create(true).custom_flags(no_follow).open(&path);
         let file = file.map_err(at(&path))?;
         if let Some(account) = user {
-            account.chown(&file).map_err(at(&path))?;
+            // The user may have linked a file of another user.
+            let chown = |about: std::fs::Metadata| match about.nlink() {
+                1 => account.chown(&file),
+                _ => Err(io::Error::other("it has several hard links")),
+            };
+            file.metadata().and_then(chown).map_err(at(&path))?;
         }
         streams.push(file);
     }
-    if let Some(account) = user {
-        let directory = OpenOptions::new().read(true).custom_flags(no_follow).open(sandbox);
-        directory.and_then(|directory| account.chown(&directory)).map_err(at(sandbox))?;
-    }
-    std::env::set_current_dir(sandbox).map_err(at(sandbox))?;
     let Some(null) = null else { return Ok(()) };
     os::replace_streams(null, &streams[0], &streams[1]).map_err(at(sandbox))
 }

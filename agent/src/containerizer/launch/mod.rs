@@ -20,8 +20,8 @@
 //! The launcher has defined values for everything that processes inherit ([`inherited`]), so that containers do
 //! not depend on how the agent was started.
 //!
-//! It then becomes a session leader, joins the container's cgroups, mounts its file systems ([`mounts`]),
-//! replaces its output streams by `stdout` and `stderr` in the sandbox, and takes on the task's user, limits
+//! It then becomes a session leader, joins the container's cgroups, replaces its output streams by `stdout` and
+//! `stderr` in the sandbox, mounts its file systems ([`mounts`]), and takes on the task's user, limits
 //! and capabilities ([`credentials`]). Finally it executes the custom executor's command, or continues as the
 //! command executor without another `exec`. In some containers the executor is a child of this process, which
 //! stays as the init process ([`init`]). Nested containers and those with a terminal have a [`monitor`] above it.
@@ -94,9 +94,9 @@ pub(crate) struct LaunchSpec {
     /// Set for a session, which runs in the mounts of its parent: its working directory there.
     #[serde(default)]
     pub(crate) session_directory: Option<PathBuf>,
-    /// ID on the host of the user in an image.
+    /// ID on the host of user 0 of an image.
     #[serde(default)]
-    pub(crate) stream_owner: Option<u32>,
+    pub(crate) first_id: u32,
     /// Set for the default executor: the directory with the agent's socket.
     #[serde(default)]
     pub(crate) agent_directory: Option<PathBuf>,

@@ -17,7 +17,7 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2, readlink, readlinkat};
+use nix::fcntl::{readlink, readlinkat};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{SigSet, Signal, killpg};
@@ -73,8 +73,8 @@ pub(super) struct Surroundings {
 }
 
 impl Surroundings {
-    /// Joins the mounts of the parent container, and changes to a directory there.
-    pub(super) fn enter(&self, directory: &Path) -> io::Result<()> {
+    /// Joins the mounts of the parent container. Its task may have changed them.
+    pub(super) fn enter_mounts(&self) -> io::Result<()> {
         let parent = nofollow::open_directory(Path::new(&format!("/proc/{}", self.parent_pid)))?;
         let host_users = readlink("/proc/self/ns/user").ok();
         self.join(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)?;
@@ -82,11 +82,7 @@ impl Surroundings {
         if readlinkat(parent, "ns/user").ok() != host_users {
             nix::sys::prctl::set_no_new_privs()?;
         }
-        // The links in /proc lead root to the host, through other sessions that are starting.
-        let how = OpenHow::new()
-            .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-            .resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
-        Ok(nix::unistd::fchdir(openat2(AT_FDCWD, directory, how)?)?)
+        Ok(())
     }
 
     /// Joins namespaces of the parent container, if there is one.

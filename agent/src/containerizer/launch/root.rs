@@ -11,7 +11,7 @@ use std::path::{Component, Path};
 
 use nix::NixPath;
 use nix::dir::Dir;
-use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
+use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat, openat2};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
@@ -99,7 +99,7 @@ pub(super) fn enter(
             .during(format_args!("cannot mount at '{}'", request.target.display()))?;
     }
     let entered = create(&root.working_dir, true, &[user, first], own.as_deref())
-        .and_then(|()| nofollow::open_directory(&root.working_dir));
+        .and_then(|()| open_working_directory(&root.working_dir, container));
     let working_dir = entered
         .during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
     mount_proc(&masks).during("cannot mount /proc")?;
@@ -108,6 +108,16 @@ pub(super) fn enter(
         make_read_only("/", MsFlags::MS_NODEV).during("cannot make the image read-only")?;
     }
     Ok(())
+}
+
+/// Opens a directory of the image that this process has entered. Volumes are searched with the rights of the container's user.
+pub(super) fn open_working_directory(path: &Path, user: &Account) -> io::Result<OwnedFd> {
+    let open = |further| {
+        // The links in /proc lead root to the host, through sessions that are starting.
+        let how = OpenHow::new().resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS | further);
+        Ok(openat2(AT_FDCWD, path, how.flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC))?)
+    };
+    open(ResolveFlag::RESOLVE_NO_XDEV).or_else(|_| user.with_access(|| open(ResolveFlag::empty())))
 }
 
 fn device(path: &Path) -> Option<u64> {

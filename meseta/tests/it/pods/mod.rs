@@ -3,6 +3,7 @@
 mod containers;
 mod framework;
 mod groups;
+mod paths;
 mod permissions;
 mod recovery;
 mod sessions;

@@ -180,8 +180,8 @@ pub(in super::super) fn inherit(
                 .map_err(|error| format!("cannot link the volumes of the parent: {error}"))?;
         }
     }
-    if let (RootKind::Image { first_id, .. }, Some(user)) = (&root, &launch.plan.confinement.user) {
-        launch.stream_owner = first_id.checked_add(user.uid);
+    if let RootKind::Image { first_id, .. } = root {
+        launch.first_id = first_id;
     }
     // A monitor adopts them.
     launch.adopts_orphans &= origin.kind == ContainerKind::Executor && info.tty_info.is_none();

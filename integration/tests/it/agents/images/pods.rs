@@ -85,3 +85,32 @@ fn tasks_with_images_share_the_network_ipc_and_volumes_of_their_pod() {
     test.ended("client", TaskState::Killed);
     test.wait_until_clean();
 }
+
+#[test]
+fn working_directory_in_a_volume_needs_the_rights_of_the_user() {
+    for setting in ["--user_namespaces=auto", "--user_namespaces=off"] {
+        let Some(test) = ImageCluster::start("", &[setting]) else { return };
+        check_working_directories(&test);
+    }
+}
+
+fn check_working_directories(test: &ImageCluster) {
+    shell("mkdir -p /run/host/private/inner; chmod 700 /run/host/private");
+    let volume = json!({"mode": "RO", "container_path": "/host", "host_path": "/run/host"});
+    let task = |script, directory| {
+        let task = in_image("busybox", script).with("container.volumes", json!([volume]));
+        task.with("command.user", "nobody").with("container.mesos.working_dir", directory)
+    };
+    test.fails("direct", task("true", "/host/private/inner"), "cannot enter the working directory");
+
+    let replace =
+        task("cd /; rmdir /tmp/own; ln -s /host/private/inner /tmp/own; exec sleep 600", "/tmp/own");
+    test.launch(
+        "linked",
+        replace.with("health_check", health_check("command", json!({"value": "test -L /tmp/own"}))),
+    );
+    test.running("linked", true);
+    let refused = try_shell(&format!("$MESETA exec --master={} linked true", test.cluster.address));
+    assert!(refused.unwrap_err().contains("Permission denied"));
+    test.kill("linked");
+}

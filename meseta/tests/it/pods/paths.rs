@@ -1,0 +1,55 @@
+//! Root follows no path that a task can change, and the sandbox of a pod is closed to other users.
+
+use super::*;
+
+fn set_mode(path: PathBuf, mode: u32) {
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+}
+
+#[test]
+fn volume_above_a_sandbox_gives_no_directory_of_the_host_to_its_user() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    let (_run, task) = cluster.sleeper(&["--user=nobody"]);
+    let sandbox = cluster.exec("p.a", "pwd");
+    cluster.shell("mkdir -p host/victim links; ln -s $PWD/host links/containers");
+    let volume = json!({ "mode": "RO", "container_path": sandbox, "host_path": cluster.path("links") });
+    let container = json!({ "type": "MESOS", "volumes": [volume] });
+    let fields = json!({ "container_id": child(&task, "victim"), "command": { "value": "true" }, "container": container });
+    let (_, reason) = cluster.call("LAUNCH_NESTED_CONTAINER", fields);
+    assert_eq!(cluster.shell("stat -c %U host/victim; ls host/victim"), "root");
+    assert!(reason.contains("a mount hides the sandbox"), "{reason}");
+}
+
+#[test]
+fn volume_in_the_place_of_an_output_file_keeps_its_owner() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    cluster.shell("touch victim; chmod 666 victim");
+    let volume = format!("--volume={}:stdout", cluster.path("victim").display());
+    let (_, stdout, _) = cluster.meseta(&["run", "--user=nobody", &volume, "--command=echo hello"]).wait();
+    assert_eq!(cluster.shell("stat -c %U victim; cat victim"), "root", "{stdout:?}");
+}
+
+#[test]
+fn session_does_not_start_in_a_directory_that_has_replaced_the_sandbox() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    cluster.shell("mkdir -p private/inner; echo secret > private/inner/file");
+    set_mode(cluster.path("private"), 0o700);
+    let replace = "own=$PWD; cd /; mount -t tmpfs x ${own%/*}; ln -s $DIR/private/inner $own; echo started with; sleep 600";
+    let script = format!("unshare -Urm true || echo started without; exec unshare -Urm sh -ec '{replace}'");
+    let mut run =
+        cluster.run("p", &format!("task = [{{ name = 'a', command = \"{script}\" }}]"), &["--user=nobody"]);
+    if run.wait_for("| started ") == "without" {
+        return println!("SKIPPED: users cannot create namespaces on this host");
+    }
+    let output = cluster.shell("$EXEC p.a -- cat file");
+    assert!(output.contains("a mount hides the sandbox"), "{output}");
+}
