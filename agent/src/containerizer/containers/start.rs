@@ -134,8 +134,8 @@ pub(super) async fn fetch(
         return Ok(());
     }
     let sandbox = {
-        let (inner, id, relative) = (inner.clone(), spec.container_id.clone(), spec.sandbox.clone());
-        run_blocking(move || lifecycle::create_sandbox(&inner, &id, &relative)).await?
+        let (inner, spec) = (inner.clone(), spec.clone());
+        run_blocking(move || lifecycle::create_sandbox(&inner, &spec)).await?
     };
     let enforced = inner.config.settings.disk.enforce;
     let disk_limit = enforced.then(|| disk::limit(&spec.resources)).flatten();
@@ -168,7 +168,7 @@ fn fork(
     if let Some(provision) = provision.as_mut().filter(|provision| provision.is_local) {
         inner.provisioner.provide(provision, &mut spec).map_err(StartError::Provision)?;
     }
-    let sandbox = lifecycle::create_sandbox(inner, &spec.container_id, &spec.sandbox)?;
+    let sandbox = lifecycle::create_sandbox(inner, &spec)?;
     crash_points::reached("sandbox-created");
     let cgroup = inner.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
     let container = NewContainer { spec: &spec, sandbox: &sandbox };

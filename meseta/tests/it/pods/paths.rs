@@ -53,3 +53,26 @@ fn session_does_not_start_in_a_directory_that_has_replaced_the_sandbox() {
     let output = cluster.shell("$EXEC p.a -- cat file");
     assert!(output.contains("a mount hides the sandbox"), "{output}");
 }
+
+#[test]
+fn only_the_users_of_a_pod_can_reach_its_files() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    let group =
+        format!("scratch = 's'\n{SLEEPER}user = 'daemon'\n{}user = 'sys'", SLEEPER.replace("'a'", "'b'"));
+    for (name, user) in [("p", "--user=nobody"), ("q", "--user=root")] {
+        let _run = cluster.run(name, &group, &[user]);
+        let [sandbox, _] = ["a", "b"].map(|task| format!("{name}.{task}")).map(|task| {
+            cluster.running(&task);
+            cluster.exec(&task, "touch $PWD/s/$MESOS_TASK_ID; pwd")
+        });
+        let scratch = format!("{}/scratch", sandbox.rsplit_once("/containers/").unwrap().0);
+        let list = |user| {
+            cluster.shell(&format!("setpriv --reuid={user} --regid={user} --clear-groups ls {scratch}"))
+        };
+        assert_eq!(list("daemon"), format!("{name}.a\n{name}.b"));
+        assert!(list("bin").contains("Permission denied"), "{name}");
+    }
+}

@@ -2,34 +2,51 @@
 //!
 //! The sandbox of a nested container lies in that of its parent, whose user could replace it by a symbolic link while
 //! root writes to it. So a sandbox with nested ones belongs to root and is sticky, like `/tmp`: its user keeps access by
-//! an ACL, but cannot rename the directory `containers`.
+//! an ACL, but cannot rename the directory `containers`. The users of nested containers may only pass it.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use bytes::{Buf, BufMut};
+use libactor::sync::lock;
 use protocol::ContainerId;
 
 use super::{ContainerKind, Relative};
+use crate::account::Account;
 use crate::containerizer::sandbox_mounts::CONTAINERS;
 use crate::containerizer::syscalls;
 use crate::{os, sandbox_gc};
 
 /// Mode bits of a sticky directory whose group, or the users in its ACL, can write.
 const GUARDED: u32 = 0o1070;
+const ACL_ATTRIBUTE: &std::ffi::CStr = c"system.posix_acl_access";
+/// Tag of an entry of an ACL.
+const NAMED_USER: u16 = 0x02;
+/// Permissions in an ACL.
+const ALL: u16 = 7;
+const SEARCH: u16 = 1;
 
 /// Returns the sandbox of a container, given that of its parent or the work directory.
 pub(super) fn path(base: &Path, id: &ContainerId, kind: ContainerKind) -> PathBuf {
     if kind == ContainerKind::Session { base.to_owned() } else { base.join(CONTAINERS).join(id.name()) }
 }
 
-/// Creates the sandbox of a container, unless it exists. Calls for the same parent must not overlap.
-pub(super) fn create(new: &Relative, parent: Option<&Relative>) -> io::Result<()> {
-    if let Some(parent) = parent.filter(|_| os::is_root()) {
-        guard(&parent.sandbox, new.origin.user != parent.origin.user)?;
+/// Creates the sandbox of a container, unless it exists. `user` is its user on the host, and `ancestors` are the containers
+/// above it.
+pub(super) fn create(new: &Relative, user: Option<&str>, ancestors: &[Arc<Relative>]) -> io::Result<()> {
+    for ancestor in ancestors.iter().filter(|_| os::is_root()) {
+        let name = user.filter(|_| user != ancestor.origin.user.as_deref());
+        // The launch reports an unknown user.
+        let guest = name.and_then(|name| Account::find(name).ok()?);
+        let _exclusive = lock(&ancestor.updating);
+        guard(&ancestor.sandbox, guest.map(|guest| guest.ids().0.as_raw()))?;
     }
+    let _exclusive = ancestors.first().map(|parent| lock(&parent.updating));
     let containers = new.sandbox.parent().ok_or(io::ErrorKind::InvalidInput)?;
     create_directory(containers, 0o755)?;
     let about = containers.symlink_metadata()?;
@@ -48,37 +65,55 @@ fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
     }
 }
 
-/// Prevents the user of a sandbox from renaming files of root. With `others_pass`, all users can reach its children.
-fn guard(sandbox: &Path, others_pass: bool) -> io::Result<()> {
+/// Prevents the user of a sandbox from renaming files of root. The user `guest` may pass it, to reach a nested sandbox.
+fn guard(sandbox: &Path, guest: Option<u32>) -> io::Result<()> {
     let directory = File::open(sandbox)?;
     let about = directory.metadata()?;
-    let mut mode = about.mode() | u32::from(others_pass);
-    if about.uid() != 0 {
-        // First, so that the user never lacks access.
-        match syscalls::set_attribute(directory.as_fd(), c"system.posix_acl_access", &acl(about.uid())) {
-            // The user then writes as a member of the directory's group.
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
-            set => set?,
-        }
-        mode |= GUARDED;
-        directory.set_permissions(Permissions::from_mode(mode))?;
-        fchown(&directory, Some(0), None)?;
+    let owner = Some(about.uid()).filter(|owner| *owner != 0);
+    if owner.is_none() && guest.is_none() {
+        return Ok(());
     }
-    // The user may have changed the mode before the owner was changed.
-    if mode != about.mode() || about.uid() != 0 {
+    let mut users = owner.map_or_else(|| named_users(&directory), |owner| BTreeMap::from([(owner, ALL)]));
+    if let Some(guest) = guest {
+        users.entry(guest).or_insert(SEARCH);
+    }
+    let mut mode = about.mode() | owner.map_or(0, |_| GUARDED);
+    // First, so that the user never lacks access.
+    match syscalls::set_attribute(directory.as_fd(), ACL_ATTRIBUTE, &acl(&users)) {
+        // The user then writes as a member of the directory's group, and all users can pass.
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => mode |= u32::from(guest.is_some()),
+        set => set?,
+    }
+    directory.set_permissions(Permissions::from_mode(mode))?;
+    if owner.is_some() {
+        fchown(&directory, Some(0), None)?;
+        // The user may have changed the mode before the owner was changed.
         directory.set_permissions(Permissions::from_mode(mode))?;
     }
     Ok(())
 }
 
-/// Encodes an ACL with mode 750 and full access for a user. Source: `linux/posix_acl_xattr.h`.
-fn acl(user: u32) -> Vec<u8> {
-    // Tags of the owner, a named user, the group, the mask, and others, with their permissions.
-    let entries: [(u16, u16); 5] = [(0x01, 7), (0x02, 7), (0x04, 5), (0x10, 7), (0x20, 0)];
+/// Returns the users in the ACL of a directory, with their permissions.
+fn named_users(directory: &File) -> BTreeMap<u32, u16> {
+    let encoded = syscalls::attribute(directory.as_fd(), ACL_ATTRIBUTE).unwrap_or_default();
+    let decode = |mut entry: &[u8]| {
+        let (tag, permissions, user) = (entry.get_u16_le(), entry.get_u16_le(), entry.get_u32_le());
+        (tag == NAMED_USER).then_some((user, permissions))
+    };
+    encoded.get(4..).unwrap_or_default().chunks_exact(8).filter_map(decode).collect()
+}
+
+/// Encodes an ACL with mode 750 and the permissions of further users. Source: `linux/posix_acl_xattr.h`.
+fn acl(users: &BTreeMap<u32, u16>) -> Vec<u8> {
+    let named = users.iter().map(|(user, permissions)| (NAMED_USER, *permissions, *user));
+    // The entries for the owner, the named users, the group, the mask, and others.
+    let entries =
+        [(0x01, ALL, 0)].into_iter().chain(named).chain([(0x04, 5, 0), (0x10, ALL, 0), (0x20, 0, 0)]);
     let mut encoded = 2_u32.to_le_bytes().to_vec();
-    for (tag, permissions) in entries {
-        encoded
-            .extend(tag.to_le_bytes().into_iter().chain(permissions.to_le_bytes()).chain(user.to_le_bytes()));
+    for (tag, permissions, user) in entries {
+        encoded.put_u16_le(tag);
+        encoded.put_u16_le(permissions);
+        encoded.put_u32_le(user);
     }
     encoded
 }

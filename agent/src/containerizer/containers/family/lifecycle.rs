@@ -28,7 +28,7 @@ use crate::containerizer::launch::zygote::clone_flags;
 use crate::containerizer::process_tree::identity;
 use crate::containerizer::syscalls::CLONE_PARENT;
 use crate::containerizer::{launch, terminal};
-use crate::core::{ContainerEnd, Found, Limitation};
+use crate::core::{ContainerEnd, ContainerSpec, Found, Limitation};
 
 /// Directory in the runtime directory with the exit statuses and sockets of monitors.
 const MONITORS: &str = "monitors";
@@ -75,18 +75,14 @@ pub(super) fn share_isolation(inner: &Inner, id: &ContainerId, kind: ContainerKi
 }
 
 /// Creates the sandbox of a container of any kind, and returns its absolute path. May block.
-pub(in super::super) fn create_sandbox(
-    inner: &Inner,
-    id: &ContainerId,
-    path: &Path,
-) -> Result<PathBuf, SandboxError> {
+pub(in super::super) fn create_sandbox(inner: &Inner, spec: &ContainerSpec) -> Result<PathBuf, SandboxError> {
+    let id = &spec.container_id;
     let Some(new) = inner.family.find(id).filter(|new| new.origin.kind != ContainerKind::Executor) else {
-        return sandbox::create(&inner.config.work_dir, path);
+        return sandbox::create(&inner.config.work_dir, &spec.sandbox);
     };
     if new.origin.kind != ContainerKind::Session {
-        let parent = parent_of(inner, id);
-        let _exclusive = parent.as_ref().map(|parent| lock(&parent.updating));
-        directories::create(&new, parent.as_deref())
+        let ancestors = std::iter::successors(parent_of(inner, id), |child| parent_of(inner, &child.id));
+        directories::create(&new, spec.user.as_deref(), &Vec::from_iter(ancestors))
             .map_err(|source| SandboxError::Create { path: new.sandbox.clone(), source })?;
     }
     Ok(new.sandbox.clone())
