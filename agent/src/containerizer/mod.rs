@@ -47,7 +47,7 @@ mod watcher;
 pub use containers::family::ContainerApi;
 pub(crate) use containers::family::{
     ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest, ContainerResult, InputAttachment,
-    OutputChunk, Relative,
+    OutputChunk, Relative, is_guarded,
 };
 pub use containers::{ContainerizerError, ProcessConfig, ProcessContainerizer, make_room_to_start};
 pub use process_tree::{LauncherError, LauncherKind};

@@ -83,8 +83,7 @@ async fn is_in_container(
 /// Returns the ID that the user of an executor has on the host.
 async fn user_of(api: &Api, executor: &Executor) -> Option<u32> {
     let sandbox = std::fs::metadata(api.work_dir.join(&executor.sandbox)).ok()?;
-    // A sandbox with nested ones belongs to root, and is sticky.
-    if sandbox.uid() != 0 || sandbox.mode() & 0o1000 == 0 {
+    if !crate::containerizer::is_guarded(&sandbox) {
         return Some(sandbox.uid());
     }
     let Some(name) = api.containers.as_ref()?.find(&executor.container_id).ok()?.origin.user.clone() else {

@@ -29,6 +29,7 @@ use nix::fcntl::{AT_FDCWD, FallocateFlags, OFlag, fallocate, openat, renameat};
 use nix::sys::stat::{Mode, fchmod};
 use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
+use crate::containerizer::is_guarded;
 use crate::containerizer::syscalls;
 
 /// Size of the copy buffer, in bytes.
@@ -94,13 +95,15 @@ impl<'a> Output<'a> {
     fn open(sandbox: &Path, name: &'a str, max_files: u64) -> io::Result<Self> {
         let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let directory = openat(AT_FDCWD, sandbox, flags, Mode::empty())?;
-        let owner = File::from(directory.try_clone()?).metadata()?.uid();
+        let about = File::from(directory.try_clone()?).metadata()?;
         let flags =
             OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
         let file = File::from(openat(&directory, name, flags, Mode::empty())?);
         let metadata = file.metadata()?;
+        // A sandbox with nested ones still has the group of its user.
+        let is_own = metadata.uid() == about.uid() || (is_guarded(&about) && metadata.gid() == about.gid());
         // A hard link to a file of another user is not the task's output.
-        if !metadata.is_file() || metadata.nlink() != 1 || metadata.uid() != owner {
+        if !metadata.is_file() || metadata.nlink() != 1 || !is_own {
             return Err(io::Error::other("the file has another owner or several hard links"));
         }
         let moved = moved_text(&file).unwrap_or_default();

@@ -123,51 +123,6 @@ fn memory_limits_apply_to_single_tasks_or_to_the_whole_pod() {
 }
 
 #[test]
-fn checks_run_in_the_container_of_their_task_and_gate_its_group() {
-    let cluster = PodCluster::start(&[]);
-    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let group = format!(
-        r#"{SLEEPER}env = {{ FILE = "ready" }}
-        ready = {{ command = "echo >> $DIR/probes; test -e $FILE", interval = 0.1 }}
-        health = {{ command = "test ! -e sick", interval = 0.1, failures = 1 }}
-        [[task]]
-        name = "b"
-        command = "sleep 600"
-        ready = {{ tcp = {} }}"#,
-        server.local_addr().unwrap().port()
-    );
-    let mut run = cluster.run("p", &group, &[]);
-    run.wait_for("| up");
-    server.accept().unwrap();
-    eventually(true, || fs::read(cluster.path("probes")).unwrap_or_default().len() > 3);
-    assert_eq!(cluster.task("p.b")["state"], "TASK_STARTING");
-    cluster.exec("p.a", "touch ready");
-    cluster.running("p.b");
-    cluster.meseta(&["exec", "p.a", "touch", "sick"]).wait();
-    assert_eq!(run.wait().0.code(), Some(143));
-    assert_eq!(cluster.task("p.a")["healthy"], false);
-
-    let slow = format!(
-        "{SLEEPER}health = {{ command = 'sleep 600', timeout = 0.2, failures = 1, grace_period = 0 }}"
-    );
-    cluster.run("slow", &slow, &[]).wait();
-    assert!(cluster.task("slow.a")["message"].as_str().unwrap().contains("no response within"));
-    assert_eq!(cluster.processes(), [0; 0]);
-}
-
-#[test]
-fn health_checks_have_no_rights_at_daemons() {
-    let cluster = PodCluster::start(&[]);
-    // The executor runs as the user of the master, whose own requests need no login.
-    let (_, port) = cluster.address.split_once(':').unwrap();
-    let group =
-        format!("{SLEEPER}health = {{ http = {port}, path = '/flags', failures = 1, grace_period = 0 }}");
-    cluster.run("p", &group, &[]).wait();
-    let task = cluster.task("p.a");
-    assert!(task["message"].as_str().unwrap().contains("401"), "{task}");
-}
-
-#[test]
 fn tasks_of_a_pod_have_their_own_persistent_volumes_and_those_of_the_executor() {
     // Volumes are mounts, or links.
     for flags in [&[][..], &["--isolation=posix/cpu,posix/mem"]] {

@@ -1,5 +1,6 @@
 //! Pods, nested containers and sessions, with a real master and agent.
 
+mod checks;
 mod containers;
 mod framework;
 mod groups;

@@ -22,8 +22,9 @@ use crate::containerizer::sandbox_mounts::CONTAINERS;
 use crate::containerizer::syscalls;
 use crate::{os, sandbox_gc};
 
+const STICKY: u32 = 0o1000;
 /// Mode bits of a sticky directory whose group, or the users in its ACL, can write.
-const GUARDED: u32 = 0o1070;
+const GUARDED: u32 = STICKY | 0o070;
 const ACL_ATTRIBUTE: &std::ffi::CStr = c"system.posix_acl_access";
 /// Tag of an entry of an ACL.
 const NAMED_USER: u16 = 0x02;
@@ -91,6 +92,11 @@ fn guard(sandbox: &Path, guest: Option<u32>) -> io::Result<()> {
         directory.set_permissions(Permissions::from_mode(mode))?;
     }
     Ok(())
+}
+
+/// Returns whether root has taken a sandbox from its user, because it contains nested ones.
+pub(crate) fn is_guarded(sandbox: &fs::Metadata) -> bool {
+    sandbox.uid() == 0 && sandbox.mode() & STICKY != 0
 }
 
 /// Returns the users in the ACL of a directory, with their permissions.

@@ -42,6 +42,7 @@ pub use api::ContainerApi;
 pub(crate) use api::{ContainerCallError, ContainerRequest};
 use console::Console;
 pub(crate) use console::{InputAttachment, OutputChunk};
+pub(crate) use directories::is_guarded;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
