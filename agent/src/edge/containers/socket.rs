@@ -2,7 +2,7 @@
 //! network namespace, stays the same after a restart, and needs no token, because the kernel names the calling process.
 //!
 //! A connection carries one call as a record in protobuf. The response is a record with the HTTP status (two bytes, big
-//! endian) and the body; the output of a session follows in further records.
+//! endian) and the body; the output of a session follows in further records. Its input is empty.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -15,6 +15,7 @@ use libactor::http::{HttpBody, HttpResponse};
 use protocol::pod::EXECUTOR_SOCKET;
 use protocol::wire::negotiate::BodyFormat;
 use protocol::wire::v1::agent::Call;
+use protocol::wire::v1::agent::call::Type;
 use protocol::wire::{self, Format, recordio};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::WriteHalf;
@@ -86,7 +87,11 @@ async fn execute(api: &Arc<Api>, executor: &Relative, record: Bytes) -> Result<H
     let mut call = wire::decode::<Call>(Format::Protobuf, &record).map_err(ErrorResponse::bad_request)?;
     let call = ContainerCall::take(&mut call)?.ok_or_else(ErrorResponse::not_implemented)?;
     let client = ContainerClient::Executor(executor.id.clone());
+    let session = (call.kind == Type::LaunchNestedContainerSession).then(|| call.id.clone());
     let response = respond(api, &client, call, BodyFormat::Single(Format::Protobuf), None).await;
+    if let Some((containers, session)) = api.containers.as_ref().zip(session).filter(|_| response.is_ok()) {
+        containers.close_input(&session).await;
+    }
     // If the whole container is being destroyed, the agent reports the tasks, because only it has the reason.
     executor.pid().map_or_else(|| Err(ErrorResponse::unavailable()), |_| response)
 }

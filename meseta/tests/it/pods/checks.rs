@@ -57,3 +57,10 @@ fn output_of_checks_is_rotated() {
     let _run = cluster.run("p", &group, &["--user=nobody"]);
     eventually(false, || cluster.shell("find agent/slaves -name stderr.1").is_empty());
 }
+
+#[test]
+fn input_of_a_check_is_empty() {
+    let cluster = PodCluster::start(&[]);
+    let _run = cluster.run("p", &format!("{SLEEPER}ready = {{ command = 'cat' }}"), &[]);
+    cluster.running("p.a");
+}

@@ -167,6 +167,13 @@ impl ContainerApi {
         link.map(|link| console::watch_terminal(relative, link)).transpose()
     }
 
+    /// Closes the input of a session, if that still exists.
+    pub(crate) async fn close_input(&self, id: &ContainerId) {
+        if let Ok(session) = self.find(id) {
+            session.console.close_input().await;
+        }
+    }
+
     /// Returns the input of a container, which one client at a time can have.
     pub(crate) async fn attach_input<'a>(
         &self,

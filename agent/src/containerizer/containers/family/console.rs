@@ -138,12 +138,16 @@ pub(super) fn serve_session(
         }
         drop((owner, lock(&console.clients).take()));
         session.ended().await;
-        *console.input.lock().await = None;
+        console.close_input().await;
     });
     receiver
 }
 
 impl Console {
+    pub(super) async fn close_input(&self) {
+        *self.input.lock().await = None;
+    }
+
     async fn distribute(&self, port: Option<&Port>, name: StreamName) {
         let Some(port) = port else { return };
         while let Some(data) = port.read().await {
