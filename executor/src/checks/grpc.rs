@@ -35,7 +35,7 @@ pub(super) async fn check(address: SocketAddr, service: &str) -> Result<(), Stri
         [0, _, _, _, _, 0x08, 1, ..] => Ok(()),
         [0, _, _, _, _, 0x08, 2, ..] => Err("the status is NOT_SERVING".to_owned()),
         [] => Err(format!("the server has no health service, or does not know the service '{service}'")),
-        _ => Err("the status is UNKNOWN".to_owned()),
+        _ => Err(format!("the server does not know the status of the service '{service}'")),
     }
 }
 
@@ -110,6 +110,7 @@ mod tests {
         for (response, expected) in [
             (reply(1), "Ok"),
             (reply(2), "NOT_SERVING"),
+            (frame(DATA, END_STREAM, 1, &[0; 5]), "does not know the status of the service 'shop'"),
             (frame(HEADERS, END_STREAM | END_HEADERS, 1, &[0x88]), "no health service"),
             (frame(DATA, PADDED, 1, &[200]).repeat(MAX_FRAMES), "does not end"),
             (b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec(), "does not speak HTTP/2"),

@@ -49,16 +49,18 @@ impl Target {
     /// Resolves the `Location` of a redirect. Returns `None` if it is invalid or names another host.
     fn resolve(&self, location: &str) -> Option<Self> {
         let location = location.trim();
+        let has_scheme = location.split(['/', '?', '#']).next().is_some_and(|first| first.contains(':'));
         let (secure, rest) = match location.split_once("//") {
             Some(("", rest)) => (self.secure, rest),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http:") => (false, rest),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https:") => (true, rest),
-            _ if location.is_empty() || location.contains("://") => return None,
+            _ if location.is_empty() || has_scheme => return None,
             _ if location.starts_with('/') => return Some(Self::new(self.secure, self.address, location)),
             _ => {
                 let path = self.path.split('?').next().unwrap_or_default();
-                let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-                return Some(Self::new(self.secure, self.address, &format!("{folder}/{location}")));
+                // A query alone replaces only the query.
+                let end = if location.starts_with('?') { path.len() } else { path.rfind('/')? + 1 };
+                return Some(Self::new(self.secure, self.address, &format!("{}{location}", &path[..end])));
             }
         };
         let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
@@ -209,6 +211,10 @@ mod tests {
         for (location, wanted) in [
             ("/login", Some(target("/login"))),
             ("login?x", Some(target("/a/login?x"))),
+            ("/down?next=http://x/", Some(target("/down?next=http://x/"))),
+            ("down?next=http://x/", Some(target("/a/down?next=http://x/"))),
+            ("?e=/f", Some(target("/a/b?e=/f"))),
+            ("mailto:a", None),
             ("http://127.0.0.1/x", Some(to(false, "127.0.0.1:80", "/x"))),
             ("HTTPS://localhost:8443", Some(to(true, "127.0.0.1:8443", "/"))),
             ("//[::1]:9/y", Some(to(false, "[::1]:9", "/y"))),
