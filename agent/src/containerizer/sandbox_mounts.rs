@@ -40,7 +40,9 @@ pub(super) fn record(sandbox: &Path, inside: &Path, mounts: &[Mount]) -> io::Res
     let entry = |mount: &Mount| {
         let point = mount.target.strip_prefix(inside).ok().filter(|point| *point != Path::new(""))?;
         let source = mount.source.as_ref().filter(|_| mount.kind.is_none());
-        let below = |base: &Path| Some(source?.strip_prefix(base).ok()?.to_owned());
+        let below = |base: &Path| {
+            Some(source?.strip_prefix(base).ok()?.iter().chain(mount.subpath.iter().flatten()).collect())
+        };
         let of_parent = || below(mount.parent_sandbox.as_ref()?).map(MountSource::Parent);
         let source = below(sandbox).map(MountSource::Own).or_else(of_parent);
         Some((point.to_owned(), source.unwrap_or(MountSource::Outside)))

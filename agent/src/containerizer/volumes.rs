@@ -111,6 +111,11 @@ pub(crate) fn all<'a>(
     resources.iter().filter_map(directory)
 }
 
+/// Returns the paths at which a container has the persistent volumes in these resources.
+pub(crate) fn volume_paths(resources: &Resources) -> impl Iterator<Item = &Path> {
+    resources.iter().filter_map(|one| Some(Path::new(&one.volume()?.container_path)))
+}
+
 /// Creates the directories of new volumes. May block.
 ///
 /// # Errors

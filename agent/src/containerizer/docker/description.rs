@@ -189,6 +189,10 @@ impl DockerContainer {
                 "Docker cannot mount secrets or images as volumes; use a container of type MESOS".into()
             );
         }
+        // Docker would follow the links that a task has put there.
+        if plan.mounts.iter().any(|mount| mount.subpath.is_some()) {
+            return Err("Docker cannot mount a part of another volume; mount all of it, or use a container of type MESOS".into());
+        }
         let host = &mut self.body["HostConfig"];
         for mount in &plan.mounts {
             let target = mount.target.to_string_lossy();

@@ -72,8 +72,7 @@ impl Isolator for FilesystemIsolator {
             add(mount, container, plan);
         }
         for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
-            // The path may exist only in the image of its task, which mounts the volume itself.
-            if container.holds_for_task(volume) && volume.container_path.starts_with('/') {
+            if container.leaves_to_task(volume) {
                 continue;
             }
             let mount = persistent_volume_mount(volume, &directory, container).map_err(|reason| {
@@ -164,7 +163,7 @@ fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mou
     if let Some(content) = secret_content(volume)? {
         return Ok(Mount { target, read_only: true, content: Some(content), ..Mount::default() });
     }
-    if let Some(path) = parent_paths::requested(volume) {
+    if let Some(path) = parent_paths::requested(volume).filter(|path| !container.has_volume_at(path)) {
         let (parent_sandbox, source) = Some(parent_paths::prepare(path, container)?).unzip();
         return Ok(Mount {
             source,

@@ -6,8 +6,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol::ContainerId;
 use protocol::resources::PersistentVolume;
-use protocol::{ContainerId, Resources};
 use serde_json::Value;
 
 use super::{IsolationError, Isolator, IsolatorContext, LaunchPlan, NewContainer, RecoveredContainer};
@@ -35,8 +35,10 @@ impl Isolator for LinkIsolator {
             super::parent_paths::link_all(container).map_err(IsolationError)?;
         }
         for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
-            // Mounted by `filesystem/linux`.
-            if plan.mounts.iter().any(|mount| mount.source.as_ref() == Some(&directory.path())) {
+            // Mounted by `filesystem/linux`, or by its task.
+            if container.leaves_to_task(volume)
+                || plan.mounts.iter().any(|mount| mount.source.as_ref() == Some(&directory.path()))
+            {
                 continue;
             }
             link(volume, &directory, container).map_err(|error| {
@@ -94,12 +96,12 @@ fn link(
 }
 
 /// Links the volumes that are links in the sandbox of a parent into that of a nested container, unless it has its own there.
-pub(in crate::containerizer) fn share(
-    resources: &Resources,
+pub(in crate::containerizer) fn share<'a>(
+    names: impl Iterator<Item = &'a Path>,
     parent_sandbox: &Path,
     sandbox: &Path,
 ) -> io::Result<()> {
-    for name in resources.iter().filter_map(|one| Some(Path::new(&one.volume()?.container_path))) {
+    for name in names {
         if let Some(source) = find_link(parent_sandbox, name) {
             match symlink(source, sandbox.join(name)) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}

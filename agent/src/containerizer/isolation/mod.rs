@@ -57,6 +57,7 @@ use tokio::sync::mpsc;
 
 use super::Usage;
 use crate::account::{Account, AccountError};
+use crate::containerizer::volumes;
 use crate::core::{ContainerSpec, Limitation};
 
 pub use devices::{DeviceAccess, DeviceControl, DeviceRule};
@@ -87,10 +88,24 @@ impl NewContainer<'_> {
         self.spec.user.as_deref().map_or(Ok(None), Account::find)
     }
 
+    /// Returns whether a path in the sandbox lies in one of its persistent volumes.
+    fn has_volume_at(&self, path: &str) -> bool {
+        let path = self.sandbox.join(path);
+        volumes::volume_paths(&self.spec.resources).any(|own| path.starts_with(self.sandbox.join(own)))
+    }
+
     /// Returns whether this is the container of a default executor, and a volume among its resources belongs to a task.
     fn holds_for_task(&self, volume: &protocol::resources::PersistentVolume) -> bool {
         let executor = &self.spec.executor;
         executor.is_default() && executor.resources.iter().all(|one| one.volume() != Some(volume))
+    }
+
+    /// Returns whether only its task gets a volume that a default executor holds: an absolute path may exist only in the task's
+    /// image, and the executor may have a volume of its own at the same path.
+    fn leaves_to_task(&self, volume: &protocol::resources::PersistentVolume) -> bool {
+        let path = Path::new(&volume.container_path);
+        let is_taken = || volumes::volume_paths(&self.spec.executor.resources).any(|own| own == path);
+        self.holds_for_task(volume) && (path.is_absolute() || is_taken())
     }
 
     /// Whether the container runs as another user than the agent. Such a user must not gain privileges by what the

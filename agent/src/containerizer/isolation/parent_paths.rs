@@ -75,11 +75,13 @@ pub(super) fn link_all(container: &NewContainer<'_>) -> Result<(), String> {
         let path = requested(volume).unwrap_or_default();
         // The volumes of the parent are links too. Only the task follows them, with its own rights.
         let source = match parent_sandbox(container).and_then(|sandbox| find_link(sandbox, Path::new(path))) {
+            // The link of the parent may lead to the volume of another task with the same path.
+            _ if container.has_volume_at(path) => container.sandbox.join(path),
             Some(link) => link,
             None => prepare(path, container)?.1,
         };
         let link = container.sandbox.join(&volume.container_path);
-        if !fs::read_link(&link).is_ok_and(|target| target == source) {
+        if link != source && !fs::read_link(&link).is_ok_and(|target| target == source) {
             let linked = std::os::unix::fs::symlink(source, link);
             linked.map_err(|error| format!("cannot link the volume '{}': {error}", volume.container_path))?;
         }

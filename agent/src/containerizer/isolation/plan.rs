@@ -56,6 +56,36 @@ impl LaunchPlan {
         self.namespaces.mount || self.namespaces.pid || !self.mounts.is_empty()
     }
 
+    /// Replaces sources in the sandbox that lie in a volume by the source of that volume: the agent sees only its empty mount point.
+    /// The container sees its sandbox at `inside`.
+    ///
+    /// # Errors
+    /// The volume has no source.
+    pub(crate) fn resolve_sandbox_sources(&mut self, sandbox: &Path, inside: &Path) -> Result<(), String> {
+        let in_sandbox =
+            |mount: &Mount| Some(inside.join(mount.source.as_ref()?.strip_prefix(sandbox).ok()?));
+        let is_volume = |mount: &&Mount| in_sandbox(mount).is_none() && mount.target.starts_with(inside);
+        let volumes: Vec<Mount> = self.mounts.iter().filter(is_volume).cloned().collect();
+        for mount in &mut self.mounts {
+            let Some(path) = in_sandbox(mount) else { continue };
+            // Later mounts hide earlier ones.
+            let found =
+                volumes.iter().rev().find_map(|one| Some((one, path.strip_prefix(&one.target).ok()?)));
+            let Some((volume, rest)) = found else { continue };
+            if volume.kind.is_some() || volume.source.is_none() {
+                let path = volume.target.strip_prefix(inside).unwrap_or(&volume.target).display();
+                return Err(format!("'{path}' is in memory, and cannot be the source of another volume"));
+            }
+            *mount = Mount {
+                target: mount.target.clone(),
+                read_only: mount.read_only || volume.read_only,
+                subpath: (rest != Path::new("")).then(|| rest.to_owned()),
+                ..volume.clone()
+            };
+        }
+        Ok(())
+    }
+
     /// Returns the empty mount namespace that the container copies instead of the host's, if no step needs mounts of its own
     /// before it enters its image. Its main process is in the host's mount namespace until then.
     pub(crate) fn empty_mounts(&self) -> Option<&Path> {
@@ -85,6 +115,9 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub struct Mount {
     /// Path for a bind mount, otherwise any name. Symbolic links in the sandbox are not followed.
     pub source: Option<PathBuf>,
+    /// Relative path of the part of the source to mount. Links are not followed, and the container's user creates missing directories.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub subpath: Option<PathBuf>,
     /// Absolute path of the mount point. In the sandbox and below an earlier mount, symbolic links are not
     /// followed and missing components are created, the last one as a directory or file like the source. Any
     /// other path must exist.

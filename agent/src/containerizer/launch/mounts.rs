@@ -140,9 +140,13 @@ fn clone_from_parent(
         surroundings.join(CloneFlags::CLONE_NEWNS)?;
         // The parent can mount any directory of the host here, within a user namespace of its own.
         let path_fd = as_user(user, || match path.strip_prefix(sandbox) {
-            Ok(below) => nofollow::open_below(&nofollow::open_directory(sandbox)?, below, Create::Nothing),
+            // The path may be new in a volume of the parent.
+            Ok(below) => {
+                nofollow::open_below(&nofollow::open_directory(sandbox)?, below, Create::Directories)
+            }
             Err(_) => nofollow::open_path(path),
         })?;
+        let path_fd = open_subpath(request, path_fd, user)?;
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
         setns(own, CloneFlags::CLONE_NEWNS)?;
         if user.is_some() {
@@ -164,14 +168,9 @@ fn clone_source(
 ) -> Result<Option<OwnedFd>, MountError> {
     let (None, Some(path)) = (&request.kind, &request.source) else { return Ok(None) };
     let copy = || {
-        let path_fd = match user.filter(|_| request.checks_access) {
-            Some(user) => user.with_access(|| {
-                let path_fd = bases.open(path, Create::Nothing)?;
-                check_access(&path_fd, request.read_only)?;
-                Ok(path_fd)
-            })?,
-            None => bases.open(path, Create::Nothing)?,
-        };
+        let checked = user.filter(|_| request.checks_access);
+        let path_fd = open_subpath(request, as_user(checked, || bases.open(path, Create::Nothing))?, user)?;
+        checked.iter().try_for_each(|user| user.with_access(|| check_access(&path_fd, request.read_only)))?;
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
         let (flags, _) = options(request);
         // The source may be a shared mount of the host, which must not receive the mounts below this one.
@@ -179,6 +178,13 @@ fn clone_source(
         Ok(copy)
     };
     copy().map(Some).map_err(|source| MountError::Source { path: path.clone(), source })
+}
+
+/// Opens the part of a source that is mounted. Tasks control its content.
+fn open_subpath(request: &Mount, source: OwnedFd, user: Option<&Account>) -> io::Result<OwnedFd> {
+    let Some(subpath) = &request.subpath else { return Ok(source) };
+    let create = if request.read_only { Create::Nothing } else { Create::Directories };
+    as_user(user, || nofollow::open_below(&source, subpath, create))
 }
 
 /// Checks whether the effective user can read an open path, and write to it unless the mount is read-only.

@@ -107,6 +107,7 @@ impl Provisioner {
         provision: &Provision,
         launch: &mut LaunchSpec,
     ) -> Result<(), String> {
+        launch.plan.resolve_sandbox_sources(&launch.sandbox, &self.settings().sandbox_directory)?;
         let container = container.finish(&provision.info, &launch.plan, &self.settings().networks.dns)?;
         launch.plan =
             LaunchPlan { cgroups: std::mem::take(&mut launch.plan.cgroups), ..LaunchPlan::default() };

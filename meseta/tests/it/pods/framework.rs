@@ -78,16 +78,23 @@ impl<'a> HttpFramework<'a> {
     /// Acknowledges updates until this many have a state.
     pub(super) fn expect(&mut self, count: usize, state: &str) {
         for _ in 0..count {
-            while self.acknowledge() != state {}
+            loop {
+                match self.acknowledge() {
+                    status if status["state"] == state => break,
+                    status => assert!(
+                        status["state"] != "TASK_ERROR" && status["state"] != "TASK_FAILED",
+                        "{status}"
+                    ),
+                }
+            }
         }
     }
 
     fn acknowledge(&mut self) -> Value {
         let status = self.next("update")["status"].take();
-        assert!(status["state"] != "TASK_ERROR", "{status}");
         let body =
             json!({ "type": "ACKNOWLEDGE", "framework_id": self.id, "acknowledge": status }).to_string();
         Self::post(self.cluster).header("mesos-stream-id", &self.stream_id).send(body).unwrap();
-        status["state"].clone()
+        status
     }
 }

@@ -121,39 +121,3 @@ fn memory_limits_apply_to_single_tasks_or_to_the_whole_pod() {
     assert_eq!(cluster.run("shared", &format!("{SLEEPER}{greedy}"), &[]).wait().0.code(), Some(137));
     assert_eq!(cluster.task("shared.greedy")["reason"], "REASON_CONTAINER_LIMITATION_MEMORY");
 }
-
-#[test]
-fn tasks_of_a_pod_have_their_own_persistent_volumes_and_those_of_the_executor() {
-    // Volumes are mounts, or links.
-    for flags in [&[][..], &["--isolation=posix/cpu,posix/mem"]] {
-        let cluster = PodCluster::start(flags);
-        let mut framework = HttpFramework::subscribe(&cluster);
-        let disk = |size| json!({ "name": "disk", "type": "SCALAR", "scalar": { "value": size }, "role": "db", "reservation": {} });
-        framework.accept("RESERVE", json!({ "resources": [disk(30)] }));
-        let volumes = [("a", "data"), ("b", "data"), ("e", "common")].map(|(id, path)| {
-            let mut volume = disk(10);
-            volume["disk"] =
-                json!({ "persistence": { "id": id }, "volume": { "mode": "RW", "container_path": path } });
-            volume
-        });
-        framework.skip_offers_without("reservation");
-        framework.accept("CREATE", json!({ "volumes": volumes }));
-        let executor =
-            json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64) });
-        let mut all = [
-            framework.task("a", "touch data/1 common/2"),
-            framework.task("b", "touch data/3 other/4"),
-            executor,
-        ];
-        for (owner, volume) in all.iter_mut().zip(volumes) {
-            owner["resources"].as_array_mut().unwrap().push(volume);
-        }
-        let source =
-            json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "PARENT", "path": "common" } });
-        all[1]["container"] = json!({ "type": "MESOS", "volumes": [{ "mode": "RW", "container_path": "other", "source": source }] });
-        framework.skip_offers_without("persistence");
-        framework.accept("LAUNCH_GROUP", json!({ "executor": all[2], "task_group": { "tasks": all[..2] } }));
-        framework.expect(2, "TASK_FINISHED");
-        assert_eq!(cluster.shell("cd agent/volumes/roles/db; echo */*"), "a/1 b/3 e/2 e/4", "{flags:?}");
-    }
-}

@@ -8,6 +8,7 @@ mod paths;
 mod permissions;
 mod recovery;
 mod sessions;
+mod volumes;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};

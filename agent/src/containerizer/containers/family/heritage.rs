@@ -16,6 +16,7 @@ use crate::containerizer::isolation::plan::Mount;
 use crate::containerizer::isolation::{LaunchPlan, links};
 use crate::containerizer::launch::{self, LaunchSpec};
 use crate::containerizer::terminal::TerminalSize;
+use crate::containerizer::volumes::volume_paths;
 use crate::core::ContainerSpec;
 
 /// Variables of executors that sessions do not inherit. Their values contain secrets.
@@ -61,6 +62,9 @@ pub(in super::super) struct Heritage {
     pub(super) plan: LaunchPlan,
     pub(super) root: RootKind,
     volumes: Vec<SharedMount>,
+    /// Paths of persistent volumes that belong to single tasks. The other tasks do not inherit them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    task_volumes: Vec<PathBuf>,
     pub(super) environment: Vec<(String, String)>,
     /// Names of its variables with secret values.
     pub(super) secrets: Vec<String>,
@@ -161,6 +165,10 @@ pub(in super::super) fn inherit(
         None if image_name(&info).is_some() => RootKind::Docker,
         None => RootKind::Host,
     };
+    let inside = match root {
+        RootKind::Host => launch.sandbox.clone(),
+        _ => inner.config.provisioner.sandbox_directory.clone(),
+    };
     if let Some(parent) = spec.container_id.parent() {
         let parent = inner.family.find(&parent).and_then(|parent| parent.record()).ok_or(gone)?;
         let heritage = parent.heritage.as_ref().ok_or(gone)?;
@@ -169,17 +177,10 @@ pub(in super::super) fn inherit(
             secrets.extend(heritage.secrets.iter().cloned());
         } else {
             restrict(&mut launch.plan, &heritage.plan);
-            let mut volumes = heritage.volumes.clone();
-            let mut sandbox = &launch.sandbox;
-            if root != RootKind::Host {
-                adapt_to_image(&mut launch.plan, &mut volumes, shares_ipc(&info));
-                sandbox = &inner.config.provisioner.sandbox_directory;
-            }
-            share_volumes(&mut launch.plan, sandbox, &parent.sandbox, volumes);
-            links::share(&parent.resources, &parent.sandbox, &launch.sandbox)
-                .map_err(|error| format!("cannot link the volumes of the parent: {error}"))?;
+            inherit_volumes(&parent, heritage, launch, &inside, &info)?;
         }
     }
+    launch.plan.resolve_sandbox_sources(&launch.sandbox, &inside)?;
     if let RootKind::Image { first_id, .. } = root {
         launch.first_id = first_id;
     }
@@ -199,6 +200,7 @@ pub(in super::super) fn inherit(
         has_limits: spec.limits != Default::default(),
         plan: of_each_process(&launch.plan),
         volumes: if root == RootKind::Host { shared_mounts(launch) } else { Vec::new() },
+        task_volumes: task_volumes(spec),
         root,
         environment: launch
             .environment
@@ -209,6 +211,35 @@ pub(in super::super) fn inherit(
             .collect(),
         secrets,
     })
+}
+
+/// Adds the volumes of a parent to a nested container, which sees its sandbox at `inside`.
+fn inherit_volumes(
+    parent: &ContainerRecord,
+    heritage: &Heritage,
+    launch: &mut LaunchSpec,
+    inside: &Path,
+    info: &ContainerInfo,
+) -> Result<(), String> {
+    let is_shared = |path: &Path| {
+        heritage.task_volumes.iter().all(|one| parent.sandbox.join(one) != parent.sandbox.join(path))
+    };
+    let mut volumes = heritage.volumes.clone();
+    volumes.retain(|volume| is_shared(&volume.target));
+    if launch.plan.root.is_some() {
+        adapt_to_image(&mut launch.plan, &mut volumes, shares_ipc(info));
+    }
+    share_volumes(&mut launch.plan, inside, &parent.sandbox, volumes);
+    let linked = volume_paths(&parent.resources).filter(|path| is_shared(path));
+    links::share(linked, &parent.sandbox, &launch.sandbox)
+        .map_err(|error| format!("cannot link the volumes of the parent: {error}"))
+}
+
+/// Returns the paths at which a default executor has only the persistent volumes of its tasks.
+fn task_volumes(spec: &ContainerSpec) -> Vec<PathBuf> {
+    let is_of_task = |path: &&Path| volume_paths(&spec.executor.resources).all(|own| own != *path);
+    let all = volume_paths(&spec.resources).filter(|_| spec.executor.is_default());
+    all.filter(is_of_task).map(Path::to_owned).collect()
 }
 
 fn of_each_process(plan: &LaunchPlan) -> LaunchPlan {

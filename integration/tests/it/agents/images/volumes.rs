@@ -73,6 +73,26 @@ fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
     assert_eq!(run("stat -c %u /data/*"), "0\n999");
 }
 
+#[test]
+fn relative_source_names_the_volume_at_that_path() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    shell(
+        "mkdir -p /run/outer /run/victim; chown nobody /run/outer /run/victim; ln -s /run/victim /run/outer/link",
+    );
+    let task = |source: &str, outer: Value| {
+        let task = in_image("busybox", "touch /var/lib/db/row").with("command.user", "nobody");
+        task.with("container.volumes", [volume("/var/lib/db", "host_path", source), outer])
+    };
+    let outer = || volume("data", "host_path", "/run/outer");
+    test.run("whole", task("data", outer()));
+    test.run("part", task("data/new", outer()));
+    test.fails("link", task("data/link", outer()), "cannot open the mount source");
+    test.fails("read-only", task("data/new", outer().with("mode", "RO")), "exited with status 1");
+    let memory = volume("data", "source", json!({"type": "TMPFS", "tmpfs": {"size_mb": 1}}));
+    test.fails("memory", task("data", memory), "cannot be the source of another volume");
+    assert_eq!(shell("cd /run; find outer victim -name row | sort"), "outer/new/row\nouter/row");
+}
+
 /// Names of the calls that a plugin has received.
 type PluginCalls = Arc<Mutex<Vec<String>>>;
 
