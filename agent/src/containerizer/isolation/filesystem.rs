@@ -94,8 +94,7 @@ impl Isolator for FilesystemIsolator {
 }
 
 fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
-    mount.maps_owners = mount.source.as_ref().is_some_and(|source| !source.starts_with(container.sandbox))
-        && !parent_paths::is_open_to_all(&mount);
+    mount.maps_owners = mount.source.as_ref().is_some_and(|source| !source.starts_with(container.sandbox));
     // Programs with the set-user-ID bit trust files such as those in /etc/pam.d.
     plan.no_new_privileges |= !mount.target.starts_with(container.sandbox) && container.has_ordinary_user();
     plan.mounts.push(mount);

@@ -11,7 +11,6 @@ use protocol::wire::v1::volume::source::sandbox_path;
 
 use super::NewContainer;
 use super::links::{find_link, is_single_name};
-use super::plan::Mount;
 use crate::containerizer::nofollow::{self, Create};
 use crate::containerizer::sandbox_mounts::CONTAINERS;
 
@@ -54,12 +53,6 @@ pub(super) fn prepare(path: &str, container: &NewContainer<'_>) -> Result<(PathB
         .try_for_each(|part| create(part, if part == below { 0o777 } else { 0o755 }))
         .map_err(|error| format!("'{path}' in the parent's sandbox: {error}"))?;
     Ok((sandbox.to_owned(), sandbox.join(below)))
-}
-
-/// Whether a mount is a directory of the parent that all users can write to, including those of images.
-pub(super) fn is_open_to_all(mount: &Mount) -> bool {
-    let about = mount.parent_sandbox.as_ref().and_then(|_| mount.source.as_ref()?.symlink_metadata().ok());
-    about.is_some_and(|about| about.permissions().mode() & 0o002 != 0)
 }
 
 /// Whether a symbolic link can take the place of a volume, on an agent that cannot mount.

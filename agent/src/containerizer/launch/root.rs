@@ -166,6 +166,9 @@ fn map_owners(
         let map = |on_disk: u32, own: u32| {
             let ranges = [
                 (on_disk, own, 1),
+                // The kernel denies all writes to files of unmapped owners, even if their mode allows them.
+                (0, 0, on_disk.min(first_id)),
+                (on_disk + 1, on_disk + 1, first_id.saturating_sub(on_disk + 1)),
                 (first_id, first_id, own - first_id),
                 (own + 1, own + 1, first_id + ID_COUNT - own - 1),
             ];

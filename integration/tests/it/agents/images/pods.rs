@@ -114,3 +114,21 @@ fn check_working_directories(test: &ImageCluster) {
     assert!(refused.unwrap_err().contains("Permission denied"));
     test.kill("linked");
 }
+
+#[test]
+fn tasks_with_and_without_an_image_own_the_same_files_in_scratch() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let group = r#"scratch = "s"
+        task = [
+            { name = "a", kind = "init", command = "umask 077; mkdir s/host; echo 1 > s/host/file" },
+            { name = "b", kind = "init", image = "busybox", command = "umask 077; cp -r s/host s/image" },
+            { name = "c", command = "cat s/image/file && rm -r s/image" },
+        ]"#;
+    write("/run/group.toml", group);
+    for user in ["root", "nobody"] {
+        assert_eq!(
+            test.meseta("run", &format!("--name=p --user={user} --task_group=/run/group.toml")),
+            "p.c | 1"
+        );
+    }
+}
