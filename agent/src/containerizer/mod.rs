@@ -37,6 +37,7 @@ mod nofollow;
 mod plugins;
 mod process_tree;
 pub mod provisioner;
+mod sandbox_end;
 pub(crate) mod sandbox_mounts;
 mod syscalls;
 mod terminal;

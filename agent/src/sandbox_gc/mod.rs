@@ -36,6 +36,15 @@ pub struct SandboxGcSettings {
     pub headroom_millionths: u64,
     /// `--disk_watch_interval`: interval between two checks of the disk usage.
     pub interval: Duration,
+    /// `--gc_non_executor_container_sandboxes`: whether sandboxes of nested containers are removed while their parents run.
+    pub includes_nested: bool,
+}
+
+impl SandboxGcSettings {
+    /// Returns how long a sandbox is kept at the current usage of the disk.
+    pub(crate) fn max_age(&self, work_dir: &Path) -> Duration {
+        Policy::new(self.delay, self.headroom_millionths).max_age(usage(work_dir))
+    }
 }
 
 impl Default for SandboxGcSettings {
@@ -44,6 +53,7 @@ impl Default for SandboxGcSettings {
             delay: Duration::from_secs(7 * 24 * 3600),
             headroom_millionths: 100_000,
             interval: Duration::from_secs(60),
+            includes_nested: true,
         }
     }
 }
@@ -343,7 +353,12 @@ mod tests {
         }
 
         fn collector(directory: &tempfile::TempDir, clock: &Clock) -> Collector {
-            let settings = SandboxGcSettings { delay: 20 * HOUR, headroom_millionths: 0, interval: HOUR };
+            let settings = SandboxGcSettings {
+                delay: 20 * HOUR,
+                headroom_millionths: 0,
+                interval: HOUR,
+                ..Default::default()
+            };
             // With half of the disk in use, sandboxes are kept for ten hours.
             Collector::with_usage(settings, directory.path().to_owned(), clock.clone(), |_| 500_000)
         }

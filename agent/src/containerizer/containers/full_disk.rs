@@ -1,16 +1,19 @@
 //! Ends containers that fill the disk of the work directory: see [`disk_space`].
 //!
 //! Containers that stay within the `disk` that they requested are safe. Of the others, the one that exceeds its
-//! request the most is killed, one at a time, as long as the disk is full.
+//! request the most is killed, one at a time, as long as the disk is full. The same thread removes old nested sandboxes.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use libactor::sync::lock;
+use libactor::{Clock, Time};
 use protocol::Reason;
 
 use super::Inner;
+use super::family::retention;
 use super::records::{self, ContainerRecord};
 use crate::containerizer::ContainerEvent;
 use crate::containerizer::isolation::disk;
@@ -31,6 +34,8 @@ pub(super) struct DiskGuard {
     work_dir: PathBuf,
     /// Whether the disk was full at the last look.
     full: AtomicBool,
+    /// Time of the last garbage collection of nested sandboxes.
+    collected: Mutex<Time>,
 }
 
 impl DiskGuard {
@@ -39,7 +44,8 @@ impl DiskGuard {
     /// # Errors
     /// The thread cannot be started.
     pub(super) fn start(inner: Weak<Inner>, work_dir: PathBuf) -> Result<Watcher, String> {
-        let guard = Arc::new(Self { inner, work_dir, full: AtomicBool::new(false) });
+        let guard =
+            Arc::new(Self { inner, work_dir, full: AtomicBool::new(false), collected: Mutex::default() });
         Watcher::start("disk-space", INTERVAL, guard, |guard, _| guard.check())
     }
 
@@ -47,6 +53,11 @@ impl DiskGuard {
         let full = disk_space::is_full(&self.work_dir).unwrap_or(false);
         let was_full = self.full.swap(full, Ordering::Relaxed);
         let Some(inner) = self.inner.upgrade() else { return };
+        let (now, mut collected) = (Clock::real().now(), lock(&self.collected));
+        if full || now.since(*collected) >= inner.config.sandbox_gc.interval {
+            *collected = now;
+            retention::collect(&inner);
+        }
         match (was_full, full) {
             (_, false) => disk_space::create_reserve(&self.work_dir),
             // Old sandboxes go first.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::ContainerId;
 
-use super::family::{ContainerKind, lifecycle};
+use super::family::{ContainerKind, lifecycle, retention};
 use super::{Inner, run_blocking};
 use crate::core::Limitation;
 use crate::descriptors;
@@ -35,6 +35,7 @@ pub(super) async fn tear_down(
             let removed = inner.tree.remove(&container_id);
             let failures = inner.isolators.cleanup(&container_id);
             lifecycle::return_share(&inner, &container_id);
+            retention::record_end(&inner, &container_id);
             // The records of other containers receive their results.
             if inner.family.kind(&container_id) == ContainerKind::Executor {
                 inner.records.remove(&container_id);

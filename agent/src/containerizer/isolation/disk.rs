@@ -2,11 +2,12 @@
 //! containers that exceed their `disk`.
 //!
 //! One thread scans all sandboxes and pauses after every few thousand files. It does not follow symbolic
-//! links, does not enter mounts, and counts a file with several hard links once.
+//! links, does not enter mounts, and counts a file with several hard links once. It skips the sandboxes of
+//! nested containers that have ended.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,8 +21,8 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::{IsolationError, Isolator, IsolatorContext, LaunchPlan, NewContainer, RecoveredContainer, Usage};
-use crate::containerizer::provisioner;
 use crate::containerizer::watcher::{Pacer, Watcher};
+use crate::containerizer::{provisioner, sandbox_end};
 use crate::core::Limitation;
 
 /// Number of files between two pauses of a scan, and length of a pause. Limits a scan to a fifth of a core.
@@ -263,6 +264,9 @@ impl Walk {
                 continue;
             }
             let Ok(below) = openat(&*directory, name, DIRECTORY, Mode::empty()) else { continue };
+            if sandbox_end::read(below.as_fd()).is_some() {
+                continue;
+            }
             if stack.len() < MAX_DEPTH {
                 stack.extend(open_listing(below)?);
             } else if self.deep.len() < MAX_DEEP {

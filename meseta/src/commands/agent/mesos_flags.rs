@@ -114,7 +114,6 @@ pub(super) const OTHERS: FlagGroup = FlagGroup {
             &["150"],
             "The agent always remembers 150 completed executors of each framework; remove the flag",
         ),
-        Flag::ineffective_switch("gc_non_executor_container_sandboxes", "Only executors have sandboxes"),
         Flag::ineffective(
             "hadoop_home",
             "URIs of the form hdfs:// are not supported; tasks that have one fail",

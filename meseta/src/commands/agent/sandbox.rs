@@ -11,7 +11,8 @@ use protocol::{Ranges, Resources, Scalar};
 use crate::flags::{FlagError, Flags};
 
 fn gc_settings(flags: &Flags) -> Result<SandboxGcSettings, FlagError> {
-    let mut settings = SandboxGcSettings::default();
+    let includes_nested = flags.switch("gc_non_executor_container_sandboxes");
+    let mut settings = SandboxGcSettings { includes_nested, ..Default::default() };
     flags.assign_duration("gc_delay", &mut settings.delay);
     flags.assign_duration("disk_watch_interval", &mut settings.interval);
     if let Some(text) = flags.text("gc_disk_headroom") {

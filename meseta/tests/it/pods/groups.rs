@@ -121,3 +121,35 @@ fn memory_limits_apply_to_single_tasks_or_to_the_whole_pod() {
     assert_eq!(cluster.run("shared", &format!("{SLEEPER}{greedy}"), &[]).wait().0.code(), Some(137));
     assert_eq!(cluster.task("shared.greedy")["reason"], "REASON_CONTAINER_LIMITATION_MEMORY");
 }
+
+#[test]
+fn sandboxes_of_ended_tasks_are_not_charged_to_their_pod_and_are_removed() {
+    let group = format!(
+        "{SLEEPER}[[task]]\nname = 'big'\nkind = 'init'\nresources = 'cpus:0.1;mem:128;disk:50'\ncommand = 'head -c 40000000 /dev/zero > big'"
+    );
+    let flags = [
+        "--enforce_container_disk_quota",
+        "--container_disk_watch_interval=50ms",
+        "--disk_watch_interval=1secs",
+    ];
+    let mut cluster = PodCluster::start(&flags);
+    let _run = cluster.run("p", &group, &[]);
+    cluster.running("p.a");
+    cluster.exec("p.a", "head -c 1000000 /dev/zero > small");
+    eventually(true, || {
+        let listed: Value = serde_json::from_str(&cluster.call("GET_CONTAINERS", json!({})).1).unwrap();
+        let used = &listed["get_containers"]["containers"][0]["resource_statistics"]["disk_used_bytes"];
+        used.as_u64().is_some_and(|used| (1_000_000..2_000_000).contains(&used))
+    });
+    let left = |cluster: &PodCluster| {
+        cluster
+            .shell("find agent/slaves -name big -o -name small -o -name 'p.*' | sed 's,.*/,,' | sort | xargs")
+    };
+    assert_eq!(left(&cluster), "big p.a p.big small");
+
+    cluster.agent = None;
+    cluster.flags.push("--gc_delay=1secs");
+    cluster.start_agent();
+    eventually("p.a small".to_owned(), || left(&cluster));
+    cluster.exec("p.a", "test -e small");
+}

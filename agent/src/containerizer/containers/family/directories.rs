@@ -19,7 +19,7 @@ use protocol::ContainerId;
 use super::{ContainerKind, Relative};
 use crate::account::Account;
 use crate::containerizer::sandbox_mounts::CONTAINERS;
-use crate::containerizer::syscalls;
+use crate::containerizer::{sandbox_end, syscalls};
 use crate::{os, sandbox_gc};
 
 const STICKY: u32 = 0o1000;
@@ -50,13 +50,22 @@ pub(super) fn create(new: &Relative, user: Option<&str>, ancestors: &[Arc<Relati
     let _exclusive = ancestors.first().map(|parent| lock(&parent.updating));
     let containers = new.sandbox.parent().ok_or(io::ErrorKind::InvalidInput)?;
     create_directory(containers, 0o755)?;
+    check_containers(containers)?;
+    if sandbox_end::read_at(&new.sandbox).is_some() {
+        return sandbox_end::record(&new.sandbox, None);
+    }
+    create_directory(&new.sandbox, 0o750)
+}
+
+/// Checks that a directory for nested sandboxes is the agent's, and not one that the parent can change.
+pub(super) fn check_containers(containers: &Path) -> io::Result<()> {
     let about = containers.symlink_metadata()?;
     if !about.is_dir() || about.uid() != nix::unistd::geteuid().as_raw() || about.mode() & 0o022 != 0 {
         return Err(io::Error::other(format!(
             "the parent has a file of its own with the name '{CONTAINERS}'"
         )));
     }
-    create_directory(&new.sandbox, 0o750)
+    Ok(())
 }
 
 fn create_directory(path: &Path, mode: u32) -> io::Result<()> {

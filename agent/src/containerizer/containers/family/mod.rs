@@ -15,6 +15,7 @@
 //! | `heritage` | the properties that containers pass on to those in them |
 //! | `session` | the user, privileges and variables of sessions |
 //! | `directories` | sandboxes within sandboxes |
+//! | `retention` | garbage collection of those sandboxes |
 //! | `lifecycle` | the steps that are added to the start, end and recovery of containers |
 //! | `console` | input and output of sessions and terminals |
 
@@ -23,6 +24,7 @@ mod console;
 mod directories;
 pub(super) mod heritage;
 pub(super) mod lifecycle;
+pub(super) mod retention;
 mod session;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -46,6 +46,12 @@ pub(super) const SANDBOXES: FlagGroup = FlagGroup {
             "Fraction of the disk to keep free: sandboxes are kept for gc_delay * (1 - headroom - disk usage)",
         )
         .default_value("0.1"),
+        Flag::new(
+            "gc_non_executor_container_sandboxes",
+            FlagKind::Switch,
+            "Also remove the sandboxes of terminated tasks of pods and other nested containers while their executor runs",
+        )
+        .default_value("true"),
         Flag::new("disk_watch_interval", FlagKind::Duration, "Interval at which the disk usage is checked")
             .default_value("1mins"),
         Flag::new(
