@@ -60,6 +60,7 @@ use serde::{Deserialize, Serialize};
 use super::isolation::LaunchPlan;
 use super::syscalls;
 use child::NextStep;
+use monitor::FailureFlag;
 use server::Served;
 
 pub use baseline::baseline;
@@ -176,20 +177,20 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     let Ok(Served::Forked { stream, null, mounts, is_monitor }) = server::serve() else {
         return ExitCode::SUCCESS;
     };
-    let (mut stream, surroundings) =
-        if is_monitor { monitor::fork(stream) } else { (stream, Ok(Default::default())) };
+    let (mut stream, surroundings, failure) =
+        if is_monitor { monitor::fork(stream) } else { (stream, Ok(Default::default()), Default::default()) };
     let mut container = match child::prepare(&mut stream, null, surroundings) {
         Ok(container) => container,
-        Err(error) => return fail(stream, error),
+        Err(error) => return fail(stream, &failure, error),
     };
     if let Some(init) = container.init() {
         match init.fork() {
             Ok(Some(executor)) => {
-                drop((stream, container));
+                drop((stream, container, failure));
                 return init.run(executor, &mounts);
             }
             Ok(None) => {}
-            Err(error) => return fail(stream, LaunchError::Fork(error)),
+            Err(error) => return fail(stream, &failure, LaunchError::Fork(error)),
         }
     }
     // The executor must not find the mounts of the agent.
@@ -197,6 +198,7 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     let agent_directory = container.agent_directory.take();
     let error = match container.finish(&mut stream) {
         Ok(NextStep::CommandExecutor { environment, pipe, listener }) => {
+            drop(failure);
             let pipe = pipe.then_some(stream);
             let status =
                 command_executor(CommandExecutorArgs { environment, pipe, listener, agent_directory });
@@ -207,11 +209,12 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
         Ok(NextStep::Execute { command, environment }) => child::execute(command, environment),
         Err(error) => error,
     };
-    fail(stream, error)
+    fail(stream, &failure, error)
 }
 
 /// Reports to the agent why the executor does not start.
-fn fail(mut stream: UnixStream, error: LaunchError) -> ExitCode {
+fn fail(mut stream: UnixStream, failure: &FailureFlag, error: LaunchError) -> ExitCode {
+    failure.set();
     // Fails only if the agent has exited.
     let _ = write!(stream, "{error}");
     ExitCode::FAILURE

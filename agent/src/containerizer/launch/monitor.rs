@@ -12,7 +12,7 @@
 //! first process, or a negative error number, in four bytes.
 
 use std::io::{self, IsTerminal, Write};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -20,9 +20,9 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{readlink, readlinkat};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
+use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::sys::socket::{MsgFlags, recv};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
@@ -36,7 +36,7 @@ use crate::os;
 
 /// Bit among the clone flags of a request to the launcher: the new process becomes a monitor.
 pub(super) const MONITOR_FLAG: u64 = 1 << 63;
-/// Stored instead of an exit status if the agent has exited before it sent the launch specification.
+/// Stored instead of an exit status if the launch has failed, also because the agent has exited.
 pub(crate) const NEVER_STARTED: &str = "never-started";
 /// Maximum size of a [`MonitorSpec`], in bytes: room for its two paths.
 const MAX_SPEC_BYTES: usize = 12 << 10;
@@ -105,20 +105,36 @@ struct Monitor {
     /// The same for other containers that stop with the agent, until it has exited.
     awaited_agent: Option<OwnedFd>,
     signals: SignalFd,
+    failure: FailureFlag,
     switchboard: Option<Switchboard>,
     /// Standard streams of the container, unless it has the usual files.
     streams: Vec<OwnedFd>,
 }
 
+/// Reports a failed launch to the monitor, because the agent may have exited before it reads the reason. Closed on `exec`.
+#[derive(Default)]
+pub(super) struct FailureFlag(Option<EventFd>);
+
+impl FailureFlag {
+    pub(super) fn set(&self) {
+        // Fails only if the counter overflows.
+        let _ = self.0.as_ref().map(|counter| counter.write(1));
+    }
+
+    fn is_set(&self) -> bool {
+        self.0.as_ref().is_some_and(|counter| counter.read().is_ok())
+    }
+}
+
 /// Makes this process a monitor. Returns only in the first process.
-pub(super) fn fork(mut stream: UnixStream) -> (UnixStream, io::Result<Surroundings>) {
+pub(super) fn fork(mut stream: UnixStream) -> (UnixStream, io::Result<Surroundings>, FailureFlag) {
     let forked = Monitor::prepare(&stream)
         .and_then(|monitor| Ok((syscalls::clone_process(monitor.spec.flags, None)?, monitor)));
     // Without an agent that reads the reply, the first process exits.
     match forked {
-        Ok((None, monitor)) => {
-            let surroundings = monitor.leave(&stream);
-            (stream, surroundings)
+        Ok((None, mut monitor)) => {
+            let failure = std::mem::take(&mut monitor.failure);
+            (stream, monitor.leave(), failure)
         }
         Ok((Some(first), monitor)) => {
             let _ = stream.write_all(&first.to_le_bytes());
@@ -167,15 +183,12 @@ impl Monitor {
         if spec.flags & syscalls::CLONE_NEWPID == 0 {
             surroundings.join(CloneFlags::CLONE_NEWPID)?;
         }
-        Ok(Self { spec, surroundings, agent, awaited_agent, signals, switchboard, streams })
+        let failure = FailureFlag(Some(EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?));
+        Ok(Self { spec, surroundings, agent, awaited_agent, signals, failure, switchboard, streams })
     }
 
     /// Undoes in the first process what only the monitor needs.
-    fn leave(self, stream: &UnixStream) -> io::Result<Surroundings> {
-        if !recv(stream.as_raw_fd(), &mut [0], MsgFlags::MSG_PEEK).is_ok_and(|count| count > 0) {
-            symlink(NEVER_STARTED, &self.spec.status_link)?;
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+    fn leave(self) -> io::Result<Surroundings> {
         SigSet::empty().thread_set_mask()?;
         if let [stdin, stdout, stderr] = &self.streams[..] {
             os::replace_streams(stdin, stdout, stderr)?;
@@ -195,8 +208,9 @@ impl Monitor {
         if let Some(switchboard) = &mut self.switchboard {
             switchboard.drain();
         }
+        let text = if self.failure.is_set() { NEVER_STARTED.to_owned() } else { status.to_string() };
         // If the disk is full, a running agent still gets the exit status.
-        let _ = symlink(status.to_string(), &self.spec.status_link);
+        let _ = symlink(text, &self.spec.status_link);
         syscalls::exit(identity::exit_status(status) as u8)
     }
 

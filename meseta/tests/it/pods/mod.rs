@@ -82,7 +82,11 @@ impl PodCluster {
     }
 
     fn start_agent(&mut self) {
-        self.agent = Some(start_agent_with(self.directory.path(), &self.address, &self.flags, &[]));
+        self.start_agent_in(&[]);
+    }
+
+    fn start_agent_in(&mut self, environment: &[(&str, &str)]) {
+        self.agent = Some(start_agent_with(self.directory.path(), &self.address, &self.flags, environment));
         let agent = &self.page("/slaves")["slaves"][0];
         self.agent_id = agent["id"].as_str().unwrap().to_owned();
         self.api = format!("http://127.0.0.1:{}/api/v1", agent["port"]);

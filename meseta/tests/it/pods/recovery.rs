@@ -101,3 +101,24 @@ fn tasks_without_checkpointing_get_sigterm_when_their_agent_dies() {
         cluster.start_agent();
     }
 }
+
+#[test]
+#[cfg_attr(not(debug_assertions), ignore = "a release build has no crash points")]
+fn launch_that_fails_while_the_agent_dies_has_no_exit_status() {
+    let mut cluster = PodCluster::start(&[]);
+    let id = json!({ "value": "alone" });
+    let command = json!({ "shell": false, "value": "no-such-program" });
+    let fields = json!({ "container_id": id, "command": command, "resources": resources(64) });
+    for crash_point in ["recorded", "executing"] {
+        cluster.agent = None;
+        cluster.start_agent_in(&[("MESETA_DIE_AT", crash_point)]);
+        let launch =
+            cluster.post().content_type("application/json").send(call("LAUNCH_CONTAINER", fields.clone()));
+        assert!(launch.is_err());
+        eventually(false, || cluster.shell("ls agent/run/monitors").is_empty());
+        cluster.agent = None;
+        cluster.start_agent();
+        let (_, reason) = cluster.call("LAUNCH_CONTAINER", fields.clone());
+        assert!(reason.contains("cannot execute 'no-such-program'"), "{crash_point}: {reason}");
+    }
+}

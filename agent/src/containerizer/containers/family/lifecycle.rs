@@ -249,6 +249,10 @@ pub(in super::super) fn finish(inner: &Inner, mut record: ContainerRecord, end: 
         Some(Limitation { reason, message, resources }) => {
             ContainerResult { wait_status, message: Some(message), limitation: Some((reason, resources)) }
         }
+        None if stored == Some(NEVER_STARTED) => ContainerResult {
+            message: Some("a restart of the agent has interrupted the launch".into()),
+            ..Default::default()
+        },
         None => ContainerResult { wait_status, message: end.message.clone(), limitation: None },
     };
     let is_orphan = relative.id.parent().is_some_and(|parent| inner.family.find(&parent).is_none());
