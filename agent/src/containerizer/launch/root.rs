@@ -16,7 +16,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
-use nix::unistd::{chroot, fchdir, fchownat, setfsgid, setfsuid};
+use nix::unistd::{chroot, fchdir, fchownat, setfsgid, setfsuid, ttyname};
 
 use super::confinement::OpenConfinement;
 use super::monitor::Surroundings;
@@ -82,8 +82,13 @@ pub(super) fn enter(
         }
     }
     let hierarchies = prepare_cgroups(plan).during("cannot show its cgroups to the container")?;
+    let terminal = clone_terminal().during("cannot mount the terminal")?;
     change_root(&root.overlay, plan.empty_mounts())?;
     let masks = create_devices(&plan.devices).during("cannot create /dev")?;
+    if let Some(terminal) = terminal {
+        let attach = |point: File| syscalls::attach_mount(terminal.as_fd(), point.as_fd());
+        File::create_new("/dev/console").and_then(attach).during("cannot create /dev/console")?;
+    }
     mount_sys(plan, hierarchies).during("cannot mount /sys")?;
     let (uid, gid) = owners.container.ids();
     let (user, first) = ((uid.as_raw(), gid.as_raw()), (root.overlay.first_id, root.overlay.first_id));
@@ -183,6 +188,14 @@ fn map_owners(
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         mapped => mapped,
     }
+}
+
+/// Returns a detached mount of the container's terminal, if it has one. It belongs to the host, and needs a name in the image.
+fn clone_terminal() -> io::Result<Option<OwnedFd>> {
+    if !io::IsTerminal::is_terminal(&io::stdin()) {
+        return Ok(None);
+    }
+    syscalls::clone_single_mount(nofollow::open_path(&ttyname(io::stdin())?)?.as_fd()).map(Some)
 }
 
 /// Mounts the image as the root of a mount namespace that has no other file system.

@@ -132,3 +132,11 @@ fn tasks_with_and_without_an_image_own_the_same_files_in_scratch() {
         );
     }
 }
+
+#[test]
+fn terminal_of_a_task_in_an_image_has_a_name() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let task = in_image("busybox", "set +x; test /dev/console -ef /proc/self/fd/0; echo hello >/dev/console");
+    let output = test.run("t", task.with("container.tty_info", json!({})));
+    assert!(output.ends_with("hello"), "{output}");
+}
