@@ -1,14 +1,13 @@
 //! Flags of `meseta run` for the container of its tasks.
 
-use protocol::container::{self, BRIDGE_NETWORK};
-use protocol::resources::Value;
+use protocol::Resources;
+use protocol::container;
 use protocol::wire::v1::container_info::{MesosInfo, Type};
-use protocol::wire::v1::network_info::PortMapping;
 use protocol::wire::v1::volume::{Mode, Source, source};
-use protocol::wire::v1::{ContainerInfo, Image, NetworkInfo, Secret, Volume, secret};
-use protocol::{Ranges, Resource, Resources};
+use protocol::wire::v1::{ContainerInfo, Image, Secret, Volume, secret};
 
 use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
+use crate::run::networks::networks;
 
 pub(super) const FLAGS: FlagGroup = FlagGroup {
     title: "Container",
@@ -64,24 +63,8 @@ pub(super) fn describe(
             volume(text).ok_or_else(|| flags.invalid("volume", "expected SOURCE:PATH, or SOURCE:PATH:ro"))?,
         );
     }
-    let mappings: Option<Vec<_>> = list("publish").map(port_mapping).collect();
-    let mut mappings = mappings.ok_or_else(|| {
-        flags.invalid("publish", "expected the ports of agent and container, such as 31000:80")
-    })?;
-    let needs_bridge = !mappings.is_empty() && flags.text("network").is_none();
-    if !mappings.is_empty() {
-        let ports = Ranges::from_iter(
-            mappings.iter().map(|one| (u64::from(one.host_port), u64::from(one.host_port))),
-        );
-        *resources += &Resources::from_iter([Resource::new("ports", Value::Ranges(ports))]);
-    }
-    for name in list("network").chain(needs_bridge.then_some(BRIDGE_NETWORK)) {
-        info.network_infos.push(NetworkInfo {
-            name: Some(name.into()),
-            port_mappings: std::mem::take(&mut mappings),
-            ..Default::default()
-        });
-    }
+    let networks = networks(list("network"), list("publish"), resources);
+    info.network_infos.extend(networks.map_err(|problem| flags.invalid("publish", problem))?);
     Ok((info != plain).then_some(info))
 }
 
@@ -100,17 +83,6 @@ fn image(flags: &Flags) -> Result<Option<MesosInfo>, FlagError> {
         read_only: flags.switch("read_only").then_some(true),
         working_dir: flags.text("cwd").map(Into::into),
     }))
-}
-
-fn port_mapping(text: &str) -> Option<PortMapping> {
-    let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let (host, container) = ports.split_once(':')?;
-    let port = |text: &str| text.parse::<u16>().ok().map(u32::from);
-    Some(PortMapping {
-        host_port: port(host)?,
-        container_port: port(container)?,
-        protocol: Some(protocol.into()),
-    })
 }
 
 pub(super) fn volume(text: &str) -> Option<Volume> {

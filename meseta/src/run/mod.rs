@@ -3,6 +3,7 @@
 pub mod exit_status;
 mod fit;
 mod job;
+pub(crate) mod networks;
 pub mod output;
 mod pod;
 pub mod pod_file;

@@ -43,6 +43,12 @@ impl PodSpec {
         Ok(Self { executor, tasks })
     }
 
+    /// Requests the ports of the agent that the container of the executor maps.
+    pub(super) fn with_ports(mut self, ports: &Resources) -> Self {
+        self.executor.resources += ports;
+        self
+    }
+
     /// Returns the resources of one instance.
     pub(super) fn resources(&self) -> Resources {
         self.tasks.iter().map(|task| &task.resources).chain([&self.executor.resources]).sum()

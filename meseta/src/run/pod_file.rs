@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::PodSpec;
+use super::networks::networks;
 
 /// Resources of a task that names none.
 const DEFAULT_RESOURCES: &str = "cpus:0.1;mem:128";
@@ -18,6 +19,9 @@ const DEFAULT_RESOURCES: &str = "cpus:0.1;mem:128";
 struct GroupFile {
     hostname: Option<String>,
     network: Option<String>,
+    /// Ports of the agent and of the pod, such as `31000:80`.
+    #[serde(default)]
+    publish: Vec<String>,
     /// Path at which all tasks see the same empty directory.
     scratch: Option<String>,
     task: Vec<TaskTable>,
@@ -80,11 +84,12 @@ pub fn parse(text: &str) -> Result<PodSpec, String> {
         task.to_task(file.scratch.as_deref()).map_err(|error| format!("task '{}': {error}", task.name))
     };
     let tasks = file.task.iter().map(convert).collect::<Result<_, _>>()?;
-    let networks = Vec::from_iter(file.network.map(|name| json!({ "name": name })));
-    PodSpec::new(
-        tasks,
-        Some(message(&json!({ "type": "MESOS", "hostname": file.hostname, "network_infos": networks }))?),
-    )
+    let mut ports = Resources::new();
+    let network_infos =
+        networks(file.network.as_deref().into_iter(), file.publish.iter().map(String::as_str), &mut ports)
+            .map_err(|problem| format!("publish: {problem}"))?;
+    let container = message(&json!({ "type": "MESOS", "hostname": file.hostname }))?;
+    Ok(PodSpec::new(tasks, Some(v1::ContainerInfo { network_infos, ..container }))?.with_ports(&ports))
 }
 
 /// Converts JSON to a message of Mesos, without the fields that are null.

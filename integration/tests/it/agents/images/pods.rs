@@ -140,3 +140,12 @@ fn terminal_of_a_task_in_an_image_has_a_name() {
     let output = test.run("t", task.with("container.tty_info", json!({})));
     assert!(output.ends_with("hello"), "{output}");
 }
+
+#[test]
+fn pod_publishes_ports() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let task = format!("{{ name = 'web', image = 'busybox', command = '{SERVER}' }}");
+    write("/run/group.toml", format!("publish = ['31080:80']\ntask = [{task}]"));
+    let run = format!("$MESETA run --master={} --task_group=/run/group.toml", test.cluster.address);
+    let _run = Service::start(&run, "timeout 5 busybox wget -qO- http://127.0.0.1:31080");
+}
