@@ -122,3 +122,30 @@ fn launch_that_fails_while_the_agent_dies_has_no_exit_status() {
         assert!(reason.contains("cannot execute 'no-such-program'"), "{crash_point}: {reason}");
     }
 }
+
+#[test]
+fn container_ends_when_its_monitor_is_killed() {
+    for is_recovered in [false, true] {
+        let mut cluster = PodCluster::start(&[]);
+        let run = cluster.run("p", &format!("{SLEEPER}tty = true"), &[]);
+        cluster.running("p.a");
+        if is_recovered {
+            cluster.agent = None;
+            cluster.start_agent();
+        }
+        let monitor = cluster.shell("cd agent/run/monitors; ls *.sock | cut -d- -f1");
+        assert_eq!(cluster.shell(&format!("kill -9 {monitor}")), "");
+        assert!(!run.wait().0.success());
+        assert_eq!(cluster.task("p.a")["state"], "TASK_FAILED");
+        eventually(vec![], || cluster.processes());
+    }
+}
+
+#[test]
+fn task_of_a_pod_has_its_role_but_no_variable_of_the_agent() {
+    let mut cluster = PodCluster::start(&[]);
+    cluster.agent = None;
+    cluster.start_agent_in(&[("ONLY_OF_AGENT", "leaked")]);
+    let group = "task = [{ name = 'a', command = 'echo $MESOS_ALLOCATION_ROLE $ONLY_OF_AGENT' }]";
+    assert_eq!(cluster.run("p", group, &["--role=web"]).wait().1, ["p.a | web"]);
+}

@@ -10,7 +10,7 @@ fn sandbox_volume(kind: &str, path: &str, target: &str) -> Value {
 
 /// Runs the tasks `a`, `b` and `c`, which must finish. The first two have persistent volumes at `data`, and the executor `e`
 /// has one at `common`. Returns the files in these volumes.
-fn run_with_volumes(flags: &[&'static str], tasks: [(&str, Vec<Value>); 3]) -> String {
+fn run_with_volumes(flags: &[&'static str], user: Option<&str>, tasks: [(&str, Vec<Value>); 3]) -> String {
     let cluster = PodCluster::start(flags);
     let mut framework = HttpFramework::subscribe(&cluster);
     let disk = |size| json!({ "name": "disk", "type": "SCALAR", "scalar": { "value": size }, "role": "db", "reservation": {} });
@@ -28,6 +28,7 @@ fn run_with_volumes(flags: &[&'static str], tasks: [(&str, Vec<Value>); 3]) -> S
     for (name, (script, volumes)) in ["a", "b", "c"].into_iter().zip(tasks) {
         let mut task = framework.task(name, script);
         task["container"] = json!({ "type": "MESOS", "volumes": volumes });
+        task["command"]["user"] = user.into();
         all.push(task);
     }
     for (owner, volume) in all.iter_mut().zip(volumes) {
@@ -50,7 +51,7 @@ fn tasks_of_a_pod_have_their_own_persistent_volumes_and_those_of_the_executor() 
             ("touch data/3 other/4", vec![sandbox_volume("PARENT", "common", "other")]),
             ("mkdir -p data; touch data/5", vec![]),
         ];
-        assert_eq!(run_with_volumes(flags, tasks), "a/1 b/3 e/2 e/4", "{flags:?}");
+        assert_eq!(run_with_volumes(flags, None, tasks), "a/1 b/3 e/2 e/4", "{flags:?}");
     }
 }
 
@@ -62,7 +63,7 @@ fn path_in_the_parent_names_the_own_volume_of_a_task() {
             ("touch other/2", vec![sandbox_volume("PARENT", "data", "other")]),
             ("true", vec![]),
         ];
-        assert_eq!(run_with_volumes(flags, tasks), "a/1 b/2", "{flags:?}");
+        assert_eq!(run_with_volumes(flags, None, tasks), "a/1 b/2", "{flags:?}");
     }
 }
 
@@ -79,5 +80,20 @@ fn sandbox_paths_lead_into_persistent_volumes() {
             vec![sandbox_volume("SELF", "common", "x"), sandbox_volume("PARENT", "common/new", "y")],
         ),
     ];
-    assert_eq!(run_with_volumes(&[], tasks), "a/1 a/new/2 b/new/3 e/4 e/new/5");
+    assert_eq!(run_with_volumes(&[], None, tasks), "a/1 a/new/2 b/new/3 e/4 e/new/5");
+}
+
+#[test]
+fn tasks_of_an_ordinary_user_can_write_to_their_volumes() {
+    if !is_root() {
+        return;
+    }
+    for flags in MOUNTS_AND_LINKS {
+        let tasks = [
+            ("touch data/1", vec![]),
+            ("touch other/2", vec![sandbox_volume("PARENT", "data", "other")]),
+            ("test $(id -un) = nobody", vec![]),
+        ];
+        assert_eq!(run_with_volumes(flags, Some("nobody"), tasks), "a/1 b/2", "{flags:?}");
+    }
 }
