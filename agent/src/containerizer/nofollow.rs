@@ -82,6 +82,11 @@ pub(super) fn open_directory(path: &Path) -> io::Result<OwnedFd> {
     Ok(open(path, OFlag::O_PATH | OFlag::O_CLOEXEC | OFlag::O_DIRECTORY, Mode::empty())?)
 }
 
+/// Opens a directory for reading. Fails if the last component is a symbolic link.
+pub(super) fn open_real_directory(path: &Path) -> io::Result<File> {
+    Ok(open(path, OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?.into())
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;

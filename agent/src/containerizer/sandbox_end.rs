@@ -4,16 +4,14 @@
 //! parent, and it is removed like the sandbox of an executor. On a file system without attributes, it stays until the parent's is removed.
 
 use std::ffi::CStr;
-use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
 use libactor::Time;
-use nix::fcntl::OFlag;
 
+use super::nofollow::open_real_directory;
 use super::syscalls;
 use crate::os;
 
@@ -22,14 +20,10 @@ fn attribute() -> &'static CStr {
     if os::is_root() { c"trusted.meseta.ended" } else { c"user.meseta.ended" }
 }
 
-fn open(sandbox: &Path) -> io::Result<File> {
-    File::options().read(true).custom_flags((OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits()).open(sandbox)
-}
-
 /// Records the end of a container, or with `None`, that a new one uses its sandbox.
 pub(super) fn record(sandbox: &Path, end: Option<Time>) -> io::Result<()> {
     let text = end.map(|end| end.as_nanos().to_string()).unwrap_or_default();
-    match syscalls::set_attribute(open(sandbox)?.as_fd(), attribute(), text.as_bytes()) {
+    match syscalls::set_attribute(open_real_directory(sandbox)?.as_fd(), attribute(), text.as_bytes()) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
         set => set,
     }
@@ -43,5 +37,5 @@ pub(super) fn read(directory: BorrowedFd<'_>) -> Option<Time> {
 
 /// Works like [`read`], with a path.
 pub(super) fn read_at(sandbox: &Path) -> Option<Time> {
-    read(open(sandbox).ok()?.as_fd())
+    read(open_real_directory(sandbox).ok()?.as_fd())
 }

@@ -91,7 +91,7 @@ pub(super) fn prepare(
     }
     // The task chooses its mounts, so root uses the path of the sandbox only before them.
     let at_sandbox = |source| LaunchError::Sandbox { path: spec.sandbox.clone(), source };
-    let sandbox = File::open(&spec.sandbox).map_err(at_sandbox)?;
+    let sandbox = nofollow::open_real_directory(&spec.sandbox).map_err(at_sandbox)?;
     if let Some(directory) = &spec.session_directory {
         surroundings.enter_mounts().map_err(LaunchError::Parent)?;
         let entered = match &image_user {

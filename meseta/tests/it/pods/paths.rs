@@ -76,3 +76,37 @@ fn only_the_users_of_a_pod_can_reach_its_files() {
         assert!(list("bin").contains("Permission denied"), "{name}");
     }
 }
+
+#[test]
+fn link_in_the_place_of_a_nested_sandbox_is_not_followed() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    let (_run, task) = cluster.sleeper(&["--user=nobody"]);
+    let sandbox = cluster.exec("p.a", "pwd");
+    cluster.launch(&child(&task, "first"), "true");
+    // A default ACL, which overrides the umask, let a task do this before the agent had set the mode.
+    cluster.shell(&format!("mkdir victim; ln -s $PWD/victim {sandbox}/containers/x"));
+    let fields = json!({ "container_id": child(&task, "x"), "command": { "value": "true" } });
+    let (_, reason) = cluster.call("LAUNCH_NESTED_CONTAINER", fields);
+    assert_eq!(cluster.shell("stat -c %U victim; ls victim"), "root");
+    assert!(reason.contains("cannot create the sandbox"), "{reason}");
+}
+
+#[test]
+fn garbage_collection_leaves_the_directories_of_a_task_alone() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&["--gc_delay=1secs", "--disk_watch_interval=1secs"]);
+    let (_run, task) = cluster.sleeper(&["--user=nobody"]);
+    // The task can rename a mount point that root has created, and replace it by a link at any time.
+    let own = format!("{}/containers/.removed", cluster.exec("p.a", "pwd"));
+    cluster.shell(&format!("mkdir -p {own}"));
+    for name in ["one", "two"] {
+        cluster.launch(&child(&task["parent"], name), "true");
+        eventually(true, || cluster.shell(&format!("find agent/slaves -name {name}")).is_empty());
+    }
+    assert!(PathBuf::from(own).exists());
+}

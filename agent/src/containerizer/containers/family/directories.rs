@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use protocol::ContainerId;
 use super::{ContainerKind, Relative};
 use crate::account::Account;
 use crate::containerizer::sandbox_mounts::CONTAINERS;
-use crate::containerizer::{sandbox_end, syscalls};
+use crate::containerizer::{nofollow, sandbox_end, syscalls};
 use crate::{os, sandbox_gc};
 
 const STICKY: u32 = 0o1000;
@@ -54,7 +54,8 @@ pub(super) fn create(new: &Relative, user: Option<&str>, ancestors: &[Arc<Relati
     if sandbox_end::read_at(&new.sandbox).is_some() {
         return sandbox_end::record(&new.sandbox, None);
     }
-    create_directory(&new.sandbox, 0o750)
+    create_directory(&new.sandbox, 0o750)?;
+    nofollow::open_real_directory(&new.sandbox).map(drop)
 }
 
 /// Checks that a directory for nested sandboxes is the agent's, and not one that the parent can change.
@@ -69,7 +70,8 @@ pub(super) fn check_containers(containers: &Path) -> io::Result<()> {
 }
 
 fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
-    match fs::create_dir(path) {
+    // Never with a wider mode: a default ACL of the parent's user overrides the umask.
+    match fs::DirBuilder::new().mode(mode).create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))),
     }

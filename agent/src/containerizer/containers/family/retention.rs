@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -44,11 +45,18 @@ pub(in super::super) fn collect(inner: &Inner) {
     let max_age = settings.max_age(&inner.config.work_dir);
     let can_nest = |one: &Relative| one.origin.kind != ContainerKind::Session && one.pid().is_some();
     let parents = Vec::from_iter(lock(&inner.family.relatives).values().filter(|one| can_nest(one)).cloned());
-    for parent in parents.iter().filter(|parent| check_containers(&parent.sandbox.join(CONTAINERS)).is_ok()) {
+    for parent in parents.iter().filter(|parent| has_nested_sandboxes(parent)) {
         if let Err(error) = collect_in(parent, max_age) {
             tracing::warn!(container_id = %parent.id, %error, "cannot remove the sandbox of a nested container");
         }
     }
+}
+
+/// The user of a sandbox that the agent does not own could replace `containers` by a link.
+fn has_nested_sandboxes(parent: &Relative) -> bool {
+    let _exclusive = lock(&parent.updating);
+    check_containers(&parent.sandbox.join(CONTAINERS)).is_ok()
+        && parent.sandbox.metadata().is_ok_and(|about| about.uid() == nix::unistd::geteuid().as_raw())
 }
 
 fn collect_in(parent: &Relative, max_age: Duration) -> io::Result<()> {
