@@ -244,8 +244,8 @@ async fn output_is_not_written_through_a_symlink() {
     fs::write(&victim, "").unwrap();
     fs::create_dir_all(containers.sandbox(&id)).unwrap();
     symlink(&victim, containers.sandbox(&id).join("stdout")).unwrap();
-    let reason = containers.rejection(spec(&id, CommandInfo::shell("echo harm"))).await;
-    assert!(reason.contains("Too many levels of symbolic links"), "{reason}");
+    let (_, output) = containers.run(spec(&id, CommandInfo::shell("echo harm"))).await;
+    assert_eq!(output.trim(), "harm");
     assert_eq!(fs::read_to_string(&victim).unwrap(), "");
 }
 

@@ -208,9 +208,9 @@ fn fork(
     stream.set_nonblocking(true).map_err(StartError::Socket)?;
     let pid = inner.zygote.fork(&launch.plan, heritage.needs_monitor(), cgroup.as_deref(), &remote)?;
     crash_points::reached("forked");
-    let mut record = record(inner, spec.container_id, pid, launch.sandbox, spec.resources, states);
+    let mut record = record(inner, spec.container_id, pid, launch.sandbox.clone(), spec.resources, states);
     record.heritage = Some(heritage);
-    let registered = lifecycle::instruct_monitor(inner, &mut record, &launch.plan, &stream)
+    let registered = lifecycle::instruct_monitor(inner, &mut record, &launch, &stream)
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(inner, &record));
     Ok(ForkedContainer { record, registered, launch_spec, stream })

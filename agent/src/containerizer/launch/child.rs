@@ -1,17 +1,16 @@
 //! Sets up the main process of a container until it becomes the executor.
 
 use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command as Process;
 
 use libactor::pipe;
-use nix::fcntl::OFlag;
 use nix::unistd::fchdir;
 use protocol::Command;
 
@@ -19,7 +18,7 @@ use super::confinement::{OpenConfinement, enter_network};
 use super::credentials;
 use super::init::Init;
 use super::monitor::Surroundings;
-use super::{COMMAND_EXECUTOR_READY, LaunchError, LaunchSpec, mounts, root};
+use super::{COMMAND_EXECUTOR_READY, LaunchError, LaunchSpec, mounts, output, root};
 use crate::account::Account;
 use crate::containerizer::{nofollow, provisioner, syscalls};
 use crate::os;
@@ -100,8 +99,15 @@ pub(super) fn prepare(
         };
         entered.map_err(LaunchError::Parent)?;
     } else {
-        open_output(&spec.sandbox, user.as_ref(), (!surroundings.has_streams).then_some(&null))?;
         user.iter().try_for_each(|user| user.chown(&sandbox)).map_err(at_sandbox)?;
+        let open = |name| {
+            let failed = |source| LaunchError::Sandbox { path: spec.sandbox.join(name), source };
+            output::open(&sandbox, name, user.as_ref()).map_err(failed)
+        };
+        let (stdout, stderr) = (open("stdout")?, open("stderr")?);
+        if !surroundings.has_streams {
+            os::replace_streams(&null, &stdout, &stderr).map_err(LaunchError::Streams)?;
+        }
         mounts::mount_all(&spec.plan, &spec.sandbox, user.as_ref(), &surroundings)?;
         enter_sandbox(&spec.sandbox, &sandbox).map_err(at_sandbox)?;
         root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement, &surroundings)
@@ -178,33 +184,6 @@ fn enter_sandbox(path: &Path, expected: &File) -> io::Result<()> {
         return Err(io::Error::other("a mount hides the sandbox; choose another path for it"));
     }
     Ok(fchdir(found)?)
-}
-
-/// Opens the output files and changes their owner to the task's user. Without `null`, the standard streams stay as they are.
-fn open_output(sandbox: &Path, user: Option<&Account>, null: Option<&File>) -> Result<(), LaunchError> {
-    let at = |path: &Path| {
-        let path = path.to_path_buf();
-        move |source| LaunchError::Sandbox { path, source }
-    };
-    let mut streams = Vec::with_capacity(2);
-    // Fetched files may include symbolic links, which must not be followed.
-    let no_follow = OFlag::O_NOFOLLOW.bits();
-    for name in ["stdout", "stderr"] {
-        let path = sandbox.join(name);
-        let file = OpenOptions::new().append(true).create(true).custom_flags(no_follow).open(&path);
-        let file = file.map_err(at(&path))?;
-        if let Some(account) = user {
-            // The user may have linked a file of another user.
-            let chown = |about: std::fs::Metadata| match about.nlink() {
-                1 => account.chown(&file),
-                _ => Err(io::Error::other("it has several hard links")),
-            };
-            file.metadata().and_then(chown).map_err(at(&path))?;
-        }
-        streams.push(file);
-    }
-    let Some(null) = null else { return Ok(()) };
-    os::replace_streams(null, &streams[0], &streams[1]).map_err(at(sandbox))
 }
 
 /// Executes a command in place of this process. Returns only on failure.

@@ -41,6 +41,7 @@ mod inherited;
 mod init;
 pub(super) mod monitor;
 mod mounts;
+mod output;
 mod root;
 pub(super) mod seccomp;
 mod secret_file;

@@ -27,8 +27,8 @@ use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use super::init;
 use super::switchboard::Switchboard;
+use super::{credentials, init, output};
 use crate::containerizer::process_tree::identity;
 use crate::containerizer::terminal::{self, TerminalSize};
 use crate::containerizer::{nofollow, syscalls};
@@ -57,8 +57,11 @@ pub(crate) struct MonitorSpec {
     /// Whether the command is a child of the first process.
     #[serde(default)]
     pub(crate) has_init: bool,
-    /// Size of a terminal to create, and the file for its output.
+    /// Size of a terminal to create, and the sandbox whose `stdout` gets its output.
     pub(crate) terminal: Option<(TerminalSize, PathBuf)>,
+    /// Owner of that file. Absent for the agent's own user.
+    #[serde(default)]
+    pub(crate) user: Option<String>,
 }
 
 /// The state that a monitor leaves to the first process of its container.
@@ -169,7 +172,10 @@ impl Monitor {
             return Err(nix::Error::ESRCH.into());
         }
         let mut switchboard = None;
-        if let Some((size, log)) = &spec.terminal {
+        if let Some((size, sandbox)) = &spec.terminal {
+            // The first process reports an unknown user.
+            let user = spec.user.as_deref().and_then(|name| credentials::find_user(name).ok()?);
+            let log = output::open(&nofollow::open_real_directory(sandbox)?, "stdout", user.as_ref())?;
             let (master, device) = terminal::open(*size, None)?;
             streams = vec![device.try_clone()?, device.try_clone()?, device.try_clone()?];
             switchboard =

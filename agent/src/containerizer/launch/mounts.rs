@@ -97,7 +97,10 @@ pub(super) fn mount_all(
 }
 
 /// Opens a path with the rights of a user, or else with those of the agent.
-fn as_user(user: Option<&Account>, open: impl FnOnce() -> io::Result<OwnedFd>) -> io::Result<OwnedFd> {
+pub(super) fn as_user(
+    user: Option<&Account>,
+    open: impl FnOnce() -> io::Result<OwnedFd>,
+) -> io::Result<OwnedFd> {
     match user {
         Some(user) => user.with_access(open),
         None => open(),

@@ -7,12 +7,9 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::time::Duration;
-
-use nix::fcntl::OFlag;
 
 use crate::containerizer::terminal;
 
@@ -39,9 +36,7 @@ pub(super) struct Switchboard {
 }
 
 impl Switchboard {
-    pub(super) fn new(master: File, device: OwnedFd, log: &Path, socket: &Path) -> io::Result<Self> {
-        let log =
-            File::options().append(true).create(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(log)?;
+    pub(super) fn new(master: File, device: OwnedFd, log: File, socket: &Path) -> io::Result<Self> {
         let listener = terminal::with_short_path(socket, UnixListener::bind)?;
         listener.set_nonblocking(true)?;
         Ok(Self { master, _device: device, log, listener, clients: Vec::new(), backlog: Some(Vec::new()) })

@@ -110,3 +110,31 @@ fn garbage_collection_leaves_the_directories_of_a_task_alone() {
     }
     assert!(PathBuf::from(own).exists());
 }
+
+#[test]
+fn pipes_and_links_in_a_reused_sandbox_do_not_become_output_files() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    let (_run, task) = cluster.sleeper(&["--user=nobody"]);
+    let containers = format!("{}/containers", cluster.exec("p.a", "pwd"));
+    cluster.shell("echo intact > victim");
+    for (name, plant) in [("pipe", "mkfifo -m 666"), ("link", "ln victim")] {
+        for tty_info in [Value::Null, json!({})] {
+            let name = format!("{name}-{}", tty_info.is_null());
+            let launch = |command: Value| {
+                let container = json!({ "type": "MESOS", "tty_info": tty_info });
+                let fields = json!({ "container_id": child(&task, &name), "command": command, "container": container });
+                cluster.call("LAUNCH_NESTED_CONTAINER", fields)
+            };
+            assert_eq!(launch(json!({ "shell": false, "value": "no-such-program" })).0, 500);
+            let stdout = format!("{containers}/{name}/stdout");
+            assert_eq!(cluster.shell(&format!("rm {stdout}; {plant} {stdout}")), "");
+            assert_eq!(launch(json!({ "value": "echo hello" })), (200, String::new()), "{name}");
+            cluster.wait(&child(&task, &name));
+            assert_eq!(cluster.shell(&format!("cat {stdout}")), "hello");
+        }
+    }
+    assert_eq!(cluster.shell("stat -c %U victim; cat victim"), "root\nintact");
+}

@@ -22,7 +22,8 @@ use super::super::{Inner, run_blocking};
 use super::{
     ContainerKind, ContainerOrigin, ContainerResult, Relative, Stage, descendants, directories, heritage,
 };
-use crate::containerizer::isolation::{IsolationError, LaunchPlan};
+use crate::containerizer::isolation::IsolationError;
+use crate::containerizer::launch::LaunchSpec;
 use crate::containerizer::launch::monitor::{MonitorSpec, NEVER_STARTED};
 use crate::containerizer::launch::zygote::clone_flags;
 use crate::containerizer::process_tree::identity;
@@ -116,7 +117,7 @@ pub(in super::super) fn return_share(inner: &Inner, id: &ContainerId) {
 pub(in super::super) fn instruct_monitor(
     inner: &Inner,
     record: &mut ContainerRecord,
-    plan: &LaunchPlan,
+    launch: &LaunchSpec,
     mut stream: &UnixStream,
 ) -> io::Result<()> {
     if !record.has_monitor() {
@@ -135,12 +136,13 @@ pub(in super::super) fn instruct_monitor(
         inner.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams))).unwrap_or_default();
     let size = record.heritage.as_ref().and_then(|heritage| heritage.terminal).filter(|_| streams.is_empty());
     let spec = MonitorSpec {
-        flags: clone_flags(plan) & !CLONE_PARENT,
+        flags: clone_flags(&launch.plan) & !CLONE_PARENT,
         parent,
         status_link: status_link(inner, record),
         stops_with_agent: stops_with_agent(inner, id),
         has_init: record.heritage.as_ref().is_some_and(|heritage| heritage.has_init),
-        terminal: size.map(|size| (size, record.sandbox.join("stdout"))),
+        terminal: size.map(|size| (size, record.sandbox.clone())),
+        user: size.and(launch.user.clone()),
     };
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(MONITOR_TIMEOUT))?;
