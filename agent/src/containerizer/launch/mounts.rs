@@ -72,14 +72,9 @@ pub(super) fn mount_all(
     let copies = open_sources(plan, sandbox, user, user, surroundings)?;
     for (request, copy) in plan.mounts.iter().zip(copies) {
         let failed = |source| MountError::Target { path: request.target.clone(), source };
-        // A mount point within a volume may be in a directory of the host.
-        let encloses =
-            |other: &Mount| other.target != request.target && request.target.starts_with(&other.target);
-        let is_foreign = plan
-            .mounts
-            .iter()
-            .any(|other| (other.parent_sandbox.is_some() || other.checks_access) && encloses(other));
-        let open = |create| as_user(user.filter(|_| is_foreign), || bases.open(&request.target, create));
+        // Links and other volumes may lead from the sandbox to any directory of the host.
+        let creator = user.filter(|_| bases.find(&request.target).is_some());
+        let open = |create| as_user(creator, || bases.open(&request.target, create));
         match copy {
             Some(copy) => {
                 let create =
@@ -241,11 +236,15 @@ impl NoFollowBases {
         Ok(Self(vec![(sandbox.to_owned(), nofollow::open_directory(sandbox).map_err(at_sandbox)?)]))
     }
 
+    /// Returns the base of a path and the rest. Later mounts hide earlier ones, so the latest match counts.
+    fn find<'a>(&self, path: &'a Path) -> Option<(&OwnedFd, &'a Path)> {
+        self.0.iter().rev().find_map(|(base, fd)| Some((fd, path.strip_prefix(base).ok()?)))
+    }
+
     /// Opens a path. Below a base no symbolic link is followed, and missing components may be created; any
     /// other path must exist.
     fn open(&self, path: &Path, create: Create) -> io::Result<OwnedFd> {
-        // Later mounts hide earlier ones, so the latest match counts.
-        match self.0.iter().rev().find_map(|(base, fd)| Some((fd, path.strip_prefix(base).ok()?))) {
+        match self.find(path) {
             Some((base, rest)) => nofollow::open_below(base, rest, create),
             None => nofollow::open_path(path),
         }

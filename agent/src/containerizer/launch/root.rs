@@ -81,6 +81,8 @@ pub(super) fn enter(
                 .during(format_args!("cannot map the owners of '{}'", request.target.display()))?;
         }
     }
+    // Mount points are created with the IDs of other users, who must not have the groups of the agent.
+    nix::unistd::setgroups(&[]).during("cannot leave the groups of the agent")?;
     let hierarchies = prepare_cgroups(plan).during("cannot show its cgroups to the container")?;
     let terminal = clone_terminal().during("cannot mount the terminal")?;
     change_root(&root.overlay, plan.empty_mounts())?;

@@ -138,3 +138,25 @@ fn pipes_and_links_in_a_reused_sandbox_do_not_become_output_files() {
     }
     assert_eq!(cluster.shell("stat -c %U victim; cat victim"), "root\nintact");
 }
+
+#[test]
+fn mount_points_are_created_with_the_rights_of_the_user() {
+    if !is_root() {
+        return;
+    }
+    let cluster = PodCluster::start(&[]);
+    let (_run, task) = cluster.sleeper(&["--user=nobody"]);
+    // The link hides that the last mount point is in the second volume.
+    let sandbox = cluster.exec("p.a", "pwd");
+    cluster.shell(&format!("mkdir -m 777 open; mkdir open/closed; ln -s {sandbox}/containers/c alias"));
+    let volume = |source: PathBuf, target: PathBuf| json!({ "mode": "RW", "container_path": target, "host_path": source });
+    cluster.shell(&format!("mkdir -p {sandbox}/containers/c/a"));
+    let volumes =
+        [volume(cluster.path("open"), cluster.path("alias/a")), volume("own".into(), "a/closed/new".into())];
+    let container = json!({ "type": "MESOS", "volumes": volumes });
+    let fields =
+        json!({ "container_id": child(&task, "c"), "command": { "value": "true" }, "container": container });
+    let (_, reason) = cluster.call("LAUNCH_NESTED_CONTAINER", fields);
+    assert_eq!(cluster.shell("ls open/closed"), "");
+    assert!(reason.contains("Permission denied"), "{reason}");
+}
