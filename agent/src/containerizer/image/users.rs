@@ -7,6 +7,7 @@ use std::path::Path;
 
 use crate::containerizer::http::read_document;
 use crate::containerizer::isolation::plan::UserIds;
+use crate::containerizer::namespace::ID_COUNT;
 use crate::containerizer::nofollow::{self, Create};
 
 /// Reads a regular file from the highest layer that has the path. Returns nothing if the image has no such file.
@@ -54,6 +55,19 @@ pub(crate) fn find(wanted: &str, passwd: &str, groups: &str) -> Option<(UserIds,
 
 fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().map(|line| line.splitn(7, ':').collect::<Vec<_>>()).filter(|row| row.len() >= 4)
+}
+
+/// Accepts the result of [`find`] if a user namespace has its IDs, and drops the groups that it lacks.
+pub(crate) fn within_range(
+    name: &str,
+    found: Option<(UserIds, Option<String>)>,
+) -> Result<(UserIds, Option<String>), String> {
+    let (mut user, home) = found.ok_or_else(|| format!("the image has no user '{name:.100}'"))?;
+    user.groups.retain(|group| *group < ID_COUNT);
+    match user.uid.max(user.gid) < ID_COUNT {
+        true => Ok((user, home)),
+        false => Err(format!("the IDs of the user '{name:.100}' must be below {ID_COUNT}")),
+    }
 }
 
 #[cfg(test)]

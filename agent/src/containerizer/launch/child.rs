@@ -11,6 +11,8 @@ use std::path::Path;
 use std::process::Command as Process;
 
 use libactor::pipe;
+use nix::fcntl::{OFlag, ResolveFlag, openat};
+use nix::sys::stat::Mode;
 use nix::unistd::fchdir;
 use protocol::Command;
 
@@ -92,12 +94,7 @@ pub(super) fn prepare(
     let at_sandbox = |source| LaunchError::Sandbox { path: spec.sandbox.clone(), source };
     let sandbox = nofollow::open_real_directory(&spec.sandbox).map_err(at_sandbox)?;
     if let Some(directory) = &spec.session_directory {
-        surroundings.enter_mounts().map_err(LaunchError::Parent)?;
-        let entered = match &image_user {
-            Some(user) => root::open_working_directory(directory, user).and_then(|open| Ok(fchdir(open)?)),
-            None => enter_sandbox(directory, &sandbox),
-        };
-        entered.map_err(LaunchError::Parent)?;
+        enter_parent(&surroundings, directory, &sandbox, image_user.as_ref()).map_err(LaunchError::Parent)?;
     } else {
         user.iter().try_for_each(|user| user.chown(&sandbox)).map_err(at_sandbox)?;
         let open = |name| {
@@ -174,6 +171,25 @@ fn read_spec(stream: &mut UnixStream) -> Result<LaunchSpec, LaunchError> {
     let mut json = vec![0; length as usize];
     stream.read_exact(&mut json).map_err(LaunchError::Input)?;
     Ok(serde_json::from_slice(&json)?)
+}
+
+/// Joins the mounts of a session's parent, and changes to a directory there. Its task may have replaced all of them.
+fn enter_parent(
+    surroundings: &Surroundings,
+    directory: &Path,
+    sandbox: &File,
+    image_user: Option<&Account>,
+) -> io::Result<()> {
+    let parent = surroundings.enter_mounts()?;
+    let Some(user) = image_user else { return enter_sandbox(directory, sandbox) };
+    let opened = match user.with_access(|| root::open_inside(directory, ResolveFlag::empty())) {
+        // An image may name a directory that its user cannot reach. The session gets the one that the task is in.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            openat(parent, "cwd", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?
+        }
+        opened => opened?,
+    };
+    Ok(fchdir(opened)?)
 }
 
 /// Makes a sandbox the working directory, with the volumes in it. `expected` was opened before the mounts changed.

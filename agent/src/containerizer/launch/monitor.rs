@@ -76,16 +76,16 @@ pub(super) struct Surroundings {
 }
 
 impl Surroundings {
-    /// Joins the mounts of the parent container. Its task may have changed them.
-    pub(super) fn enter_mounts(&self) -> io::Result<()> {
+    /// Joins the mounts of the parent container. Returns the directory of its process in `/proc`.
+    pub(super) fn enter_mounts(&self) -> io::Result<OwnedFd> {
         let parent = nofollow::open_directory(Path::new(&format!("/proc/{}", self.parent_pid)))?;
         let host_users = readlink("/proc/self/ns/user").ok();
         self.join(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)?;
         // In a user namespace of its own, the parent may have replaced the files that `su` trusts.
-        if readlinkat(parent, "ns/user").ok() != host_users {
+        if readlinkat(&parent, "ns/user").ok() != host_users {
             nix::sys::prctl::set_no_new_privs()?;
         }
-        Ok(())
+        Ok(parent)
     }
 
     /// Joins namespaces of the parent container, if there is one.

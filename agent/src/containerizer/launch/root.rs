@@ -117,14 +117,17 @@ pub(super) fn enter(
     Ok(())
 }
 
-/// Opens a directory of the image that this process has entered. Volumes are searched with the rights of the container's user.
-pub(super) fn open_working_directory(path: &Path, user: &Account) -> io::Result<OwnedFd> {
-    let open = |further| {
-        // The links in /proc lead root to the host, through sessions that are starting.
-        let how = OpenHow::new().resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS | further);
-        Ok(openat2(AT_FDCWD, path, how.flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC))?)
-    };
-    open(ResolveFlag::RESOLVE_NO_XDEV).or_else(|_| user.with_access(|| open(ResolveFlag::empty())))
+/// Opens a directory of the container that this process has entered. `RESOLVE_NO_XDEV` as `further` excludes the volumes.
+pub(super) fn open_inside(path: &Path, further: ResolveFlag) -> io::Result<OwnedFd> {
+    // The links in /proc lead root to the host, through sessions that are starting.
+    let how = OpenHow::new().resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS | further);
+    Ok(openat2(AT_FDCWD, path, how.flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC))?)
+}
+
+/// Opens the working directory. Root searches only the image itself, and the container's user the volumes.
+fn open_working_directory(path: &Path, user: &Account) -> io::Result<OwnedFd> {
+    let in_image = open_inside(path, ResolveFlag::RESOLVE_NO_XDEV);
+    in_image.or_else(|_| user.with_access(|| open_inside(path, ResolveFlag::empty())))
 }
 
 fn device(path: &Path) -> Option<u64> {

@@ -20,7 +20,6 @@ use crate::containerizer::image::users;
 use crate::containerizer::isolation::NewContainer;
 use crate::containerizer::isolation::filesystem::mount_point;
 use crate::containerizer::isolation::plan::{Mount, RootFilesystem, UserIds};
-use crate::containerizer::namespace::ID_COUNT;
 use crate::containerizer::network::{self, ContainerNetwork, NAME_FILES};
 use crate::core::ContainerSpec;
 
@@ -288,10 +287,5 @@ fn find_user(
     let name = of_command.or(defaults.user.as_deref()).unwrap_or_default();
     let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?)
         .or(on_host.filter(|_| of_command == spec.user.as_deref()));
-    let (mut user, home) = found.ok_or_else(|| format!("the image has no user '{name:.100}'"))?;
-    user.groups.retain(|group| *group < ID_COUNT);
-    match user.uid.max(user.gid) < ID_COUNT {
-        true => Ok((user, home)),
-        false => Err(format!("the IDs of the user '{name:.100}' must be below {ID_COUNT}")),
-    }
+    users::within_range(name, found)
 }

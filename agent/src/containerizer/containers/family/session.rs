@@ -61,7 +61,7 @@ fn find_user(pid: i32, name: &str) -> Result<UserIds, String> {
             .during("cannot read the users of the image")
     };
     let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?);
-    found.map(|(user, _)| user).ok_or_else(|| format!("the image has no user '{name:.100}'"))
+    users::within_range(name, found).map(|(user, _)| user)
 }
 
 /// Reads secret variables from a command, or from the task of an executor, because the agent stores no secrets.

@@ -51,8 +51,7 @@ fn session_in_an_image_is_confined_like_its_task() {
     assert_eq!(test.exec("app", describe), own);
     assert_eq!(test.exec("-t app", "tty; ls /proc/self/fd | wc -l"), "/dev/pts/0 4");
     assert_eq!(test.exec("-u root app", "id -u; rmdir /srv; ln -s /proc/1/root /srv"), "0");
-    let refused = try_shell(&format!("$MESETA exec --master={} app true", test.cluster.address));
-    assert!(refused.unwrap_err().contains("cannot enter the parent container"));
+    assert_eq!(test.exec("app", "ls"), "", "the session must not start in the root directory of the host");
     test.kill("app");
     test.wait_until_clean();
 }
@@ -95,7 +94,7 @@ fn working_directory_in_a_volume_needs_the_rights_of_the_user() {
 }
 
 fn check_working_directories(test: &ImageCluster) {
-    shell("mkdir -p /run/host/private/inner; chmod 700 /run/host/private");
+    shell("mkdir -p /run/host/private/inner/secret; chmod 700 /run/host/private");
     let volume = json!({"mode": "RO", "container_path": "/host", "host_path": "/run/host"});
     let task = |script, directory| {
         let task = in_image("busybox", script).with("container.volumes", json!([volume]));
@@ -110,8 +109,7 @@ fn check_working_directories(test: &ImageCluster) {
         replace.with("health_check", health_check("command", json!({"value": "test -L /tmp/own"}))),
     );
     test.running("linked", true);
-    let refused = try_shell(&format!("$MESETA exec --master={} linked true", test.cluster.address));
-    assert!(refused.unwrap_err().contains("Permission denied"));
+    assert_eq!(test.exec("linked", "ls"), "");
     test.kill("linked");
 }
 
@@ -148,4 +146,23 @@ fn pod_publishes_ports() {
     write("/run/group.toml", format!("publish = ['31080:80']\ntask = [{task}]"));
     let run = format!("$MESETA run --master={} --task_group=/run/group.toml", test.cluster.address);
     let _run = Service::start(&run, "timeout 5 busybox wget -qO- http://127.0.0.1:31080");
+}
+
+#[test]
+fn session_starts_in_a_working_directory_that_only_root_of_the_image_can_reach() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let layer = TarLayer::new()
+        .entry(tar::EntryType::Directory, "closed", 0o700, b"")
+        .file("closed/app/file", "here");
+    let defaults = json!({"User": "1000", "WorkingDir": "/closed/app"});
+    test.registry.push("app", &defaults, &[TarLayer::busybox(), layer.finish()]);
+    test.launch("app", in_image("app", "not ls /closed; exec sleep 600"));
+    test.running("app", false);
+    assert_eq!(test.exec("app", "cat file"), "here");
+    assert!(
+        try_shell(&format!("$MESETA exec --master={} -u 4294967295 app true", test.cluster.address))
+            .unwrap_err()
+            .contains("must be below")
+    );
+    test.kill("app");
 }
