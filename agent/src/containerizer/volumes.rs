@@ -75,6 +75,16 @@ impl VolumeDirectory {
         })
     }
 
+    /// Lets only the agent reach the volumes of this role on the host. An image may give them IDs that all images share.
+    pub(crate) fn close_parent(&self) -> io::Result<()> {
+        let Some(parent) = self.below.parent() else { return Ok(()) };
+        let opened = nofollow::open_below(&nofollow::open_directory(&self.root)?, parent, Create::Nothing)?;
+        fs::set_permissions(
+            format!("/proc/self/fd/{}", opened.as_raw_fd()),
+            fs::Permissions::from_mode(0o700),
+        )
+    }
+
     /// Makes the user of a container the owner of the volume, as Mesos does before each use. Files in it keep theirs.
     /// A shared volume is not taken from a user other than root, whose tasks may still run.
     ///

@@ -34,6 +34,8 @@ pub(crate) fn create(work_dir: &Path, relative: &Path) -> Result<PathBuf, Sandbo
     }
     fs::set_permissions(&path, fs::Permissions::from_mode(SANDBOX_MODE)).map_err(failed)?;
     if let (Some(runs), Some(name)) = (path.parent(), path.file_name()) {
+        // An earlier run may have closed it.
+        fs::set_permissions(runs, fs::Permissions::from_mode(PARENT_MODE)).map_err(failed)?;
         let latest = runs.join("latest");
         let failed = |source| SandboxError::Create { path: latest.clone(), source };
         // `latest` must exist at every moment, so a new link is created under another name and renamed over
@@ -47,6 +49,12 @@ pub(crate) fn create(work_dir: &Path, relative: &Path) -> Result<PathBuf, Sandbo
         fs::rename(&new, &latest).map_err(failed)?;
     }
     Ok(path)
+}
+
+/// Lets only the agent reach the sandbox of a run on the host. Its files get IDs that all images share, and a task can take
+/// those on through a set-user-ID program or a volume. The container itself has a mount of its sandbox.
+pub(crate) fn close(sandbox: &Path) -> io::Result<()> {
+    sandbox.parent().map_or(Ok(()), |runs| fs::set_permissions(runs, fs::Permissions::from_mode(0o700)))
 }
 
 /// Creates the directories above a sandbox. Users of tasks can pass them, whatever the agent's umask is, because

@@ -11,11 +11,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use super::control::Control;
-use super::family::{heritage, lifecycle};
+use super::family::{ContainerKind, heritage, lifecycle};
 use super::main_process::MainProcess;
 use super::provision::provision;
 use super::records::ContainerRecord;
-use super::sandbox::SandboxError;
+use super::sandbox::{self, SandboxError};
 use super::supervise::kill;
 use super::teardown::tear_down;
 use super::{Inner, run_blocking};
@@ -203,6 +203,7 @@ fn fork(
     }
     let heritage = heritage::inherit(inner, &spec, &mut launch).map_err(StartError::Provision)?;
     record_mounts(inner, &launch);
+    protect_sandbox(inner, &spec.container_id, &launch)?;
     let launch_spec = encode(&launch)?;
     let (stream, remote) = StdStream::pair().map_err(StartError::Socket)?;
     stream.set_nonblocking(true).map_err(StartError::Socket)?;
@@ -214,6 +215,15 @@ fn fork(
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(inner, &record));
     Ok(ForkedContainer { record, registered, launch_spec, stream })
+}
+
+/// Closes the sandbox of an executor in a user namespace. A nested one is protected by its parent's.
+fn protect_sandbox(inner: &Inner, id: &ContainerId, launch: &LaunchSpec) -> Result<(), SandboxError> {
+    if launch.first_id == 0 || inner.family.kind(id) != ContainerKind::Executor {
+        return Ok(());
+    }
+    sandbox::close(&launch.sandbox)
+        .map_err(|source| SandboxError::Create { path: launch.sandbox.clone(), source })
 }
 
 /// Lets clients read the volumes in a sandbox. The container also works without that.

@@ -151,6 +151,9 @@ fn persistent_volume_mount(
     let source = directory.path();
     let user = container.user().map_err(|error| error.to_string())?;
     directory.prepare_for(volume.shared, user.as_ref())?;
+    if container.has_image() {
+        directory.close_parent().map_err(|error| error.to_string())?;
+    }
     // Another task of the role may have left programs of root in it.
     let options = if user.is_some() { "nosuid,nodev" } else { "" };
     let (options, read_only) = (options.to_owned(), volume.read_only);

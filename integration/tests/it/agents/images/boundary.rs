@@ -228,3 +228,15 @@ fn images_get_the_driver_and_only_their_gpus() {
     assert_eq!(run("cdi", "gpus:2", "second", script), "/dev/nvidia1 /dev/nvidiactl GPU-1 cuda cuda");
     assert_eq!(run("none", "", "second", "echo /dev/nvidia* $NVIDIA_VISIBLE_DEVICES"), "/dev/nvidia* void");
 }
+
+#[test]
+fn ids_of_images_cannot_reach_a_sandbox_from_the_host() {
+    let Some(test) = ImageCluster::start("", &[]) else { return };
+    shell(&format!("chmod 755 {}/..", test.cluster.work_dir().display()));
+    test.run("victim", in_image("busybox", "echo secret >file; chmod 777 ."));
+    // All images share their IDs, so any task can get these through a set-user-ID program.
+    let file = test.sandbox("victim").join("file").display().to_string();
+    let as_owner = format!("setpriv --reuid=$(stat -c %u {file}) --regid=1 --clear-groups");
+    shell(&format!("{as_owner} ls {}", test.sandbox("victim").ancestors().nth(2).unwrap().display()));
+    assert!(try_shell(&format!("{as_owner} cat {file}")).unwrap_err().contains("Permission denied"));
+}

@@ -71,6 +71,7 @@ fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
     };
     run("touch /data/a /data/b && chown 999 /data/b");
     assert_eq!(run("stat -c %u /data/*"), "0\n999");
+    assert_eq!(shell(&format!("stat -c %a {}/volumes/roles/db", test.cluster.work_dir().display())), "700");
 }
 
 #[test]
