@@ -25,6 +25,8 @@ use crate::os;
 pub struct FilesystemSettings {
     /// `--private_tmp`: whether each container gets its own `/tmp` and `/var/tmp`, in its sandbox.
     pub private_tmp: bool,
+    /// `--no-follow_host_path_links`: whether a path of the host must not contain symbolic links.
+    pub rejects_links: bool,
 }
 
 /// Directories that all users can write to, and their private replacements in the sandbox.
@@ -50,6 +52,21 @@ impl FilesystemIsolator {
             false => Err("the agent must be root to mount file systems".to_owned()),
         }
     }
+
+    /// Rejects a link in a path of the host, if requested. A task could lead it out of the paths that the ACLs allow.
+    fn check_links(&self, mount: Mount) -> Result<Mount, String> {
+        let rejects_links = self.settings.rejects_links && mount.checks_access;
+        match mount
+            .source
+            .as_ref()
+            .filter(|source| rejects_links && nofollow::open_without_links(source).is_err())
+        {
+            Some(source) => {
+                Err(format!("host path '{}' contains a symbolic link; name its target", source.display()))
+            }
+            None => Ok(Mount { rejects_links, ..mount }),
+        }
+    }
 }
 
 impl Isolator for FilesystemIsolator {
@@ -63,7 +80,8 @@ impl Isolator for FilesystemIsolator {
             private_tmp(container.sandbox, plan).map_err(failed)?;
         }
         for volume in &container.info().volumes {
-            let mount = volume_mount(volume, container).map_err(|reason| {
+            let mount = volume_mount(volume, container).and_then(|mount| self.check_links(mount));
+            let mount = mount.map_err(|reason| {
                 IsolationError(format!(
                     "invalid volume '{}' of the container: {reason}",
                     volume.container_path

@@ -131,6 +131,9 @@ pub struct Mount {
     /// it: to write, unless the mount is read-only.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checks_access: bool,
+    /// Whether the path of the source must not contain symbolic links.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rejects_links: bool,
     /// Whether the source has owners of the host, which must be mapped into a user namespace.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maps_owners: bool,

@@ -167,7 +167,11 @@ fn clone_source(
     let (None, Some(path)) = (&request.kind, &request.source) else { return Ok(None) };
     let copy = || {
         let checked = user.filter(|_| request.checks_access);
-        let path_fd = open_subpath(request, as_user(checked, || bases.open(path, Create::Nothing))?, user)?;
+        let open = || match request.rejects_links {
+            true => nofollow::open_without_links(path),
+            false => bases.open(path, Create::Nothing),
+        };
+        let path_fd = open_subpath(request, as_user(checked, open)?, user)?;
         checked.iter().try_for_each(|user| user.with_access(|| check_access(&path_fd, request.read_only)))?;
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
         let (flags, _) = options(request);

@@ -26,6 +26,7 @@ pub(super) fn settings(flags: &Flags, work_dir: &Path) -> Result<ProcessConfig, 
     config.provisioner = super::images::settings(flags)?;
     let settings = &mut config.settings;
     settings.filesystem.private_tmp = flags.switch("private_tmp");
+    settings.filesystem.rejects_links = !flags.switch("follow_host_path_links");
     settings.namespaces.no_shared_pid = flags.switch("disallow_sharing_agent_pid_namespace");
     settings.plugins = super::plugins::settings(flags)?;
     settings.namespaces.no_shared_ipc = flags.switch("disallow_sharing_agent_ipc_namespace");

@@ -160,3 +160,24 @@ fn mount_points_are_created_with_the_rights_of_the_user() {
     assert_eq!(cluster.shell("ls open/closed"), "");
     assert!(reason.contains("Permission denied"), "{reason}");
 }
+
+#[test]
+fn links_in_paths_of_the_host_can_be_refused() {
+    if !is_root() {
+        return;
+    }
+    for (flags, follows) in [(&[][..], true), (&["--no-follow_host_path_links"], false)] {
+        let cluster = PodCluster::start(flags);
+        cluster.shell("mkdir -p data/real; ln -s real data/link");
+        let run = |name: &str| {
+            let volume = format!("--volume={}:v", cluster.path(name).display());
+            cluster.meseta(&["run", &volume, "--command=true"]).wait()
+        };
+        assert!(run("data/real").0.success());
+        let (status, _, stderr) = run("data/link");
+        assert_eq!(
+            (status.success(), stderr.concat().contains("contains a symbolic link")),
+            (follows, !follows)
+        );
+    }
+}

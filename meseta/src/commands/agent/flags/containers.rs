@@ -92,6 +92,12 @@ pub(super) const PRIVILEGES: FlagGroup = FlagGroup {
         )
         .default_value("false"),
         Flag::new(
+            "follow_host_path_links",
+            FlagKind::Switch,
+            "Follow symbolic links in the host paths of volumes; turn this off if the ACL mount_host_paths restricts them (filesystem/linux)",
+        )
+        .default_value("true"),
+        Flag::new(
             "disallow_sharing_agent_pid_namespace",
             FlagKind::Switch,
             "Reject containers that request the PID namespace of the agent (namespaces/pid)",
