@@ -79,6 +79,8 @@ pub(super) struct PodGroup {
     ending: Option<StopCause>,
     /// Overrides the kill policies of tasks that stop with the group.
     grace: Option<Duration>,
+    /// Latest time of SIGKILL, if the executor shuts down.
+    shutdown_deadline: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -91,6 +93,8 @@ struct PodMember {
     ready: bool,
     healthy: Option<bool>,
     check: Option<CheckStatus>,
+    /// Set with its grace period if a sidecar was killed, and waits for the end of the main tasks.
+    deferred_kill: Option<Option<Duration>>,
     /// The reason why it is being stopped, and the time of SIGTERM.
     stopping: Option<(StopCause, Time)>,
     /// Time of SIGKILL while it is being stopped, otherwise the end of its `max_completion_time`.
@@ -129,11 +133,17 @@ impl PodGroup {
                 phase: MemberPhase::Waiting,
                 ready: policy.readiness.is_none(),
                 healthy: None,
+                deferred_kill: None,
                 stopping: None,
                 deadline: None,
             }
         };
-        Self { members: tasks.into_iter().map(member).collect(), ending: None, grace: None }
+        Self {
+            members: tasks.into_iter().map(member).collect(),
+            ending: None,
+            grace: None,
+            shutdown_deadline: None,
+        }
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -169,31 +179,37 @@ impl PodGroup {
     }
 
     fn kill(&mut self, now: Time, task_id: TaskId, grace: Option<Duration>, out: &mut Vec<Output>) {
+        let others_stop = self.live().all(|member| member.is_sidecar() || member.stopping.is_some());
         let Some(member) = self.live().find(|member| member.task.task_id == task_id) else { return };
-        member.stop(now, &StopCause::Own(TerminationReason::Killed), grace, out);
+        if member.is_sidecar() && member.stopping.is_none() && (others_stop || !member.policy.may_fail) {
+            member.deferred_kill = Some(grace);
+        } else {
+            member.stop(now, &StopCause::Own(TerminationReason::Killed), grace, out);
+        }
         if !member.policy.may_fail {
             self.ending.get_or_insert(StopCause::Sibling(task_id));
             self.grace = grace.or(self.grace);
         }
     }
 
-    fn shut_down(&mut self, now: Time, within: Duration, out: &mut Vec<Output>) {
-        for member in self.live() {
-            member.stop(now, &StopCause::Own(TerminationReason::Killed), None, out);
-            member.deadline = member.deadline.map(|kill_at| kill_at.min(now + within));
-        }
+    fn shut_down(&mut self, now: Time, within: Duration) {
+        self.ending = Some(StopCause::Own(TerminationReason::Killed));
+        self.shutdown_deadline.get_or_insert(now + within);
     }
 
     /// Stops, launches and announces the tasks whose turn has come.
     fn advance(&mut self, now: Time, out: &mut Vec<Output>) {
         let (ending, grace) = (self.ending.clone(), self.grace);
         if let Some(cause) = &ending {
-            let others = self.live().filter(|member| member.policy.kind != MemberKind::Sidecar);
+            let others = self.live().filter(|member| !member.is_sidecar());
             others.for_each(|member| member.stop(now, cause, grace, out));
         }
         if self.live().all(|member| member.policy.kind != MemberKind::Main) {
             let cause = ending.unwrap_or(StopCause::MainTasksEnded);
-            return self.live().for_each(|member| member.stop(now, &cause, grace, out));
+            return self.live().for_each(|member| match member.deferred_kill {
+                Some(grace) => member.stop(now, &StopCause::Own(TerminationReason::Killed), grace, out),
+                None => member.stop(now, &cause, grace, out),
+            });
         }
         if let Some(init) = self.live().find(|member| member.policy.kind == MemberKind::Init) {
             return init.advance(true, out);
@@ -216,9 +232,13 @@ impl Machine for PodGroup {
             }
             Input::Container { container_id, event } => self.container_event(now, &container_id, event, out),
             Input::Kill { task_id, grace } => self.kill(now, task_id, grace, out),
-            Input::Shutdown { within } => self.shut_down(now, within, out),
+            Input::Shutdown { within } => self.shut_down(now, within),
         }
         self.advance(now, out);
+        if let Some(latest) = self.shutdown_deadline {
+            self.live()
+                .for_each(|member| member.deadline = member.deadline.map(|kill_at| kill_at.min(latest)));
+        }
     }
 
     fn deadline(&self) -> Option<Time> {
@@ -249,6 +269,10 @@ impl Machine for PodGroup {
 }
 
 impl PodMember {
+    fn is_sidecar(&self) -> bool {
+        self.policy.kind == MemberKind::Sidecar
+    }
+
     fn advance(&mut self, group_is_ready: bool, out: &mut Vec<Output>) {
         match self.phase {
             MemberPhase::Waiting => {

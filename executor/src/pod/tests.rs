@@ -161,3 +161,35 @@ fn completion_time_and_shutdown_limit_the_tasks_of_a_group() {
         exited b 9: b Killed";
     run("a limit=7, b", script);
 }
+
+#[test]
+fn sidecars_stop_last_in_a_shutdown_and_within_its_time() {
+    let script = "start: m Starting, s Starting, launch m, launch s
+        shutdown 4: m Killing, signal m 15
+        after 3: signal m 9
+        exited m 9: m Killed, s Killing, signal s 15
+        after 1: signal s 9
+        exited s 9: s Killed";
+    run("m, s kind=sidecar", script);
+}
+
+#[test]
+fn killed_sidecar_outlasts_the_tasks_that_are_stopping() {
+    let script = "start: m Starting, s Starting, t Starting, launch m, launch s, launch t
+        kill t: t Killing, signal t 15
+        exited t 15: t Killed
+        kill m: m Killing, signal m 15
+        kill s:
+        exited m 15: m Killed, s Killing, signal s 15
+        exited s 15: s Killed";
+    run(
+        "m on_failure=continue, s kind=sidecar on_failure=continue, t kind=sidecar on_failure=continue",
+        script,
+    );
+    let script = "start: m Starting, s Starting, launch m, launch s
+        kill s 10: m Killing, signal m 15
+        exited m 15: m Killed, s Killing, signal s 15
+        after 10: signal s 9
+        exited s 9: s Killed";
+    run("m, s kind=sidecar", script);
+}

@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use libactor::Time;
-use protocol::{ContainerId, FrameworkId, TaskId};
+use protocol::pod::{MemberKind, MemberPolicy};
+use protocol::{ContainerId, FrameworkId, Task, TaskId};
 
 use crate::core::Output;
 use crate::core::checkpoint::DrainRecord;
@@ -35,14 +36,19 @@ impl Agent {
             return;
         }
         self.enforced_drain = self.drain;
+        let is_sidecar = |task: &Task| {
+            MemberPolicy::from_labels(&task.labels).is_ok_and(|one| one.kind == MemberKind::Sidecar)
+        };
         let frameworks = self.frameworks.iter().filter(|(_, framework)| !framework.removed);
-        let live: Vec<(FrameworkId, TaskId)> = frameworks
+        let mut live: Vec<(bool, FrameworkId, TaskId)> = frameworks
             .flat_map(|(framework_id, framework)| {
                 let live = framework.tasks.values().filter(|task| !task.state.is_terminal());
-                live.map(|task| (framework_id.clone(), task.task_id.clone()))
+                live.map(|task| (is_sidecar(task), framework_id.clone(), task.task_id.clone()))
             })
             .collect();
-        for (framework_id, task_id) in live {
+        // The default executor lets a sidecar wait for the tasks that are stopping already.
+        live.sort();
+        for (_, framework_id, task_id) in live {
             // Killing one task of a group kills the whole group.
             let task = self.frameworks.get(&framework_id).and_then(|framework| framework.tasks.get(&task_id));
             if task.is_some_and(|task| !task.state.is_terminal()) {
