@@ -86,15 +86,22 @@ impl VolumeDirectory {
     }
 
     /// Makes the user of a container the owner of the volume, as Mesos does before each use. Files in it keep theirs.
-    /// A shared volume is not taken from a user other than root, whose tasks may still run.
+    /// A shared volume is not taken from a user other than root, whose tasks may still run. For a container with an image, an owner
+    /// that the host does not know stays: an earlier run of the image has set it.
     ///
     /// # Errors
     /// Names the directory. A missing one is never replaced by an empty one, because its data may return with a disk.
-    pub(crate) fn prepare_for(&self, shared: bool, user: Option<&Account>) -> Result<(), String> {
+    pub(crate) fn prepare_for(
+        &self,
+        shared: bool,
+        has_image: bool,
+        user: Option<&Account>,
+    ) -> Result<(), String> {
         let prepare = || {
             let opened = self.open(Create::Nothing)?;
             let directory = File::open(format!("/proc/self/fd/{}", opened.as_raw_fd()))?;
-            if shared && directory.metadata()?.uid() != 0 {
+            let owner = directory.metadata()?.uid();
+            if owner != 0 && (shared || (has_image && nix::unistd::User::from_uid(owner.into())?.is_none())) {
                 return Ok(());
             }
             user.map_or(Ok(()), |user| user.chown(&directory))
@@ -180,6 +187,12 @@ pub(crate) fn erase(work_dir: &Path, volumes: &Resources) -> Result<(), String> 
 
 fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io::Result<()> {
     if directory.below.as_os_str().is_empty() {
+        // The next volume must not belong to the user of this one.
+        match std::os::unix::fs::chown(&directory.root, Some(0), Some(0)) {
+            // Then the agent has never changed the owner either.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            changed => changed?,
+        }
         return sandbox_gc::empty(&directory.root);
     }
     // Parents are opened first, so that no symbolic link is followed.
@@ -257,11 +270,13 @@ mod tests {
         assert_eq!(fs::metadata(&volume).unwrap().permissions().mode() & 0o777, VOLUME_MODE);
         let error = create(&work_dir, &resources("disk(db)[a:p]:1")).unwrap_err();
         assert!(error.contains("contains files of an unknown volume"), "{error}");
+        std::os::unix::fs::chown(&mounted, crate::os::is_root().then_some(999), None).unwrap();
         for erased in ["disk(db)[a:p]:1", &mount] {
             erase(&work_dir, &resources(erased)).unwrap();
             erase(&work_dir, &resources(erased)).unwrap();
         }
         assert!(!volume.exists() && mounted.read_dir().unwrap().next().is_none());
+        assert_eq!(mounted.metadata().unwrap().uid(), nix::unistd::geteuid().as_raw());
         assert!(work_dir.join("volumes/roles/db/b/below/file").exists());
         assert!(work_dir.join("volumes/roles/x/a/below/file").exists());
         create(&work_dir, &resources("disk(db)[a:p]:1")).unwrap();

@@ -168,7 +168,7 @@ fn persistent_volume_mount(
     let target = mount_point(&volume.container_path, container)?;
     let source = directory.path();
     let user = container.user().map_err(|error| error.to_string())?;
-    directory.prepare_for(volume.shared, user.as_ref())?;
+    directory.prepare_for(volume.shared, container.has_image(), user.as_ref())?;
     if container.has_image() {
         directory.close_parent().map_err(|error| error.to_string())?;
     }

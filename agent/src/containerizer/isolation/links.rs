@@ -74,7 +74,7 @@ fn link(
         return Err("without 'filesystem/linux', 'container_path' must be a single name".to_owned());
     }
     let user = container.user().map_err(|error| error.to_string())?;
-    directory.prepare_for(volume.shared, user.as_ref())?;
+    directory.prepare_for(volume.shared, false, user.as_ref())?;
     if user.is_some() {
         directory.open_parents().map_err(|error| error.to_string())?;
     }

@@ -63,14 +63,19 @@ fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
         test.cluster.address
     ));
     let resources = json!([scalar("cpus", 1), scalar("mem", 32), volume]);
-    let run = |script| {
+    let run_as = |user, script| {
         test.meseta(
             "run",
-            &format!("--image=busybox --role=db --resources='{resources}' --command='{script}'"),
+            &format!(
+                "--image=busybox --user={user} --role=db --resources='{resources}' --command='{script}'"
+            ),
         )
     };
+    let run = |script| run_as("root", script);
     run("touch /data/a /data/b && chown 999 /data/b");
     assert_eq!(run("stat -c %u /data/*"), "0\n999");
+    run("chown 999 /data");
+    assert_eq!(run_as("nobody", "stat -c %u /data"), "999");
     assert_eq!(shell(&format!("stat -c %a {}/volumes/roles/db", test.cluster.work_dir().display())), "700");
 }
 
