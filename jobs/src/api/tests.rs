@@ -155,6 +155,23 @@ fn pod_runs_as_one_group() {
 }
 
 #[test]
+fn persistent_volume_of_a_pod_has_one_mount() {
+    let mut client = ApiClient::new();
+    let mount = |path| json!({ "name": "v", "mountPath": path });
+    let mut pod = pod();
+    pod["volumes"][0]["persistent"] = json!({ "size": 10 });
+    for (first, second) in
+        [(json!([mount("x")]), json!([mount("x")])), (json!([mount("x"), mount("y")]), json!([]))]
+    {
+        (pod["containers"][0]["volumeMounts"], pod["containers"][1]["volumeMounts"]) = (first, second);
+        let reply = client.expect(422, "POST /v2/pods", pod.clone()).to_string();
+        assert!(reply.contains("can be mounted only once"), "{reply}");
+    }
+    pod["containers"][0]["volumeMounts"] = json!([mount("x")]);
+    client.expect(201, "POST /v2/pods", pod);
+}
+
+#[test]
 fn jobs_need_the_permissions_of_a_framework() {
     let mut client = ApiClient::new();
     let rules = json!([

@@ -52,6 +52,24 @@ fn container(pod: &Value, container: &Value) -> Result<Value, Fault> {
     ))
 }
 
+/// Rejects the mounts of persistent volumes that a job cannot express: it creates a volume for each mount of its main task.
+fn check_persistent_mounts(pod: &Value) -> Result<(), Fault> {
+    for volume in items(&pod["volumes"]).iter().filter(|volume| !volume["persistent"].is_null()) {
+        let count = |container: &Value| {
+            items(&container["volumeMounts"]).iter().filter(|mount| mount["name"] == volume["name"]).count()
+        };
+        let mut counts = items(&pod["containers"]).iter().map(count);
+        if counts.next() > Some(1) || counts.any(|count| count > 0) {
+            let problem = format!(
+                "the persistent volume {} can be mounted only once, in the first container",
+                volume["name"]
+            );
+            return Err(Fault::invalid("/containers", &problem));
+        }
+    }
+    Ok(())
+}
+
 fn port(endpoint: &Value) -> Value {
     let protocols: Vec<&str> = items(&endpoint["protocol"]).iter().map(text).collect();
     json!({
@@ -68,6 +86,7 @@ impl ApiCall<'_> {
         let mut pod = conform(pod, &POD, "", &mut self.ignored)?;
         let (name, network) = (resolve("", text(&pod["id"]))?, network(&mut pod)?);
         pod["id"] = format!("/{name}").into();
+        check_persistent_mounts(&pod)?;
         let (containers, scheduling) = (items(&pod["containers"]), &pod["scheduling"]);
         let (first, others) =
             containers.split_first().ok_or_else(|| Fault::invalid("/containers", "must not be empty"))?;
