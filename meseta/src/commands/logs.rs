@@ -8,7 +8,7 @@ use super::leader::{CONNECTION_FLAGS, client, load_flags};
 use super::{Command, CommandError, print_progress};
 use crate::exit::{self, usage};
 use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
-use crate::master_client::MasterClient;
+use crate::master_client::{MasterClient, SandboxClient};
 use crate::output::REFRESH_INTERVAL;
 use crate::run::output::{CopyOptions, OutputFollower, STREAMS};
 use crate::runtime;
@@ -69,6 +69,9 @@ async fn copy(flags: &Flags, mut client: MasterClient) -> Result<u8, CommandErro
     tasks.retain(|task| {
         ids.insert(task.id.clone()) && sandboxes.insert((task.agent_id.clone(), task.sandbox().path))
     });
+    if let ([task], false) = (&tasks[..], flags.switch("follow")) {
+        check_sandbox(&client, task).await?;
+    }
     let are_several =
         tasks.len() > 1 || (flags.switch("follow") && tasks.iter().any(|task| task.job.is_some()));
     let has_prefix = if flags.is_set("prefix") { flags.switch("prefix") } else { are_several };
@@ -89,6 +92,20 @@ async fn copy(flags: &Flags, mut client: MasterClient) -> Result<u8, CommandErro
         return Ok(status);
     }
     Ok(output.finish(&client.clock).await)
+}
+
+/// Reports if an ended task of a pod has no sandbox. The agent reports only that of a whole executor as removed.
+async fn check_sandbox(client: &MasterClient, task: &TaskEntry) -> Result<(), CommandError> {
+    let sandbox = task.sandbox();
+    if task.is_active() || !sandbox.path.ends_with(&format!("/tasks/{}", task.id)) {
+        return Ok(());
+    }
+    let mut files = SandboxClient::new(client.clone());
+    match tokio::task::spawn_blocking(move || files.browse(&sandbox, "")).await?.map_err(CommandError::from) {
+        Err(error) if exit::status_of(&error) == exit::NOT_FOUND => Err(error),
+        // The agent itself may still serve the files.
+        _ => Ok(()),
+    }
 }
 
 async fn find_all(

@@ -196,10 +196,11 @@ impl TaskSandbox {
     /// Returns the error for a path that does not exist.
     pub fn missing(&self, path: &str) -> ExitError {
         let task = &self.task_id;
-        ExitError::new(
-            exit::NOT_FOUND,
-            format!("task {task} has no file '{path}'; 'meseta task files {task}' lists its files"),
-        )
+        let message = match path {
+            "" => format!("the sandbox of task {task} was removed, or has not been created"),
+            _ => format!("task {task} has no file '{path}'; 'meseta task files {task}' lists its files"),
+        };
+        ExitError::new(exit::NOT_FOUND, message)
     }
 }
 

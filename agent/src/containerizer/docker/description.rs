@@ -69,7 +69,8 @@ pub(crate) fn check_ordinary_user(info: &ContainerInfo) -> Result<(), String> {
         Some(parameter) => format!("the parameter '{}'", parameter.key),
         None if docker.privileged() => "'privileged'".to_owned(),
         None if !info.volumes.iter().all(|volume| volume.source.as_ref().is_some_and(is_safe)) => {
-            "volumes of the host".to_owned()
+            "volumes of the host or of the sandbox; a persistent volume can have an absolute path instead"
+                .to_owned()
         }
         None => return Ok(()),
     };

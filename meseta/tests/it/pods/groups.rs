@@ -152,4 +152,6 @@ fn sandboxes_of_ended_tasks_are_not_charged_to_their_pod_and_are_removed() {
     cluster.start_agent();
     eventually("p.a small".to_owned(), || left(&cluster));
     cluster.exec("p.a", "test -e small");
+    let (status, _, stderr) = cluster.meseta(&["logs", "p.big"]).wait();
+    assert!(status.code() == Some(66) && stderr.concat().contains("was removed"), "{stderr:?}");
 }
