@@ -106,9 +106,7 @@ impl<'a> MasterProcesses<'a> {
 
     /// Returns the roles whose weight is set.
     pub(crate) fn weighted_roles(&self, id: u8) -> Vec<String> {
-        let (_, response) = self
-            .request(id, "POST", "/api/v1", Some(&json!({ "type": "GET_WEIGHTS" })))
-            .expect("the leader must respond");
+        let response = self.post_to_leader(id, "/api/v1", &json!({ "type": "GET_WEIGHTS" }));
         let infos = response["get_weights"]["weight_infos"].as_array().cloned().unwrap_or_default();
         infos.iter().filter_map(|info| Some(info["role"].as_str()?.to_owned())).collect()
     }
@@ -121,9 +119,24 @@ impl<'a> MasterProcesses<'a> {
     /// Creates a token for a framework.
     pub(crate) fn create_token(&self, id: u8) -> Token {
         let body = json!({ "principal": "load", "role": "framework" });
-        let (_, response) =
-            self.request(id, "POST", "/tokens/create", Some(&body)).expect("the leader must respond");
+        let response = self.post_to_leader(id, "/tokens/create", &body);
         response["token"].as_str().unwrap_or_else(|| panic!("{response}")).parse().unwrap()
+    }
+
+    /// Repeats a request until the leader serves it. Masters name a new leader before it has applied its first entry, and it
+    /// responds with 503 or a redirect until then.
+    fn post_to_leader(&self, mut id: u8, path: &str, body: &Value) -> Value {
+        let clock = Clock::real();
+        let start = clock.now();
+        loop {
+            match self.request(id, "POST", path, Some(body)) {
+                Some((200, response)) => return response,
+                None | Some((307 | 503, _)) if clock.now().since(start) < TIMEOUT => {}
+                other => panic!("master {id} has responded to {path} with {other:?}"),
+            }
+            super::sleep(Duration::from_millis(20));
+            id = self.leader_according_to(id).map_or(id, |leader| leader as u8);
+        }
     }
 
     /// Sends a request from the master's own host, where it needs no login. Returns `None` if the master does not respond.
