@@ -5,11 +5,10 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use nix::fcntl::OFlag;
-use nix::sys::stat::Mode;
 use nix::unistd::{self, Gid, Uid, User};
 
 use crate::containerizer::isolation::plan::UserIds;
+use crate::containerizer::nofollow;
 
 /// Why the agent cannot run something as a user.
 #[derive(Debug, thiserror::Error)]
@@ -78,9 +77,7 @@ impl Account {
 
     /// Makes the user the owner of a directory. Fails if the path is a symbolic link.
     pub(crate) fn chown_directory(&self, path: &Path) -> io::Result<()> {
-        let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let directory = nix::fcntl::open(path, flags, Mode::empty())?;
-        self.chown(&File::from(directory))
+        self.chown(&nofollow::open_real_directory(path)?)
     }
 
     /// Calls a function with the user's access to files. The process must be root and have no other threads.

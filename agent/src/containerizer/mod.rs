@@ -33,7 +33,7 @@ pub mod launch;
 pub mod logger;
 mod namespace;
 pub mod network;
-mod nofollow;
+pub(crate) mod nofollow;
 mod plugins;
 mod process_tree;
 pub mod provisioner;

@@ -83,7 +83,7 @@ pub(super) fn open_directory(path: &Path) -> io::Result<OwnedFd> {
 }
 
 /// Opens a directory for reading. Fails if the last component is a symbolic link.
-pub(super) fn open_real_directory(path: &Path) -> io::Result<File> {
+pub(crate) fn open_real_directory(path: &Path) -> io::Result<File> {
     Ok(open(path, OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?.into())
 }
 

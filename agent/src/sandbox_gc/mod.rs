@@ -12,17 +12,16 @@ mod remove;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use libactor::{Clock, Metrics, Time};
-use nix::fcntl::OFlag;
 use protocol::ContainerId;
 use tokio::sync::Notify;
 
+use crate::containerizer::nofollow;
 use crate::os;
 use policy::{Millionths, Policy};
 pub(crate) use remove::empty;
@@ -317,8 +316,7 @@ fn prune(inner: &Inner, runs: &Path) {
 }
 
 fn record_end(sandbox: &Path, now: Time) {
-    let flags = (OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits();
-    let opened = fs::File::options().read(true).custom_flags(flags).open(sandbox);
+    let opened = nofollow::open_real_directory(sandbox);
     let at = UNIX_EPOCH + Duration::from_nanos(now.as_nanos());
     match opened.and_then(|directory| directory.set_modified(at)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

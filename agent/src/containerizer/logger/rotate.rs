@@ -25,12 +25,11 @@ use std::path::Path;
 
 use libactor::files::MovedText;
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, FallocateFlags, OFlag, fallocate, openat, renameat};
+use nix::fcntl::{FallocateFlags, OFlag, fallocate, openat, renameat};
 use nix::sys::stat::{Mode, fchmod};
 use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
-use crate::containerizer::is_guarded;
-use crate::containerizer::syscalls;
+use crate::containerizer::{is_guarded, nofollow, syscalls};
 
 /// Size of the copy buffer, in bytes.
 const COPY_BUFFER_BYTES: usize = 256 << 10;
@@ -93,9 +92,8 @@ struct Output<'a> {
 
 impl<'a> Output<'a> {
     fn open(sandbox: &Path, name: &'a str, max_files: u64) -> io::Result<Self> {
-        let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let directory = openat(AT_FDCWD, sandbox, flags, Mode::empty())?;
-        let about = File::from(directory.try_clone()?).metadata()?;
+        let directory = nofollow::open_real_directory(sandbox)?;
+        let about = directory.metadata()?;
         let flags =
             OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
         let file = File::from(openat(&directory, name, flags, Mode::empty())?);
@@ -108,7 +106,7 @@ impl<'a> Output<'a> {
         }
         let moved = moved_text(&file).unwrap_or_default();
         let (size, block) = (metadata.len(), metadata.blksize().max(4096));
-        Ok(Self { directory, name, file, moved, size, block, max_files })
+        Ok(Self { directory: directory.into(), name, file, moved, size, block, max_files })
     }
 
     /// Copies a range to `NAME.1`. If the task has put something in the way, or the disk is full, its lines are lost,

@@ -19,8 +19,8 @@ use protocol::ContainerId;
 use super::{ContainerKind, Relative};
 use crate::account::Account;
 use crate::containerizer::sandbox_mounts::CONTAINERS;
-use crate::containerizer::{nofollow, sandbox_end, syscalls};
-use crate::{os, sandbox_gc};
+use crate::containerizer::{files, nofollow, sandbox_end, syscalls};
+use crate::os;
 
 const STICKY: u32 = 0o1000;
 /// Mode bits of a sticky directory whose group, or the users in its ACL, can write.
@@ -137,9 +137,5 @@ fn acl(users: &BTreeMap<u32, u16>) -> Vec<u8> {
 
 /// Removes the sandbox of a container, if it has one of its own. May take long.
 pub(super) fn remove(relative: &Relative) -> io::Result<()> {
-    if relative.origin.kind == ContainerKind::Session || !relative.sandbox.exists() {
-        return Ok(());
-    }
-    sandbox_gc::empty(&relative.sandbox)?;
-    fs::remove_dir(&relative.sandbox)
+    if relative.origin.kind == ContainerKind::Session { Ok(()) } else { files::remove(&relative.sandbox) }
 }
