@@ -27,15 +27,17 @@ pub(crate) fn create(work_dir: &Path, relative: &Path) -> Result<PathBuf, Sandbo
     }
     let path = work_dir.join(relative);
     let failed = |source| SandboxError::Create { path: path.clone(), source };
-    create_parents(work_dir, relative).map_err(failed)?;
+    let is_first_run = create_parents(work_dir, relative).map_err(failed)?;
     match fs::create_dir(&path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(failed(error)),
         _ => {}
     }
     fs::set_permissions(&path, fs::Permissions::from_mode(SANDBOX_MODE)).map_err(failed)?;
     if let (Some(runs), Some(name)) = (path.parent(), path.file_name()) {
-        // An earlier run may have closed it.
-        fs::set_permissions(runs, fs::Permissions::from_mode(PARENT_MODE)).map_err(failed)?;
+        if !is_first_run {
+            // An earlier run may have closed it.
+            fs::set_permissions(runs, fs::Permissions::from_mode(PARENT_MODE)).map_err(failed)?;
+        }
         let latest = runs.join("latest");
         let failed = |source| SandboxError::Create { path: latest.clone(), source };
         // `latest` must exist at every moment, so a new link is created under another name and renamed over
@@ -58,21 +60,22 @@ pub(crate) fn close(sandbox: &Path) -> io::Result<()> {
 }
 
 /// Creates the directories above a sandbox. Users of tasks can pass them, whatever the agent's umask is, because
-/// tasks use the absolute path of their sandbox.
-fn create_parents(work_dir: &Path, relative: &Path) -> io::Result<()> {
+/// tasks use the absolute path of their sandbox. Returns whether the lowest one is new.
+fn create_parents(work_dir: &Path, relative: &Path) -> io::Result<bool> {
     let Some(parent) = relative.parent().filter(|parent| *parent != Path::new("")) else {
-        return fs::create_dir_all(work_dir);
+        return fs::create_dir_all(work_dir).map(|()| false);
     };
     let directory = work_dir.join(parent);
     // Directories are created from the bottom up, because the upper ones usually exist.
     let created = fs::create_dir(&directory).or_else(|error| match error.kind() {
-        io::ErrorKind::NotFound => create_parents(work_dir, parent).and_then(|()| fs::create_dir(&directory)),
+        io::ErrorKind::NotFound => create_parents(work_dir, parent).and_then(|_| fs::create_dir(&directory)),
         _ => Err(error),
     });
     match created {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         created => {
-            created.and_then(|()| fs::set_permissions(&directory, fs::Permissions::from_mode(PARENT_MODE)))
+            created?;
+            fs::set_permissions(&directory, fs::Permissions::from_mode(PARENT_MODE)).map(|()| true)
         }
     }
 }

@@ -51,11 +51,13 @@ pub(super) fn create(new: &Relative, user: Option<&str>, ancestors: &[Arc<Relati
     let containers = new.sandbox.parent().ok_or(io::ErrorKind::InvalidInput)?;
     create_directory(containers, 0o755)?;
     check_containers(containers)?;
-    if sandbox_end::read_at(&new.sandbox).is_some() {
-        return sandbox_end::record(&new.sandbox, None);
-    }
     create_directory(&new.sandbox, 0o750)?;
-    nofollow::open_real_directory(&new.sandbox).map(drop)
+    let sandbox = nofollow::open_real_directory(&new.sandbox)?;
+    if sandbox_end::read(sandbox.as_fd()).is_some() {
+        sandbox_end::record(&new.sandbox, None)
+    } else {
+        Ok(())
+    }
 }
 
 /// Checks that a directory for nested sandboxes is the agent's, and not one that the parent can change.
