@@ -127,6 +127,21 @@ impl PodCluster {
         (self.run("p", SLEEPER, flags), self.running("p.a"))
     }
 
+    /// Runs the task `p.a` as `nobody` in user and mount namespaces of its own, and waits until it has run `setup` there.
+    /// Reports the test as skipped if the host forbids that.
+    #[expect(clippy::print_stdout, reason = "CI lists the skipped tests from their output")]
+    fn sleeper_in_own_mounts(&self, setup: &str) -> Option<Meseta> {
+        let inside = format!("unshare -Urm sh -ec '{setup}; echo started with; sleep 600'");
+        let script = format!("unshare -Urm true || echo started without; exec {inside}");
+        let mut run =
+            self.run("p", &format!("task = [{{ name = 'a', command = \"{script}\" }}]"), &["--user=nobody"]);
+        if run.wait_for("| started ") == "without" {
+            println!("SKIPPED: users cannot create namespaces on this host");
+            return None;
+        }
+        Some(run)
+    }
+
     fn task(&self, id: &str) -> Value {
         self.page(&format!("/tasks/find?all=true&name={id}"))["tasks"][0].clone()
     }

@@ -2,10 +2,6 @@
 
 use super::*;
 
-fn set_mode(path: PathBuf, mode: u32) {
-    fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
-}
-
 #[test]
 fn volume_above_a_sandbox_gives_no_directory_of_the_host_to_its_user() {
     if !is_root() {
@@ -42,14 +38,9 @@ fn session_does_not_start_in_a_directory_that_has_replaced_the_sandbox() {
     }
     let cluster = PodCluster::start(&[]);
     cluster.shell("mkdir -p private/inner; echo secret > private/inner/file");
-    set_mode(cluster.path("private"), 0o700);
-    let replace = "own=$PWD; cd /; mount -t tmpfs x ${own%/*}; ln -s $DIR/private/inner $own; echo started with; sleep 600";
-    let script = format!("unshare -Urm true || echo started without; exec unshare -Urm sh -ec '{replace}'");
-    let mut run =
-        cluster.run("p", &format!("task = [{{ name = 'a', command = \"{script}\" }}]"), &["--user=nobody"]);
-    if run.wait_for("| started ") == "without" {
-        return println!("SKIPPED: users cannot create namespaces on this host");
-    }
+    fs::set_permissions(cluster.path("private"), fs::Permissions::from_mode(0o700)).unwrap();
+    let replace = "own=$PWD; cd /; mount -t tmpfs x ${own%/*}; ln -s $DIR/private/inner $own";
+    let Some(_run) = cluster.sleeper_in_own_mounts(replace) else { return };
     let output = cluster.shell("$EXEC p.a -- cat file");
     assert!(output.contains("a mount hides the sandbox"), "{output}");
 }

@@ -101,13 +101,7 @@ fn session_in_mounts_that_a_user_has_made_gains_no_privileges() {
         return;
     }
     let cluster = PodCluster::start(&[]);
-    let script =
-        "unshare -Urm true || echo started without; exec unshare -Urm sh -c 'echo started with; sleep 600'";
-    let mut run =
-        cluster.run("p", &format!("task = [{{ name = 'a', command = \"{script}\" }}]"), &["--user=nobody"]);
-    if run.wait_for("| started ") == "without" {
-        return println!("SKIPPED: users cannot create namespaces on this host");
-    }
+    let Some(_run) = cluster.sleeper_in_own_mounts("true") else { return };
     assert_eq!(cluster.exec("p.a", "grep NoNewPrivs /proc/self/status"), "NoNewPrivs:\t1");
 }
 
