@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::stat::{SFlag, fstat};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{
     AccessFlags, Gid, Pid, Uid, User, access, geteuid, getgrouplist, getpgid, getpgrp, setgid, setgroups,
@@ -24,6 +26,9 @@ const MAX_POLLS: u32 = 1_000;
 /// Maximum number of consecutive searches that find only processes whose environment cannot be read. A process has no
 /// readable environment during `exec`, which takes far less time than this, also on a busy host.
 const MAX_UNKNOWN_POLLS: u32 = 500;
+/// Maximum number of looks at the output pipes of a task that has ended. They stay full while the logger waits for the slow
+/// reader of an attached task, and that reader itself waits for the rest.
+const MAX_OUTPUT_POLLS: u32 = 1_000;
 
 /// Identifies the processes that belong to a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,6 +119,29 @@ fn peek_exited() -> Option<i32> {
             Err(_) => return None,
         }
     }
+}
+
+/// Waits until the container's logger has emptied the pipes that are the standard output and standard error of this process.
+/// It removes only what it has stored, so that a client which learns of the end of a task finds all its output.
+pub(crate) async fn wait_for_stored_output() {
+    for _ in 0..MAX_OUTPUT_POLLS {
+        if !has_unread_bytes(std::io::stdout().as_fd()) && !has_unread_bytes(std::io::stderr().as_fd()) {
+            return;
+        }
+        // The kernel has no event for a pipe that becomes empty.
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[allow(unsafe_code, reason = "neither the standard library nor nix has this request")]
+fn has_unread_bytes(pipe: BorrowedFd<'_>) -> bool {
+    let is_pipe =
+        fstat(pipe).is_ok_and(|about| about.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFIFO.bits());
+    let mut unread: nix::libc::c_int = 0;
+    // SAFETY: this request writes one integer, which outlives the call.
+    is_pipe
+        && unsafe { nix::libc::ioctl(pipe.as_raw_fd(), nix::libc::FIONREAD, &raw mut unread) } == 0
+        && unread > 0
 }
 
 /// Makes this process adopt the orphans among its descendants, so that none escapes.

@@ -88,6 +88,9 @@ pub struct TaskReport {
     pub ended_at: Option<f64>,
     pub exit_status: Option<i32>,
     pub failed: bool,
+    /// Whether the task belongs to an earlier job of the same name, which had ended when this one was submitted.
+    #[serde(default)]
+    pub earlier: bool,
     pub message: String,
 }
 

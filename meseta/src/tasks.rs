@@ -41,9 +41,46 @@ pub struct TaskEntry {
     /// Fields that are only shown.
     #[serde(flatten)]
     pub details: Value,
+    /// Absent if no job lists the task, or the jobs were not asked.
+    #[serde(skip)]
+    pub history: Option<TaskHistory>,
+}
+
+/// The facts about a task that only its job has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TaskHistory {
+    /// Number of the service's instance, or index in the array.
+    pub index: u32,
+    pub failed: bool,
+    /// Whether the task belongs to the job or run that the name stands for now, and not to an earlier one.
+    pub is_current: bool,
+}
+
+/// The place in a job that successive tasks fill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Instance<'a> {
+    pub index: u32,
+    /// Empty for the main task of a job. Otherwise it distinguishes the tasks with this index.
+    pub member: &'a str,
 }
 
 impl TaskEntry {
+    pub fn is_of_current_job(&self) -> bool {
+        self.history.is_some_and(|history| history.is_current)
+    }
+
+    /// Returns the place of the task. Tasks without a job share one only if they have the same ID.
+    pub fn instance(&self) -> Instance<'_> {
+        match &self.history {
+            // The ID of a sidecar starts with that of its main task, which is also that of the executor.
+            Some(history) => Instance {
+                index: history.index,
+                member: self.id.strip_prefix(&self.executor_id).unwrap_or(&self.id),
+            },
+            None => Instance { index: 0, member: &self.id },
+        }
+    }
+
     pub fn is_active(&self) -> bool {
         ACTIVE_STATES.contains(&self.state.as_str())
     }
@@ -61,6 +98,7 @@ impl TaskEntry {
             job: Some(job.to_owned()),
             agent_address: None,
             container_id: Value::Null,
+            history: None,
             id,
             state,
             framework_id,
@@ -122,7 +160,7 @@ pub async fn search(
 }
 
 /// Returns the tasks that a name means, the newest first. An ID has precedence over the names of other tasks. Without `all`,
-/// tasks that have ended count only if none is active.
+/// tasks that have ended count only if none is active, and not if they belong to an earlier job of this name.
 ///
 /// # Errors
 /// No task has this name.
@@ -143,6 +181,8 @@ pub async fn find(
     }
     if !all && tasks.iter().any(TaskEntry::is_active) {
         tasks.retain(TaskEntry::is_active);
+    } else if !all && tasks.iter().any(TaskEntry::is_of_current_job) {
+        tasks.retain(TaskEntry::is_of_current_job);
     }
     if tasks.iter().any(|task| task.id == name) {
         tasks.retain(|task| task.id == name);
@@ -170,11 +210,26 @@ async fn add_history(
         // The name of a job does not stand for the start of other jobs' tasks.
         tasks.retain(|task| task.is_named(name));
     }
-    let known: BTreeSet<String> = tasks.iter().map(|task| task.id.clone()).collect();
-    let is_wanted =
-        |task: &TaskReport| !known.contains(&task.id) && framework.is_none_or(|id| task.framework_id == id);
+    // A scheduled job lists the tasks of its last run, and each run its own.
+    let of_last_run: Option<BTreeSet<String>> =
+        history.get(name).map(|reports| reports.iter().map(|report| report.id.clone()).collect());
+    let mut listed: BTreeSet<String> = tasks.iter().map(|task| task.id.clone()).collect();
+    let mut histories = BTreeMap::new();
     for (job, reports) in history {
-        tasks.extend(reports.into_iter().filter(is_wanted).map(|task| TaskEntry::of_history(&job, task)));
+        for report in reports.into_iter().filter(|task| framework.is_none_or(|id| task.framework_id == id)) {
+            let is_current =
+                !report.earlier && of_last_run.as_ref().is_none_or(|ids| ids.contains(&report.id));
+            histories.insert(
+                report.id.clone(),
+                TaskHistory { index: report.index, failed: report.failed, is_current },
+            );
+            if listed.insert(report.id.clone()) {
+                tasks.push(TaskEntry::of_history(&job, report));
+            }
+        }
+    }
+    for task in tasks.iter_mut() {
+        task.history = histories.get(&task.executor_id).copied();
     }
     let start = |task: &TaskEntry| task.details["started_at"].as_f64().unwrap_or(f64::MAX);
     tasks.sort_by(|one, other| start(other).total_cmp(&start(one)));
@@ -184,17 +239,30 @@ async fn add_history(
 /// Returns the only active task that a name means, or else the newest one that has ended.
 ///
 /// # Errors
-/// No task has this name, or several active ones have it.
+/// No task has this name, several active ones have it, or it means several instances that have ended.
 pub async fn find_one(
     client: &mut MasterClient,
     name: &str,
     framework: Option<&str>,
 ) -> Result<TaskEntry, CommandError> {
     let mut tasks = find(client, name, framework, false).await?;
-    match tasks.len() > 1 && tasks[0].is_active() {
-        true => Err(usage(ambiguity(name, &tasks))),
-        false => Ok(tasks.swap_remove(0)),
+    if !tasks[0].is_active() {
+        tasks = newest_of_each_instance(tasks);
     }
+    if tasks.len() > 1 {
+        return Err(usage(ambiguity(name, &tasks)));
+    }
+    Ok(tasks.swap_remove(0))
+}
+
+/// Removes the tasks that newer ones have replaced, and the sidecars of jobs. `tasks` has the newest first.
+pub fn newest_of_each_instance(tasks: Vec<TaskEntry>) -> Vec<TaskEntry> {
+    let is_sidecar = |task: &TaskEntry| task.history.is_some() && !task.instance().member.is_empty();
+    let has_others = !tasks.iter().all(is_sidecar);
+    let mut instances = BTreeSet::new();
+    let newest =
+        tasks.iter().filter(|task| !(has_others && is_sidecar(task)) && instances.insert(task.instance()));
+    newest.cloned().collect()
 }
 
 /// Explains that a name means several tasks.

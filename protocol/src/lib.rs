@@ -50,6 +50,7 @@ pub mod messages;
 pub mod notation;
 pub mod offer;
 pub mod operation;
+pub mod output;
 pub mod pod;
 mod reason;
 mod resource_limits;

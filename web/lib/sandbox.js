@@ -28,7 +28,7 @@ export function tail(file, length, signal, { restart, append, report }) {
     do {
       if (size < offset) {
         offset = 0;
-        append('\n\x1b[0;2;3mThe file was rotated or truncated. Rotated lines are under Files.\x1b[0m\n');
+        append('\n\x1b[0;2;3mThe file was truncated.\x1b[0m\n');
       }
       if (offset === undefined || size - offset > Math.max(2 * length, 2 ** 20)) {
         [offset, decoder] = [Math.max(0, size - length), new TextDecoder()];
@@ -37,8 +37,12 @@ export function tail(file, length, signal, { restart, append, report }) {
       if (offset === size) return;
       const response = await request('sandbox/read', { ...file, offset, length: Math.min(size - offset, 2 ** 16) }, { signal });
       const chunk = await response.arrayBuffer();
-      if (!chunk.byteLength || signal.aborted) return;
-      offset += chunk.byteLength;
+      if (signal.aborted) return;
+      const missing = Number(response.headers.get('X-File-Offset') ?? offset) - offset;
+      if (missing > 0) append(`\n\x1b[0;2;3m${missing} bytes of the output are missing: the agent no longer has them.\x1b[0m\n`);
+      else if (!chunk.byteLength) return;
+      offset += missing + chunk.byteLength;
+      size = Math.max(size, offset);
       append(decoder.decode(chunk, { stream: true }));
     } while (offset !== size);
   }

@@ -10,7 +10,7 @@
 //! | [`provisioner`] | provides [`image`]s, [`network`]s and volumes of `plugins`, and removes them |
 //! | [`docker`] | containers that a Docker daemon runs |
 //! | `context`, `files`, `http`, `namespace` | error messages, records, HTTP clients and namespaces for these |
-//! | [`logger`] | rotation of the containers' `stdout` and `stderr` |
+//! | [`logger`] | stores, rotates and reads the output of containers |
 //! | [`usage`] | resource usage of containers |
 //! | `nofollow` | opens paths inside a sandbox without following symbolic links |
 //! | `sandbox_mounts` | mount points in sandboxes, as seen by clients that read files |

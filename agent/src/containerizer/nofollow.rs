@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Component, Path};
 
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, open, openat, openat2};
@@ -59,6 +59,21 @@ pub(super) fn open_below(base: &OwnedFd, path: &Path, create: Create) -> io::Res
         true => Err(nix::Error::ELOOP.into()),
         false => Ok(current),
     }
+}
+
+/// Opens a regular file in a directory. Links, devices and FIFOs are never opened.
+///
+/// # Errors
+/// [`InvalidInput`](io::ErrorKind::InvalidInput) if the name belongs to anything else.
+pub(super) fn open_regular(directory: impl AsFd, name: &str, flags: OFlag) -> io::Result<File> {
+    let handle = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+    let handle = File::from(openat(directory, name, handle, Mode::empty())?);
+    if !handle.metadata()?.is_file() {
+        return Err(io::ErrorKind::InvalidInput.into());
+    }
+    // Without `O_NONBLOCK`, the owner of the file could delay this call with a lease.
+    let flags = flags | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
+    Ok(open(format!("/proc/self/fd/{}", handle.as_raw_fd()).as_str(), flags, Mode::empty())?.into())
 }
 
 /// Opens any path as `O_PATH`, following symbolic links.

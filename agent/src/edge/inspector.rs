@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use libactor::files::{FileInfo, Files, FilesError};
+use libactor::files::{FileInfo, Files, FilesError, ReadFile};
 use libactor::http::{HttpBody, HttpResponse, StatusCode};
 use libactor::{Reply, SpawnError, actor, message};
 use protocol::access::{Requirement, Subject};
@@ -18,8 +18,8 @@ use tokio::sync::Semaphore;
 use super::access::{self, ViewRights};
 use super::api::Api;
 use super::error_response::ErrorResponse;
-use super::sandboxes;
 use super::statistics::{Container, containers};
+use super::{output, sandboxes};
 
 /// Maximum number of inspections in progress; further ones are rejected. Each may occupy a thread.
 const MAX_INSPECTIONS: usize = 32;
@@ -54,16 +54,23 @@ impl Inspector {
 
 async fn answer(api: &Api, inspection: Inspection) -> Result<InspectionResult, ErrorResponse> {
     let subject = Subject::new(&inspection.role, inspection.principal.as_deref());
-    let (size, body) = match inspection.target {
+    let body = match inspection.target {
         InspectionTarget::File { location, offset, length } => {
             let (files, path) = open(api, &subject, &location).await?;
-            let part = files.read(&path, offset, length).await?;
-            (part.size, part.data)
+            return Ok(file_part(files.read(&path, offset, length).await?));
+        }
+        InspectionTarget::FollowedFile { location, offset, length } => {
+            let (files, path) = open(api, &subject, &location).await?;
+            return Ok(file_part(output::read_file(&files, &path, offset, length).await?));
+        }
+        InspectionTarget::Output { location, request } => {
+            let (files, path) = open(api, &subject, &location).await?;
+            output::read_output(&files, &path, request).await?.encode()
         }
         InspectionTarget::Directory(location) => {
             let (files, path) = open(api, &subject, &location).await?;
             let entries = files.browse(&path).await?;
-            (0, blocking(move || encode(&entries.iter().map(entry).collect::<Vec<_>>())).await?)
+            blocking(move || encode(&entries.iter().map(entry).collect::<Vec<_>>())).await?
         }
         InspectionTarget::Usage => {
             access::check(&api.acls, &subject, Requirement::endpoint("/monitor/statistics"))?;
@@ -73,10 +80,19 @@ async fn answer(api: &Api, inspection: Inspection) -> Result<InspectionResult, E
                 let containers = containers(&snapshot, &usage, now);
                 encode(&containers.iter().map(Container::statistics_entry).collect::<Vec<_>>())
             };
-            (0, blocking(render).await?)
+            blocking(render).await?
         }
     };
-    Ok(InspectionResult { status: StatusCode::OK.as_u16(), size, body })
+    Ok(InspectionResult { status: StatusCode::OK.as_u16(), offset: 0, size: 0, body })
+}
+
+fn file_part(part: ReadFile) -> InspectionResult {
+    InspectionResult {
+        status: StatusCode::OK.as_u16(),
+        offset: part.offset,
+        size: part.size,
+        body: part.data,
+    }
 }
 
 /// Returns the files of a sandbox that a subject may read, and the path of a location among them.
@@ -98,7 +114,7 @@ async fn open(
         let files = sandboxes::files(None);
         let missing = |error| {
             tracing::debug!(%error, "cannot open a sandbox");
-            ErrorResponse::new(StatusCode::GONE, "The sandbox was removed, or has not been created")
+            output::missing_sandbox()
         };
         files.attach("/sandbox", directory).map_err(missing)?;
         Ok(files)
@@ -127,5 +143,5 @@ fn failure(error: ErrorResponse) -> InspectionResult {
         HttpBody::Full(text) if !text.is_empty() => text,
         _ => FilesError::NotFound.to_string().into(),
     };
-    InspectionResult { status: status.as_u16(), size: 0, body }
+    InspectionResult { status: status.as_u16(), offset: 0, size: 0, body }
 }

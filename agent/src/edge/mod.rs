@@ -31,6 +31,7 @@ pub mod libprocess;
 pub(crate) mod limits;
 pub mod metrics;
 mod operator;
+mod output;
 pub(crate) mod pipes;
 pub mod probe;
 pub(crate) mod routes;

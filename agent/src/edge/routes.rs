@@ -4,7 +4,7 @@ use std::future::Future;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use libactor::files::Endpoint;
+use libactor::files::{Endpoint, ReadQuery};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
 use serde_json::json;
@@ -12,9 +12,9 @@ use serde_json::json;
 use super::access::{self, ViewRights, subject};
 use super::api::{Api, JSON, page, write_json};
 use super::executor_api;
-use super::operator;
 use super::statistics::{Container, containers};
 use super::v0;
+use super::{operator, output};
 use crate::core::Agent;
 
 /// Installs all routes.
@@ -25,6 +25,11 @@ pub(crate) fn install<E: Edge<Agent>>(api: &Arc<Api>, install: &mut ShellInstall
             route.add(path, help, move |api, request| serve_file(api, endpoint, request));
         }
     }
+    route.add(
+        "/files/output",
+        "Output of the task in a sandbox. Parameters: path, stdout, stderr, tail, since, length.",
+        output::handle,
+    );
     route.add("/api/v1", "Operator API (POST).", operator::handle);
     route.add("/api/v1/executor", "Executor API (POST).", executor_api::handle);
     route.add("/state", "State of the agent with its frameworks, executors and tasks.", state);
@@ -68,7 +73,14 @@ async fn serve_file(api: Arc<Api>, endpoint: Endpoint, request: HttpRequest) -> 
     {
         return rejection.into();
     }
-    endpoint.answer(&api.files, &request).await
+    if endpoint != Endpoint::Read {
+        return endpoint.answer(&api.files, &request).await;
+    }
+    let read = async {
+        let query = ReadQuery::of(&request)?;
+        output::read_file(&api.files, query.path, query.offset, query.length).await
+    };
+    read.await.map_or_else(|error| error.response(), |part| part.response())
 }
 
 async fn state(api: Arc<Api>, request: HttpRequest) -> HttpResponse {

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use libactor::files::Files;
 use protocol::{ContainerId, ExecutorId, FrameworkId};
 
-use crate::containerizer::logger::moved_text;
+use crate::containerizer::logger::layout::DIRECTORY;
 use crate::containerizer::sandbox_mounts;
 use crate::core::{Agent, ContainerSpec};
 use crate::shell::LOG_PATH;
@@ -33,7 +33,7 @@ struct Runs {
 
 /// Returns the served files: the log file for now; sandboxes are added as they are created.
 pub(crate) fn files(log_file: Option<&Path>) -> Files {
-    let files = Files::with_moved_text(moved_text).with_redirects(sandbox_mounts::resolve);
+    let files = Files::hiding(DIRECTORY).with_redirects(sandbox_mounts::resolve);
     if let Some(log_file) = log_file
         && let Err(error) = files.attach(LOG_PATH, log_file)
     {

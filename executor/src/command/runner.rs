@@ -10,7 +10,7 @@ use protocol::container::TaskRuntime;
 use protocol::{Capability, CheckStatus, Reason, Source, TaskInfo, TaskState, TaskStatus};
 use tokio::sync::{Notify, mpsc};
 
-use super::launch::{LaunchContext, LaunchedProcess, launch};
+use super::launch::{LaunchContext, LaunchedProcess, TaskOutput, launch};
 use crate::ExecutorDriver;
 use crate::checks::{CheckReport, Checker, Prober, TaskChecks};
 use crate::core::Callback;
@@ -207,6 +207,9 @@ impl Runner {
         let mut status = terminal_status(task.status(TaskState::Running), &result, reason);
         if let Some(docker) = &mut task.process.docker {
             status = docker.finish(status).await;
+        }
+        if matches!(self.context.output, TaskOutput::Inherited) {
+            process::wait_for_stored_output().await;
         }
         self.update(status);
         if task.shutting_down {

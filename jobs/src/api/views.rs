@@ -69,7 +69,7 @@ pub(super) fn summary(jobs: &Jobs, name: &str, explain: bool) -> JobSummary {
     }
 }
 
-fn task(spec: &JobSpec, task: &Instance) -> TaskReport {
+fn task(spec: &JobSpec, task: &Instance, submitted_at: Time) -> TaskReport {
     TaskReport {
         id: task.id.to_string(),
         index: spec.index(task.position),
@@ -84,6 +84,7 @@ fn task(spec: &JobSpec, task: &Instance) -> TaskReport {
         ended_at: task.ended_at.map(seconds),
         exit_status: task.exit_status,
         failed: task.failed,
+        earlier: task.ended_at.is_some() && task.launched_at < submitted_at,
         message: task.message.clone(),
     }
 }
@@ -113,7 +114,7 @@ pub(super) fn details(jobs: &Jobs, name: &str) -> JobDetails {
             .tasks
             .of(owner)
             .chain(tables.ended.of(owner).rev())
-            .map(|(_, one)| task(spec_of(one), one))
+            .map(|(_, one)| task(spec_of(one), one, tables.jobs[owner].submitted_at))
             .collect(),
         runs: runs.iter().map(|(run, _)| summary(jobs, run, *run == owner)).collect(),
         versions: versions.collect(),

@@ -1,22 +1,25 @@
 //! Reads files, either in parts or as a stream.
 
 use std::fs::File;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use nix::sys::stat::{SFlag, fstat};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::beneath::{ResolveMethod, Root, kind, open_file, system};
-use super::limits::{CHANGE_POLL_INTERVAL, CHUNK_BYTES, MAX_CHANGE_POLLS, READ_BYTES};
+use super::limits::{CHUNK_BYTES, READ_BYTES};
 use super::roots::ResolvedPath;
-use super::{Files, FilesError, MovedText, ReadMovedText};
+use super::{Files, FilesError};
 
 /// Part of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadFile {
+    /// Offset of the part, in bytes. It is the size of the file if only that was requested.
+    pub offset: u64,
     /// Size of the whole file, in bytes.
     pub size: u64,
     /// The bytes that were read; empty at and after the end of the file.
@@ -48,79 +51,36 @@ pub(super) fn open(found: &ResolvedPath, way: ResolveMethod, doing: &str) -> Res
     Ok(Opened { file, size })
 }
 
+/// Returns a handle of a directory.
+pub(super) fn locate_directory(found: &ResolvedPath) -> Result<OwnedFd, FilesError> {
+    let failed = |error| FilesError::system(&found.path, error);
+    let root = Root::open(found.root.clone(), ResolveMethod::Kernel).map_err(failed)?;
+    let handle = found.open_handle(&root).map_err(failed)?;
+    if kind(&fstat(&handle).map_err(failed)?) != SFlag::S_IFDIR {
+        return Err(FilesError::NotFound);
+    }
+    Ok(handle)
+}
+
 /// Reads a part of a file. Without an offset, returns only the size.
 pub(super) fn read(
     found: &ResolvedPath,
     way: ResolveMethod,
-    moved_text: ReadMovedText,
     offset: Option<u64>,
     length: Option<u64>,
 ) -> Result<ReadFile, FilesError> {
     let length = usize::try_from(length.unwrap_or(u64::MAX)).unwrap_or(READ_BYTES).min(READ_BYTES);
-    let mut attempts = 0;
-    loop {
-        let Opened { file, size } = open(found, way, "read")?;
-        let Some(offset) = offset else { return Ok(ReadFile { size, data: Bytes::new() }) };
-        let moved = moved_text(&file);
-        let changing = moved.as_ref().is_some_and(|moved| moved.changing);
-        if !changing || attempts == MAX_CHANGE_POLLS {
-            let data = match &moved {
-                Some(moved) => {
-                    let file = file.try_clone().map_err(|error| FilesError::Failed(error.to_string()))?;
-                    read_moved(found, way, (file, size), moved, offset, length)
-                }
-                None if offset >= size => Ok(Bytes::new()),
-                None => read_at(&file, offset, length),
-            };
-            let data = data.map_err(|error| {
-                FilesError::Failed(format!("Failed to read file at '{}': {error}.", found.path))
-            })?;
-            // Otherwise the text was moved while it was read.
-            if moved_text(&file) == moved || attempts == MAX_CHANGE_POLLS {
-                return Ok(ReadFile { size, data });
-            }
-        }
-        attempts += 1;
-        std::thread::park_timeout(CHANGE_POLL_INTERVAL);
+    let Opened { file, size } = open(found, way, "read")?;
+    let offset = offset.unwrap_or(size);
+    if offset >= size {
+        return Ok(ReadFile { offset, size, data: Bytes::new() });
     }
+    let data = read_at(&file, offset, length).map_err(|error| read_failure(found, &error))?;
+    Ok(ReadFile { offset, size, data })
 }
 
-/// Reads from a file whose beginning was moved, and from the files that it was moved to, as if they were one. If the
-/// text at the offset is gone, continues with the oldest that is left.
-fn read_moved(
-    found: &ResolvedPath,
-    way: ResolveMethod,
-    (file, size): (File, u64),
-    moved: &MovedText,
-    offset: u64,
-    length: usize,
-) -> std::io::Result<Bytes> {
-    let mut position = moved.position(offset, size);
-    if position >= moved.begin() {
-        return read_at(&file, position - moved.removed(), length);
-    }
-    // Positions at which the texts of the files begin, from the newest file to the oldest.
-    let mut texts = vec![(moved.begin(), moved.stale, file)];
-    for number in 1.. {
-        let begin = texts.last().map_or(0, |(begin, ..)| *begin);
-        let path = ResolvedPath { rest: format!("{}.{number}", found.rest), ..found.clone() };
-        let Ok(part) = open(&path, way, "read") else { break };
-        texts.push((begin.saturating_sub(part.size), 0, part.file));
-        if position >= begin.saturating_sub(part.size) {
-            break;
-        }
-    }
-    position = position.max(texts.last().map_or(0, |(begin, ..)| *begin));
-    let mut data = BytesMut::new();
-    while let Some((begin, skipped, file)) = texts.pop() {
-        // The next text begins where this one ends.
-        let end = texts.last().map_or(u64::MAX, |(begin, ..)| *begin);
-        let wanted = usize::try_from(end.saturating_sub(position)).unwrap_or(length).min(length - data.len());
-        let piece = read_at(&file, position - begin + skipped, wanted)?;
-        position += piece.len() as u64;
-        data.extend_from_slice(&piece);
-    }
-    Ok(data.freeze())
+pub(super) fn read_failure(found: &ResolvedPath, error: &std::io::Error) -> FilesError {
+    FilesError::Failed(format!("Failed to read file at '{}': {error}.", found.path))
 }
 
 /// Reads up to `length` bytes; fewer at the end of the file.

@@ -8,8 +8,7 @@ use actix::Actor;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use super::beneath::ResolveMethod;
-use super::{FileInfo, Files, FilesError, list};
+use super::{FileInfo, Files, FilesError, ReadFile, list};
 use crate::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use crate::shell::ShellInstall;
 use crate::{Context, Edge, Install, Machine};
@@ -108,9 +107,10 @@ fn handler(files: Files, endpoint: Endpoint) -> impl Fn(HttpRequest) -> Answerin
 
 async fn browse(files: &Files, request: &HttpRequest) -> Result<HttpResponse, FilesError> {
     let found = files.find(path(request)?)?;
+    let hidden_name = files.0.hidden_name;
     files
         .run_blocking(move || {
-            let infos = list::list(&found, ResolveMethod::Kernel)?;
+            let infos = list::visible(&found, hidden_name)?;
             json(&infos.iter().map(InfoJson::new).collect::<Vec<_>>())
         })
         .await
@@ -150,13 +150,42 @@ struct ReadJson {
     offset: u64,
 }
 
+/// The parameters of `/files/read`, for servers that produce some of the files themselves.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadQuery<'a> {
+    /// The virtual path.
+    pub path: &'a str,
+    /// Start of the part, in bytes. Absent if only the size is requested, as a log viewer does first.
+    pub offset: Option<u64>,
+    /// Maximum length of the part, in bytes.
+    pub length: Option<u64>,
+}
+
+impl<'a> ReadQuery<'a> {
+    /// Parses the parameters of a request.
+    ///
+    /// # Errors
+    /// A parameter is missing or invalid.
+    pub fn of(request: &'a HttpRequest) -> Result<Self, FilesError> {
+        Ok(Self {
+            path: path(request)?,
+            offset: number(request, "offset")?,
+            length: number(request, "length")?,
+        })
+    }
+}
+
+impl ReadFile {
+    /// Returns the response of `/files/read`.
+    pub fn response(&self) -> HttpResponse {
+        json(&ReadJson { data: text(&self.data), offset: self.offset })
+            .unwrap_or_else(|error| error.response())
+    }
+}
+
 async fn read(files: &Files, request: &HttpRequest) -> Result<HttpResponse, FilesError> {
-    let path = path(request)?;
-    // A log viewer first requests offset -1 to learn the size.
-    let offset = number(request, "offset")?;
-    let length = number(request, "length")?;
-    let piece = files.read(path, offset, length).await?;
-    json(&ReadJson { data: text(&piece.data), offset: offset.unwrap_or(piece.size) })
+    let query = ReadQuery::of(request)?;
+    Ok(files.read(query.path, query.offset, query.length).await?.response())
 }
 
 async fn download(files: &Files, request: &HttpRequest) -> Result<HttpResponse, FilesError> {

@@ -36,8 +36,3 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const DOWNLOADS: usize = 256;
 /// Size of a download's chunk, in bytes.
 pub const CHUNK_BYTES: usize = 64 << 10;
-/// Interval between two looks at a file whose beginning is being moved, which takes a few milliseconds.
-pub const CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Maximum number of such looks. Afterwards the file is read as it is: the process that moved its text may have
-/// died.
-pub const MAX_CHANGE_POLLS: u32 = 50;

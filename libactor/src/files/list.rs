@@ -62,6 +62,13 @@ pub(super) fn list(found: &ResolvedPath, way: ResolveMethod) -> Result<Vec<FileI
     list_within(found, way, ListLimits { entries: LISTED_ENTRIES, bytes: LISTED_BYTES, links: LISTED_LINKS })
 }
 
+/// Returns the entries of a directory, except one with the hidden name.
+pub(super) fn visible(found: &ResolvedPath, hidden_name: Option<&str>) -> Result<Vec<FileInfo>, FilesError> {
+    let mut infos = list(found, ResolveMethod::Kernel)?;
+    infos.retain(|info| info.path.rsplit('/').next() != hidden_name);
+    Ok(infos)
+}
+
 /// Limits of a list.
 pub(super) struct ListLimits {
     pub(super) entries: usize,

@@ -29,12 +29,13 @@ mod error;
 mod http;
 pub mod limits;
 mod list;
-mod moved;
 mod roots;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
@@ -43,9 +44,8 @@ use tokio::time::timeout;
 
 pub use content::{Download, ReadFile};
 pub use error::{AttachError, FilesError};
-pub use http::{Endpoint, install, install_in};
+pub use http::{Endpoint, ReadQuery, install, install_in};
 pub use list::FileInfo;
-pub use moved::{MovedText, ReadMovedText};
 
 use crate::sync::{read, write};
 use beneath::ResolveMethod;
@@ -65,8 +65,8 @@ struct Shared {
     roots: RwLock<Roots>,
     threads: Arc<Semaphore>,
     downloads: Arc<Semaphore>,
-    /// Reads what was removed from the beginning of a file.
-    moved_text: ReadMovedText,
+    /// Name of the files that lists omit.
+    hidden_name: Option<&'static str>,
 }
 
 impl Default for Files {
@@ -78,15 +78,18 @@ impl Default for Files {
 impl Files {
     /// Creates an empty set.
     pub fn new() -> Self {
-        Self::with_moved_text(|_| None)
+        Self::create(None)
     }
 
-    /// Creates an empty set for files that are limited in place: see [`MovedText`]. Clients that follow them by
-    /// offset continue after a part was moved.
-    pub fn with_moved_text(moved_text: ReadMovedText) -> Self {
+    /// Creates an empty set whose lists omit files with this name. They can still be requested.
+    pub fn hiding(name: &'static str) -> Self {
+        Self::create(Some(name))
+    }
+
+    fn create(hidden_name: Option<&'static str>) -> Self {
         Self(
             Arc::new(Shared {
-                moved_text,
+                hidden_name,
                 roots: RwLock::default(),
                 threads: Arc::new(Semaphore::new(THREADS)),
                 downloads: Arc::new(Semaphore::new(DOWNLOADS)),
@@ -134,7 +137,24 @@ impl Files {
     /// # Errors
     /// The path does not exist, is not accessible, or has too many entries.
     pub async fn browse(&self, path: &str) -> Result<Vec<FileInfo>, FilesError> {
-        self.access(self.find(path)?, |found| list::list(found, ResolveMethod::Kernel)).await
+        let hidden_name = self.0.hidden_name;
+        self.access(self.find(path)?, move |found| list::visible(found, hidden_name)).await
+    }
+
+    /// Calls a function with a directory on a blocking thread. The descriptor only locates the directory (`O_PATH`).
+    ///
+    /// # Errors
+    /// The path does not exist, is not accessible, or is not a directory, or the function fails.
+    pub async fn in_directory<T: Send + 'static>(
+        &self,
+        path: &str,
+        work: impl FnOnce(&OwnedFd) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, FilesError> {
+        self.access(self.find(path)?, move |found| {
+            let directory = content::locate_directory(found)?;
+            work(&directory).map_err(|error| content::read_failure(found, &error))
+        })
+        .await
     }
 
     /// Returns a part of a file: `length` bytes, but at most [`READ_BYTES`](limits::READ_BYTES) and not
@@ -149,11 +169,7 @@ impl Files {
         length: Option<u64>,
     ) -> Result<ReadFile, FilesError> {
         let found = self.find(path)?;
-        let moved_text = self.0.moved_text;
-        self.access(found, move |found| {
-            content::read(found, ResolveMethod::Kernel, moved_text, offset, length)
-        })
-        .await
+        self.access(found, move |found| content::read(found, ResolveMethod::Kernel, offset, length)).await
     }
 
     /// Opens a file for sending.

@@ -76,6 +76,7 @@ fn of_master(route: &str, reads: bool) -> Requirement {
         | "/tasks"
         | "/tasks/find"
         | "/tasks/kill"
+        | "/sandbox/output"
         | "/sandbox/read"
         | "/sandbox/browse"
         | "/sandbox/download"

@@ -10,6 +10,7 @@ use libactor::{Node, Pid, message};
 use protocol::access::launch::user_of;
 use protocol::access::{Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
+use protocol::output::OutputRequest;
 use protocol::{AgentId, Task, TaskId};
 use tokio::sync::{Semaphore, mpsc};
 
@@ -34,13 +35,19 @@ struct Inspect(Inspection);
 #[derive(Clone, Copy, Debug)]
 pub(super) enum InspectionKind {
     Read,
+    Output,
     Browse,
     Download,
     Usage,
 }
 
 /// Paths of the endpoints, with their help texts.
-pub(super) const ENDPOINTS: [(&str, InspectionKind, &str); 4] = [
+pub(super) const ENDPOINTS: [(&str, InspectionKind, &str); 5] = [
+    (
+        "/sandbox/output",
+        InspectionKind::Output,
+        "the output of a task. Parameters: framework_id, task_id, stdout, stderr, tail, since, length",
+    ),
     (
         "/sandbox/read",
         InspectionKind::Read,
@@ -112,9 +119,17 @@ async fn answer(
         InspectionKind::Read => {
             let (agent, location) = in_sandbox().await?;
             let (offset, length) = (number(request, "offset")?, number(request, "length")?);
-            let part = agent.read(InspectionTarget::File { location, offset, length }).await?;
+            let part = agent.read(InspectionTarget::FollowedFile { location, offset, length }).await?;
             Ok(HttpResponse::new(StatusCode::OK, BYTES, part.body)
+                .with_header("x-file-offset", &part.offset.to_string())
                 .with_header("x-file-size", &part.size.to_string()))
+        }
+        InspectionKind::Output => {
+            let (agent, location) = in_sandbox().await?;
+            let request = OutputRequest::from_query(&request.query)
+                .map_err(|invalid| (StatusCode::BAD_REQUEST, invalid.to_string()))?;
+            let part = agent.read(InspectionTarget::Output { location, request }).await?;
+            Ok(HttpResponse::new(StatusCode::OK, BYTES, part.body))
         }
         InspectionKind::Download => {
             let (agent, location) = in_sandbox().await?;

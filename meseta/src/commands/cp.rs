@@ -13,7 +13,7 @@ use crate::flags::FlagGroup;
 use crate::master_client::{FileEntry, SandboxClient, TaskSandbox};
 use crate::output::{Progress, units};
 use crate::runtime;
-use crate::tasks::{self, FRAMEWORK_FLAG};
+use crate::tasks::{self, FRAMEWORK_FLAG, TaskEntry};
 
 pub const COMMAND: Command = Command {
     name: "cp",
@@ -46,29 +46,42 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
         return Err(usage("the path must be relative to the sandbox of the task"));
     }
     let mut client = client(&flags)?;
-    let task = runtime::block_on(tasks::find_one(&mut client, name, flags.text("framework")))?;
+    let found = runtime::block_on(tasks::find(&mut client, name, flags.text("framework"), true))?;
+    let tasks = sources(name, found)?;
     let mut transfer = SandboxCopy {
         files: SandboxClient::new(client),
-        sandbox: task.sandbox(),
+        sandbox: tasks[0].sandbox(),
         progress: Progress::transient(),
         status: ExitCode::SUCCESS,
     };
-    let entry = transfer.describe(path)?;
-    match Path::new(destination) {
-        _ if destination == "-" => match transfer.download(path, &entry, &mut io::stdout().lock()) {
-            Err(error)
-                if error
-                    .downcast_ref::<io::Error>()
-                    .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe) => {}
-            result => result?,
-        },
-        directory if directory.is_dir() || destination.ends_with('/') => {
-            fs::create_dir_all(directory).map_err(|error| cannot_write(directory, &error))?;
-            transfer.copy(path, &entry, &directory.join(plain_name(&entry)?), 0)?;
-        }
-        target => transfer.copy(path, &entry, target, 0)?,
+    if tasks.len() == 1 {
+        transfer.copy_to(path, destination)?;
+    } else if destination == "-" || Path::new(destination).is_file() {
+        let advice = "or a directory as the destination, to copy from all of them";
+        return Err(usage(format!("{}, {advice}", tasks::ambiguity(name, &tasks))));
+    } else {
+        transfer.copy_from_all(&tasks, path, Path::new(destination));
     }
     Ok(transfer.status)
+}
+
+/// Returns the tasks to copy from: the newest one of each instance of a job, or else the only one with the name.
+fn sources(name: &str, mut tasks: Vec<TaskEntry>) -> Result<Vec<TaskEntry>, CommandError> {
+    let is_job = tasks.iter().any(TaskEntry::is_of_current_job);
+    let has_active = tasks.iter().any(TaskEntry::is_active);
+    if is_job {
+        tasks.retain(TaskEntry::is_of_current_job);
+    } else if has_active {
+        tasks.retain(TaskEntry::is_active);
+    }
+    if is_job || !has_active {
+        tasks = tasks::newest_of_each_instance(tasks);
+    }
+    if !is_job && tasks.len() > 1 {
+        return Err(usage(tasks::ambiguity(name, &tasks)));
+    }
+    tasks.sort_by_key(|task| task.instance().index);
+    Ok(tasks)
 }
 
 struct SandboxCopy {
@@ -80,6 +93,54 @@ struct SandboxCopy {
 }
 
 impl SandboxCopy {
+    /// Copies a path of the sandbox to a file, into a directory, or to standard output.
+    fn copy_to(&mut self, path: &str, destination: &str) -> Result<(), CommandError> {
+        let entry = self.describe(path)?;
+        if destination == "-" {
+            let is_closed_pipe = |error: &CommandError| {
+                error
+                    .downcast_ref::<io::Error>()
+                    .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+            };
+            return match self.download(path, &entry, &mut io::stdout().lock()) {
+                Err(error) if is_closed_pipe(&error) => Ok(()),
+                result => result,
+            };
+        }
+        let target = Path::new(destination);
+        if target.is_dir() || destination.ends_with('/') {
+            return self.copy_into(path, &entry, target);
+        }
+        self.copy(path, &entry, target, 0)
+    }
+
+    fn copy_into(&mut self, path: &str, entry: &FileEntry, directory: &Path) -> Result<(), CommandError> {
+        fs::create_dir_all(directory).map_err(|error| cannot_write(directory, &error))?;
+        self.copy(path, entry, &directory.join(plain_name(entry)?), 0)
+    }
+
+    /// Copies a path of each task into a subdirectory with the task's index. A failure does not affect the other tasks.
+    fn copy_from_all(&mut self, tasks: &[TaskEntry], path: &str, directory: &Path) {
+        let mut copied = 0;
+        for task in tasks {
+            self.sandbox = task.sandbox();
+            let own = directory.join(task.instance().index.to_string());
+            match self.describe(path).and_then(|entry| self.copy_into(path, &entry, &own)) {
+                Ok(()) => copied += 1,
+                Err(error) => {
+                    self.status = exit::status_of(&error).into();
+                    self.report_skipped(&format!("{}: {error}", task.id));
+                }
+            }
+        }
+        self.progress.erase();
+        let pattern = directory.join("INDEX");
+        print_progress(
+            COMMAND.name,
+            &format!("copied from {copied} of {} tasks to {}", tasks.len(), pattern.display()),
+        );
+    }
+
     /// Returns the entry of a path. The sandbox itself has the name of its task.
     fn describe(&mut self, path: &str) -> Result<FileEntry, CommandError> {
         if matches!(path, "" | ".") {

@@ -375,7 +375,7 @@ async fn run_task(
         kill_policy: KillPolicy::default(),
         timeout: None,
     };
-    let (scheduler, job) = JobScheduler::new(spec);
+    let (scheduler, job) = JobScheduler::new(spec.attached());
     let address = cluster.master.address().to_string();
     let framework = FrameworkInfo { capabilities: CAPABILITIES.into(), ..FrameworkInfo::new("meseta local") };
     let driver = SchedulerDriver::builder(scheduler, framework, &address).build()?;

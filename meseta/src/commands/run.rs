@@ -161,7 +161,7 @@ fn try_run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let masters = master_addresses(&flags, "master")?;
     let framework = framework_info(&flags, &spec)?;
     daemon::start_log(&flags, "run", daemon::JOB_LOG_LEVEL)?;
-    let (scheduler, job) = JobScheduler::new(spec);
+    let (scheduler, job) = JobScheduler::new(spec.attached());
     pod.into_iter().for_each(|pod| job.job.lock().set_pod(pod));
     let mut builder = SchedulerDriver::builder(scheduler, framework, &masters.join(","));
     if let Some(token) = master_client::token()? {

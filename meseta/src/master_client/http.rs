@@ -18,7 +18,7 @@ use super::login::{self, Server};
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Largest response that is read, in bytes: the state of many thousand agents is far smaller.
 const MAX_RESPONSE_BYTES: u64 = 1 << 30;
-/// Largest response with a part of a file, in bytes. Agents return at most 64 KiB of it.
+/// Largest response with a part of a file, in bytes. Agents return less than this.
 const MAX_PART_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,6 +8,7 @@ mod containers;
 pub mod fake;
 mod http;
 mod login;
+mod mesos_output;
 mod sandbox;
 mod status;
 
@@ -20,7 +21,7 @@ use tokio::task::JoinSet;
 pub use self::containers::ContainerEndpoint;
 pub use self::http::{BlockingClient, HttpError, Request, Response, query, send, send_to_scheduler};
 pub use self::login::{token, use_token};
-pub use self::sandbox::{FileEntry, FilePart, SandboxClient, TaskSandbox};
+pub use self::sandbox::{FileEntry, SandboxClient, TaskSandbox};
 #[cfg(test)]
 pub use self::status::tests as status_tests;
 pub use self::status::{ClusterStatus, MasterStatus, Member, MemberRole};

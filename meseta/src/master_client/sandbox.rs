@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::Duration;
 
-use protocol::wire::v1::agent::{Call, Response, call};
-use protocol::wire::{self, Format};
+use bytes::Bytes;
+use protocol::output::{OutputPart, OutputRequest};
 use serde::{Deserialize, Serialize};
 use ureq::Body;
 
 use super::http::{BlockingClient, query};
 use super::login::Server;
-use super::{MasterClient, NotServed};
+use super::{MasterClient, NotServed, mesos_output};
 use crate::exit::{self, ExitError};
 use crate::runtime;
 
@@ -21,15 +21,6 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
 const MASTER_TIMEOUT: Duration = Duration::from_secs(12);
 /// A download that is slower than this on average is given up, in bytes per second.
 const MIN_DOWNLOAD_RATE: u64 = 16 << 10;
-
-/// Part of a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FilePart {
-    /// Size of the whole file, in bytes.
-    pub size: u64,
-    /// Bytes from the requested offset; empty at and after the end.
-    pub data: Vec<u8>,
-}
 
 /// Entry of a directory in a sandbox.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -69,36 +60,35 @@ impl SandboxClient {
         Self { http: BlockingClient::new(AGENT_TIMEOUT), masters, agents: BTreeMap::new() }
     }
 
-    /// Reads a part of a file. Returns `None` if the file does not exist.
-    pub fn read(
+    /// Reads the next part of a task's output.
+    ///
+    /// # Errors
+    /// The status is [`exit::NOT_FOUND`] if the sandbox does not exist.
+    pub fn read_output(
         &mut self,
         sandbox: &TaskSandbox,
-        path: &str,
-        offset: u64,
-    ) -> Result<Option<FilePart>, ExitError> {
+        request: &OutputRequest,
+    ) -> Result<OutputPart, ExitError> {
+        let values = request.to_query();
+        let parameters: Vec<(&str, &str)> =
+            values.iter().map(|(name, value)| (*name, value.as_str())).collect();
         if let Some(agent) = self.direct(sandbox) {
-            match self.read_from_agent(agent, format!("{}/{path}", sandbox.path), offset) {
-                // Behind a tunnel or NAT, the address may belong to another agent.
-                Ok(None) if !self.agents.contains_key(agent) => {}
+            match self.read_from_agent(agent, &sandbox.path, request, &parameters) {
                 Ok(part) => {
                     self.agents.insert(agent.to_owned(), true);
                     return Ok(part);
                 }
+                // The master finds more sandboxes. Behind a tunnel or NAT, the address may also belong to another agent.
+                Err(error) if error.status == exit::NOT_FOUND => {}
                 Err(error) => {
-                    tracing::debug!(agent, error, "reading through the master");
+                    tracing::debug!(agent, %error, "reading through the master");
                     self.agents.insert(agent.to_owned(), false);
                 }
             }
         }
-        let parameters = [("path", path), ("offset", &offset.to_string())];
-        let Some(mut response) = self.ask_master("/sandbox/read", sandbox, &parameters, MASTER_TIMEOUT)?
-        else {
-            return Ok(None);
-        };
-        let size = response.headers().get("x-file-size").and_then(|size| size.to_str().ok()?.parse().ok());
-        let size =
-            size.ok_or_else(|| ExitError::new(exit::FAILED, "the master has not sent the size of the file"))?;
-        Ok(Some(FilePart { size, data: response.body_mut().read_to_vec().map_err(unreachable)? }))
+        let response = self.ask_master("/sandbox/output", sandbox, &parameters, MASTER_TIMEOUT)?;
+        let mut response = response.ok_or_else(|| sandbox.missing(""))?;
+        decode(response.body_mut().read_to_vec().map_err(unreachable)?)
     }
 
     /// Lists a directory.
@@ -134,22 +124,22 @@ impl SandboxClient {
         sandbox.agent.as_deref().filter(|agent| self.agents.get(*agent).copied().unwrap_or_else(others_work))
     }
 
-    fn read_from_agent(&self, agent: &str, path: String, offset: u64) -> Result<Option<FilePart>, String> {
-        let call = Call {
-            r#type: Some(call::Type::ReadFile.into()),
-            read_file: Some(call::ReadFile { path, offset, length: None }),
-            ..Default::default()
-        };
-        let call = wire::encode(Format::Protobuf, &call);
+    fn read_from_agent(
+        &self,
+        agent: &str,
+        sandbox: &str,
+        request: &OutputRequest,
+        parameters: &[(&str, &str)],
+    ) -> Result<OutputPart, ExitError> {
+        let page = query("/files/output", &[&[("path", sandbox)], parameters].concat());
         let (status, body) =
-            self.http.post_protobuf(agent, "/api/v1", &call).map_err(|error| error.to_string())?;
-        let response = match status {
-            200 => wire::decode::<Response>(Format::Protobuf, &body).map_err(|error| error.to_string())?,
-            404 => return Ok(None),
-            _ => return Err(format!("status {status}: {}", String::from_utf8_lossy(&body).trim())),
-        };
-        let file = response.read_file.ok_or("the response has no 'read_file'")?;
-        Ok(Some(FilePart { size: file.size, data: file.data.to_vec() }))
+            self.http.get(agent, &page).map_err(|error| ExitError::new(exit::UNREACHABLE, error))?;
+        match status {
+            200 => decode(body),
+            // The agent has no such endpoint.
+            404 => mesos_output::read(&self.http, agent, sandbox, request),
+            _ => Err(ExitError::of_http(status, String::from_utf8_lossy(&body).trim())),
+        }
     }
 
     /// Returns the leader's response, or `None` if the file does not exist. After a failure, the agents are tried again.
@@ -193,6 +183,13 @@ impl SandboxClient {
 }
 
 impl TaskSandbox {
+    /// Returns whether both belong to the same task.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.task_id == other.task_id
+            && self.framework_id == other.framework_id
+            && self.agent_id == other.agent_id
+    }
+
     /// Returns the error for a path that does not exist.
     pub fn missing(&self, path: &str) -> ExitError {
         let task = &self.task_id;
@@ -202,6 +199,10 @@ impl TaskSandbox {
         };
         ExitError::new(exit::NOT_FOUND, message)
     }
+}
+
+fn decode(body: Vec<u8>) -> Result<OutputPart, ExitError> {
+    OutputPart::decode(&Bytes::from(body)).map_err(|error| ExitError::new(exit::FAILED, error))
 }
 
 fn unreachable(error: impl std::fmt::Display) -> ExitError {

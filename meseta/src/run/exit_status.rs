@@ -10,6 +10,8 @@ pub const NO_MASTER: i32 = 69;
 pub const INTERNAL: i32 = 70;
 /// The agent could not start the task.
 pub const NOT_STARTED: i32 = 73;
+/// The tasks have succeeded, but some of their output could not be delivered.
+pub const OUTPUT_INCOMPLETE: i32 = 74;
 /// The task was lost with its agent, or ended because its agent is drained.
 pub const LOST: i32 = 75;
 /// The task has exceeded `--timeout`. Source: the command `timeout`.
@@ -34,6 +36,7 @@ pub const MEANINGS: &[(&str, &str)] = &[
     ("69", "No leading master was found within --master_timeout"),
     ("70", "This command has failed"),
     ("73", "The agent could not start the task, for example because it lacks the program or the user"),
+    ("74", "The tasks have succeeded, but some of their output could not be read or written"),
     ("75", "The task was lost with its agent, or its agent is drained; run it again"),
     ("124", "The task has exceeded --timeout"),
 ];

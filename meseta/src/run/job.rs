@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::messages::ReconcileTask;
+use protocol::output::{ATTACHED, MODE_VARIABLE};
 use protocol::wire::v1;
 use protocol::{
     AgentId, CommandInfo, Filters, KillPolicy, Offer, Operation, Reason, Resources, Role, Scalar, TaskId,
@@ -34,6 +35,15 @@ pub struct JobSpec {
     pub kill_policy: KillPolicy,
     /// Time after which a running task is killed.
     pub timeout: Option<Duration>,
+}
+
+impl JobSpec {
+    /// Makes the tasks wait for the command that copies their output, instead of losing any.
+    #[must_use]
+    pub fn attached(mut self) -> Self {
+        self.command.environment.0.push((MODE_VARIABLE.to_owned(), ATTACHED.to_owned()));
+        self
+    }
 }
 
 #[derive(Debug)]

@@ -9,7 +9,6 @@ mod pod;
 pub mod pod_file;
 mod reporter;
 mod scheduler;
-pub mod tail;
 mod wait;
 
 pub use job::{Job, JobSpec};

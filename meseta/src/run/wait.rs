@@ -5,12 +5,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use libactor::{Clock, Time};
+use protocol::output::Stream;
 use protocol::{FrameworkId, Resources, Role, TaskState, TaskStatus};
 use scheduler_driver::SchedulerDriver;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::output::{CopyOptions, OutputFollower, STREAMS};
+use super::output::{CopyOptions, OutputFollower, Reader, TaskEnd};
 use super::reporter::{Reporter, print_note};
 use super::scheduler::{SharedJob, reconcile};
 use super::{JobEvent, JobHandle, exit_status, fit};
@@ -92,7 +93,14 @@ pub async fn run_job(
 ) -> io::Result<ExitCode> {
     let has_prefix = job.job.lock().is_pod();
     let whole_lines = has_prefix || job.job.lock().spec().instances > 1;
-    let copy = CopyOptions { streams: STREAMS, whole_lines, has_prefix, is_essential: false };
+    let copy = CopyOptions {
+        streams: &Stream::ALL,
+        since: None,
+        whole_lines,
+        has_prefix,
+        has_timestamps: false,
+        reader: Reader::Attached,
+    };
     let output = OutputFollower::start(MasterClient::new(options.masters.clone(), Duration::ZERO), copy)?;
     forward_signals(&job.job, driver)?;
     let clock = Clock::real();
@@ -103,9 +111,14 @@ pub async fn run_job(
     let code = tokio::select! {
         biased;
         signal = signals.next() => exit_status::SIGNALED + signal,
-        _ = run.output.finish(&clock) => code,
+        status = run.output.finish(&clock) => {
+            if code == 0 && status != 0 { exit_status::OUTPUT_INCOMPLETE } else { code }
+        }
         // The agent of an interrupted task may not answer.
-        () = clock.sleep(OUTPUT_TIMEOUT), if is_interrupted => code,
+        () = clock.sleep(OUTPUT_TIMEOUT), if is_interrupted => {
+            print_note("not waiting for the rest of the output; 'meseta logs' shows it");
+            code
+        }
     };
     driver.stop(false);
     driver.ended().await;
@@ -146,6 +159,8 @@ impl JobRun<'_> {
                     }
                     deadline = self.clock.now() + KILL_TIMEOUT;
                 }
+                // Passes on the requests that the copier had no room for. It ends only when it is told to.
+                _ = self.output.ended(&self.clock) => return exit_status::INTERNAL,
                 event = self.job.events.recv() => {
                     progress.erase();
                     if let Some(code) = self.handle(event) {
@@ -217,24 +232,23 @@ impl JobRun<'_> {
         };
         let executor_id = status.executor_id.as_ref().map_or(status.task_id.as_str(), |id| id.as_str());
         let below = if job.is_pod() { format!("/tasks/{}", status.task_id) } else { String::new() };
-        let sandbox = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest{below}");
+        let sandbox = TaskSandbox {
+            framework_id: framework_id.to_string(),
+            task_id: status.task_id.to_string(),
+            agent_id: agent_id.to_string(),
+            agent: Some(agent.to_owned()),
+            path: format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest{below}"),
+        };
         if !matches!(status.state, TaskState::Staging | TaskState::Unreachable) {
-            let (framework_id, task_id) = (framework_id.to_string(), status.task_id.to_string());
-            self.output.follow(
-                TaskSandbox {
-                    framework_id,
-                    task_id,
-                    agent_id: agent_id.to_string(),
-                    agent: Some(agent.to_owned()),
-                    path: sandbox,
-                },
-                None,
-            );
+            self.output.follow(sandbox.clone(), None);
         }
         if status.state.is_terminal() {
-            let is_lost =
-                matches!(status.state, TaskState::Lost | TaskState::Gone | TaskState::GoneByOperator);
-            self.output.terminated(status.task_id.clone(), is_lost);
+            let end = match status.state {
+                TaskState::Lost | TaskState::Gone | TaskState::GoneByOperator => TaskEnd::Lost,
+                TaskState::Finished => TaskEnd::AfterStart,
+                _ => TaskEnd::MaybeBeforeStart,
+            };
+            self.output.terminated(sandbox, end);
         }
     }
 

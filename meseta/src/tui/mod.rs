@@ -7,6 +7,7 @@ mod source;
 use std::io;
 use std::process::{Command, Stdio};
 
+use protocol::output::Stream;
 use termion::event::Key;
 use termion::style;
 
@@ -160,7 +161,7 @@ impl Browser {
         let mut title = match (topic, content) {
             (_, None) => format!("{title}: loading"),
             (Topic::Text(_), _) => title.clone(),
-            (Topic::Log(_, name), _) => format!("{title}: {name}, {count} lines"),
+            (Topic::Log(_, stream), _) => format!("{title}: {}, {count} lines", stream.name()),
             (Topic::Tasks(_), Some(PaneContent::Table(all))) if all.rows.len() == MAX_ROWS => {
                 format!("{title}: {count} of the newest {MAX_ROWS}")
             }
@@ -215,8 +216,8 @@ impl Browser {
                 scope.only_active = !scope.only_active;
                 self.reload()?;
             }
-            (Key::Char('e'), Topic::Log(_, name)) => {
-                *name = if *name == "stdout" { "stderr" } else { "stdout" };
+            (Key::Char('e'), Topic::Log(_, stream)) => {
+                *stream = if *stream == Stream::Stdout { Stream::Stderr } else { Stream::Stdout };
                 self.pane = Pane::new(self.pane.topic.clone(), self.pane.title.clone());
                 self.reload()?;
             }
@@ -239,7 +240,7 @@ impl Browser {
         match (letter, &self.pane.topic) {
             ('\n' | 'l', Topic::Tasks(_)) => {
                 let task: TaskEntry = serde_json::from_value(row.json)?;
-                self.open(Topic::Log(task.sandbox(), "stdout"), task.id)?;
+                self.open(Topic::Log(task.sandbox(), Stream::Stdout), task.id)?;
             }
             ('x', Topic::Tasks(_)) => {
                 self.mode = confirm(format!("Kill task {id}?"), &["kill", &framework, "--", &id])

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
+use protocol::output::{Cursor, OutputRequest, Stream};
+
 use super::Poller;
 use crate::commands::{CommandError, agents, framework, job, role};
 use crate::master_client::{MasterClient, SandboxClient, TaskSandbox};
 use crate::output::{Listing, REFRESH_INTERVAL, single_line};
-use crate::run::tail::Tail;
 use crate::runtime;
 use crate::tasks::{self, TaskSelector};
 
@@ -17,7 +18,7 @@ pub(super) const MAX_ROWS: usize = 5000;
 /// Longer lines of a log are broken, in bytes.
 const MAX_LINE_BYTES: usize = 4096;
 /// Maximum number of parts of a log that are read for one update.
-const MAX_PARTS: usize = 32;
+const MAX_PARTS: usize = 4;
 const LOG_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug)]
@@ -27,8 +28,8 @@ pub(super) enum Topic {
     Jobs,
     Frameworks,
     Roles,
-    /// An output file of a task.
-    Log(TaskSandbox, &'static str),
+    /// An output stream of a task.
+    Log(TaskSandbox, Stream),
     /// Lines that do not change.
     Text(Vec<String>),
 }
@@ -53,7 +54,7 @@ impl Topic {
     pub(super) fn watch(self, mut client: MasterClient) -> io::Result<Poller<Option<PaneContent>>> {
         match self {
             Self::Text(lines) => Poller::once(|| Ok(Some(PaneContent::Lines(lines)))),
-            Self::Log(sandbox, name) => watch_log(SandboxClient::new(client), sandbox, name),
+            Self::Log(sandbox, stream) => watch_log(SandboxClient::new(client), sandbox, stream),
             Self::Agents => watch_list(async move || agents::listing(&mut client).await),
             Self::Jobs => {
                 let mut jobs = client.into();
@@ -81,38 +82,46 @@ fn watch_list(
 fn watch_log(
     mut files: SandboxClient,
     sandbox: TaskSandbox,
-    name: &'static str,
+    stream: Stream,
 ) -> io::Result<Poller<Option<PaneContent>>> {
-    let (mut tail, mut is_placed, mut has_changed) = (Tail::new(name), false, true);
+    let mut request = OutputRequest {
+        cursor: Cursor::start_of(&[stream]),
+        tail: Some(MAX_ROWS as u64),
+        ..OutputRequest::default()
+    };
+    let mut has_changed = true;
     let mut lines: VecDeque<Vec<u8>> = VecDeque::new();
     Poller::repeat(LOG_INTERVAL, move || {
-        let read = &mut |name: &str, offset| files.read(&sandbox, name, offset);
-        if !is_placed {
-            tail.skip_to_last(MAX_ROWS as u64, read)?;
-            is_placed = true;
-        }
         for _ in 0..MAX_PARTS {
-            let data = tail.next(read)?;
-            if tail.take_gap() {
-                lines.push_back(b"[some output was rotated away before it could be read]\n".to_vec());
-            }
-            if data.is_empty() {
-                break;
-            }
-            for piece in
-                data.split_inclusive(|byte| *byte == b'\n').flat_map(|line| line.chunks(MAX_LINE_BYTES))
-            {
-                match lines.back_mut().filter(|last| !last.ends_with(b"\n") && last.len() < MAX_LINE_BYTES) {
-                    Some(last) => last.extend(piece),
-                    None => lines.push_back(piece.to_vec()),
+            let part = files.read_output(&sandbox, &request)?;
+            request.cursor = part.next;
+            request.tail = None;
+            for (piece, bytes) in part.contents() {
+                if piece.missing {
+                    lines.push_back(
+                        format!("[{} bytes of the output are missing here]\n", piece.length).into(),
+                    );
                 }
+                append(&mut lines, bytes);
+                has_changed = true;
             }
             lines.drain(..lines.len().saturating_sub(MAX_ROWS));
-            has_changed = true;
+            if !part.more {
+                break;
+            }
         }
         Ok(std::mem::take(&mut has_changed)
             .then(|| PaneContent::Lines(lines.iter().map(|line| plain(line)).collect())))
     })
+}
+
+fn append(lines: &mut VecDeque<Vec<u8>>, bytes: &[u8]) {
+    for piece in bytes.split_inclusive(|byte| *byte == b'\n').flat_map(|line| line.chunks(MAX_LINE_BYTES)) {
+        match lines.back_mut().filter(|last| !last.ends_with(b"\n") && last.len() < MAX_LINE_BYTES) {
+            Some(last) => last.extend(piece),
+            None => lines.push_back(piece.to_vec()),
+        }
+    }
 }
 
 /// Returns a line of a log as a terminal would leave it, without colors and other control sequences.

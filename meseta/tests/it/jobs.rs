@@ -54,8 +54,7 @@ fn output_is_complete_across_rotations() {
     let (_master, address) = start_master_with(directory.path(), &[]);
     let resources = "--resources=cpus:4;mem:1024;disk:1024";
     let _agent = start_agent_with(directory.path(), &address, &[resources, "--max_stdout_size=256KB"], &[]);
-    // Slower than the agent rotates: it keeps one old file.
-    let script = "--command=for n in $(seq 20); do seq $((n * 10000)) $((n * 10000 + 9999)); sleep 0.3; done";
+    let script = "--command=seq 10000 209999";
     let (status, stdout, stderr) = run(&address, &[script]).wait();
     assert_eq!(status.code(), Some(0), "{stderr:?}");
     let expected: Vec<String> = (10_000..210_000).map(|number| number.to_string()).collect();

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::output::OutputRequest;
 use crate::{AgentId, ContainerId, ExecutorId, FrameworkId};
 
 /// Returns the name of the actor that answers inspections for the agent's actor with this name.
@@ -37,6 +38,22 @@ pub enum InspectionTarget {
     Directory(SandboxLocation),
     /// The resource usage of all containers, as JSON.
     Usage,
+    /// Like [`File`](Self::File), but the offsets in `stdout` and `stderr` count all output since the start of the task.
+    FollowedFile {
+        /// Location of the file.
+        location: SandboxLocation,
+        /// Start of the part, in bytes. Absent: only the size of the file is needed.
+        offset: Option<u64>,
+        /// Maximum length of the part, in bytes. Absent: as much as the agent reads at once.
+        length: Option<u64>,
+    },
+    /// An encoded [`OutputPart`](crate::output::OutputPart).
+    Output {
+        /// Location of the task's directory.
+        location: SandboxLocation,
+        /// Selects the output.
+        request: OutputRequest,
+    },
 }
 
 /// A path in the sandbox of an executor, which may have terminated.
@@ -59,6 +76,8 @@ pub struct SandboxLocation {
 pub struct InspectionResult {
     /// HTTP status for the client.
     pub status: u16,
+    /// Offset of the part of a file. It is higher than requested if the output before it is missing.
+    pub offset: u64,
     /// Size of the whole file in bytes, or zero if no file was read.
     pub size: u64,
     /// The data, or the reason of a failure.

@@ -1,4 +1,4 @@
-//! Containers as processes of this host, each with a sandbox, two output files, isolators and a process tree.
+//! Containers as processes of this host, each with a sandbox, a logger, isolators and a process tree.
 //!
 //! ```text
 //! launch ─► start ──► supervise ──────────► teardown ─► Exited
@@ -11,6 +11,7 @@
 mod control;
 pub(super) mod family;
 mod full_disk;
+mod logger_process;
 mod main_process;
 mod provision;
 mod records;
@@ -33,7 +34,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::isolation::{DeviceAccess, IsolationFlagError, IsolationSettings, IsolatorContext, Isolators};
 use super::launch::zygote::Zygote;
-use super::logger::{Logger, LoggerSettings};
+use super::logger::LoggerSettings;
 use super::process_tree::{LauncherError, LauncherKind, ProcessTree};
 use super::provisioner::{Provisioner, ProvisionerSettings};
 use super::usage::{Meter, Usage};
@@ -74,8 +75,6 @@ pub enum ContainerizerError {
     Isolation(#[from] IsolationFlagError),
     #[error("cannot open the fetcher cache (--fetcher_cache_dir): {0}")]
     FetcherCache(io::Error),
-    #[error("cannot start the thread that rotates the output of containers: {0}")]
-    Logger(io::Error),
     #[error("cannot watch the free disk space: {0}")]
     DiskGuard(String),
     #[error("{0}")]
@@ -157,7 +156,6 @@ struct Inner {
     family: Family,
     zygote: Arc<Zygote>,
     fetcher: Fetcher,
-    logger: Logger,
     /// Permits for [`MAX_CONCURRENT_STARTS`].
     starting: Semaphore,
     /// The same for containers within others, so that pods and sessions need not wait for a burst of new executors.
@@ -238,7 +236,6 @@ impl ProcessContainerizer {
         let controls = Mutex::default();
         let fetcher = Fetcher::new(config.fetcher.clone(), &config.work_dir)
             .map_err(ContainerizerError::FetcherCache)?;
-        let logger = Logger::new(config.logger).map_err(ContainerizerError::Logger)?;
         let inner = Inner {
             provisioner: Provisioner::new(&config).map_err(ContainerizerError::Provisioner)?,
             config,
@@ -248,7 +245,6 @@ impl ProcessContainerizer {
             family: Family::default(),
             zygote,
             fetcher,
-            logger,
             starting,
             starting_nested,
             stopping,

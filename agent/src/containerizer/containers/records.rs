@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::family::ContainerResult;
 use super::family::heritage::Heritage;
+use super::main_process::ProcessId;
 use crate::containerizer::image::store::StoredImage;
 use crate::containerizer::isolation::States;
 
@@ -40,6 +41,9 @@ pub(super) struct ContainerRecord {
     /// [`identity`](crate::containerizer::process_tree::identity).
     #[serde(rename = "began")]
     pub(super) start_time: u64,
+    /// The process that stores the output. Absent for sessions, and if an older version of the agent has launched the container.
+    #[serde(default)]
+    pub(super) logger: Option<ProcessId>,
     /// Absolute path of the sandbox.
     pub(super) sandbox: PathBuf,
     /// Latest resources of the container.
@@ -238,6 +242,7 @@ mod tests {
             resources: "cpus:1;ports:[1-2]".parse().unwrap(),
             states: States::from([("cgroups/cpu".into(), serde_json::json!({"a": 1}))]),
             images: Vec::new(),
+            logger: None,
             heritage: None,
             result: None,
         }

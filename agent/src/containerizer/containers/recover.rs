@@ -9,6 +9,7 @@ use std::sync::Arc;
 use protocol::{ContainerId, Reason, Resources};
 
 use super::family::lifecycle;
+use super::logger_process::LoggerProcess;
 use super::main_process::MainProcess;
 use super::records::ContainerRecord;
 use super::supervise::{kill, supervise};
@@ -175,10 +176,13 @@ pub(super) async fn tear_down_leftover(
         if main.is_some() {
             inner.tree.recover(container_id, record.pid);
         }
+        let logger = record.logger;
         if identity::is_running(record.pid, record.start_time)
             && let Ok(mut process) = MainProcess::open(record)
         {
             status = kill(inner, container_id, &mut process).await.unwrap_or_default();
+        } else if let Ok(mut logger) = LoggerProcess::open(logger) {
+            logger.finish(inner, container_id).await;
         }
     }
     let (limitation, problems) = tear_down(inner, container_id, main).await;

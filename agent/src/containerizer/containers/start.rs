@@ -2,16 +2,18 @@
 
 use std::io;
 use std::os::unix::net::UnixStream as StdStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use libactor::pipe;
 use protocol::{ContainerId, Resources};
+use serde::Serialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use super::control::Control;
 use super::family::{ContainerKind, heritage, lifecycle};
+use super::logger_process::{self, ForkedLogger};
 use super::main_process::MainProcess;
 use super::provision::provision;
 use super::records::ContainerRecord;
@@ -21,8 +23,9 @@ use super::teardown::tear_down;
 use super::{Inner, run_blocking};
 use crate::containerizer::isolation::disk;
 use crate::containerizer::isolation::{IsolationError, NewContainer, States, requirements};
+use crate::containerizer::launch::output::OutputPipes;
 use crate::containerizer::launch::zygote::ZygoteError;
-use crate::containerizer::launch::{COMMAND_EXECUTOR_READY, DEFAULT_PATH, LaunchSpec};
+use crate::containerizer::launch::{COMMAND_EXECUTOR_READY, DEFAULT_PATH, LaunchSpec, ProcessKind};
 use crate::containerizer::process_tree::{identity, orphans, session};
 use crate::containerizer::provisioner::Provision;
 use crate::containerizer::sandbox_mounts;
@@ -49,6 +52,8 @@ pub(super) enum StartError {
     Zygote(#[from] ZygoteError),
     #[error("cannot communicate with the launcher: {0}")]
     Socket(io::Error),
+    #[error("cannot create the pipes for the container's output: {0}")]
+    Pipes(io::Error),
     #[error("cannot monitor the container's main process: {0}")]
     Monitor(io::Error),
     #[error("cannot fork the container's first process: {0}")]
@@ -98,7 +103,7 @@ async fn try_start(
     let (spec, provision) = Box::pin(provision(inner, spec, control)).await?;
     let queue = if spec.container_id.parent().is_some() { &inner.starting_nested } else { &inner.starting };
     let permit = queue.acquire().await.expect("the semaphore is never closed");
-    let ForkedContainer { record, registered, launch_spec, stream } = {
+    let ForkedContainer { record, registered, launch_spec, stream, logger } = {
         let inner = inner.clone();
         run_blocking(move || fork(&inner, spec, provision)).await?
     };
@@ -109,15 +114,27 @@ async fn try_start(
         Err(error) => {
             // It has not started anything yet.
             os::kill(pid);
-            run_blocking(move || os::reap_exiting(pid)).await;
+            run_blocking(move || {
+                os::reap_exiting(pid);
+                logger_process::discard(logger);
+            })
+            .await;
             session::remove_awaited(pid);
             return Err(StartError::Monitor(error));
         }
     }
     registered?;
-    let stream = UnixStream::from_std(stream).map_err(StartError::Socket)?;
+    let instruct = async {
+        // The logger prepares the sandbox for the main process.
+        if let Some(logger) = logger {
+            Instructed::send(logger.socket, &logger.spec).await?.ready().await?;
+        }
+        let main = Instructed::send(stream, &launch_spec).await?;
+        crash_points::reached("executing");
+        main.ready().await
+    };
     tokio::select! {
-        outcome = execute(stream, &launch_spec) => outcome,
+        outcome = instruct => outcome,
         () = control.must_kill() => Err(StartError::Killed),
     }
 }
@@ -157,6 +174,8 @@ struct ForkedContainer {
     launch_spec: Vec<u8>,
     /// Socket to the main process.
     stream: StdStream,
+    /// Absent for a session.
+    logger: Option<ForkedLogger>,
 }
 
 /// Creates the sandbox and the cgroups, prepares the isolators, and forks the main process. May block.
@@ -205,16 +224,50 @@ fn fork(
     record_mounts(inner, &launch);
     protect_sandbox(inner, &spec.container_id, &launch)?;
     let launch_spec = encode(&launch)?;
-    let (stream, remote) = StdStream::pair().map_err(StartError::Socket)?;
-    stream.set_nonblocking(true).map_err(StartError::Socket)?;
-    let pid = inner.zygote.fork(&launch.plan, heritage.needs_monitor(), cgroup.as_deref(), &remote)?;
+    let ForkedProcesses { pid, stream, logger } =
+        fork_processes(inner, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
     crash_points::reached("forked");
     let mut record = record(inner, spec.container_id, pid, launch.sandbox.clone(), spec.resources, states);
     record.heritage = Some(heritage);
+    record.logger = logger.as_ref().map(|logger| logger.id);
     let registered = lifecycle::instruct_monitor(inner, &mut record, &launch, &stream)
         .map_err(StartError::FirstProcess)
         .and_then(|()| register(inner, &record));
-    Ok(ForkedContainer { record, registered, launch_spec, stream })
+    Ok(ForkedContainer { record, registered, launch_spec, stream, logger })
+}
+
+/// The processes of a new container, which wait for their specifications.
+struct ForkedProcesses {
+    /// ID of the main process.
+    pid: i32,
+    /// Socket to the main process.
+    stream: StdStream,
+    logger: Option<ForkedLogger>,
+}
+
+/// Forks the logger and the main process, and connects them by pipes. After an error, neither exists. May block.
+fn fork_processes(
+    inner: &Inner,
+    spec: &ContainerSpec,
+    launch: &LaunchSpec,
+    kind: ProcessKind,
+    cgroup: Option<&Path>,
+) -> Result<ForkedProcesses, StartError> {
+    let (stream, remote) = StdStream::pair().map_err(StartError::Socket)?;
+    stream.set_nonblocking(true).map_err(StartError::Socket)?;
+    let mut logger = None;
+    if kind != ProcessKind::Session {
+        let pipes = OutputPipes::create(&launch.plan).map_err(StartError::Pipes)?;
+        pipes.writing.send(&stream).map_err(StartError::Socket)?;
+        logger = Some(logger_process::fork(inner, spec, launch, pipes.reading, cgroup)?);
+    }
+    match inner.zygote.fork(&launch.plan, kind, cgroup, &remote) {
+        Ok(pid) => Ok(ForkedProcesses { pid, stream, logger }),
+        Err(error) => {
+            logger_process::discard(logger);
+            Err(error.into())
+        }
+    }
 }
 
 /// Closes the sandbox of an executor in a user namespace. A nested one is protected by its parent's.
@@ -242,9 +295,9 @@ fn register(inner: &Inner, record: &ContainerRecord) -> Result<(), StartError> {
 }
 
 /// Encodes the specification as the launcher expects it: a length of four bytes, then JSON.
-fn encode(launch: &LaunchSpec) -> Result<Vec<u8>, StartError> {
+pub(super) fn encode(spec: &impl Serialize) -> Result<Vec<u8>, StartError> {
     let mut bytes = vec![0; 4];
-    serde_json::to_writer(&mut bytes, launch)?;
+    serde_json::to_writer(&mut bytes, spec)?;
     let length = (bytes.len() - 4) as u32;
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     Ok(bytes)
@@ -270,22 +323,37 @@ fn record(
         sandbox,
         resources,
         states,
+        logger: None,
         heritage: None,
         result: None,
     }
 }
 
-/// Sends the launch specification to the main process and waits until it has become the executor. A command
-/// executor keeps the socket.
-async fn execute(mut stream: UnixStream, launch_spec: &[u8]) -> Result<Option<StdStream>, StartError> {
-    // A main process that fails early does not read all of it. Its reply, read below, has the reason.
-    let sent = stream.write_all(launch_spec).await;
-    crash_points::reached("executing");
-    let mut first = [0];
-    match stream.read(&mut first).await.map_err(StartError::Socket)? {
-        0 => sent.map(|()| None).map_err(StartError::Socket),
-        1 if first[0] == COMMAND_EXECUTOR_READY => stream.into_std().map(Some).map_err(StartError::Socket),
-        read => Err(read_error(stream, &first[..read]).await),
+/// A new process that has received its specification.
+struct Instructed {
+    stream: UnixStream,
+    /// A process that fails early does not read all of it. Its reply has the reason.
+    sent: io::Result<()>,
+}
+
+impl Instructed {
+    async fn send(stream: StdStream, spec: &[u8]) -> Result<Self, StartError> {
+        let mut stream = UnixStream::from_std(stream).map_err(StartError::Socket)?;
+        let sent = stream.write_all(spec).await;
+        Ok(Self { stream, sent })
+    }
+
+    /// Waits until the process has become the logger or the executor. A command executor keeps the socket.
+    async fn ready(self) -> Result<Option<StdStream>, StartError> {
+        let Self { mut stream, sent } = self;
+        let mut first = [0];
+        match stream.read(&mut first).await.map_err(StartError::Socket)? {
+            0 => sent.map(|()| None).map_err(StartError::Socket),
+            1 if first[0] == COMMAND_EXECUTOR_READY => {
+                stream.into_std().map(Some).map_err(StartError::Socket)
+            }
+            read => Err(read_error(stream, &first[..read]).await),
+        }
     }
 }
 

@@ -55,16 +55,19 @@ pub(super) async fn supervise(
 ) {
     let pid = process.pid();
     let kind = inner.family.kind(&container_id);
-    if kind != ContainerKind::Session {
-        inner.logger.watch(&container_id, &process.record.sandbox);
-    }
-    let status = run_until_exit(&inner, &container_id, &mut process, &control).await;
+    let MainExit { status, logger_failure } =
+        run_until_exit(&inner, &container_id, &mut process, &control).await;
+    // They are in its cgroup, and have loggers of their own.
+    lifecycle::end_children(&inner, &container_id).await;
+    process.logger.finish(&inner, &container_id).await;
     status.inspect(|status| inner.tree.exited(&container_id, *status));
     // Closes its descriptor, which the teardown may need.
     let record = { process }.record;
-    let (exceeded, problems) = tear_down(&inner, &container_id, Some(pid)).await;
+    let (exceeded, mut problems) = tear_down(&inner, &container_id, Some(pid)).await;
     inner.unregister(&container_id);
-    inner.logger.unwatch(&container_id);
+    if let Some(status) = logger_failure {
+        problems.push(format!("the process that stores its output has ended with status {status}"));
+    }
     let limitation = control.take().limitation.or(exceeded);
     let message = (!problems.is_empty()).then(|| problems.join("; "));
     let end = ContainerEnd { status, message, limitation };
@@ -74,13 +77,22 @@ pub(super) async fn supervise(
     }
 }
 
-/// Serves requests until the main process has exited. Returns its exit status.
+/// How the main process of a container has ended.
+struct MainExit {
+    /// Its exit status, if that is known.
+    status: Option<i32>,
+    /// Exit status of the logger, if the container was killed because that has failed.
+    logger_failure: Option<i32>,
+}
+
+/// Serves requests until the main process has exited.
 async fn run_until_exit(
     inner: &Arc<Inner>,
     container_id: &ContainerId,
     process: &mut MainProcess,
     control: &Control,
-) -> Option<i32> {
+) -> MainExit {
+    let mut logger_failure = None;
     let status = loop {
         let requests = control.take();
         if requests.must_kill() {
@@ -91,15 +103,23 @@ async fn run_until_exit(
             continue;
         }
         tokio::select! {
-            status = process.wait() => break status,
+            biased;
+            status = process.process.wait() => break status,
+            status = process.logger.failed() => {
+                // Otherwise the task would lose all further output, or die of SIGPIPE without an explanation.
+                tracing::error!(%container_id, status, "the logger of a container has failed; killing the container");
+                logger_failure = Some(status);
+                control.kill();
+            }
             () = control.changed() => {}
         }
     };
-    status
+    let status = status
         .inspect_err(
             |error| tracing::error!(%container_id, %error, "cannot read the exit status of an executor"),
         )
-        .unwrap_or_default()
+        .unwrap_or_default();
+    MainExit { status, logger_failure }
 }
 
 /// Kills all processes and waits for the main process.
@@ -113,15 +133,22 @@ pub(super) async fn kill(
     if process.record.has_monitor() {
         process.terminate();
         if let Ok(status) = tokio::time::timeout(MONITOR_GRACE, process.wait()).await {
+            process.logger.finish(inner, container_id).await;
             return status;
         }
+    }
+    // Without cgroups, the logger is not among the processes that are killed, and can outlast all of them.
+    if inner.tree.directory().is_some() {
+        process.logger.finish(inner, container_id).await;
     }
     if let Err(error) = inner.tree.kill(container_id, process.pid()).await {
         tracing::error!(%container_id, %error, "failed to kill the processes of a container");
     }
     // The main process may not have joined its cgroup yet.
     process.kill();
-    process.wait().await
+    let status = process.wait().await;
+    process.logger.finish(inner, container_id).await;
+    status
 }
 
 async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resources, control: &Control) {

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command as Process;
 
 use libactor::pipe;
@@ -15,12 +15,13 @@ use nix::fcntl::{OFlag, ResolveFlag, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::fchdir;
 use protocol::Command;
+use serde::de::DeserializeOwned;
 
 use super::confinement::{OpenConfinement, enter_network};
 use super::credentials;
 use super::init::Init;
 use super::monitor::Surroundings;
-use super::{COMMAND_EXECUTOR_READY, LaunchError, LaunchSpec, mounts, output, root};
+use super::{COMMAND_EXECUTOR_READY, LaunchError, LaunchSpec, mounts, root};
 use crate::account::Account;
 use crate::containerizer::{nofollow, provisioner, syscalls};
 use crate::os;
@@ -42,7 +43,7 @@ pub(super) enum NextStep {
     Execute { command: Command, environment: Vec<(String, String)> },
 }
 
-/// A container with its mounts and output files, in a process that still has the agent's privileges.
+/// A container with its mounts and output streams, in a process that still has the agent's privileges.
 pub(super) struct PreparedContainer {
     spec: LaunchSpec,
     /// The user of the executor, if that is not the agent's own.
@@ -59,7 +60,7 @@ pub(super) fn prepare(
     null: File,
     surroundings: io::Result<Surroundings>,
 ) -> Result<PreparedContainer, LaunchError> {
-    let spec = read_spec(stream)?;
+    let spec: LaunchSpec = read_spec(stream)?;
     let surroundings = surroundings.map_err(LaunchError::Parent)?;
     let agent_directory = spec
         .agent_directory
@@ -70,10 +71,7 @@ pub(super) fn prepare(
     os::new_session().map_err(LaunchError::Session)?;
     // Fails if the kernel has no keyrings, or the user too many. Then there is nothing to protect, or no more room.
     let _ = syscalls::new_session_keyring();
-    for path in &spec.plan.cgroups {
-        let joined = std::fs::write(path.join("cgroup.procs"), "0");
-        joined.map_err(|source| LaunchError::Cgroup { path: path.clone(), source })?;
-    }
+    join_cgroups(&spec.plan.cgroups)?;
     if spec.plan.oom_score_adjustment != 0 {
         std::fs::write("/proc/self/oom_score_adj", spec.plan.oom_score_adjustment.to_string())
             .map_err(LaunchError::OomScore)?;
@@ -86,9 +84,13 @@ pub(super) fn prepare(
     enter_network(&spec.plan).map_err(LaunchError::Confinement)?;
     let image_user =
         spec.plan.confinement.user.as_ref().map(|user| Account::from_numbers(user, spec.first_id));
+    let owner = image_user.as_ref().or(user.as_ref()).map(|user| user.ids().0.as_raw());
     if surroundings.has_streams {
-        let owner = image_user.as_ref().or(user.as_ref()).map(|user| user.ids().0.as_raw());
         own_streams(owner).map_err(LaunchError::Streams)?;
+    }
+    if let Some(pipes) = &surroundings.pipes {
+        pipes.give_to(owner).map_err(LaunchError::Streams)?;
+        os::replace_streams(&null, &pipes.stdout, &pipes.stderr).map_err(LaunchError::Streams)?;
     }
     // The task chooses its mounts, so root uses the path of the sandbox only before them.
     let at_sandbox = |source| LaunchError::Sandbox { path: spec.sandbox.clone(), source };
@@ -96,21 +98,23 @@ pub(super) fn prepare(
     if let Some(directory) = &spec.session_directory {
         enter_parent(&surroundings, directory, &sandbox, image_user.as_ref()).map_err(LaunchError::Parent)?;
     } else {
-        user.iter().try_for_each(|user| user.chown(&sandbox)).map_err(at_sandbox)?;
-        let open = |name| {
-            let failed = |source| LaunchError::Sandbox { path: spec.sandbox.join(name), source };
-            output::open(&sandbox, name, user.as_ref()).map_err(failed)
-        };
-        let (stdout, stderr) = (open("stdout")?, open("stderr")?);
-        if !surroundings.has_streams {
-            os::replace_streams(&null, &stdout, &stderr).map_err(LaunchError::Streams)?;
-        }
         mounts::mount_all(&spec.plan, &spec.sandbox, user.as_ref(), &surroundings)?;
         enter_sandbox(&spec.sandbox, &sandbox).map_err(at_sandbox)?;
         root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement, &surroundings)
             .map_err(LaunchError::Confinement)?;
     }
+    if let Some(pipes) = &surroundings.pipes {
+        pipes.show_in_proc().map_err(LaunchError::Streams)?;
+    }
     Ok(PreparedContainer { spec, user, confinement, listener, agent_directory })
+}
+
+pub(super) fn join_cgroups(cgroups: &[PathBuf]) -> Result<(), LaunchError> {
+    for path in cgroups {
+        let joined = std::fs::write(path.join("cgroup.procs"), "0");
+        joined.map_err(|source| LaunchError::Cgroup { path: path.clone(), source })?;
+    }
+    Ok(())
 }
 
 /// Gives the pipes or the terminal of a container to its user, whose programs open them again as `/dev/stdout`.
@@ -161,7 +165,7 @@ fn valid_variables(mut environment: Vec<(String, String)>) -> Vec<(String, Strin
     environment
 }
 
-fn read_spec(stream: &mut UnixStream) -> Result<LaunchSpec, LaunchError> {
+pub(super) fn read_spec<T: DeserializeOwned>(stream: &mut UnixStream) -> Result<T, LaunchError> {
     let mut length = [0; 4];
     stream.read_exact(&mut length).map_err(LaunchError::Input)?;
     let length = u32::from_le_bytes(length);

@@ -10,6 +10,7 @@
 //!
 //! | from | message |
 //! |---|---|
+//! | agent | one byte with the pipes for the container's output ([`output`]), unless it is a session |
 //! | agent | length of the [`LaunchSpec`] (four bytes, little endian), then the specification as JSON |
 //! | main process | end of file: the executor runs; or [`COMMAND_EXECUTOR_READY`]: it runs and keeps the socket; or an error message and the end of file |
 //! | both | after [`COMMAND_EXECUTOR_READY`]: the messages of the command executor and the agent ([`libactor::pipe`]) |
@@ -20,8 +21,8 @@
 //! The launcher has defined values for everything that processes inherit ([`inherited`]), so that containers do
 //! not depend on how the agent was started.
 //!
-//! It then becomes a session leader, joins the container's cgroups, replaces its output streams by `stdout` and
-//! `stderr` in the sandbox, mounts its file systems ([`mounts`]), and takes on the task's user, limits
+//! It then becomes a session leader, joins the container's cgroups, replaces its output streams by the pipes to its
+//! [`logger`], mounts its file systems ([`mounts`]), and takes on the task's user, limits
 //! and capabilities ([`credentials`]). Finally it executes the custom executor's command, or continues as the
 //! command executor without another `exec`. In some containers the executor is a child of this process, which
 //! stays as the init process ([`init`]). Nested containers and those with a terminal have a [`monitor`] above it.
@@ -39,9 +40,10 @@ mod confinement;
 mod credentials;
 mod inherited;
 mod init;
+pub(super) mod logger;
 pub(super) mod monitor;
 mod mounts;
-mod output;
+pub(super) mod output;
 mod root;
 pub(super) mod seccomp;
 mod secret_file;
@@ -61,10 +63,12 @@ use serde::{Deserialize, Serialize};
 use super::isolation::LaunchPlan;
 use super::syscalls;
 use child::NextStep;
-use monitor::FailureFlag;
+use monitor::{FailureFlag, Surroundings};
+use output::PipeEnds;
 use server::Served;
 
 pub use baseline::baseline;
+pub(crate) use server::ProcessKind;
 pub use zygote::Zygote;
 
 /// `PATH` of executors, unless the framework sets it.
@@ -155,7 +159,7 @@ enum LaunchError {
     OomScore(io::Error),
     #[error(transparent)]
     Mount(#[from] mounts::MountError),
-    #[error("cannot open {path} in the sandbox: {source}")]
+    #[error("cannot prepare the sandbox {path}: {source}")]
     Sandbox { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Credentials(#[from] credentials::CredentialsError),
@@ -175,11 +179,25 @@ enum LaunchError {
 /// It also returns, or exits, in every process that it forks. In that of a command executor it exits with the
 /// status that `command_executor` returns.
 pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> ExitCode {
-    let Ok(Served::Forked { stream, null, mounts, is_monitor }) = server::serve() else {
+    let Ok(Served::Forked { stream, null, mounts, kind }) = server::serve() else {
         return ExitCode::SUCCESS;
     };
-    let (mut stream, surroundings, failure) =
-        if is_monitor { monitor::fork(stream) } else { (stream, Ok(Default::default()), Default::default()) };
+    let pipes = match kind {
+        ProcessKind::Logger => {
+            drop((null, mounts));
+            logger::main(stream)
+        }
+        ProcessKind::Session => None,
+        ProcessKind::Main | ProcessKind::Monitor => match PipeEnds::receive(&stream) {
+            Ok(pipes) => Some(pipes),
+            Err(error) => return fail(stream, &FailureFlag::default(), LaunchError::Streams(error)),
+        },
+    };
+    let (mut stream, surroundings, failure) = if kind == ProcessKind::Main {
+        (stream, Ok(Surroundings::with_pipes(pipes)), FailureFlag::default())
+    } else {
+        monitor::fork(stream, pipes)
+    };
     let mut container = match child::prepare(&mut stream, null, surroundings) {
         Ok(container) => container,
         Err(error) => return fail(stream, &failure, error),

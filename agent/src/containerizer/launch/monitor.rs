@@ -27,15 +27,14 @@ use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+use super::init;
+use super::output::PipeEnds;
 use super::switchboard::Switchboard;
-use super::{credentials, init, output};
 use crate::containerizer::process_tree::identity;
 use crate::containerizer::terminal::{self, TerminalSize};
 use crate::containerizer::{nofollow, syscalls};
 use crate::os;
 
-/// Bit among the clone flags of a request to the launcher: the new process becomes a monitor.
-pub(super) const MONITOR_FLAG: u64 = 1 << 63;
 /// Stored instead of an exit status if the launch has failed, also because the agent has exited.
 pub(crate) const NEVER_STARTED: &str = "never-started";
 /// Maximum size of a [`MonitorSpec`], in bytes: room for its two paths.
@@ -57,11 +56,8 @@ pub(crate) struct MonitorSpec {
     /// Whether the command is a child of the first process.
     #[serde(default)]
     pub(crate) has_init: bool,
-    /// Size of a terminal to create, and the sandbox whose `stdout` gets its output.
-    pub(crate) terminal: Option<(TerminalSize, PathBuf)>,
-    /// Owner of that file. Absent for the agent's own user.
-    #[serde(default)]
-    pub(crate) user: Option<String>,
+    /// Size of a terminal to create.
+    pub(crate) terminal: Option<TerminalSize>,
 }
 
 /// The state that a monitor leaves to the first process of its container.
@@ -73,9 +69,16 @@ pub(super) struct Surroundings {
     parent_pid: i32,
     /// Whether the standard streams are set already.
     pub(super) has_streams: bool,
+    /// The pipes to the logger, unless the standard streams are set already.
+    pub(super) pipes: Option<PipeEnds>,
 }
 
 impl Surroundings {
+    /// Returns the surroundings of a container without a monitor.
+    pub(super) fn with_pipes(pipes: Option<PipeEnds>) -> Self {
+        Self { pipes, ..Self::default() }
+    }
+
     /// Joins the mounts of the parent container. Returns the directory of its process in `/proc`.
     pub(super) fn enter_mounts(&self) -> io::Result<OwnedFd> {
         let parent = nofollow::open_directory(Path::new(&format!("/proc/{}", self.parent_pid)))?;
@@ -110,7 +113,7 @@ struct Monitor {
     signals: SignalFd,
     failure: FailureFlag,
     switchboard: Option<Switchboard>,
-    /// Standard streams of the container, unless it has the usual files.
+    /// Standard streams of the container, unless it writes to its logger.
     streams: Vec<OwnedFd>,
 }
 
@@ -130,8 +133,11 @@ impl FailureFlag {
 }
 
 /// Makes this process a monitor. Returns only in the first process.
-pub(super) fn fork(mut stream: UnixStream) -> (UnixStream, io::Result<Surroundings>, FailureFlag) {
-    let forked = Monitor::prepare(&stream)
+pub(super) fn fork(
+    mut stream: UnixStream,
+    pipes: Option<PipeEnds>,
+) -> (UnixStream, io::Result<Surroundings>, FailureFlag) {
+    let forked = Monitor::prepare(&stream, pipes)
         .and_then(|monitor| Ok((syscalls::clone_process(monitor.spec.flags, None)?, monitor)));
     // Without an agent that reads the reply, the first process exits.
     match forked {
@@ -153,7 +159,7 @@ pub(super) fn fork(mut stream: UnixStream) -> (UnixStream, io::Result<Surroundin
 }
 
 impl Monitor {
-    fn prepare(stream: &UnixStream) -> io::Result<Self> {
+    fn prepare(stream: &UnixStream, mut pipes: Option<PipeEnds>) -> io::Result<Self> {
         let mut message = vec![0; MAX_SPEC_BYTES];
         let (length, mut streams) = terminal::receive_descriptors(stream, &mut message)?;
         let spec: MonitorSpec = serde_json::from_slice(&message[..length])?;
@@ -172,11 +178,9 @@ impl Monitor {
             return Err(nix::Error::ESRCH.into());
         }
         let mut switchboard = None;
-        if let Some((size, sandbox)) = &spec.terminal {
-            // The first process reports an unknown user.
-            let user = spec.user.as_deref().and_then(|name| credentials::find_user(name).ok()?);
-            let log = output::open(&nofollow::open_real_directory(sandbox)?, "stdout", user.as_ref())?;
-            let (master, device) = terminal::open(*size, None)?;
+        if let Some(size) = spec.terminal {
+            let log = pipes.take().ok_or(io::ErrorKind::InvalidInput)?.stdout;
+            let (master, device) = terminal::open(size, None)?;
             streams = vec![device.try_clone()?, device.try_clone()?, device.try_clone()?];
             switchboard =
                 Some(Switchboard::new(master, device, log, &spec.status_link.with_extension("sock"))?);
@@ -185,6 +189,7 @@ impl Monitor {
             parent,
             parent_pid: spec.parent.unwrap_or_default().0,
             has_streams: !streams.is_empty(),
+            pipes,
         };
         if spec.flags & syscalls::CLONE_NEWPID == 0 {
             surroundings.join(CloneFlags::CLONE_NEWPID)?;
@@ -209,6 +214,7 @@ impl Monitor {
         let is_interactive =
             self.agent.is_some() && self.streams.first().is_some_and(IsTerminal::is_terminal);
         self.streams.clear();
+        self.surroundings.pipes = None;
         let status = self.wait(first, is_interactive);
         init::kill_remaining();
         if let Some(switchboard) = &mut self.switchboard {

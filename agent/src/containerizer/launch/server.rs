@@ -8,15 +8,42 @@ use std::os::unix::net::UnixStream;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, RecvMsg, recvmsg, send};
 
 use super::inherited;
-use super::monitor::MONITOR_FLAG;
 use crate::containerizer::syscalls;
 use crate::os;
+
+/// What a process becomes that the launcher forks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProcessKind {
+    /// The main process of a container without a monitor.
+    Main,
+    /// The monitor of a container that writes to a logger.
+    Monitor,
+    /// The monitor of a session, whose streams lead to the agent.
+    Session,
+    Logger,
+}
+
+impl ProcessKind {
+    /// Position of the kind among the clone flags of a request. The kernel has no flags there.
+    const SHIFT: u32 = 56;
+
+    /// Returns the bits that stand for this kind in a request. A launcher of an older version passes them to the kernel,
+    /// which rejects them.
+    pub(super) fn flags(self) -> u64 {
+        (self as u64 + 1) << Self::SHIFT
+    }
+
+    fn of_flags(flags: u64) -> Option<Self> {
+        let all = [Self::Main, Self::Monitor, Self::Session, Self::Logger];
+        all.into_iter().find(|kind| kind.flags() >> Self::SHIFT == flags >> Self::SHIFT)
+    }
+}
 
 /// How [`serve`] has returned.
 pub(super) enum Served {
     /// In the launcher: the agent has exited.
     AgentExited,
-    /// In a new process, the main process of a container.
+    /// In a new process of a container.
     Forked {
         /// Socket to the agent.
         stream: UnixStream,
@@ -24,7 +51,7 @@ pub(super) enum Served {
         null: File,
         /// Mount namespace of the agent.
         mounts: File,
-        is_monitor: bool,
+        kind: ProcessKind,
     },
 }
 
@@ -58,14 +85,16 @@ pub(super) fn serve() -> io::Result<Served> {
     let _ = libactor::entropy();
     super::seccomp::prepare();
     while let Some(request) = receive(&control)? {
-        let is_monitor = request.flags & MONITOR_FLAG != 0;
+        // An agent of an older version names no kind.
+        let kind = ProcessKind::of_flags(request.flags).ok_or(io::Error::from(nix::Error::EPROTO));
+        let cgroup = request.cgroup.as_ref().map(AsFd::as_fd);
         let forked =
-            syscalls::clone_process(request.flags & !MONITOR_FLAG, request.cgroup.as_ref().map(AsFd::as_fd));
+            kind.and_then(|kind| Ok((kind, syscalls::clone_process(request.flags & !kind.flags(), cgroup)?)));
         let reply = match forked {
-            Ok(None) => {
-                return Ok(Served::Forked { stream: request.stream.into(), null, mounts, is_monitor });
+            Ok((kind, None)) => {
+                return Ok(Served::Forked { stream: request.stream.into(), null, mounts, kind });
             }
-            Ok(Some(pid)) => pid,
+            Ok((_, Some(pid))) => pid,
             Err(error) => -error.raw_os_error().unwrap_or(nix::errno::Errno::EIO as i32),
         };
         if send(control.as_raw_fd(), &reply.to_le_bytes(), MsgFlags::MSG_NOSIGNAL).is_err() {

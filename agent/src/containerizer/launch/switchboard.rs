@@ -1,6 +1,6 @@
 //! Serves the terminal of a container within its monitor, so that the terminal outlives the agent.
 //!
-//! All output is appended to `stdout` in the sandbox. The agent connects to a socket and sends one byte: after
+//! The container's logger receives all output as standard output. The agent connects to a socket and sends one byte: after
 //! [`ATTACH_OUTPUT`] it receives a copy of the output, and after [`ATTACH_INPUT`] the master of the terminal, to which it
 //! writes itself.
 
@@ -80,7 +80,7 @@ impl Switchboard {
         let mut buffer = [0; READ_BYTES];
         let Ok(count @ 1..) = self.master.read(&mut buffer) else { return false };
         let output = &buffer[..count];
-        // A full disk must not make the terminal unusable.
+        // Fails only if the logger was killed, and the agent then ends the container.
         let _ = self.log.write_all(output);
         self.clients.retain_mut(|client| client.write_all(output).is_ok());
         if let Some(backlog) = &mut self.backlog {

@@ -18,6 +18,7 @@ use nix::sys::socket::{
 };
 use nix::sys::time::{TimeVal, TimeValLike};
 
+use super::ProcessKind;
 use crate::containerizer::isolation::LaunchPlan;
 use crate::containerizer::process_tree::session;
 use crate::containerizer::syscalls::{CLONE_NEWIPC, CLONE_NEWNS, CLONE_NEWPID, CLONE_PARENT};
@@ -76,11 +77,12 @@ impl Zygote {
     pub(crate) fn fork(
         &self,
         plan: &LaunchPlan,
-        is_monitor: bool,
+        kind: ProcessKind,
         cgroup: Option<&Path>,
         stream: &UnixStream,
     ) -> Result<i32, ZygoteError> {
-        let flags = if is_monitor { CLONE_PARENT | super::monitor::MONITOR_FLAG } else { clone_flags(plan) };
+        // A monitor creates the namespaces of its container itself.
+        let flags = kind.flags() | if kind == ProcessKind::Main { clone_flags(plan) } else { CLONE_PARENT };
         let cgroup = cgroup.map(File::open).transpose().map_err(ZygoteError::Cgroup)?;
         let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(current) = process.as_ref() {

@@ -215,7 +215,14 @@ async fn read_file(api: &Api, call: Option<call::ReadFile>) -> Result<Response, 
     let Some(call::ReadFile { path, offset, length }) = call else {
         return Err(ErrorResponse::unavailable());
     };
-    let content = api.files.read(&path, Some(offset), length).await?;
+    let content = super::output::read_file(&api.files, &path, Some(offset), length).await?;
+    // The response has no field for another offset, so the client would take the bytes for those that it has requested.
+    if content.offset != offset {
+        let missing = content.offset - offset;
+        let message =
+            format!("{missing} bytes of the output are missing: continue at the offset {}.", content.offset);
+        return Err(ErrorResponse::new(StatusCode::RANGE_NOT_SATISFIABLE, message));
+    }
     Ok(Response {
         r#type: Some(response::Type::ReadFile.into()),
         read_file: Some(response::ReadFile { size: content.size, data: content.data }),

@@ -46,7 +46,7 @@ impl Fixture {
     }
 
     fn read(&self, path: &str, way: ResolveMethod) -> Result<String, FilesError> {
-        let piece = content::read(&self.files.find(path)?, way, |_| None, Some(0), None)?;
+        let piece = content::read(&self.files.find(path)?, way, Some(0), None)?;
         Ok(String::from_utf8(piece.data.to_vec()).unwrap())
     }
 

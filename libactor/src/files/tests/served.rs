@@ -132,8 +132,7 @@ fn reads_are_limited_and_stop_at_the_end_of_the_file() {
     big.set_len(size).unwrap();
     big.write_all_at(b"end", size - 3).unwrap();
     let read = |offset, length| {
-        content::read(&fixture.files.find("/r/big").unwrap(), ResolveMethod::Kernel, |_| None, offset, length)
-            .unwrap()
+        content::read(&fixture.files.find("/r/big").unwrap(), ResolveMethod::Kernel, offset, length).unwrap()
     };
     for (offset, length, bytes) in [
         (None, None, 0),

@@ -2,6 +2,7 @@
 
 mod contexts;
 mod objects;
+mod output;
 mod packaging;
 mod run;
 mod tasks;

@@ -14,7 +14,7 @@ use super::ContainerCallError::{self, Conflict, NotFound};
 use super::{ContainerKind, ContainerOrigin, ContainerRequest, session};
 use crate::containerizer::isolation::plan::Mount;
 use crate::containerizer::isolation::{LaunchPlan, links};
-use crate::containerizer::launch::{self, LaunchSpec};
+use crate::containerizer::launch::{self, LaunchSpec, ProcessKind};
 use crate::containerizer::terminal::TerminalSize;
 use crate::containerizer::volumes::volume_paths;
 use crate::core::ContainerSpec;
@@ -71,7 +71,18 @@ pub(in super::super) struct Heritage {
 }
 
 impl Heritage {
-    pub(in super::super) fn needs_monitor(&self) -> bool {
+    /// Returns what the main process of the container becomes.
+    pub(in super::super) fn main_process_kind(&self) -> ProcessKind {
+        if self.origin.kind == ContainerKind::Session {
+            ProcessKind::Session
+        } else if self.needs_monitor() {
+            ProcessKind::Monitor
+        } else {
+            ProcessKind::Main
+        }
+    }
+
+    fn needs_monitor(&self) -> bool {
         self.origin.kind != ContainerKind::Executor || self.terminal.is_some()
     }
 }

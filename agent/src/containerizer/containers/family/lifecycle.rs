@@ -141,8 +141,7 @@ pub(in super::super) fn instruct_monitor(
         status_link: status_link(inner, record),
         stops_with_agent: stops_with_agent(inner, id),
         has_init: record.heritage.as_ref().is_some_and(|heritage| heritage.has_init),
-        terminal: size.map(|size| (size, record.sandbox.clone())),
-        user: size.and(launch.user.clone()),
+        terminal: size,
     };
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(MONITOR_TIMEOUT))?;

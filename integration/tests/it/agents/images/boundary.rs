@@ -240,3 +240,19 @@ fn ids_of_images_cannot_reach_a_sandbox_from_the_host() {
     shell(&format!("{as_owner} ls {}", test.sandbox("victim").ancestors().nth(2).unwrap().display()));
     assert!(try_shell(&format!("{as_owner} cat {file}")).unwrap_err().contains("Permission denied"));
 }
+
+#[test]
+#[ignore = "system test: needs root"]
+fn programs_in_an_image_can_open_their_output_again() {
+    let Some(mut test) = ImageCluster::start("", &[]) else { panic!("images are not available") };
+    // As in a cron job, the standard output of the writer itself leads elsewhere.
+    let script = "echo 1; echo 2 >/dev/stdout; sh -c 'echo 3 >/proc/1/fd/1' >/dev/null; echo 4 >/proc/1/fd/2; not touch /proc/1/fd/3
+        chown -R 5:5 $MESOS_SANDBOX; seq 300000 >&2";
+    for (name, flags) in [("mapped", "--user_namespaces=auto"), ("unmapped", "--user_namespaces=off")] {
+        test.cluster.kill_agent();
+        test.start_agent(&[flags, "--max_stderr_size=1MB", "--max_log_files=2"]);
+        assert_eq!(test.run(name, in_image("busybox", script)), "1 2 3");
+        assert!(test.output(name, "stderr.2").starts_with("4"));
+        assert!(test.output(name, "stderr").trim_end().ends_with("300000"));
+    }
+}

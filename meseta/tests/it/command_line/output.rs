@@ -1,0 +1,276 @@
+//! The output of a task is complete, or its reader is told what is missing.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use super::{PROGRAM, Workplace};
+use crate::support::{get, wait_until};
+
+impl Workplace {
+    /// Returns a command whose streams the test chooses itself.
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(PROGRAM);
+        command.args(line.split(' ')).env("XDG_CONFIG_HOME", self.path("")).stdin(Stdio::null());
+        command
+    }
+
+    /// Returns what a command writes to both streams, in the order of its writes.
+    fn interleaved(&self, line: &str) -> String {
+        let file = File::create(self.path("both")).unwrap();
+        let status = self.command(line).stdout(file.try_clone().unwrap()).stderr(file).status().unwrap();
+        assert!(status.success(), "{line}");
+        fs::read_to_string(self.path("both")).unwrap()
+    }
+
+    /// Runs a batch job to its end.
+    fn submit(&self, flags: &str, script: &str) {
+        self.spawn(&format!("submit --cpus=0.1 --mem=64MB --wait {flags} --command"), &[script]).wait();
+    }
+
+    /// Returns the sandbox of a task that has run `pwd -P` with its output in the file `where`.
+    fn sandbox(&self) -> PathBuf {
+        let read = || fs::read_to_string(self.path("where")).unwrap_or_default();
+        wait_until("the task has named its sandbox", || read().ends_with('\n'));
+        read().trim_end().into()
+    }
+
+    /// Returns a command of the shell that waits until the test calls [`open`](Self::open).
+    fn gate(&self, name: &str) -> String {
+        format!("until [ -e {} ]; do sleep 0.05; done", self.path(name))
+    }
+
+    fn open(&self, gate: &str) {
+        fs::write(self.path(gate), "").unwrap();
+    }
+
+    /// Returns the logger of the only container of the agent, given that it has started that container.
+    fn logger(&self) -> Pid {
+        let children = procfs::children(self.agent.as_ref().unwrap().id().cast_signed());
+        let name = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+        Pid::from_raw(children.into_iter().find(|pid| name(pid) == "meseta-logger\n").unwrap())
+    }
+}
+
+fn numbers(last: u32) -> String {
+    (1..=last).map(|number| format!("{number}\n")).collect()
+}
+
+#[test]
+fn opening_dev_stderr_adds_to_the_output() {
+    let place = Workplace::start();
+    place.submit("--name=warn", "seq 1000 >&2; echo warning >/dev/stderr; echo last | tee /dev/stdout");
+    assert!(place.interleaved("logs warn --stderr") == numbers(1000) + "warning\n");
+    assert_eq!(place.succeed("logs warn --stdout"), "last\nlast");
+}
+
+#[test]
+fn attached_run_slows_its_task_down_for_a_slow_reader() {
+    let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
+    let script = format!("pwd -P >{}; seq 500000; touch done", place.path("where"));
+    let mut run = place.command("run --quiet --command").arg(script).stdout(Stdio::piped()).spawn().unwrap();
+    let sandbox = place.sandbox();
+    // Nothing reads the pipe, so the task must come to a halt long before its end.
+    wait_until("the output is rotated", || sandbox.join("stdout.1").exists());
+    place.submit("--name=meanwhile", "seq 500000");
+    assert!(!sandbox.join("done").exists());
+    let mut output = String::new();
+    run.stdout.take().unwrap().read_to_string(&mut output).unwrap();
+    assert!(run.wait().unwrap().success());
+    assert!(output == numbers(500_000), "{} bytes", output.len());
+}
+
+#[test]
+fn attached_task_continues_when_its_reader_closes_the_pipe() {
+    let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
+    let mut run = place.command("run --quiet -- seq 500000").stdout(Stdio::piped()).spawn().unwrap();
+    drop(run.stdout.take());
+    assert!(run.wait().unwrap().success());
+}
+
+#[test]
+fn run_fails_if_it_cannot_write_the_output() {
+    let place = Workplace::start();
+    let full = File::options().write(true).open("/dev/full").unwrap();
+    let output = place.command("run --quiet -- echo result").stdout(full).output().unwrap();
+    assert_eq!(output.status.code(), Some(74));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write the output"));
+}
+
+#[test]
+fn readers_are_told_how_many_bytes_were_removed() {
+    let place = Workplace::start_with(&["--insecure"], &["--insecure", "--max_stdout_size=64KB"]);
+    place.submit("--name=long", &format!("pwd -P >{}; seq 100000", place.path("where")));
+    let all = numbers(100_000);
+    let kept =
+        ["stdout.1", "stdout"].map(|name| fs::read_to_string(place.sandbox().join(name)).unwrap()).concat();
+    let missing = all.len() - kept.len();
+    let shown = place.interleaved("logs long");
+    let (note, rest) = shown.split_once('\n').unwrap();
+    assert!(note.starts_with(&format!("meseta: {missing} bytes of stdout of long.")), "{note}");
+    assert!(rest == &all[missing..]);
+
+    // The clients of Mesos see one file with all output.
+    let tasks: Value = serde_json::from_str(&place.succeed("ps -a -o json")).unwrap();
+    let read = |parameters: &str| {
+        let path = format!("/files/read?path={}/stdout&{parameters}", tasks[0]["sandbox"].as_str().unwrap());
+        get(tasks[0]["agent_address"].as_str().unwrap(), &path)
+    };
+    assert!(read("offset=-1").contains(&format!(r#"{{"data":"","offset":{}}}"#, all.len())));
+    assert!(read(&format!("offset={}", all.len() - 7)).contains(r#"{"data":"100000\n","#));
+    assert!(read("offset=0&length=1").contains(&format!(r#""offset":{missing}}}"#)));
+    assert_eq!(place.succeed("task files long -o name"), "stderr\nstdout\nstdout.1");
+}
+
+#[test]
+fn logs_show_the_order_and_the_times_of_both_streams() {
+    let place = Workplace::start();
+    let script =
+        format!("echo one; {}; echo two >&2; {}; echo three", place.gate("first"), place.gate("second"));
+    let mut job = place.task("talk", &script);
+    job.wait_for("one");
+    place.open("first");
+    job.wait_for("two");
+    place.open("second");
+    job.wait();
+    assert_eq!(place.interleaved("logs talk"), "one\ntwo\nthree\n");
+    let stamped = place.interleaved("logs talk --timestamps");
+    let (times, words): (Vec<&str>, Vec<&str>) =
+        stamped.lines().map(|line| line.split_once(' ').unwrap()).unzip();
+    assert_eq!(words, ["one", "two", "three"]);
+    assert_eq!(place.interleaved(&format!("logs talk --since={}", times[1])), "two\nthree\n");
+    assert_eq!(place.interleaved("logs talk --since=1h"), "one\ntwo\nthree\n");
+    assert_eq!(place.interleaved("logs talk --since=2100-01-01T00:00:00Z"), "");
+    place.fail("logs talk --since=yesterday", 64, "expected a duration");
+}
+
+#[test]
+fn output_is_stored_and_rotated_while_no_agent_runs() {
+    let flags = ["--max_stdout_size=64KB", "--max_log_files=20"];
+    let mut place = Workplace::start_with(&[], &flags);
+    let script = format!(
+        "pwd -P >{}; {}; seq 100000; touch done; {}",
+        place.path("where"),
+        place.gate("go"),
+        place.gate("end")
+    );
+    place.spawn("submit --name=steady --command", &[&script]).wait();
+    let sandbox = place.sandbox();
+    place.agent = None;
+    place.open("go");
+    wait_until("the task has written everything", || sandbox.join("done").exists());
+    assert!(sandbox.join("stdout.5").exists());
+    place.restart_agent(&flags);
+    place.open("end");
+    place.succeed("wait steady");
+    assert!(place.interleaved("logs steady") == numbers(100_000));
+}
+
+#[test]
+fn last_output_is_stored_although_the_logger_was_stopped() {
+    let place = Workplace::start();
+    let script = format!("{}; echo last words; kill -9 $PPID", place.gate("go"));
+    let job = place.task("doomed", &script);
+    kill(place.logger(), Signal::SIGSTOP).unwrap();
+    place.open("go");
+    assert_eq!(job.wait().1, ["last words"]);
+}
+
+#[test]
+fn task_whose_logger_is_killed_fails_with_the_reason() {
+    let place = Workplace::start();
+    let job = place.task("deaf", "sleep 1000");
+    kill(place.logger(), Signal::SIGKILL).unwrap();
+    let (status, _, errors) = job.wait();
+    assert!(
+        !status.success() && errors.concat().contains("the process that stores its output"),
+        "{errors:?}"
+    );
+    place.fail("logs deaf", 0, "the last output of deaf may be missing");
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn logger_has_the_user_and_the_cgroups_of_its_task() {
+    let place = Workplace::start_with(&[], &["--no-authenticate_http_readonly"]);
+    fs::set_permissions(place.path(""), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let mut job = place.task("plain --user=nobody", "echo user $(id -u); sleep 1000");
+    let user = job.wait_for("user ");
+    let user = user.trim_start_matches("user ");
+    let about = |pid: &str, name: &str| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap();
+    let logger = place.logger().to_string();
+    let status = about(&logger, "status");
+    assert!(status.contains(&format!("Uid:\t{user}\t{user}\t{user}\t{user}\n")), "{status}");
+    assert!(status.contains("CapPrm:\t0000000000000000\n"), "{status}");
+    let siblings = procfs::children(place.agent.as_ref().unwrap().id().cast_signed());
+    let in_its_cgroups =
+        siblings.iter().filter(|pid| about(&pid.to_string(), "cgroup") == about(&logger, "cgroup"));
+    assert_eq!(in_its_cgroups.count(), 2, "the logger and the executor");
+}
+
+#[test]
+fn huge_sparse_stdout_does_not_stop_the_rotation_of_other_tasks() {
+    let place = Workplace::start_with(&[], &["--max_stdout_size=64KB"]);
+    place.submit("--name=sparse", "truncate -s 1T stdout; echo more");
+    assert_eq!(place.succeed("cp sparse:stdout -"), "more");
+    place.submit("--name=other", &format!("pwd -P >{}; seq 100000", place.path("where")));
+    assert!(fs::metadata(place.sandbox().join("stdout")).unwrap().len() <= 64 << 10);
+}
+
+#[test]
+fn following_an_array_includes_the_tasks_that_have_ended_before() {
+    let place = Workplace::start();
+    let script = format!("echo line $MESETA_INDEX; [ $MESETA_INDEX != 2 ] || {}", place.gate("go"));
+    place.spawn("submit --name=sim --array=0-5%1 --command", &[&script]).wait();
+    wait_until("two tasks have ended", || place.succeed("status sim").contains("2 succeeded"));
+    let mut logs = place.spawn("logs -f sim --no-prefix", &[]);
+    logs.wait_for("line 2");
+    place.open("go");
+    let (status, mut lines, errors) = logs.wait();
+    lines.sort();
+    assert!(status.success() && errors.is_empty(), "{errors:?}");
+    assert_eq!(lines, Vec::from_iter((0..6).map(|index| format!("line {index}"))));
+}
+
+#[test]
+fn logs_of_a_job_omit_an_earlier_job_of_the_same_name() {
+    let place = Workplace::start();
+    place.submit("--name=report", "echo old");
+    place.submit("--name=report", "echo new");
+    assert_eq!(place.succeed("logs report"), "new");
+    assert_eq!(place.succeed("cp report:stdout -"), "new");
+    assert_eq!(place.succeed("logs report --previous"), "old");
+    assert_eq!(place.succeed("logs report --all --no-prefix"), "old\nnew");
+}
+
+#[test]
+fn logs_of_a_service_include_the_task_that_has_crashed() {
+    let place = Workplace::start();
+    let mark = place.path("has crashed");
+    let script = format!(
+        "if [ -e '{mark}' ]; then echo fine; sleep 1000; else touch '{mark}'; echo crash; exit 1; fi"
+    );
+    fs::write(place.path("web.toml"), format!("name = 'web'\ntype = 'service'\ncommand = \"{script}\"\n"))
+        .unwrap();
+    place.succeed(&format!("submit {}", place.path("web.toml")));
+    place.spawn("logs -f web", &[]).wait_for("fine");
+    assert_eq!(place.succeed("logs web --no-prefix"), "crash\nfine");
+    assert_eq!(place.succeed("logs web --previous"), "crash");
+}
+
+#[test]
+fn copy_from_an_array_fetches_the_file_of_each_task() {
+    let place = Workplace::start();
+    place.submit("--name=sweep --array=0-3", "[ $MESETA_INDEX = 2 ] || echo $MESETA_INDEX > result.txt");
+    place.fail(&format!("cp sweep:result.txt {}", place.path("got")), 66, "copied from 3 of 4 tasks");
+    for index in ["0", "1", "3"] {
+        assert_eq!(fs::read_to_string(place.path(&format!("got/{index}/result.txt"))).unwrap().trim(), index);
+    }
+    place.fail("cp sweep:result.txt -", 64, "'sweep' matches 4 tasks");
+    place.fail("task files sweep", 64, "'sweep' matches 4 tasks");
+}
