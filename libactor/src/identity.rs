@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::login::KeyFingerprint;
 
 /// Facts about a sender that this node has verified.
@@ -20,7 +22,7 @@ pub enum Identity {
 }
 
 /// A proven identity.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifiedIdentity {
     /// Determines what the sender may do.
     pub role: String,
@@ -34,7 +36,7 @@ pub struct VerifiedIdentity {
 }
 
 /// A node that has proven its identity by a certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifiedNode {
     /// Name by which the node can be revoked.
     pub name: String,

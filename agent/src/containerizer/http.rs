@@ -31,8 +31,12 @@ impl Reply {
         self.0.status().as_u16()
     }
 
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.0.headers().get(name)?.to_str().ok()
+    /// Returns the challenge for a login. A server may send a line for each scheme, of which `Bearer` is preferred.
+    pub(super) fn challenge(&self) -> Option<&str> {
+        let lines = self.0.headers().get_all("www-authenticate");
+        let is_bearer =
+            |line: &str| line.get(..7).is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer "));
+        lines.into_iter().filter_map(|line| line.to_str().ok()).min_by_key(|line| !is_bearer(line))
     }
 
     /// Returns whether no redirect has led away from a server.

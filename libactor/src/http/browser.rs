@@ -64,7 +64,8 @@ impl BrowserAccess {
         )
     }
 
-    fn allows_host(&self, host: &str) -> bool {
+    /// Whether browsers can use this node as `HOST[:PORT]`.
+    pub fn allows_host(&self, host: &str) -> bool {
         let name = name_of(host);
         let local = !name.contains('.') || name.to_ascii_lowercase().ends_with(".localhost");
         let address = name.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();

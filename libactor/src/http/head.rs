@@ -136,8 +136,11 @@ pub(super) fn libprocess_message(bytes: &[u8]) -> Option<MessageHead> {
         return None;
     }
     let [to, name] = super::path::segments(request.path?).ok()?.try_into().ok()?;
-    let keeps_alive = match text("connection") {
-        Some(value) => !value.eq_ignore_ascii_case("close"),
+    let lines = request.headers.iter().filter(|header| header.name.eq_ignore_ascii_case("connection"));
+    let mut options =
+        lines.filter_map(|line| std::str::from_utf8(line.value).ok()).flat_map(super::lists::items);
+    let keeps_alive = match find("connection") {
+        Some(_) => !options.any(|option| option.eq_ignore_ascii_case("close")),
         None => request.version == Some(1),
     };
     let framing = framing(request.headers, request.version).ok()?;

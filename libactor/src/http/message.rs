@@ -30,7 +30,7 @@ pub struct HttpRequest {
     pub rest: String,
     /// The decoded query. If a name occurs twice, the last value counts.
     pub query: BTreeMap<String, String>,
-    /// Headers as received.
+    /// Headers as received. Several lines of a list such as `Accept` are joined by commas.
     pub headers: HeaderMap,
     /// The body, at most [`MAX_REQUEST_BYTES`](crate::limits::MAX_REQUEST_BYTES) long.
     pub body: Bytes,
@@ -81,6 +81,11 @@ impl HttpRequest {
     /// Returns a header as text.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
+    }
+
+    /// Returns the items of a header whose value is a list.
+    pub fn header_items(&self, name: &str) -> impl Iterator<Item = &str> {
+        super::lists::items(self.header(name).unwrap_or_default())
     }
 
     /// Returns names and values of a form in the body (`a=1&b=2`), or an empty map if the body is not a form.

@@ -24,7 +24,8 @@
 //! | events as they occur | [`stream`] |
 //! | events of a machine for its subscribers | [`EventStreams`] |
 //! | data from another source at its own pace | [`HttpResponse::stream`] |
-//! | the response of another node | [`relay`] |
+//! | the response of another node to this node | [`relay`] |
+//! | the response of another node to the client | [`forward`] |
 //!
 //! Pages of other sites cannot use a node through the browser of an operator: see [`BrowserAccess`].
 //!
@@ -36,10 +37,12 @@ mod builtin;
 mod bulk;
 mod connection;
 mod event_streams;
+mod forward;
 mod gzip;
 mod head;
 pub mod libprocess;
 mod limits;
+mod lists;
 mod message;
 mod page;
 mod path;
@@ -59,6 +62,7 @@ use std::sync::Arc;
 
 pub use browser::BrowserAccess;
 pub use event_streams::{EventEncoder, EventStreams, NewStream};
+pub use forward::forward;
 pub use hyper::{HeaderMap, Method, StatusCode};
 pub use limits::HttpLimits;
 pub use message::{CallName, HttpBody, HttpRequest, HttpResponse};

@@ -45,6 +45,33 @@ pub struct RelayTarget<'a> {
 /// # Errors
 /// The other node cannot be reached, has another role, or does not respond with HTTP.
 pub async fn relay(node: &Node, target: RelayTarget<'_>, request: HttpRequest) -> io::Result<HttpResponse> {
+    let OpenResponse { head, body, connection } = send(node, target, request).await?;
+    let (chunks, receiver) = mpsc::channel(1);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = copy(body, &chunks) => {}
+            () = chunks.closed() => {}
+        }
+        drop(connection);
+    });
+    Ok(HttpResponse { body: HttpBody::Interactive(receiver), ..head })
+}
+
+/// A response of another node whose body has not been read.
+pub(super) struct OpenResponse {
+    /// The status, and the headers that do not belong to the connection.
+    pub(super) head: HttpResponse,
+    pub(super) body: Incoming,
+    /// Dropping this closes the connection.
+    pub(super) connection: AbortOnDropHandle<hyper::Result<()>>,
+}
+
+/// Sends the method and body of a request over a new connection.
+pub(super) async fn send(
+    node: &Node,
+    target: RelayTarget<'_>,
+    request: HttpRequest,
+) -> io::Result<OpenResponse> {
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect(node, &target)).await??;
     let (mut sender, connection) = http1::handshake(ClientIo(stream)).await.map_err(io::Error::other)?;
     let connection = AbortOnDropHandle::new(tokio::spawn(connection));
@@ -67,15 +94,8 @@ pub async fn relay(node: &Node, target: RelayTarget<'_>, request: HttpRequest) -
     for name in [CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, TRANSFER_ENCODING] {
         headers.remove(name);
     }
-    let (chunks, receiver) = mpsc::channel(1);
-    tokio::spawn(async move {
-        tokio::select! {
-            () = copy(body, &chunks) => {}
-            () = chunks.closed() => {}
-        }
-        drop(connection);
-    });
-    Ok(HttpResponse { status: head.status, content_type, headers, body: HttpBody::Interactive(receiver) })
+    let head = HttpResponse { content_type, headers, ..HttpResponse::empty(head.status) };
+    Ok(OpenResponse { head, body, connection })
 }
 
 async fn copy(mut body: Incoming, chunks: &mpsc::Sender<io::Result<Bytes>>) {

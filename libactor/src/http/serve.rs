@@ -17,13 +17,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use super::connection::HttpIo;
+use super::forward::OriginalClient;
 use super::gzip::{self, DecompressError};
 use super::head::{RequestError, libprocess_message};
 use super::libprocess::Inbound;
 use super::respond::{ResponseBody, ResponseOptions, respond};
 use super::stream::Streams;
 use super::{
-    CallName, HttpLimits, HttpRequest, HttpResponse, RequestStream, Sniffed, StatusCode, bulk, path, route,
+    CallName, HeaderMap, HttpLimits, HttpRequest, HttpResponse, RequestStream, Sniffed, StatusCode, bulk,
+    lists, path, route,
 };
 use crate::incident::Incident;
 use crate::limits::{HTTP_LINGER, HTTP_STREAMS_BYTES, SLOW_CHECK_INTERVAL, SMALL_FRAME_BYTES, is_too_slow};
@@ -174,9 +176,11 @@ async fn handle(
     let method = request.method().clone();
     let uri = request.uri().clone();
     let (mut identity, call) = (Identity::Anonymous, CallName::default());
+    let mut original_peer = peer;
     let response = match read(&server, &client, &serving, request).await {
         Ok((segments, mut request, _room)) => {
             identity = request.identity.clone();
+            original_peer = request.peer;
             request.call = call.clone();
             route::serve_route(&server.node, &segments, request).await
         }
@@ -194,7 +198,8 @@ async fn handle(
         tracing::debug!("{peer} {method} {}: no such path; /help lists the routes", uri.path());
     }
     if let Some(policy) = server.node.security().policy() {
-        let (client, status) = (client.as_ref(), response.status);
+        let client = &RemoteClient { address: original_peer, ..RemoteClient::clone(&client) };
+        let status = response.status;
         let call = call.get().copied();
         policy.responded(&Exchange {
             method: &method,
@@ -232,7 +237,8 @@ async fn read(
     serving: &RequestGuard,
     request: Request<Incoming>,
 ) -> Result<(Vec<String>, HttpRequest, [MemoryPermit; 2]), NotRead> {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
+    lists::join_lines(&mut parts.headers);
     server.limits.browsers.check(&parts.method, &parts.uri, &parts.headers)?;
     let segments = route::segments(&parts.method, &parts.uri)?;
     let query = path::query(parts.uri.query().unwrap_or("")).ok_or_else(|| {
@@ -253,10 +259,13 @@ async fn read(
             }
         }
     };
-    if server.node.security().rejects(&identity) {
-        let text = "401 Unauthorized. The certificate or token is revoked or has expired: log in with another one.\n";
-        return Err(NotRead::Unauthenticated(HttpResponse::text(StatusCode::UNAUTHORIZED, text)));
-    }
+    check_revocation(server, &identity)?;
+    let policy = server.node.security().policy().map(AsRef::as_ref);
+    let (peer, identity) = match OriginalClient::named_by(&parts.headers, &identity, policy)? {
+        Some(original) => (original.address, original.identity()),
+        None => (client.address, identity),
+    };
+    check_revocation(server, &identity)?;
     let (stream, (body, permit)) = if RequestStream::is_announced(&parts.headers) {
         (Some(RequestStream::new(body, server.node.security(), &identity)), (Bytes::new(), None))
     } else {
@@ -264,25 +273,7 @@ async fn read(
         serving.has_body();
         (None, whole)
     };
-    let (body, more) = match parts.headers.get(CONTENT_ENCODING).map(|value| value.as_bytes()) {
-        Some(name) if name.eq_ignore_ascii_case(b"gzip") || name.eq_ignore_ascii_case(b"x-gzip") => {
-            gzip::decompress(body, server.limits.body_bytes, &server.memory).await.map_err(|error| {
-                match error {
-                    // Source: Mesos.
-                    DecompressError::Garbage => {
-                        RequestError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed to decode body")
-                    }
-                    DecompressError::TooLarge => too_large(server),
-                    DecompressError::NoRoom => no_room(),
-                }
-            })?
-        }
-        Some(name) if !name.eq_ignore_ascii_case(b"identity") && !name.is_empty() => {
-            let text = "Unsupported 'Content-Encoding': expecting gzip, or none";
-            return Err(RequestError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text).into());
-        }
-        _ => (body, None),
-    };
+    let (body, more) = decode_body(server, &parts.headers, body).await?;
     let request = HttpRequest {
         method: parts.method,
         target: parts.uri.path_and_query().map(|target| target.as_str().to_owned()).unwrap_or_default(),
@@ -293,11 +284,49 @@ async fn read(
         headers: parts.headers,
         body,
         stream,
-        peer: client.address,
+        peer,
         identity,
         call: CallName::default(),
     };
     Ok((segments, request, [permit, more]))
+}
+
+#[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
+fn check_revocation(server: &HttpServer, identity: &Identity) -> Result<(), NotRead> {
+    if server.node.security().rejects(identity) {
+        let text = "401 Unauthorized. The certificate or token is revoked or has expired: log in with another one.\n";
+        return Err(NotRead::Unauthenticated(HttpResponse::text(StatusCode::UNAUTHORIZED, text)));
+    }
+    Ok(())
+}
+
+/// Reverses the `Content-Encoding` of a body.
+async fn decode_body(
+    server: &HttpServer,
+    headers: &HeaderMap,
+    body: Bytes,
+) -> Result<(Bytes, MemoryPermit), RequestError> {
+    let list = headers.get(CONTENT_ENCODING).map_or("", |value| value.to_str().unwrap_or("?"));
+    let encodings: Vec<&str> =
+        lists::items(list).filter(|name| !name.eq_ignore_ascii_case("identity")).collect();
+    match encodings[..] {
+        [] => Ok((body, None)),
+        [name] if name.eq_ignore_ascii_case("gzip") || name.eq_ignore_ascii_case("x-gzip") => {
+            let decompressed = gzip::decompress(body, server.limits.body_bytes, &server.memory).await;
+            decompressed.map_err(|error| match error {
+                // Source: Mesos.
+                DecompressError::Garbage => {
+                    RequestError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed to decode body")
+                }
+                DecompressError::TooLarge => too_large(server),
+                DecompressError::NoRoom => no_room(),
+            })
+        }
+        _ => {
+            let text = "Unsupported 'Content-Encoding': expecting gzip, or none";
+            Err(RequestError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
+        }
+    }
 }
 
 pub(super) fn too_large(server: &HttpServer) -> RequestError {

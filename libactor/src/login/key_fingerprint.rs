@@ -3,9 +3,10 @@
 use std::fmt;
 
 use ring::digest;
+use serde::{Deserialize, Serialize};
 
 /// SHA-256 of a public key in the form of a certificate (`SubjectPublicKeyInfo`). Identifies a node that keeps its key pair.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyFingerprint([u8; 32]);
 
 impl KeyFingerprint {

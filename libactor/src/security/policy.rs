@@ -61,7 +61,7 @@ pub struct Exchange<'a> {
     pub path: &'a str,
     /// Name of the call in the body, if the handler has recorded it ([`HttpRequest::call`](crate::HttpRequest::call)).
     pub call: Option<&'a str>,
-    /// Client that has sent the request.
+    /// Client that has sent the request. For a forwarded request, the address is that of the original client.
     pub client: &'a RemoteClient,
     /// Identity of the client; anonymous if its login was rejected.
     pub identity: &'a Identity,
@@ -85,6 +85,12 @@ pub trait Policy: Send + Sync + 'static {
     ) -> Option<tokio::task::JoinHandle<Option<Identity>>> {
         let _ = (request, client);
         None
+    }
+
+    /// Whether a client may name another one, with whose identity its HTTP request is then handled. By default, none may.
+    fn accepts_forwarded(&self, sender: &Identity) -> bool {
+        let _ = sender;
+        false
     }
 
     /// Returns the accounts with which clients of libprocess log in.

@@ -224,6 +224,11 @@ impl Policy for DaemonPolicy {
         self.authenticators.clone()?.check(login, client.address.ip(), self.clock.now())
     }
 
+    // Standby masters forward the requests for jobs.
+    fn accepts_forwarded(&self, sender: &Identity) -> bool {
+        sender.role() == messages::MASTER && sender.node().is_some()
+    }
+
     fn accounts(&self) -> Option<&Accounts> {
         Some(&self.accounts)
     }

@@ -136,7 +136,11 @@ pub fn agent_request(
 /// # Errors
 /// 406 if no format is accepted.
 pub fn agent_response(accept: Option<&str>, message_accept: Option<&str>) -> Result<BodyFormat, Rejection> {
-    if let Some(format) = accepted(accept) {
+    // mesos-go names its codec and then the stream, in two lines. Mesos reads only the last one.
+    let names_stream =
+        accept.is_some_and(|accept| accept.split(',').any(|item| weight_if(item, RECORDIO) == Some(true)));
+    let wants_stream = names_stream && message_accept.is_some();
+    if let Some(format) = accepted(accept).filter(|_| !wants_stream) {
         return match message_accept {
             None => Ok(BodyFormat::Single(format)),
             Some(_) => Err(Rejection::new(

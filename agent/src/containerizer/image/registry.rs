@@ -85,7 +85,7 @@ impl Repository {
         };
         let reply = send()?;
         let Some(challenge) =
-            reply.header("www-authenticate").filter(|_| reply.status() == 401 && reply.is_from(&self.origin))
+            reply.challenge().filter(|_| reply.status() == 401 && reply.is_from(&self.origin))
         else {
             return reply.success();
         };

@@ -49,9 +49,10 @@ async fn respond(settings: &WebSettings, request: &HttpRequest, path: &str) -> H
     let Some(content_type) = content_type(path) else { return HttpResponse::not_found() };
     let Some(content) = read(settings, path).await else { return HttpResponse::not_found() };
     let tag = format!("W/\"{:x}-{:x}\"", content.len(), crc32fast::hash(&content));
-    let response = match request.header("if-none-match") == Some(&tag) {
-        true => HttpResponse::empty(StatusCode::NOT_MODIFIED),
-        false => HttpResponse::new(StatusCode::OK, content_type, content),
+    let response = if request.header_items("if-none-match").any(|cached| cached == tag) {
+        HttpResponse::empty(StatusCode::NOT_MODIFIED)
+    } else {
+        HttpResponse::new(StatusCode::OK, content_type, content)
     };
     response
         .with_header("etag", &tag)

@@ -93,6 +93,9 @@ fn the_agents_operator_api_supports_streams() {
         (response_format.content_type(), response_format.message_content_type()),
         (RECORDIO, Some("application/x-protobuf"))
     );
+    let of_mesos_go = Some("application/json, application/recordio");
+    assert_eq!(agent_response(of_mesos_go, Some("application/json")), Ok(BodyFormat::Stream(Json)));
+    assert_eq!(agent_response(of_mesos_go, None), Ok(BodyFormat::Single(Json)));
     assert_eq!(rejection(agent_response(Some(RECORDIO), Some("text/html"))).0, 406);
     assert_eq!(rejection(agent_response(Some("application/json"), Some("application/json"))).0, 406);
 }
