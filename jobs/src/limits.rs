@@ -41,6 +41,12 @@ pub(crate) const MAX_RETRYING: usize = 1000;
 pub(crate) const TASKS_PER_TURN: usize = 2000;
 /// Service ports that are assigned automatically. Source: Marathon.
 pub(crate) const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
+/// Minimum delay after a failed launch.
+pub(crate) const MIN_LAUNCH_DELAY: Duration = Duration::from_secs(1);
+/// Maximum pause of a batch job after failed launches.
+pub(crate) const MAX_LAUNCH_PAUSE: Duration = Duration::from_secs(60);
+/// Time after the start of a task within which its loss counts as a failed launch.
+pub(crate) const SHORT_RUN: Duration = Duration::from_secs(10);
 /// Time after which a kill is repeated.
 pub(crate) const KILL_INTERVAL: Duration = Duration::from_secs(5);
 /// Time after which an unanswered reconciliation or a rejected subscription is repeated.

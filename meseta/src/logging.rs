@@ -1,11 +1,14 @@
-//! The log: lines on standard error or in a file. Only this file uses tracing-subscriber.
+//! The log: lines on standard error, or in a file with its warnings and errors on standard error too.
+//! Only this file uses tracing-subscriber.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tracing::Level;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, fmt, reload};
@@ -130,7 +133,12 @@ pub fn start(config: &LogConfig, component: &str) -> Result<LogControl, LogError
             registry.with(lines).try_init()
         }
         Some(file) => {
-            registry.with(fmt::layer().with_writer(move || file.clone()).with_ansi(false)).try_init()
+            // The reason why a daemon cannot work must reach the terminal or the journal of whoever has started it.
+            let writer = (move || file.clone()).and(io::stderr.with_max_level(Level::WARN));
+            // A report of a failed write would panic if standard error is closed.
+            registry
+                .with(fmt::layer().with_writer(writer).with_ansi(false).log_internal_errors(false))
+                .try_init()
         }
     };
     if let Err(error) = started {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jobs::report::TaskReport;
+use protocol::AgentId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -156,7 +157,12 @@ pub async fn search(
         parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     let mut page = get(client, &query("/tasks/find", &parameters), "cannot list the tasks").await?;
     let tasks = serde_json::from_value(page.get_mut("tasks").map(Value::take).unwrap_or_default());
-    Ok(tasks.map_err(|error| format!("cannot list the tasks: {error}; upgrade the masters"))?)
+    let tasks: Vec<TaskEntry> =
+        tasks.map_err(|error| format!("cannot list the tasks: {error}; upgrade the masters"))?;
+    if let Some(name) = agent {
+        check_agent_name(name, tasks.iter().map(|task| task.agent_id.as_str()))?;
+    }
+    Ok(tasks)
 }
 
 /// Returns the tasks that a name means, the newest first. An ID has precedence over the names of other tasks. Without `all`,
@@ -282,9 +288,24 @@ pub fn ambiguity(name: &str, tasks: &[TaskEntry]) -> String {
     }
 }
 
-/// Returns the last part of an agent's ID, which commands accept in its place.
+/// Returns the short form of an agent's ID, which commands accept in its place.
 pub fn short_agent_id(id: &str) -> String {
-    id.rsplit('-').next().unwrap_or(id).to_owned()
+    AgentId::from(id).abbreviated()
+}
+
+/// Checks that a name such as `S0` does not stand for several of these agents. Agents from Mesos or from older versions can have
+/// the same number.
+pub fn check_agent_name<'a>(name: &str, ids: impl Iterator<Item = &'a str>) -> Result<(), CommandError> {
+    let named: BTreeSet<AgentId> = ids.map(AgentId::from).filter(|id| id.is_named(name)).collect();
+    if named.len() < 2 {
+        return Ok(());
+    }
+    let examples: Vec<String> = named.iter().take(5).map(AgentId::abbreviated).collect();
+    Err(usage(format!(
+        "'{name}' matches {} agents, such as {}; give more of the ID",
+        named.len(),
+        examples.join(", ")
+    )))
 }
 
 pub fn listing(tasks: &[TaskEntry]) -> Listing {
@@ -315,4 +336,18 @@ pub fn listing(tasks: &[TaskEntry]) -> Listing {
         listing.push(cells, json);
     }
     listing
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn number_of_two_agents_is_rejected() {
+        let ids = ["6a9d0d6e-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0", "3f9d808c-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0"];
+        let error = check_agent_name("S0", ids.into_iter()).unwrap_err().to_string();
+        assert!(error.contains("2 agents, such as 3f9d808c-S0, 6a9d0d6e-S0"), "{error}");
+        check_agent_name(&short_agent_id(ids[0]), ids.into_iter()).unwrap();
+        check_agent_name("S0", [ids[0], ids[0]].into_iter()).unwrap();
+    }
 }

@@ -185,6 +185,33 @@ id!(
     Role
 );
 
+impl AgentId {
+    /// Length of a UUID as text, and of its first group of digits.
+    const UUID_CHARS: usize = 36;
+    const UUID_START_CHARS: usize = 8;
+
+    /// Returns the counter of the master that has assigned the ID.
+    pub fn number(&self) -> Option<u32> {
+        self.as_str().rsplit_once("-S")?.1.parse().ok()
+    }
+
+    /// Returns a short form for tables, such as `6a9d0d6e-S7`. It names the master, because two masters can assign the same number.
+    pub fn abbreviated(&self) -> String {
+        match self.as_str().rsplit_once('-') {
+            Some((master, last)) if master.len() == Self::UUID_CHARS && master.is_ascii() => {
+                format!("{}-{last}", &master[..Self::UUID_START_CHARS])
+            }
+            _ => self.to_string(),
+        }
+    }
+
+    /// Whether a name is the ID, its [short form](Self::abbreviated), or its last part such as `S7`.
+    pub fn is_named(&self, name: &str) -> bool {
+        let last = self.as_str().rsplit('-').next().unwrap_or_default();
+        name == self.as_str() || name == last || (name.ends_with(last) && name == self.abbreviated())
+    }
+}
+
 impl ContainerId {
     /// Returns the ID of a container that is nested in this one.
     #[must_use]
@@ -281,6 +308,18 @@ impl fmt::Debug for Uuid {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn agents_of_two_masters_have_different_short_ids() {
+        let first = AgentId::from("6a9d0d6e-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0");
+        let second = AgentId::from("3f9d808c-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0");
+        assert_eq!([first.abbreviated(), second.abbreviated()], ["6a9d0d6e-S0", "3f9d808c-S0"]);
+        assert!(first.is_named("6a9d0d6e-S0") && !second.is_named("6a9d0d6e-S0"));
+        assert!(first.is_named("S0") && first.is_named(first.as_str()) && !first.is_named("0"));
+        // Old masters of Mesos start their IDs with the date, which they can share.
+        let dated = AgentId::from("20150101-120000-16842879-5050-1234-S7");
+        assert_eq!((dated.abbreviated().as_str(), dated.number()), (dated.as_str(), Some(7)));
+    }
 
     #[test]
     fn agent_ids_are_sorted_by_their_counters_and_encoded_as_text() {

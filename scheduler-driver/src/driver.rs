@@ -9,6 +9,7 @@ use libactor::Node;
 use libactor::detect::{Address, AddressError};
 use libactor::driver::{DriverHandle, seed};
 use libactor::login::Token;
+use libactor::security::NodeCertificate;
 use protocol::messages::{Call, ReconcileOperation, ReconcileTask, Request};
 use protocol::{
     AgentId, ExecutorId, Filters, FrameworkInfo, KillPolicy, OfferConstraints, OfferId, Operation,
@@ -46,6 +47,7 @@ pub struct Builder {
     listen: Option<SocketAddr>,
     node: Option<Node>,
     token: Option<Token>,
+    certificate: Option<NodeCertificate>,
 }
 
 impl Builder {
@@ -88,6 +90,13 @@ impl Builder {
         self
     }
 
+    /// Sets a certificate of the cluster that this process has already, so that the driver need not request one.
+    #[must_use]
+    pub fn certificate(mut self, certificate: NodeCertificate) -> Self {
+        self.certificate = Some(certificate);
+        self
+    }
+
     /// Runs the driver on an existing node, and with its clock, instead of a thread and a node of its own. For clusters
     /// within one process.
     ///
@@ -113,8 +122,8 @@ impl Builder {
             seed: seed(),
         };
         let (handle, calls) = DriverHandle::new(MAX_CALLS);
-        let Self { scheduler, listen, node, token, .. } = self;
-        let startup = Startup { scheduler, config, masters, calls, listen, token, node };
+        let Self { scheduler, listen, node, token, certificate, .. } = self;
+        let startup = Startup { scheduler, config, masters, calls, listen, token, certificate, node };
         Ok(SchedulerDriver { handle, startup: Arc::new(Mutex::new(Some(startup))) })
     }
 }
@@ -144,6 +153,7 @@ impl SchedulerDriver {
             listen: None,
             node: None,
             token: None,
+            certificate: None,
         }
     }
 

@@ -7,6 +7,7 @@ use libactor::driver::{
     Calls, DriverHandle, Outcome, SessionEdge, spawn_callback_thread, spawn_session, spawn_thread, with_node,
 };
 use libactor::login::Token;
+use libactor::security::NodeCertificate;
 use libactor::shell::{Accept, Edge, ShellHandle};
 use libactor::{EnvironmentError, Me, Node, NodeConfig, Pid};
 use protocol::Uuid;
@@ -25,6 +26,8 @@ pub(crate) struct Startup {
     pub(crate) listen: Option<SocketAddr>,
     /// Login at the masters; absent for processes of the same user on the same host.
     pub(crate) token: Option<Token>,
+    /// Absent: the driver requests one from a master.
+    pub(crate) certificate: Option<NodeCertificate>,
     /// Absent: the driver gets a thread and a node of its own.
     pub(crate) node: Option<Node>,
 }
@@ -84,6 +87,11 @@ pub(crate) fn start(driver: SchedulerDriver, mut startup: Startup) {
         };
         let ip = config.advertise.unwrap_or(config.listen).ip();
         config.security = security::of_scheduler(startup.token.take(), ip);
+        if let Some(certificate) = startup.certificate.take()
+            && let Err(error) = config.security.set_certificate(certificate)
+        {
+            return Outcome::aborted(error);
+        }
         with_node(config, async move |node| run_session(node, driver, startup).await).await
     });
 }

@@ -24,6 +24,54 @@ const PERCENTILES: [(&str, usize); 5] = [
     ("99thPercentile", 99),
 ];
 
+/// The abbreviations that Java accepts as time zones. Most are ambiguous, so job files do not have them. Source: `ZoneId.SHORT_IDS`.
+const JAVA_ZONES: [(&str, &str); 25] = [
+    ("ACT", "Australia/Darwin"),
+    ("AET", "Australia/Sydney"),
+    ("AGT", "America/Argentina/Buenos_Aires"),
+    ("ART", "Africa/Cairo"),
+    ("AST", "America/Anchorage"),
+    ("BET", "America/Sao_Paulo"),
+    ("BST", "Asia/Dhaka"),
+    ("CAT", "Africa/Harare"),
+    ("CNT", "America/St_Johns"),
+    ("CST", "America/Chicago"),
+    ("CTT", "Asia/Shanghai"),
+    ("EAT", "Africa/Addis_Ababa"),
+    ("ECT", "Europe/Paris"),
+    ("IET", "America/Indiana/Indianapolis"),
+    ("IST", "Asia/Kolkata"),
+    ("JST", "Asia/Tokyo"),
+    ("MIT", "Pacific/Apia"),
+    ("NET", "Asia/Yerevan"),
+    ("NST", "Pacific/Auckland"),
+    ("PLT", "Asia/Karachi"),
+    ("PNT", "America/Phoenix"),
+    ("PRT", "America/Puerto_Rico"),
+    ("PST", "America/Los_Angeles"),
+    ("SST", "Pacific/Guadalcanal"),
+    ("VST", "Asia/Ho_Chi_Minh"),
+];
+
+/// Converts the name of a time zone in Java, such as `PST` or `GMT-8`, to that in a job file.
+fn time_zone(name: &str) -> String {
+    match JAVA_ZONES.iter().find(|(abbreviation, _)| *abbreviation == name) {
+        Some((_, zone)) => (*zone).to_owned(),
+        None => java_offset(name).unwrap_or_else(|| name.to_owned()),
+    }
+}
+
+/// Converts `GMT+5`, `GMT+530` or `GMT+5:30` to the form `+05:30`.
+fn java_offset(name: &str) -> Option<String> {
+    let (sign, digits) = name.strip_prefix("GMT")?.split_at_checked(1)?;
+    let (hours, minutes) = match digits.split_once(':') {
+        Some(parts) => parts,
+        None if digits.len() <= 2 => (digits, "00"),
+        None => digits.split_at_checked(digits.len() - 2)?,
+    };
+    (matches!(sign, "+" | "-") && !hours.is_empty()).then(|| format!("{sign}{hours:0>2}:{minutes}"))
+}
+
 fn job_file(job: &Value, parents: &[String]) -> Value {
     let container = &job["container"];
     let words: Vec<&str> = [&job["command"]].into_iter().chain(items(&job["arguments"])).map(text).collect();
@@ -57,7 +105,7 @@ fn job_file(job: &Value, parents: &[String]) -> Value {
         "schedule": {
             "interval": job["schedule"],
             "parents": parents,
-            "time_zone": job["scheduleTimeZone"].as_str().filter(|zone| !zone.is_empty()),
+            "time_zone": job["scheduleTimeZone"].as_str().filter(|zone| !zone.is_empty()).map(time_zone),
             "overlap": if job["concurrent"] == true { "allow" } else { "queue" },
             "paused": job["disabled"],
         },

@@ -117,9 +117,7 @@ impl<'a> ApiCall<'a> {
         let response = match self.request.actor.as_str() {
             "v2" => self.marathon(&path, events),
             "v1" => self.chronos(&path),
-            "ping" if self.request.header("accept") == Some("application/json") => {
-                HttpResponse::json(&"pong")
-            }
+            "ping" if self.accepts_only_json() => HttpResponse::json(&"pong"),
             "ping" => HttpResponse::text(StatusCode::OK, "pong"),
             _ => self
                 .native(&path)
@@ -135,6 +133,11 @@ impl<'a> ApiCall<'a> {
             "ignoring fields of a request: they have no meaning here"
         );
         response.with_header("meseta-ignored-fields", &fields)
+    }
+
+    fn accepts_only_json(&self) -> bool {
+        let mut accepted = self.request.header_items("accept").peekable();
+        accepted.peek().is_some() && accepted.all(|media_type| media_type == "application/json")
     }
 
     fn parameter(&self, name: &str) -> Option<&'a str> {

@@ -101,6 +101,65 @@ fn app_that_is_sent_back_restarts_nothing() {
 }
 
 #[test]
+fn queue_lists_pods_and_the_times_of_offers() {
+    let mut client = ApiClient::new();
+    let mut pod = pod();
+    pod["containers"][0]["resources"]["cpus"] = 1000.into();
+    client.expect(201, "POST /v2/pods", pod);
+    client.expect(201, "POST /v2/apps", json!({ "id": "app", "cmd": "x", "cpus": 3, "instances": 4 }));
+    client.cluster.run(5);
+    let queue = client.get("/v2/queue?embed=lastUnusedOffers")["queue"].take();
+    assert_eq!([&queue[0]["app"]["id"], &queue[1]["pod"]["id"]], ["/app", "/pod"]);
+    let summary = &queue[0]["processedOffersSummary"];
+    assert_eq!(summary["lastUsedOfferAt"], "2026-03-01T00:00:02.000Z");
+    assert_eq!(summary["lastUnusedOfferAt"], "2026-03-01T00:00:06.000Z");
+    assert_eq!(queue[1]["lastUnusedOffers"][0]["timestamp"], "2026-03-01T00:00:06.000Z");
+    assert_eq!(queue[1]["processedOffersSummary"].get("lastUsedOfferAt"), None);
+}
+
+#[test]
+fn virtual_ips_are_reported_as_ignored() {
+    let mut client = ApiClient::new();
+    let port = json!({ "labels": { "VIP_0": "/db:5432", "other": "x" } });
+    client.expect(201, "POST /v2/apps", json!({ "id": "db", "cmd": "x", "portDefinitions": [port] }));
+    assert_eq!(client.ignored, "/portDefinitions(0)/labels/VIP_0");
+    let mut pod = pod();
+    pod["containers"][1]["endpoints"][0]["labels"] = port["labels"].clone();
+    client.expect(201, "POST /v2/pods", pod);
+    assert_eq!(client.ignored, "/containers(1)/endpoints(0)/labels/VIP_0");
+}
+
+#[test]
+fn chronos_jobs_have_the_time_zones_of_java_and_name_their_files() {
+    let mut client = ApiClient::new();
+    let job = |zone: &str| {
+        let fetch = json!([{ "uri": "http://a/b", "output_file": "input.dat" }]);
+        json!({ "name": "a", "command": "x", "schedule": "R/2030-07-01T08:00:00Z/P1D", "scheduleTimeZone": zone, "fetch": fetch })
+    };
+    for (zone, time) in [
+        ("PST", "15:00"),
+        ("EST", "13:00"),
+        ("GMT", "08:00"),
+        ("GMT-8", "16:00"),
+        ("GMT+530", "02:30"),
+        ("GMT+5:30", "02:30"),
+    ] {
+        client.expect(204, "POST /v1/scheduler/iso8601", job(zone));
+        client.cluster.run(1);
+        assert_eq!(
+            client.cluster.jobs.explain("a"),
+            format!("next run at 2030-07-01T{time}:00.000Z"),
+            "{zone}"
+        );
+    }
+    assert_eq!(client.ignored, "");
+    assert_eq!(client.cluster.jobs.current("a").spec.fetch[0].output_file.as_deref(), Some("input.dat"));
+    for zone in ["XYZ", "GMT+", "GMT+99", "GMT+é1"] {
+        client.expect(400, "POST /v1/scheduler/iso8601", job(zone));
+    }
+}
+
+#[test]
 fn errors_are_those_of_marathon() {
     let mut client = ApiClient::new();
     let expected =

@@ -19,7 +19,8 @@ impl Jobs {
         let (job, version) = (&self.tables.jobs[name], self.current(name).clone());
         let (size, active) = (version.spec.size(), self.tasks(name).count());
         if job.tally.done.count() == u64::from(size) {
-            let last = self.last_failure(name).map(|task| task.message.clone()).unwrap_or_default();
+            let last = self.tables.ended.of(name).rev().find(|(_, task)| task.failed);
+            let last = last.map(|(_, task)| task.message.clone()).unwrap_or_default();
             match job.tally.failed {
                 0 => self.decide(name, JobResult::Succeeded, String::new()),
                 _ if size == 1 => self.decide(name, JobResult::Failed, last),
@@ -29,6 +30,9 @@ impl Jobs {
                     format!("{failed} of {size} tasks failed, the last with: {last}"),
                 ),
             }
+            return None;
+        }
+        if job.pause.is_some_and(|pause| pause.at > self.now) {
             return None;
         }
         let delayed =
@@ -77,12 +81,17 @@ impl Jobs {
         if task.failed {
             let retry = job.retries.entry(if is_gang { 0 } else { task.position.into() }).or_default();
             retry.failures = retry.failures.saturating_add(1);
-            retry.delay = spec.restart.delay_after(retry.delay);
+            retry.delay = spec.restart.delay_after(retry.delay).max(task.min_delay());
             retry.at = now + retry.delay;
             let is_listed = task.exit_status.is_some_and(|status| spec.retry_on.contains(&status));
             let may_retry =
                 is_listed || (spec.retry_on.is_empty() && reason != Some(Reason::MaxCompletionTimeReached));
             is_final = !may_retry || retry.failures > spec.retries;
+        }
+        if task.launch_failed && !is_final {
+            job.extend_pause(now);
+        } else if !task.launch_failed && !is_gang {
+            job.shorten_pause(now);
         }
         if is_final {
             job.tally.add(task, spec.index(task.position), succeeded);

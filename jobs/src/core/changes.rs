@@ -281,7 +281,7 @@ impl Jobs {
         let has_new_tasks = old.as_ref().is_none_or(|old| old.template != version.template);
         if has_new_tasks {
             job.released = false;
-            job.retries.clear();
+            job.clear_delays();
         }
         if version.spec.kind() == JobKind::Service {
             let unfinished = job.rollout.take().filter(|_| !has_new_tasks);
@@ -387,7 +387,7 @@ impl Jobs {
 
     /// Lets a service launch at once, despite earlier failures.
     pub fn reset_backoff(&mut self, name: &str) {
-        self.tables.jobs.edit(name).retries.clear();
+        self.tables.jobs.edit(name).clear_delays();
         self.stale.insert(name.to_owned());
     }
 

@@ -89,12 +89,25 @@ impl Jobs {
 
     /// Returns the end of a job's backoff.
     pub(crate) fn next_retry(&self, name: &str) -> Option<Time> {
-        self.tables.jobs[name].retries.values().map(|retry| retry.at).filter(|at| *at > self.now).min()
+        self.tables.jobs[name].retry_times().filter(|at| *at > self.now).min()
     }
 
     /// Reports whether a job waits for resources, which takes a look at every agent to explain.
     pub(crate) fn waits_for_resources(&self, name: &str) -> bool {
         self.demands.contains_key(name)
+    }
+
+    /// Returns the time of the last offer that has left a job waiting. Busy agents make no offers, so the time is at least the start of
+    /// the wait.
+    pub(crate) fn last_unused_offer(&self, name: &str) -> Option<Time> {
+        let demand = self.demands.get(name)?;
+        self.subscriptions[&demand.framework_id].offered_at.max(Some(demand.since))
+    }
+
+    /// Returns the time of the last offer that a task of the job's current version has used.
+    pub(crate) fn last_used_offer(&self, name: &str) -> Option<Time> {
+        let tasks = self.tables.ended.of(name).map(|(_, task)| task).chain(self.tasks(name));
+        tasks.filter(|task| task.template == self.current(name).template).map(|task| task.launched_at).max()
     }
 
     fn explain_schedule(&self, schedule: &Schedule, next: Option<Time>) -> String {

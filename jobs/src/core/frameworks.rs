@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use libactor::Time;
 use protocol::messages::{Call, ReconcileTask};
 use protocol::{AgentId, Capability, FrameworkId, FrameworkInfo, Label, Offer, TaskState};
 use scheduler_driver::core::Callback;
@@ -28,6 +29,8 @@ pub(super) struct Subscription {
     pub(super) queue: BTreeSet<Rank>,
     /// Offers that the next tick uses or declines.
     pub(super) offers: Vec<Offer>,
+    /// The time at which offers were last used or declined.
+    pub(super) offered_at: Option<Time>,
     pub(super) gang: Option<GangRequest>,
     /// An agent that only jobs of at least this priority may use, so that small ones cannot starve a large one.
     pub(super) reserved: Option<(AgentId, i32)>,

@@ -12,9 +12,9 @@ use crate::limits::{HISTORY_BYTES, MAX_ENDED_TASKS, MAX_JOBS, MAX_VERSIONS, RETR
 const TRIM_INTERVAL: u64 = 50;
 
 impl Jobs {
-    /// Returns the most recently launched task of a job that has failed.
+    /// Returns the most recently launched task of a job that has failed, or whose launch has.
     pub(crate) fn last_failure(&self, name: &str) -> Option<&Instance> {
-        self.tables.ended.of(name).rev().map(|(_, task)| task).find(|task| task.failed)
+        self.tables.ended.of(name).rev().map(|(_, task)| task).find(|task| task.failed || task.launch_failed)
     }
 
     /// Adds a task to the history. Failed tasks stay longer than others.

@@ -16,11 +16,13 @@
 //! | `records`, `table` | the durable state |
 //! | `changes` | requests of users |
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
+//! | `backoff` | delays after failures |
 //! | `frameworks`, `updates` | subscriptions, reconciliation and status updates |
 //! | `offers`, `placement`, `gangs`, `volumes` | the choice of agents, and launches |
 //! | `explain` | reasons for waiting, and plans |
 //! | `history` | removal of old records |
 
+mod backoff;
 mod batch;
 mod changes;
 mod explain;

@@ -52,6 +52,7 @@ impl Jobs {
     pub(super) fn use_offers(&mut self) {
         let offered = self.subscriptions.iter().filter(|(_, subscription)| !subscription.offers.is_empty());
         for id in offered.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.subscription(&id).offered_at = Some(self.now);
             if self.tables.frameworks[id.as_str()].gangs {
                 self.launch_gang(&id)
             } else {

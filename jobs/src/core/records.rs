@@ -200,6 +200,8 @@ pub struct JobRecord {
     pub update_failure: Option<String>,
     /// Delays after failures: by template for a service, by position for a batch job, and under 0 for a gang.
     pub retries: BTreeMap<u64, Retry>,
+    /// Batch jobs: the delay of all launches after one has failed.
+    pub pause: Option<Retry>,
     pub tally: Tally,
     pub timetable: Timetable,
 }
@@ -293,6 +295,9 @@ pub struct Instance {
     pub exit_status: Option<i32>,
     /// Whether the task has ended by a fault of its own.
     pub failed: bool,
+    /// Whether the task has ended before it ran, or was lost right afterwards.
+    #[serde(default)]
+    pub launch_failed: bool,
     pub message: String,
     /// Whether the state was reported since the last subscription.
     #[serde(skip)]
@@ -327,6 +332,7 @@ impl Instance {
             ended_at: None,
             exit_status: None,
             failed: false,
+            launch_failed: false,
             message: String::new(),
             confirmed: true,
         }

@@ -97,7 +97,7 @@ impl Jobs {
         });
         let of_job =
             [job.timetable.next, job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0)];
-        let times = of_tasks.chain(of_job).flatten().chain(job.retries.values().map(|retry| retry.at));
+        let times = of_tasks.chain(of_job).flatten().chain(job.retry_times());
         match times.filter(|time| *time > self.now).min() {
             Some(time) => self.timers.set(Alarm::Review(name.to_owned()), time),
             None => drop(self.timers.cancel(&Alarm::Review(name.to_owned()))),
@@ -167,7 +167,7 @@ impl Jobs {
         let job = self.tables.jobs.edit(name);
         (job.result, job.rollout, job.timetable.next, job.timetable.queued) =
             (Some((result, reason)), None, None, None);
-        job.retries.clear();
+        job.clear_delays();
         self.stop_tasks(name);
         self.stop_runs(name);
     }

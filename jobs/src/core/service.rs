@@ -9,7 +9,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::records::Rollout;
 use super::review::{Wanted, free_positions};
@@ -269,24 +268,6 @@ impl Jobs {
         }
         if fails {
             self.tables.jobs.edit(name).update_failure = rollout.failure;
-        }
-    }
-
-    /// Delays the next launch after an instance has failed.
-    pub(super) fn back_off(&mut self, name: &str, task: &Instance) {
-        let policy = self.current(name).spec.restart.clone();
-        let ran = task.started_at.map_or(Duration::ZERO, |start| self.now.since(start));
-        let retries = &mut self.tables.jobs.edit(name).retries;
-        if ran >= policy.max_delay.0 {
-            retries.remove(&task.template);
-            return;
-        }
-        let retry = retries.entry(task.template).or_default();
-        // Instances that fail together count once.
-        if retry.at <= self.now {
-            let is_recent = self.now < retry.at + policy.max_delay.0;
-            retry.delay = policy.delay_after(if is_recent { retry.delay } else { Duration::ZERO });
-            retry.at = self.now + retry.delay;
         }
     }
 }

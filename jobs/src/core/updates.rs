@@ -140,6 +140,7 @@ impl Jobs {
         let is_failure = matches!(task.state, TaskState::Failed | TaskState::Error | TaskState::Killed)
             || (is_service && task.state == TaskState::Finished);
         task.failed = is_failure && !was_moved && task.kill_at.is_none();
+        task.launch_failed = task.is_failed_launch(reason, self.now);
         (task.ended_at, task.ready_since) = (Some(self.now), None);
         self.task_keys.remove(&task.id);
         self.archive(task_key, task.clone());
@@ -147,10 +148,10 @@ impl Jobs {
             self.tables.volumes.remove(&key(name, task.position.into()));
         }
         if self.tables.jobs[name].result.is_none() {
-            match is_service {
-                true if task.failed => self.back_off(name, &task),
-                true => {}
-                false => self.count_batch_task(name, &task, reason),
+            if !is_service {
+                self.count_batch_task(name, &task, reason);
+            } else if task.failed || task.launch_failed {
+                self.back_off(name, &task);
             }
         }
         // Constraints may admit agents whose offers were declined.

@@ -7,13 +7,15 @@ mod actor;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use libactor::http::{HttpRequest, HttpResponse, StatusCode};
+use libactor::http::{HttpRequest, HttpResponse, StatusCode, forward};
 use libactor::{Context, Install, Node, ShellHandle, SpawnError, Time};
 use protocol::AgentId;
 use protocol::access::Acls;
+use protocol::access::messages::MASTER;
 use scheduler_driver::StateStore;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
@@ -44,8 +46,8 @@ pub struct JobsConfig {
 #[derive(Clone, Debug)]
 enum Destination {
     Machine(ShellHandle<ServerInput>),
-    /// The address of the active scheduler.
-    Elsewhere(String),
+    /// The address of the leading master, to which requests are forwarded.
+    Elsewhere(SocketAddr),
     /// The reason why no scheduler is active.
     Nowhere(String),
 }
@@ -108,8 +110,8 @@ impl JobsService {
         Ok(service)
     }
 
-    /// Redirects clients to the address of the active scheduler, or lets them wait for one.
-    pub fn stand_by(&self, leader: Option<String>) {
+    /// Forwards requests to the leading master at this address, or lets them wait for a leader.
+    pub fn stand_by(&self, leader: Option<SocketAddr>) {
         self.destination.send_replace(
             leader.map_or_else(|| Destination::Nowhere("no master leads".to_owned()), Destination::Elsewhere),
         );
@@ -182,8 +184,14 @@ impl JobsService {
             "/status" | "/list" | "/queue" => Some(AGENTS_AGE),
             _ => None,
         };
+        let is_forwarded = request.is_forwarded();
         let prepare = async {
-            let is_known = |destination: &Destination| !matches!(destination, Destination::Nowhere(_));
+            let is_known = |destination: &Destination| match destination {
+                Destination::Machine(_) => true,
+                // The sender may have learned of this master's election before the scheduler here has.
+                Destination::Elsewhere(_) => !is_forwarded,
+                Destination::Nowhere(_) => false,
+            };
             let is_here = destinations
                 .wait_for(is_known)
                 .await
@@ -213,15 +221,28 @@ impl JobsService {
                     .await
                     .unwrap_or_else(|| unavailable("it is failing over, and may have stored the change"))
             }
-            Destination::Elsewhere(address) => {
-                let mut response = HttpResponse::empty(StatusCode::TEMPORARY_REDIRECT);
-                if let Ok(location) = format!("//{address}{}", request.target).parse() {
-                    response.headers.insert("location", location);
-                }
-                response
+            Destination::Elsewhere(_) if is_forwarded => {
+                unavailable("the masters disagree about their leader")
             }
+            Destination::Elsewhere(leader) => self.forward_to(leader, request).await,
             Destination::Nowhere(reason) => unavailable(&reason),
         }
+    }
+
+    /// Lets the leader handle a request. A redirect would not do: clients drop their login when the host changes.
+    async fn forward_to(&self, leader: SocketAddr, request: HttpRequest) -> HttpResponse {
+        let mut destinations = self.destination.subscribe();
+        let deposed = async move {
+            let still_leads =
+                |known: &Destination| matches!(known, Destination::Elsewhere(address) if *address == leader);
+            // An error means that the service has ended.
+            let _ = destinations.wait_for(|known| !still_leads(known)).await;
+        };
+        forward(&self.node, leader, MASTER, request, deposed).await.unwrap_or_else(|error| {
+            unavailable(&format!(
+                "no response from the leading master at {leader}, which may have stored the change: {error}"
+            ))
+        })
     }
 }
 
@@ -252,5 +273,32 @@ async fn do_chores(
                 feed(shell, Input::Persisted { bytes: storage.bytes() }).await?;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libactor::http::Method;
+    use libactor::{Identity, NodeConfig};
+
+    use super::*;
+
+    async fn standby() -> (Node, Arc<JobsService>) {
+        let node = Node::bind(NodeConfig::default()).await.unwrap();
+        let config = JobsConfig { masters: String::new(), history: Duration::ZERO, acls: Arc::default() };
+        let service = JobsService::install(&node, config).unwrap();
+        (node, service)
+    }
+
+    #[libactor::test]
+    async fn standbys_that_name_each_other_forward_a_request_once() {
+        let (first_node, first) = standby().await;
+        let (second_node, second) = standby().await;
+        first.stand_by(Some(second_node.address()));
+        second.stand_by(Some(first_node.address()));
+        let request =
+            HttpRequest { identity: Identity::Trusted, ..HttpRequest::for_test(Method::GET, "/v2/apps") };
+        let (status, text) = first_node.serve_http(request).await.status_and_text();
+        assert!(status == 503 && text.contains("the masters disagree"), "{status} {text}");
     }
 }

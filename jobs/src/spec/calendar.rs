@@ -6,6 +6,7 @@
 use std::str::FromStr;
 
 use jiff::civil::{Date, DateTime};
+use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp};
 use libactor::Time;
@@ -36,7 +37,7 @@ pub fn parse_time(text: &str) -> Option<Time> {
     time(text.parse().ok()?)
 }
 
-/// A time zone of the IANA database.
+/// A time zone of the IANA database, or a fixed offset such as `+05:30`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Zone(TimeZone);
 
@@ -44,7 +45,11 @@ impl FromStr for Zone {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let zone = TimeZoneDatabase::bundled().get(name);
+        let zone = if name.starts_with(['+', '-']) {
+            DateTimeParser::new().parse_time_zone(name)
+        } else {
+            TimeZoneDatabase::bundled().get(name)
+        };
         zone.map(Self).map_err(|_| format!("'{name}' is not a time zone such as UTC or Europe/Berlin"))
     }
 }
@@ -61,7 +66,8 @@ pub struct Cron {
     either_day: bool,
 }
 
-fn field(text: &str, min: usize, max: usize, names: &[&str]) -> Option<u64> {
+/// Parses a field whose numbers repeat themselves after `period`. A range may wrap around, as `sat-sun` and `22-2` do.
+fn field(text: &str, min: usize, max: usize, period: usize, names: &[&str]) -> Option<u64> {
     let number = |text: &str| {
         let named = names.iter().position(|name| name.eq_ignore_ascii_case(text)).map(|index| index + min);
         named.or_else(|| text.parse().ok()).filter(|number| (min..=max).contains(number))
@@ -73,8 +79,10 @@ fn field(text: &str, min: usize, max: usize, names: &[&str]) -> Option<u64> {
             None if range == "*" => (min, max),
             None => (number(range)?, if part.contains('/') { max } else { number(range)? }),
         };
-        let step = step.parse().ok().filter(|step| *step > 0 && first <= last)?;
-        Some((first..=last).step_by(step).fold(bits, |bits, number| bits | 1 << number))
+        let step = step.parse().ok().filter(|step| *step > 0)?;
+        let last = if last < first { last + period } else { last };
+        let numbers = (first..=last).step_by(step).map(|number| min + (number - min) % period);
+        Some(numbers.fold(bits, |bits, number| bits | 1 << number))
     })
 }
 
@@ -96,12 +104,12 @@ impl Cron {
             return None;
         };
         Some(Self {
-            minutes: field(minutes, 0, 59, &[])?,
-            hours: field(hours, 0, 23, &[])?,
-            days: field(days, 1, 31, &[])?,
-            months: field(months, 1, 12, &MONTHS)?,
+            minutes: field(minutes, 0, 59, 60, &[])?,
+            hours: field(hours, 0, 23, 24, &[])?,
+            days: field(days, 1, 31, 31, &[])?,
+            months: field(months, 1, 12, 12, &MONTHS)?,
             // Sunday is 0 and 7.
-            weekdays: field(weekdays, 0, 7, &WEEKDAYS).map(|bits| bits | bits >> 7)?,
+            weekdays: field(weekdays, 0, 7, 7, &WEEKDAYS)?,
             either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
         })
     }

@@ -91,6 +91,19 @@ fn cron_jobs_run_once_when_the_clocks_change() {
 }
 
 #[test]
+fn ranges_of_cron_wrap_around() {
+    for (range, list) in [
+        ("0 9 * * sat-sun", "0 9 * * 0,6"),
+        ("0 9 * * 6-7", "0 9 * * sun,sat"),
+        ("0 9 * * fri-tue/2", "0 9 * * fri,sun,tue"),
+        ("0 9 * * 7-1", "0 9 * * sun,mon"),
+        ("58-1 22-2 1 nov-feb *", "58,59,0,1 22,23,0,1,2 1 11,12,1,2 *"),
+    ] {
+        assert_eq!(range.parse::<Cron>().unwrap(), list.parse().unwrap(), "{range}");
+    }
+}
+
+#[test]
 fn intervals_do_not_drift() {
     for (interval, zone, expected) in [
         ("R/2025-12-31T10:00:00Z/P1M", None, "01-31T10:00 02-28T10:00 03-31T10:00"),

@@ -24,7 +24,7 @@ pub(crate) struct TaskSearch {
     name: Option<String>,
     /// ID or name of a framework.
     framework: Option<String>,
-    /// ID of an agent, its last part, or its host name.
+    /// ID of an agent, its short form or last part, or its host name.
     agent: Option<String>,
     /// Whether terminated tasks are included.
     all: bool,
@@ -56,9 +56,7 @@ impl TaskSearch {
     /// Returns the selected tasks, the newest first.
     fn select<'a>(&self, snapshot: &'a Snapshot) -> Vec<(&'a FrameworkView, &'a TaskView)> {
         let is_on_agent = |task: &Task, name: &str| {
-            let id = task.agent_id.as_str();
-            id == name
-                || id.rsplit('-').next() == Some(name)
+            task.agent_id.is_named(name)
                 || snapshot.agents.get(&task.agent_id).is_some_and(|agent| agent.info.hostname == name)
         };
         let mut tasks: Vec<_> = snapshot

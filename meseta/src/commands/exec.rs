@@ -173,7 +173,14 @@ fn locate(
     let through_master = || ContainerEndpoint::through_master(client, &task.agent_id);
     let endpoint = match via {
         Some("master") => through_master()?,
-        Some(_) => ContainerEndpoint::direct(address)?,
+        Some(_) => ContainerEndpoint::direct(address).or_else(|error| {
+            let log_in =
+                async { Ok::<_, CommandError>(client.log_in_at(std::slice::from_ref(address)).await) };
+            if error.status == crate::exit::DENIED && runtime::block_on(log_in)? {
+                return ContainerEndpoint::direct(address);
+            }
+            Err(error)
+        })?,
         None => ContainerEndpoint::direct(address).or_else(|_| through_master())?,
     };
     Ok((task, endpoint, container_id))

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use protocol::AgentId;
 use protocol::wire::v1::agent::{Call, call};
 use protocol::wire::{self, Format};
 use serde_json::Value;
@@ -10,10 +11,11 @@ use serde_json::Value;
 use super::leader::{CLUSTER_FLAGS, client, get, load_flags};
 use super::{Command, CommandError, print_error};
 use crate::exit::{not_found, usage};
-use crate::master_client::{BlockingClient, MasterClient};
+use crate::master_client::{self, BlockingClient, HttpError, MasterClient};
 use crate::output::units::{cell, items};
 use crate::output::{self, LIST_FLAGS, Listing};
 use crate::runtime;
+use crate::tasks::check_agent_name;
 
 pub const COMMAND: Command = Command {
     name: "image",
@@ -41,8 +43,11 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
         return Err(usage(COMMAND.expected(&flags)));
     }
     let (mut masters, mut is_complete) = (client(&flags)?, true);
-    let fetch =
-        async || Ok(listing(&agents(&mut masters, names).await?, *action == "prune", &mut is_complete));
+    let fetch = async || {
+        let agents = agents(&mut masters, names).await?;
+        let answers = ask_all(&masters, &agents, *action == "prune").await;
+        Ok(listing(&agents, answers, &mut is_complete))
+    };
     let status = runtime::block_on(output::show(&flags, fetch))?;
     Ok(if is_complete { status } else { ExitCode::FAILURE })
 }
@@ -51,8 +56,11 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
 async fn agents(masters: &mut MasterClient, names: &[&str]) -> Result<Vec<Value>, CommandError> {
     let mut all = items(&get(masters, "/state-summary", "cannot list the agents").await?["slaves"]).to_vec();
     let is_named = |agent: &Value, name: &str| {
-        agent["id"] == name || agent["hostname"] == name || text(&agent["id"]).ends_with(&format!("-{name}"))
+        AgentId::from(text(&agent["id"])).is_named(name) || agent["hostname"] == name
     };
+    for name in names {
+        check_agent_name(name, all.iter().map(|agent| text(&agent["id"])))?;
+    }
     if let Some(name) = names.iter().find(|name| !all.iter().any(|agent| is_named(agent, name))) {
         return Err(not_found(format!("unknown agent '{name}'; 'meseta agent list' shows all agents")));
     }
@@ -60,23 +68,60 @@ async fn agents(masters: &mut MasterClient, names: &[&str]) -> Result<Vec<Value>
     Ok(all)
 }
 
-/// Lists the images of the agents that respond, and prints an error for each other one.
-fn listing(agents: &[Value], prune: bool, is_complete: &mut bool) -> Listing {
-    let mut listing = Listing::new(&["IMAGE", "ID", "SIZE", "USED", "HOST"], &["LAYERS", "AGENT"]);
+/// Reason why an agent has not listed its images.
+#[derive(Debug, thiserror::Error)]
+enum AskError {
+    #[error("{}", HttpError::NoLogin)]
+    NoLogin,
+    #[error("it responds with {status} {text}")]
+    Rejected { status: u16, text: String },
+    #[error("{address}: {error}")]
+    Unreachable { address: String, error: HttpError },
+    #[error("its response cannot be read: {0}")]
+    Invalid(#[from] serde_json::Error),
+}
+
+type Answer = Result<Vec<Value>, AskError>;
+
+/// Returns the answers of the agents in their order.
+async fn ask_all(masters: &MasterClient, agents: &[Value], prune: bool) -> Vec<Answer> {
+    let mut all = Vec::new();
     for batch in agents.chunks(PARALLEL_REQUESTS) {
-        let answers: Vec<_> = std::thread::scope(|scope| {
-            let requests: Vec<_> = batch.iter().map(|agent| scope.spawn(move || ask(agent, prune))).collect();
-            requests.into_iter().map(|request| request.join().expect("a request must not panic")).collect()
-        });
-        for (agent, answer) in batch.iter().zip(answers) {
-            if let Err(error) = &answer {
-                print_error(COMMAND.name, &format!("agent {}: {error}", text(&agent["id"])));
-                *is_complete = false;
-            }
-            answer.into_iter().flatten().for_each(|image| listing.push(cells(&image), image));
+        let mut answers = ask_batch(batch, prune);
+        // The master of this host serves root without a login, but the agents of other hosts do not.
+        let closed =
+            batch.iter().zip(&answers).filter(|(_, answer)| matches!(answer, Err(AskError::NoLogin)));
+        let closed: Vec<String> = closed.map(|(agent, _)| address_of(agent).to_owned()).collect();
+        if masters.log_in_at(&closed).await {
+            answers = ask_batch(batch, prune);
         }
+        all.extend(answers);
+    }
+    all
+}
+
+fn ask_batch(agents: &[Value], prune: bool) -> Vec<Answer> {
+    std::thread::scope(|scope| {
+        let requests: Vec<_> = agents.iter().map(|agent| scope.spawn(move || ask(agent, prune))).collect();
+        requests.into_iter().map(|request| request.join().expect("a request must not panic")).collect()
+    })
+}
+
+/// Lists the images of the agents that have responded, and prints an error for each other one.
+fn listing(agents: &[Value], answers: Vec<Answer>, is_complete: &mut bool) -> Listing {
+    let mut listing = Listing::new(&["IMAGE", "ID", "SIZE", "USED", "HOST"], &["LAYERS", "AGENT"]);
+    for (agent, answer) in agents.iter().zip(answers) {
+        if let Err(error) = &answer {
+            print_error(COMMAND.name, &format!("agent {}: {error}", text(&agent["id"])));
+            *is_complete = false;
+        }
+        answer.into_iter().flatten().for_each(|image| listing.push(cells(&image), image));
     }
     listing
+}
+
+fn address_of(agent: &Value) -> &str {
+    text(&agent["pid"]).rsplit('@').next().unwrap_or_default()
 }
 
 fn text(value: &Value) -> &str {
@@ -84,22 +129,22 @@ fn text(value: &Value) -> &str {
 }
 
 /// Returns the images of an agent, with its ID and host.
-fn ask(agent: &Value, prune: bool) -> Result<Vec<Value>, String> {
-    let address = text(&agent["pid"]).rsplit('@').next().unwrap_or_default();
+fn ask(agent: &Value, prune: bool) -> Answer {
+    let address = address_of(agent);
     let client = BlockingClient::new(if prune { PRUNE_TIMEOUT } else { LIST_TIMEOUT });
     let body = |response: Result<(u16, Vec<u8>), _>| match response {
         Ok((200, body)) => Ok(body),
+        Ok((401, _)) if matches!(master_client::token(), Ok(None)) => Err(AskError::NoLogin),
         Ok((status, body)) => {
-            Err(format!("it responds with {status} {}", String::from_utf8_lossy(&body).trim()))
+            Err(AskError::Rejected { status, text: String::from_utf8_lossy(&body).trim().to_owned() })
         }
-        Err(error) => Err(format!("{address}: {error}")),
+        Err(error) => Err(AskError::Unreachable { address: address.to_owned(), error }),
     };
     if prune {
         let call = Call { r#type: Some(call::Type::PruneImages.into()), ..Default::default() };
         body(client.post_protobuf(address, "/api/v1", &wire::encode(Format::Protobuf, &call)))?;
     }
-    let page: Value =
-        serde_json::from_slice(&body(client.get(address, "/images"))?).map_err(|error| error.to_string())?;
+    let page: Value = serde_json::from_slice(&body(client.get(address, "/images"))?)?;
     let images = page["images"].as_array().into_iter().flatten().filter_map(Value::as_object).cloned();
     let place =
         [("agent_id".to_owned(), agent["id"].clone()), ("host".to_owned(), agent["hostname"].clone())];

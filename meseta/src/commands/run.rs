@@ -167,6 +167,10 @@ fn try_run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     if let Some(token) = master_client::token()? {
         builder = builder.token(token.clone());
     }
+    let login = async { Ok::<_, CommandError>(master_client::certificate_for_driver(&masters).await) };
+    if let Some(certificate) = runtime::block_on(login)? {
+        builder = builder.certificate(certificate.clone());
+    }
     let driver = builder.build().map_err(|error| flags.invalid("master", error.to_string()))?;
     let options = JobOptions {
         masters,

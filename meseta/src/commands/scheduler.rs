@@ -119,7 +119,7 @@ pub(super) async fn embed(node: &Node, master: &GroupHandle, flags: &Flags) -> R
         loop {
             let current = leadership.borrow_and_update().clone();
             service.stand_by(if let Leadership::Following { leader } = &current {
-                Some(leader.address().to_string())
+                Some(leader.address())
             } else {
                 None
             });
@@ -203,7 +203,8 @@ async fn run_apart(arguments: &[String]) -> Result<ExitCode, CommandError> {
     if client.ask_leader(&Request::Get("/tokens")).await?.status == 403 {
         return Err(usage("the scheduler acts for all users, and needs a token with the role admin"));
     }
-    let config = config(&flags, master_addresses(&flags, "master")?.join(","))?;
+    let masters = master_addresses(&flags, "master")?;
+    let config = config(&flags, masters.join(","))?;
     let mut listen = daemon::listen_config(&flags)?;
     let names = listen.advertise_ip.iter().map(ToString::to_string).collect();
     listen.role = Some(NodeRole {
@@ -214,6 +215,9 @@ async fn run_apart(arguments: &[String]) -> Result<ExitCode, CommandError> {
     });
     let (mut signals, node, acls) =
         (TerminationSignals::listen()?, listen.bind("").await?, config.acls.clone());
+    if let Some(certificate) = master_client::certificate_for_driver(&masters).await {
+        node.security().set_certificate(certificate.clone())?;
+    }
     node.authorize_http(move |request| {
         let subject = Subject::new(request.identity.role(), request.identity.principal());
         let requirement = request

@@ -60,8 +60,11 @@ pub const HOSTNAME_LOOKUP_FLAG: Flag = Flag::new(
 
 pub const QUIET_FLAG: Flag = Flag::new("quiet", FlagKind::Switch, "Log errors only").default_value("false");
 
-pub const LOG_DIR_FLAG: Flag =
-    Flag::new("log_dir", FlagKind::Text("DIR"), "Directory for log files (default: log to standard error)");
+pub const LOG_DIR_FLAG: Flag = Flag::new(
+    "log_dir",
+    FlagKind::Text("DIR"),
+    "Directory for log files; warnings and errors also go to standard error (default: log only to standard error)",
+);
 
 const LOGGING_LEVEL_FLAG: Flag = Flag::new(
     "logging_level",

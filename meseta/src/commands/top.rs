@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use protocol::AgentId;
 use serde_json::{Value, json};
 use termion::event::Key;
 use tokio::task::JoinSet;
@@ -142,8 +143,11 @@ impl UsageMeter {
     async fn measure(&mut self) -> Result<[Listing; 2], CommandError> {
         let mut all = agents::listing(&mut self.client).await?;
         let is_named = |row: &ListedObject, name: &str| {
-            row.cells[0] == name || short_agent_id(&row.cells[0]) == name || row.json["hostname"] == name
+            AgentId::from(row.cells[0].as_str()).is_named(name) || row.json["hostname"] == name
         };
+        if let Some(name) = &self.agent {
+            tasks::check_agent_name(name, all.rows.iter().map(|row| row.cells[0].as_str()))?;
+        }
         all.rows.retain(|row| self.agent.as_ref().is_none_or(|name| is_named(row, name)));
         all.sort_by("-tasks")?;
         let mut lists = [

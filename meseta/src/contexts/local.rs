@@ -21,20 +21,14 @@ const LISTENING: &str = "0A";
 /// # Errors
 /// This user runs several masters, which may belong to different clusters.
 pub fn masters() -> Result<Vec<String>, CommandError> {
-    // A table is missing if the kernel lacks its protocol.
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
-    let listeners: BTreeMap<u64, SocketAddr> =
-        tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect();
-    let on_default_port = listeners.values().filter(|address| address.port() == DEFAULT_PORT);
-    if let Some(address) = on_default_port.min_by_key(|address| !address.ip().is_loopback()) {
-        return Ok(vec![address.to_string()]);
+    let listeners = listeners();
+    if let Some(address) = on_default_port(&listeners) {
+        return Ok(vec![address]);
     }
     if let Some(masters) = configured_masters() {
         return Ok(masters);
     }
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let found: Vec<String> =
-        processes.filter_map(|process| own_master(&process.path(), &listeners)).collect();
+    let found = own_masters(&listeners);
     match found.len() {
         0 => Ok(vec![format!("127.0.0.1:{DEFAULT_PORT}")]),
         1 => Ok(found),
@@ -43,6 +37,31 @@ pub fn masters() -> Result<Vec<String>, CommandError> {
             found.join(", ")
         ))),
     }
+}
+
+/// Returns the server on the default port, and the masters that this user runs on this host.
+pub fn running_masters() -> Vec<String> {
+    let listeners = listeners();
+    let mut found = own_masters(&listeners);
+    found.extend(on_default_port(&listeners));
+    found
+}
+
+/// Returns the addresses of all listening sockets by their inodes.
+fn listeners() -> BTreeMap<u64, SocketAddr> {
+    // A table is missing if the kernel lacks its protocol.
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
+    tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect()
+}
+
+fn on_default_port(listeners: &BTreeMap<u64, SocketAddr>) -> Option<String> {
+    let addresses = listeners.values().filter(|address| address.port() == DEFAULT_PORT);
+    addresses.min_by_key(|address| !address.ip().is_loopback()).map(ToString::to_string)
+}
+
+fn own_masters(listeners: &BTreeMap<u64, SocketAddr>) -> Vec<String> {
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    processes.filter_map(|process| own_master(&process.path(), listeners)).collect()
 }
 
 /// Parses a line of `/proc/net/tcp`. Returns the inode of a listening socket, and an address at which it is reachable.

@@ -73,6 +73,8 @@ pub(super) struct ServerConnection {
     agent: ureq::Agent,
     /// Start of all URLs.
     origin: String,
+    /// The server as `host:port`, for the header `Host`. With TLS, the URLs have the name in the certificate instead.
+    address: String,
     /// Value of the header `Authorization`.
     authorization: Option<String>,
 }
@@ -90,19 +92,20 @@ impl ServerConnection {
             None => (ureq::Agent::new_with_config(config.build()), format!("http://{address}")),
             Some(tls) => login::connect(address, server, config.tls_config(tls).build()),
         };
-        Ok(Self { agent, origin, authorization: login::token()?.map(|token| format!("Bearer {token}")) })
+        let authorization = login::token()?.map(|token| format!("Bearer {token}"));
+        Ok(Self { agent, origin, address: address.to_owned(), authorization })
     }
 
     fn get(&self, path: &str) -> RequestBuilder<WithoutBody> {
-        let request = self.agent.get(format!("{}{path}", self.origin));
-        match &self.authorization {
-            Some(authorization) => request.header(header::AUTHORIZATION, authorization),
-            None => request,
-        }
+        self.with_headers(self.agent.get(format!("{}{path}", self.origin)))
     }
 
     pub(super) fn post(&self, path: &str) -> RequestBuilder<WithBody> {
-        let request = self.agent.post(format!("{}{path}", self.origin));
+        self.with_headers(self.agent.post(format!("{}{path}", self.origin)))
+    }
+
+    fn with_headers<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        let request = request.header(header::HOST, &self.address);
         match &self.authorization {
             Some(authorization) => request.header(header::AUTHORIZATION, authorization),
             None => request,
@@ -218,7 +221,12 @@ pub async fn send(address: &str, request: &Request, timeout: Duration) -> Result
 /// Sends a request to `meseta jobs`, without the token: that server has no certificate of a master, and could not verify it.
 pub async fn send_to_scheduler(address: &str, request: &Request) -> Result<Response, HttpError> {
     let agent = ureq::Agent::new_with_config(config("application/json", super::REQUEST_TIMEOUT).build());
-    let connection = ServerConnection { agent, origin: format!("http://{address}"), authorization: None };
+    let connection = ServerConnection {
+        agent,
+        origin: format!("http://{address}"),
+        address: address.to_owned(),
+        authorization: None,
+    };
     send_on_thread(|| Ok(connection), request, super::REQUEST_TIMEOUT).await
 }
 

@@ -1,14 +1,17 @@
 //! Connections with a token: encrypted, and only to servers whose certificate is of the authority that the token names.
 //! On the host of a master, a certificate from that master replaces the token.
 
-use std::net::{TcpStream, ToSocketAddrs};
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::sync::OnceLock;
+use std::time::Duration;
 
-use libactor::login::Token;
-use libactor::security::NodeRole;
+use libactor::login::{Fingerprint, Token};
 use libactor::security::join::{self, authority_of};
+use libactor::security::{NodeCertificate, NodeRole};
 use protocol::access::messages::CLIENT;
 use scheduler_driver::find_token;
+use tokio::task::JoinSet;
 use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
@@ -27,23 +30,95 @@ pub enum Server {
     Agent,
 }
 
-/// TLS settings with the certificate that a master of this host has issued to this process.
-static CERTIFICATE: OnceLock<TlsConfig> = OnceLock::new();
+/// Time for the masters of this host to issue a certificate, and for another server to show that it has the same authority.
+const LOCAL_LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests a certificate for all further connections from the master at `host:port`. Returns whether there is a new one.
-/// A master issues it only to root and to its own user on its own host.
-pub async fn request_certificate(address: &str) -> bool {
-    let requested = async {
-        let address = tokio::net::lookup_host(address).await.ok()?.next()?;
-        let role = NodeRole { role: CLIENT.to_owned(), token: None, names: Vec::new(), directory: None };
-        let joined = join::request(address, &role).await;
-        let own =
-            joined.inspect_err(|error| tracing::debug!(%error, "no certificate received")).ok()?.certificate;
-        let pem = own.to_pem().into_bytes();
-        let (certificate, key) = (Certificate::from_pem(&pem).ok()?, PrivateKey::from_pem(&pem).ok()?);
-        Some(tls_config(own.authority(), Some(ClientCert::new_with_certs(&[certificate], key))))
+/// A certificate that a master of this host has issued to this process.
+struct LocalLogin {
+    certificate: NodeCertificate,
+    tls: TlsConfig,
+}
+
+static LOCAL_LOGIN: OnceLock<LocalLogin> = OnceLock::new();
+
+/// Returns the certificate that [`log_in_locally`] has received.
+pub fn local_certificate() -> Option<&'static NodeCertificate> {
+    LOCAL_LOGIN.get().map(|login| &login.certificate)
+}
+
+/// Requests a certificate for all further connections, because `servers` demand a login and this process has no token. Returns
+/// whether there is a new one.
+///
+/// A master issues it only to root and to its own user on its own host. The masters in `known` that are on this host are asked, and
+/// all others that run here. They may belong to other clusters, so one of the servers must have the same authority.
+pub async fn log_in_locally(servers: &[String], known: &[String]) -> bool {
+    if LOCAL_LOGIN.get().is_some() || !matches!(token(), Ok(None)) {
+        return false;
+    }
+    let mut issuers: BTreeSet<String> = known.iter().cloned().collect();
+    issuers.extend(crate::contexts::local::running_masters());
+    issuers.retain(|issuer| !servers.contains(issuer));
+    let mut attempts = JoinSet::new();
+    for issuer in issuers {
+        attempts.spawn(request_certificate(issuer, servers.to_vec()));
+    }
+    let first = async {
+        while let Some(attempt) = attempts.join_next().await {
+            if let Ok(Some(login)) = attempt {
+                return LOCAL_LOGIN.set(login).is_ok();
+            }
+        }
+        false
     };
-    CERTIFICATE.get().is_none() && requested.await.is_some_and(|tls| CERTIFICATE.set(tls).is_ok())
+    tokio::time::timeout(LOCAL_LOGIN_TIMEOUT, first).await.unwrap_or(false)
+}
+
+/// Prepares the login of a scheduler at masters of which none is on this host. A driver asks only the masters that it is given.
+pub async fn certificate_for_driver(masters: &[String]) -> Option<&'static NodeCertificate> {
+    if !matches!(token(), Ok(None)) {
+        return None;
+    }
+    let is_any_local = async {
+        for master in masters {
+            if local_address(master).await.is_some() {
+                return true;
+            }
+        }
+        false
+    };
+    if tokio::time::timeout(CONNECT_TIMEOUT, is_any_local).await.unwrap_or(false) {
+        return None;
+    }
+    log_in_locally(masters, &[]).await;
+    local_certificate()
+}
+
+async fn resolve(address: &str) -> Option<SocketAddr> {
+    tokio::net::lookup_host(address).await.ok()?.next()
+}
+
+/// Resolves `host:port` if it belongs to this host.
+async fn local_address(address: &str) -> Option<SocketAddr> {
+    resolve(address).await.filter(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
+}
+
+async fn request_certificate(issuer: String, servers: Vec<String>) -> Option<LocalLogin> {
+    let role = NodeRole { role: CLIENT.to_owned(), token: None, names: Vec::new(), directory: None };
+    let joined = join::request(local_address(&issuer).await?, &role).await;
+    let certificate = joined
+        .inspect_err(|error| tracing::debug!(issuer, %error, "no certificate received"))
+        .ok()?
+        .certificate;
+    let mut checks = JoinSet::new();
+    for server in servers {
+        let fingerprint = Fingerprint::of_certificate(certificate.authority());
+        checks.spawn(async move { authority_of(resolve(&server).await?, &fingerprint).await.ok() });
+    }
+    while !matches!(checks.join_next().await?, Ok(Some(_))) {}
+    let pem = certificate.to_pem().into_bytes();
+    let own =
+        ClientCert::new_with_certs(&[Certificate::from_pem(&pem).ok()?], PrivateKey::from_pem(&pem).ok()?);
+    Some(LocalLogin { tls: tls_config(certificate.authority(), Some(own)), certificate })
 }
 
 /// Login of this process, or the reason why it is invalid.
@@ -69,7 +144,7 @@ pub fn token() -> Result<Option<&'static Token>, HttpError> {
 /// # Errors
 /// The server cannot be reached, uses no TLS, or has another authority.
 pub fn tls_for(address: &str) -> Result<Option<TlsConfig>, HttpError> {
-    let Some(token) = token()? else { return Ok(CERTIFICATE.get().cloned()) };
+    let Some(token) = token()? else { return Ok(LOCAL_LOGIN.get().map(|login| login.tls.clone())) };
     // The token names one authority, so the first server that presents it is enough.
     static VERIFIED: OnceLock<TlsConfig> = OnceLock::new();
     if let Some(tls) = VERIFIED.get() {

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 pub use self::containers::ContainerEndpoint;
 pub use self::http::{BlockingClient, HttpError, Request, Response, query, send, send_to_scheduler};
-pub use self::login::{token, use_token};
+pub use self::login::{certificate_for_driver, token, use_token};
 pub use self::sandbox::{FileEntry, SandboxClient, TaskSandbox};
 #[cfg(test)]
 pub use self::status::tests as status_tests;
@@ -114,6 +114,12 @@ impl MasterClient {
             let problem = match self.find_leader().await {
                 Ok(leader) => match send(&leader, request, REQUEST_TIMEOUT).await {
                     Ok(Response { status: 307, .. }) => format!("{leader}: another master leads now"),
+                    // The status of masters needs no login with `--no-authenticate_http_readonly`.
+                    Ok(Response { status: 401, .. })
+                        if self.log_in_at(std::slice::from_ref(&leader)).await =>
+                    {
+                        continue;
+                    }
                     // The master has just been elected, or deposed.
                     Ok(Response { status: 503, body }) => format!("{leader}: {body}"),
                     Ok(response) => {
@@ -137,6 +143,11 @@ impl MasterClient {
         }
     }
 
+    /// Requests a login from a master of this host, for masters or agents that have demanded one. Returns whether there is a new one.
+    pub async fn log_in_at(&self, servers: &[String]) -> bool {
+        !servers.is_empty() && login::log_in_locally(servers, &self.addresses).await
+    }
+
     /// Returns the address of the leader, or explains why there is none.
     async fn find_leader(&mut self) -> Result<String, NotServed> {
         if let Some(leader) = self.leader.take() {
@@ -153,11 +164,12 @@ impl MasterClient {
     async fn survey(&mut self, enough: fn(&ClusterStatus) -> bool) -> Result<ClusterStatus, NotServed> {
         let (mut status, mut errors) = self.ask_all(enough).await;
         let needs_login = |error: &HttpError| *error == HttpError::NoLogin;
-        if !enough(&status)
-            && errors.values().any(needs_login)
-            && let Some(local) = status.0.values().next()
-            && login::request_certificate(&local.answered_at).await
-        {
+        let closed: Vec<String> = errors
+            .iter()
+            .filter(|(_, error)| needs_login(error))
+            .map(|(address, _)| address.clone())
+            .collect();
+        if !enough(&status) && self.log_in_at(&closed).await {
             (status, errors) = self.ask_all(enough).await;
         }
         if !status.0.is_empty() {

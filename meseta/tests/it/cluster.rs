@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use nix::sys::signal::Signal;
 
-use crate::support::{LocalCluster, Meseta, get, start_agent, start_master, wait_until_gone};
+use crate::support::{LocalCluster, Meseta, get, get_with, post, start_agent, start_master, wait_until_gone};
 
 fn run(address: &str, arguments: &[&str]) -> Meseta {
     let master = format!("--master={address}");
@@ -205,4 +205,83 @@ fn the_master_serves_its_pages_over_http() {
     }
     assert!(get(&cluster.address, "/nonexistent").starts_with("HTTP/1.1 404 "));
     assert!(get(&cluster.address, "/master/../etc/passwd").starts_with("HTTP/1.1 404 "));
+}
+
+#[test]
+fn all_lines_of_list_valued_headers_count() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = LocalCluster::start(directory.path());
+    let agents = get(&cluster.address, "/slaves");
+    let agent = agents.split_once("slave(1)@").unwrap().1.split('"').next().unwrap();
+    let json = "Host: x\r\nContent-Type: application/json\r\n";
+    let attach = r#"{"type": "ATTACH_CONTAINER_OUTPUT", "attach_container_output": {"container_id": {"value": "none"}}}"#;
+    let of_mesos_go =
+        "Accept: application/json\r\nAccept: application/recordio\r\nMessage-Accept: application/json\r\n";
+    let health = r#"{"type": "GET_HEALTH"}"#;
+    for (address, headers, body, status) in [
+        (agent, of_mesos_go, attach, 404),
+        (&cluster.address, "Accept: text/html\r\nAccept: application/json\r\n", health, 200),
+        (&cluster.address, "Content-Encoding: identity\r\nContent-Encoding: br\r\n", health, 415),
+    ] {
+        let response = post(address, "/api/v1", &format!("{json}{headers}"), body);
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{headers}: {response}");
+    }
+    let page = get(&cluster.address, "/ui/main.js");
+    let tag = page.lines().find_map(|line| line.strip_prefix("Etag: ")).unwrap();
+    let cached = format!("If-None-Match: \"old\"\r\nIf-None-Match: {tag}\r\n");
+    assert!(get_with(&cluster.address, "/ui/main.js", &cached).starts_with("HTTP/1.1 304"));
+}
+
+#[test]
+fn agent_with_a_log_directory_reports_on_standard_error_why_it_cannot_join() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_other_master, _) = start_master(&directory.path().join("other"));
+    let (_master, address) = start_master(directory.path());
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let token = path("other/master/security/agent_token");
+    for (master, reason) in [(address.as_str(), "cannot log in at"), ("127.0.0.1:1", "127.0.0.1:1")] {
+        let mut agent = Meseta::start(&[
+            "agent",
+            "--port=0",
+            &format!("--master={master}"),
+            &format!("--work_dir={}", path("agent")),
+            &format!("--log_dir={}", path("logs")),
+            &format!("--join_token={token}"),
+        ]);
+        agent.wait_for(reason);
+        agent.signal(Signal::SIGTERM);
+        let (.., stderr) = agent.wait();
+        assert!(!stderr.iter().any(|line| line.contains(" INFO ")), "{stderr:?}");
+        let log = std::fs::read_to_string(path("logs/agent.log")).unwrap();
+        assert!(log.contains(reason) && log.contains(" INFO "), "{log}");
+    }
+}
+
+#[test]
+fn agents_of_two_terms_have_different_numbers_and_short_ids() {
+    let directory = tempfile::tempdir().unwrap();
+    let (master, address) = start_master(directory.path());
+    let _old = start_agent(&directory.path().join("old"), &address);
+    drop(master);
+    let work_dir = format!("--work_dir={}", directory.path().join("master").display());
+    let port = format!("--port={}", address.rsplit_once(':').unwrap().1);
+    let _again = Meseta::start(&["master", &work_dir, "--ip=127.0.0.1", &port]);
+    let _new = start_agent(&directory.path().join("new"), &address);
+    let command = |words: &[&str]| {
+        let (status, stdout, stderr) = Meseta::start(&[words, &["--master", &address]].concat()).wait();
+        assert!(status.success(), "{words:?}: {stderr:?}");
+        stdout.join("\n")
+    };
+    let listed: serde_json::Value = serde_json::from_str(&command(&["agents", "--json"])).unwrap();
+    let ids = listed.as_array().unwrap().iter().map(|agent| agent["id"].as_str().unwrap());
+    let mut numbers = Vec::new();
+    for id in ids {
+        let number = id.rsplit_once('-').unwrap().1;
+        for name in [number, &format!("{id:.8}-{number}")] {
+            assert!(command(&["agents", "show", name]).contains(id), "{name}");
+        }
+        numbers.push(number);
+    }
+    numbers.sort_unstable();
+    assert_eq!(numbers, ["S0", "S1"]);
 }

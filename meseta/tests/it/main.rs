@@ -9,6 +9,7 @@ mod cluster;
 mod command_line;
 mod configuration;
 mod errors;
+mod hosts;
 mod jobs;
 mod local;
 mod masters;

@@ -50,7 +50,7 @@ impl Masters {
         self.processes[id - 1] = Some(Meseta::start(&[&common, flags].concat()));
     }
 
-    fn process(&mut self, id: usize) -> &mut Meseta {
+    pub(crate) fn process(&mut self, id: usize) -> &mut Meseta {
         self.processes[id - 1].as_mut().expect("the master is running")
     }
 
@@ -93,7 +93,7 @@ impl Masters {
         }
     }
 
-    fn leader(&self) -> usize {
+    pub(crate) fn leader(&self) -> usize {
         let status = self.status(|status| status["leader"].is_u64());
         status["leader"].as_u64().expect("the condition requires a leader") as usize
     }

@@ -186,6 +186,18 @@ pub(crate) fn get_with(address: &str, path: &str, headers: &str) -> String {
     answer
 }
 
+/// Posts a body with these headers, which include `Host`, and returns the response with its head.
+pub(crate) fn post(address: &str, path: &str, headers: &str, body: &str) -> String {
+    let mut socket = TcpStream::connect(address).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let head =
+        format!("POST {path} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n{headers}", body.len());
+    socket.write_all(format!("{head}\r\n{body}").as_bytes()).unwrap();
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).unwrap();
+    answer
+}
+
 /// Master and agent as processes, on free ports.
 pub(crate) struct LocalCluster {
     pub(crate) master: Meseta,

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::{Meseta, start_master};
+use crate::support::{Meseta, post, start_master};
 
 /// Runs a command and returns its exit code, standard output and standard error.
 fn run(address: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
@@ -46,5 +46,30 @@ fn tokens_are_created_listed_and_revoked() {
     assert_eq!(
         (&state["tokens"], &state["revoked_nodes"][0]["name"]),
         (&Value::Array(Vec::new()), &"node7".into())
+    );
+}
+
+#[test]
+fn link_to_the_web_interface_names_the_address_of_the_command() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let (_, token, _) = run(&address, &["token", "create", "--principal=alice", "--role=admin"]);
+    let (status, stdout, stderr) =
+        Meseta::start_with(&["ui", "--master", &address], &[("MESETA_TOKEN", &token)]).wait();
+    assert!(
+        status.success() && stdout[0].starts_with(&format!("http://{address}/#/?ticket=")),
+        "{stdout:?} {stderr:?}"
+    );
+
+    // A tunnel has another address than the master.
+    let tunnel = address.replace("127.0.0.1", "localhost");
+    assert!(
+        post(&address, "/ui/api/link", &format!("Host: {tunnel}\r\n"), "")
+            .contains(&format!("http://{tunnel}/#"))
+    );
+    // The master would reject browsers that use this name.
+    assert!(
+        post(&address, "/ui/api/link", "Host: other.example\r\n", "")
+            .contains(&format!("http://{address}/#"))
     );
 }

@@ -1,8 +1,8 @@
 """Meseta together with Apache Mesos 1.11. usage: scenarios.py MESETA SCENARIO, in an empty directory"""
-import glob, os, sys, traceback
+import glob, json, os, sys, traceback, urllib2
 os.environ['LIBPROCESS_IP'] = '127.0.0.1'
 from comparison import compare_offers, compare_operations, compare_operator_calls, compare_quotas
-from harness import Framework, daemons, meseta, mesos, pb, scalar, wait_for
+from harness import PACKAGES, Framework, daemons, meseta, mesos, pb, scalar, wait_for
 
 
 def write(name, text):
@@ -56,6 +56,18 @@ def agent_of_mesos():
     master.logged('the agent is not authenticated')
     mesos('agent', credential=CREDENTIAL).follow(master)
     use_agent(master)
+
+
+def app_without_user():
+    master = meseta('master')
+    variables = dict(PYTHONPATH=PACKAGES, LIBPROCESS_IP='127.0.0.1', PATH=os.environ['PATH'])
+    mesos('agent', executor_environment_variables=json.dumps(variables)).follow(master)
+    master.logged('agent registered')
+    app = json.dumps(dict(id='app', cmd='sleep 60', cpus=0.1, mem=32, portDefinitions=[]))
+    urllib2.build_opener(urllib2.ProxyHandler({})).open('http://%s/v2/apps' % master.address, app)
+    tasks = lambda kind: [task['state'] for framework in master.state()['frameworks'] for task in framework[kind]]
+    wait_for('the task', lambda: 'TASK_RUNNING' in tasks('tasks') or 'TASK_DROPPED' in tasks('completed_tasks'))
+    assert tasks('tasks') == ['TASK_RUNNING'], master.state()['frameworks']
 
 
 def master_of_mesos():

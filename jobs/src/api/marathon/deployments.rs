@@ -255,7 +255,7 @@ impl ApiCall<'_> {
     }
 
     pub(super) fn queue(&self) -> Answered {
-        let names = self.services("").into_iter().filter(|name| self.is_app(name));
+        let names = self.services("").into_iter();
         let waiting =
             names.filter(|name| self.jobs.waits_for_resources(name) || self.jobs.next_retry(name).is_some());
         ok(json!({ "queue": waiting.map(|name| self.queue_entry(&name)).collect::<Value>() }))
@@ -283,13 +283,15 @@ impl ApiCall<'_> {
             .tasks(name)
             .filter(|task| task.template == version.template && task.kill_at.is_none())
             .count();
+        let unused_at = self.jobs.last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);
         let unused = obstacles.iter().map(|(id, agent, obstacle)| {
-let offer = json!({ "id": id, "agentId": id, "hostname": agent.hostname, "resources": [], "attributes": [] });
-json!({ "offer": offer, "timestamp": format_time(self.jobs.now()), "reason": [reason_of(obstacle)] })
-});
+            let offer = json!({ "id": id, "agentId": id, "hostname": agent.hostname, "resources": [], "attributes": [] });
+            json!({ "offer": offer, "timestamp": unused_at, "reason": [reason_of(obstacle)] })
+        });
+        let kind = if self.is_pod(name) { "pod" } else { "app" };
         let delay = self.jobs.next_retry(name).map(|at| at.since(self.jobs.now()).as_secs());
         json!({
-            "app": render::definition(version),
+            kind: render::definition(version),
             "count": (version.spec.size() as usize).saturating_sub(placed),
             "delay": { "timeLeftSeconds": delay.unwrap_or(0), "overdue": delay.is_none() },
             "since": format_time(version.at),
@@ -297,6 +299,8 @@ json!({ "offer": offer, "timestamp": format_time(self.jobs.now()), "reason": [re
             "processedOffersSummary": {
                 "processedOffersCount": obstacles.len(),
                 "unusedOffersCount": obstacles.len(),
+                "lastUnusedOfferAt": unused_at,
+                "lastUsedOfferAt": self.jobs.last_used_offer(name).map(format_time),
                 "rejectSummaryLastOffers": funnel,
                 "rejectSummaryLaunchAttempt": funnel,
             },

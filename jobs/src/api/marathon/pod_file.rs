@@ -88,6 +88,9 @@ impl ApiCall<'_> {
         pod["id"] = format!("/{name}").into();
         check_persistent_mounts(&pod)?;
         let (containers, scheduling) = (items(&pod["containers"]), &pod["scheduling"]);
+        for (index, container) in containers.iter().enumerate() {
+            self.report_virtual_ips(&container["endpoints"], &format!("/containers({index})/endpoints"));
+        }
         let (first, others) =
             containers.split_first().ok_or_else(|| Fault::invalid("/containers", "must not be empty"))?;
         let constraints = items(&scheduling["placement"]["constraints"])

@@ -2,6 +2,7 @@
 //!
 //! A task's command decides its fate: `exit N` ends after a second, `sick` never passes a check, and others run until they are killed.
 
+mod backoff;
 mod batch;
 mod scheduled;
 mod services;
@@ -13,8 +14,8 @@ use libactor::{Machine, Time};
 use protocol::messages::{Call, MasterInfo};
 use protocol::store::StoreEntry;
 use protocol::{
-    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, Offer, Operation, Resources, Source, TaskId,
-    TaskInfo, TaskState, TaskStatus,
+    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, Offer, Operation, Reason, Resources, Source,
+    TaskId, TaskInfo, TaskState, TaskStatus,
 };
 use scheduler_driver::core::Callback;
 
@@ -37,6 +38,16 @@ pub(crate) struct ModelCluster {
     revived: BTreeMap<FrameworkId, bool>,
     /// The lowest number of serving tasks and the highest number of all tasks since the last submission.
     extremes: (usize, usize),
+    /// The end of every launch on the agent `a0`, while that agent is broken.
+    launch_failure: Option<LaunchFailure>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LaunchFailure {
+    /// Whether the task runs for a moment.
+    starts: bool,
+    state: TaskState,
+    reason: Option<Reason>,
 }
 
 fn command(task: &TaskInfo) -> &str {
@@ -71,6 +82,7 @@ impl ModelCluster {
             inputs: VecDeque::new(),
             revived: BTreeMap::new(),
             extremes: (0, 0),
+            launch_failure: None,
         };
         cluster.run(1);
         cluster
@@ -249,11 +261,23 @@ impl ModelCluster {
                         );
                         self.launched.push(task.clone());
                         self.running.insert(task.task_id.clone(), (id.clone(), task.clone()));
-                        self.report(&task.task_id, TaskState::Running, |_| {});
+                        self.start(task);
                     }
                 }
             }
             _ => {}
+        }
+    }
+
+    fn start(&mut self, task: &TaskInfo) {
+        let failure = self.launch_failure.filter(|_| task.agent_id.as_str() == "a0");
+        if failure.is_none_or(|failure| failure.starts) {
+            self.report(&task.task_id, TaskState::Running, |_| {});
+        }
+        if let Some(failure) = failure {
+            self.report(&task.task_id, failure.state, |status| status.reason = failure.reason);
+            self.running.remove(&task.task_id);
+            assert!(self.launched.len() < 1000, "launches must not be repeated without a delay");
         }
     }
 

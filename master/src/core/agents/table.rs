@@ -255,6 +255,9 @@ impl Agents {
     /// Prepares for the agents in the registry of a new master.
     pub(in crate::core) fn recover(&mut self, registry: &State) {
         self.recovered_at_start = registry.admitted.len();
+        // People name an agent by its number alone, so the numbers continue after those of earlier masters.
+        let known = registry.admitted.keys().chain(registry.unreachable.keys()).chain(registry.gone.keys());
+        self.next_number = known.filter_map(AgentId::number).max().map_or(0, |last| u64::from(last) + 1);
         // The previous master may not have finished these.
         let admitted = registry.admitted.iter().map(|(id, agent)| (id, &agent.settings));
         let unreachable = registry.unreachable.iter().map(|(id, agent)| (id, &agent.settings));

@@ -50,11 +50,19 @@ fn log_in(api: &Api, request: &HttpRequest) -> HttpResponse {
 fn link(api: &Api, request: &HttpRequest) -> HttpResponse {
     api.gate.redirect(request).unwrap_or_else(|| {
         grant(api, request, GrantKind::Ticket, |secret| {
+            let mut is_remote = !request.peer.ip().to_canonical().is_loopback();
+            // The name under which the client has reached this master may be one that browsers cannot use.
+            let requested = request.header("host").filter(|host| !host.is_empty());
+            let host = match requested.filter(|host| api.node.http_limits().browsers.allows_host(host)) {
+                Some(host) => host.to_owned(),
+                None => {
+                    is_remote |= !api.node.address().ip().is_loopback();
+                    api.node.address().to_string()
+                }
+            };
             // The ticket must not cross a network in clear.
-            let is_remote = !request.peer.ip().to_canonical().is_loopback();
             let needs_tls = is_remote && api.node.security().certificate().is_some();
             let scheme = if needs_tls { "https" } else { "http" };
-            let host = request.header("host").map_or_else(|| api.node.address().to_string(), str::to_owned);
             let lifetime = secret.is_some().then_some(TICKET_LIFETIME.as_secs());
             let page = secret.map(|secret| format!("#/?ticket={secret}")).unwrap_or_default();
             json!({ "url": format!("{scheme}://{host}/{page}"), "lifetime_secs": lifetime })

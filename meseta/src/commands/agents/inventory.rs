@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::commands::CommandError;
 use crate::exit::{not_found, usage};
+use crate::tasks::short_agent_id;
 
 /// Non-terminal task states, as `/state-summary` counts them.
 const ACTIVE_TASK_STATES: [&str; 4] = ["TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING"];
@@ -98,7 +99,7 @@ impl Inventory {
         Ok(inventory)
     }
 
-    /// Finds an agent by its ID, the start or end of its ID (`S3` or `3`), its host name or the number in that, or `host:port`.
+    /// Finds an agent by its ID or the short form of that, the start or end of its ID (`S3` or `3`), its host name or the number in that, or `host:port`.
     ///
     /// # Errors
     /// No agent matches, or several do.
@@ -117,7 +118,8 @@ impl Inventory {
                     || host == name
                     || format!("{host}:{port}") == name
             });
-            host || (!is_number && !name.is_empty() && id.starts_with(name)) || id.ends_with(&suffix)
+            let is_start = !is_number && !name.is_empty() && id.starts_with(name);
+            host || is_start || id.ends_with(&suffix) || short_agent_id(id) == name
         };
         let found: Vec<_> = self.agents.iter().filter(matches).collect();
         match found.as_slice() {

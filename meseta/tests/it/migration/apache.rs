@@ -58,6 +58,12 @@ fn agent_of_mesos_serves_our_master() {
 }
 
 #[test]
+#[ignore = "system test: needs root and Apache Mesos"]
+fn app_without_a_user_runs_on_an_agent_of_mesos() {
+    run("app_without_user");
+}
+
+#[test]
 fn our_agent_serves_a_master_of_mesos() {
     run("master_of_mesos");
 }

@@ -8,10 +8,11 @@ use super::super::{
     task_info_to_wire, task_status,
 };
 use super::{Packet, pack, status_update, unpack};
+use crate::access::launch::user_of;
 use crate::messages::{AgentCall, AgentEvent};
 use crate::resources::created;
 use crate::wire::v1::{self, internal};
-use crate::{AgentId, AgentInfo, Carried, FrameworkId, Resources, Task, TaskId, TaskState};
+use crate::{AgentId, AgentInfo, Carried, FrameworkId, FrameworkInfo, Resources, Task, TaskId, TaskState};
 
 /// The messages that agents send.
 pub const NAMES: [&str; 9] = [
@@ -199,7 +200,7 @@ pub fn write_event(event: &AgentEvent, agent_id: &AgentId) -> Option<Packet> {
         AgentEvent::UpdateFramework { framework } => pack(&internal::UpdateFrameworkMessage {
             framework_id: framework.id.as_ref()?.into(),
             pid: Some(String::new()),
-            framework_info: Some(framework_info_to_wire(framework)),
+            framework_info: Some(framework_for_agent(framework)),
         }),
         AgentEvent::ShutdownExecutor { framework_id, executor_id } => {
             pack(&internal::ShutdownExecutorMessage {
@@ -223,18 +224,24 @@ pub fn write_event(event: &AgentEvent, agent_id: &AgentId) -> Option<Packet> {
     })
 }
 
+/// Converts a framework. An empty user means the agent's own one in Meseta, but an agent of Mesos would look it up and drop the task.
+fn framework_for_agent(framework: &FrameworkInfo) -> v1::FrameworkInfo {
+    let user = user_of(None, &framework.user).to_owned();
+    framework_info_to_wire(&FrameworkInfo { user, ..framework.clone() })
+}
+
 fn write_launch(event: &AgentEvent) -> Option<Packet> {
     match event {
         AgentEvent::RunTask { framework, task, launch_executor } => Some(pack(&internal::RunTaskMessage {
             framework_id: None,
-            framework: framework_info_to_wire(framework),
+            framework: framework_for_agent(framework),
             task: task_info_to_wire(task, true),
             pid: Some(String::new()),
             launch_executor: Some(*launch_executor),
         })),
         AgentEvent::RunTaskGroup { framework, executor, tasks, launch_executor } => {
             Some(pack(&internal::RunTaskGroupMessage {
-                framework: framework_info_to_wire(framework),
+                framework: framework_for_agent(framework),
                 executor: executor_info_to_wire(executor, tasks.first()?.allocated_to.as_ref(), true),
                 task_group: v1::TaskGroupInfo {
                     tasks: tasks.iter().map(|task| task_info_to_wire(task, true)).collect(),
