@@ -15,7 +15,7 @@ use nix::unistd::{
     AccessFlags, Gid, Pid, Uid, User, access, geteuid, getgrouplist, getpgid, getpgrp, setgid, setgroups,
     setuid,
 };
-use procfs::{Environment, Matches, ProcessTable, Stat, children, descendants};
+use procfs::{Environment, Matches, ProcessTable, Search, Stat, children, descendants};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
@@ -223,10 +223,14 @@ pub(crate) async fn kill_adopted(scope: &TaskScope) {
 
 async fn kill_all(first: Option<i32>, scope: &TaskScope) {
     let mut unknown = 0;
+    let mut search = TaskSearch::default();
     for _ in 0..MAX_POLLS {
-        match kill_once(first, scope) {
+        match kill_once(first, scope, &mut search) {
             Remaining::None => return,
-            Remaining::Running => unknown = 0,
+            Remaining::Running => {
+                unknown = 0;
+                search.others.clear();
+            }
             Remaining::Unknown if unknown == MAX_UNKNOWN_POLLS => {
                 tracing::warn!(
                     pid = first,
@@ -247,9 +251,10 @@ fn own_pid() -> i32 {
 
 /// Kills all descendants of this process, and then the process itself.
 pub(crate) fn kill_self() -> ! {
+    let mut search = Search::default();
     for _ in 0..MAX_POLLS {
         // Killed children stay zombies: this process does not reap them any more.
-        let found = procfs::signal_all(|table| own_descendants(table.processes()), kill_process);
+        let found = search.signal_all(|table| own_descendants(table.processes()), kill_process);
         if found.map_or(true, |found| found.is_empty()) {
             break;
         }
@@ -304,14 +309,21 @@ fn kill_namespace(first: Option<i32>) -> bool {
     waitid(Id::All, flags) != Err(Errno::ECHILD)
 }
 
+/// The search for the processes of a task, over several polls.
+#[derive(Default)]
+struct TaskSearch {
+    processes: Search,
+    /// Processes without the mark, with their start times, which tell them from later processes with the same ID.
+    others: BTreeMap<i32, u64>,
+}
+
 /// Sends SIGKILL to all running processes of a task, and to those that they start in the meantime.
-fn kill_once(first: Option<i32>, scope: &TaskScope) -> Remaining {
+fn kill_once(first: Option<i32>, scope: &TaskScope, search: &mut TaskSearch) -> Remaining {
     if *scope == TaskScope::AllDescendants && is_init() {
         return if kill_namespace(first) { Remaining::Running } else { Remaining::None };
     }
-    // Processes without the mark, with their start times, which tell them from later processes with the same ID.
-    let mut others = BTreeMap::new();
-    match procfs::signal_all(|table| task_processes(table, first, scope, &mut others), kill_process) {
+    let TaskSearch { processes, others } = search;
+    match processes.signal_all(|table| task_processes(table, first, scope, others), kill_process) {
         Ok(found) if found.is_empty() => Remaining::None,
         Ok(found) if found.pids.is_empty() => Remaining::Unknown,
         Ok(_) => Remaining::Running,

@@ -1,13 +1,13 @@
 //! Reads the processes of this host from `/proc`.
 //!
 //! `/proc` is no snapshot: processes start, exit and are reparented while it is read. [`ProcessTable`] makes up for that, and
-//! [`signal_all`] uses it to stop or kill every process of a kind, even if those keep forking.
+//! [`Search`] uses it to stop or kill every process of a kind, even if those keep forking.
 
 mod matches;
 mod stat;
 mod table;
 
-pub use matches::{Matches, signal_all, signal_descendants};
+pub use matches::{Matches, Search, signal_descendants};
 pub use stat::Stat;
 pub use table::{ProcessTable, descendants, processes};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use super::table::{newest_pid, started_since};
+use super::table::{newest_pid, visit_new_ids};
 use super::{Environment, ProcessTable, Stat, children, descendants, lists_children, processes};
 
 /// How often to look for new and undetermined processes. An exec takes a few of these rounds.
@@ -47,37 +47,79 @@ impl Matches {
     }
 }
 
-/// Calls `signal` once for every process that `select` returns, including those that start meanwhile, until no new one appears.
+/// A search for all processes of a kind. Its user repeats [`signal_all`](Self::signal_all) until no process matches.
 ///
-/// `signal` should stop or kill the process, so that it can't start others. Returns all processes that were signalled, and those
-/// that remain undetermined.
-///
-/// # Errors
-/// `/proc` can't be read.
-pub fn signal_all(
-    mut select: impl FnMut(&ProcessTable) -> Matches,
-    mut signal: impl FnMut(i32),
-) -> io::Result<Matches> {
-    let mut table = ProcessTable::scan()?;
-    let mut all = Matches::default();
-    for _ in 0..MAX_ROUNDS {
-        let selected = select(&table);
-        let before = all.pids.len();
-        for pid in selected.pids {
-            if all.pids.insert(pid) {
-                signal(pid);
+/// On a host where processes start all the time, every scan of `/proc` meets some that are in an `exec` or have just exited, so
+/// that their environment is unavailable. Another scan would only meet others. The search therefore keeps its table while nothing
+/// matches, and reads only the undetermined processes again, and those that they may have started.
+#[derive(Debug, Default)]
+pub struct Search {
+    /// The table of the previous call, if no process has matched in it.
+    table: Option<ProcessTable>,
+    /// IDs and start times of the processes in `table` that were undetermined.
+    undetermined: BTreeSet<(i32, u64)>,
+    scans: usize,
+}
+
+impl Search {
+    /// Calls `signal` once for every process that `select` returns, including those that start meanwhile, until no new one appears.
+    ///
+    /// `signal` should stop or kill the process, so that it can't start others. Returns all processes that were signalled, and
+    /// those that remain undetermined.
+    ///
+    /// # Errors
+    /// `/proc` can't be read.
+    pub fn signal_all(
+        &mut self,
+        mut select: impl FnMut(&ProcessTable) -> Matches,
+        mut signal: impl FnMut(i32),
+    ) -> io::Result<Matches> {
+        let mut table = self.current_table()?;
+        let mut all = Matches::default();
+        for _ in 0..MAX_ROUNDS {
+            let selected = select(&table);
+            let before = all.pids.len();
+            for pid in selected.pids {
+                if all.pids.insert(pid) {
+                    signal(pid);
+                }
             }
+            all.undetermined = selected.undetermined;
+            all.incomplete = !table.is_complete();
+            // Wait for undetermined processes only if others matched: without those, the caller decides whether to wait.
+            if all.pids.len() == before && (all.pids.is_empty() || all.undetermined.is_empty()) {
+                break;
+            }
+            table.refresh(all.undetermined.iter().map(|(pid, _)| *pid));
+            table.update()?;
         }
-        all.undetermined = selected.undetermined;
-        all.incomplete = !table.is_complete();
-        // Wait for undetermined processes only if others matched: without those, the caller decides whether to wait.
-        if all.pids.len() == before && (all.pids.is_empty() || all.undetermined.is_empty()) {
-            break;
+        if all.pids.is_empty() {
+            self.table = Some(table);
+            self.undetermined.clone_from(&all.undetermined);
         }
-        table.refresh(all.undetermined.iter().map(|(pid, _)| *pid));
-        table.update()?;
+        Ok(all)
     }
-    Ok(all)
+
+    /// Returns how often this search has read all processes of the host.
+    pub fn scans(&self) -> usize {
+        self.scans
+    }
+
+    fn current_table(&mut self) -> io::Result<ProcessTable> {
+        let Some(mut table) = self.table.take() else {
+            self.scans += 1;
+            return ProcessTable::scan();
+        };
+        table.refresh(self.undetermined.iter().map(|(pid, _)| *pid));
+        let is_running = |(pid, start_time): &(i32, u64)| {
+            table.processes().get(pid).is_some_and(|stat| stat.is_alive() && stat.start_time == *start_time)
+        };
+        // A new process can only match if it descends from one that has matched, or whose environment was never read.
+        if !table.is_complete() || !self.undetermined.iter().all(is_running) {
+            table.update()?;
+        }
+        Ok(table)
+    }
 }
 
 /// Calls `signal` once for every running descendant of a process, including those that start meanwhile, until no new one appears.
@@ -100,19 +142,13 @@ pub fn signal_descendants(root: i32, mut signal: impl FnMut(i32)) -> io::Result<
         found.retain(|pid| all.get(pid).is_some_and(Stat::is_alive));
         found.iter().copied().for_each(&mut signal);
     }
-    for _ in 0..MAX_NEW_PROCESSES {
-        let before = std::mem::replace(&mut newest, newest_pid()?);
-        if newest == before {
-            break;
-        }
+    visit_new_ids(&mut newest, MAX_NEW_PROCESSES, |pid| {
         // The parent of a new process is the one that started it, or `root` if that has exited.
-        for stat in started_since(before, newest)? {
-            let is_descendant = stat.parent == root || found.contains(&stat.parent);
-            if is_descendant && stat.is_alive() && found.insert(stat.pid) {
-                signal(stat.pid);
-            }
+        let is_descendant = |stat: &Stat| stat.parent == root || found.contains(&stat.parent);
+        if Stat::read(pid).is_some_and(|stat| stat.is_alive() && is_descendant(&stat)) && found.insert(pid) {
+            signal(pid);
         }
-    }
+    })?;
     Ok(found)
 }
 

@@ -9,8 +9,10 @@ use std::io;
 
 use super::stat::Stat;
 
-/// If more IDs than this were assigned, read the whole of `/proc` again instead of each ID.
+/// If more IDs than this were assigned, list `/proc` to find those in use instead of trying each ID.
 const MAX_NEW_IDS: i32 = 1_000;
+/// Maximum number of IDs that are tried or listed to catch up with new processes. Takes about a second.
+const MAX_VISITED_IDS: usize = 100_000;
 /// How often to look for new processes until there are none. Usually takes two rounds, or three if many processes start.
 const MAX_ROUNDS: usize = 1_000;
 /// How often to look up the new parents of orphans until no parent exits meanwhile.
@@ -71,23 +73,12 @@ impl ProcessTable {
     /// # Errors
     /// `/proc` can't be read.
     pub fn update(&mut self) -> io::Result<()> {
-        self.complete = false;
-        for _ in 0..MAX_ROUNDS {
-            let before = std::mem::replace(&mut self.newest, newest_pid()?);
-            if self.newest == before {
-                self.complete = true;
-                break;
-            }
-            if (0..=MAX_NEW_IDS).contains(&(self.newest - before)) {
-                self.started.extend(before + 1..=self.newest);
-                self.refresh(before + 1..=self.newest);
-            } else {
-                // The IDs have wrapped around, or many processes have started.
-                let all = processes()?;
-                self.started.extend(all.keys().filter(|pid| !self.processes.contains_key(pid)));
-                self.processes.extend(all);
-            }
-        }
+        let mut newest = self.newest;
+        self.complete = visit_new_ids(&mut newest, MAX_ROUNDS, |pid| {
+            self.started.insert(pid);
+            self.refresh([pid]);
+        })?;
+        self.newest = newest;
         self.refresh_orphans();
         Ok(())
     }
@@ -134,25 +125,48 @@ pub fn descendants(processes: &BTreeMap<i32, Stat>, roots: impl IntoIterator<Ite
 /// # Errors
 /// `/proc` can't be read.
 pub fn processes() -> io::Result<BTreeMap<i32, Stat>> {
-    let mut all = BTreeMap::new();
-    for entry in fs::read_dir("/proc")? {
-        let name = entry?.file_name();
-        let Some(pid) = name.to_str().and_then(|name| name.parse().ok()) else { continue };
-        if let Some(stat) = Stat::read(pid) {
-            all.insert(pid, stat);
-        }
-    }
-    Ok(all)
+    Ok(listed_ids()?.into_iter().filter_map(|pid| Some((pid, Stat::read(pid)?))).collect())
 }
 
-/// Reads the processes that have started after the process `before` and up to `newest`, and that still exist. May return older ones
-/// too.
-pub(super) fn started_since(before: i32, newest: i32) -> io::Result<Box<dyn Iterator<Item = Stat>>> {
-    if (0..=MAX_NEW_IDS).contains(&(newest - before)) {
-        return Ok(Box::new((before + 1..=newest).filter_map(Stat::read)));
+fn listed_ids() -> io::Result<Vec<i32>> {
+    let mut ids = Vec::new();
+    for entry in fs::read_dir("/proc")? {
+        ids.extend(entry?.file_name().to_str().and_then(|name| name.parse::<i32>().ok()));
     }
-    // The IDs have wrapped around, or many processes have started.
-    Ok(Box::new(processes()?.into_values()))
+    Ok(ids)
+}
+
+/// Visits the IDs that were assigned after `newest`, which it advances, until no further one is assigned meanwhile. Returns false
+/// if it gives up before that, because processes start faster than they can be read.
+pub(super) fn visit_new_ids(
+    newest: &mut i32,
+    max_rounds: usize,
+    mut visit: impl FnMut(i32),
+) -> io::Result<bool> {
+    let mut visited = 0;
+    for _ in 0..max_rounds {
+        let before = std::mem::replace(newest, newest_pid()?);
+        if *newest == before {
+            return Ok(true);
+        }
+        if (0..=MAX_NEW_IDS).contains(&(*newest - before)) {
+            visited += newest.abs_diff(before) as usize;
+            (before + 1..=*newest).for_each(&mut visit);
+        } else {
+            let listed = listed_ids()?;
+            visited += listed.len();
+            listed.into_iter().filter(|pid| was_assigned_between(*pid, before, *newest)).for_each(&mut visit);
+        }
+        if visited > MAX_VISITED_IDS {
+            break;
+        }
+    }
+    Ok(false)
+}
+
+/// Whether an ID comes after `before` and not after `newest`. The kernel starts again with low IDs when it reaches its maximum.
+pub(super) fn was_assigned_between(pid: i32, before: i32, newest: i32) -> bool {
+    if before <= newest { before < pid && pid <= newest } else { before < pid || pid <= newest }
 }
 
 /// Returns the process ID that was assigned last.

@@ -84,10 +84,53 @@ fn signal_all_includes_processes_started_meanwhile() {
             children.push(TestProcess::start(Command::new("cat").env("TARGET", "1")));
         }
     };
-    let matches = signal_all(select, start_another).unwrap();
+    let matches = Search::default().signal_all(select, start_another).unwrap();
     let all: Vec<i32> = children.iter().map(TestProcess::pid).collect();
     assert_eq!(signalled, all);
     assert!(all.iter().all(|pid| matches.pids.contains(pid)) && !matches.is_empty());
+}
+
+/// Starts a search that cannot read the environment of a process.
+fn search_with_undetermined(process: &TestProcess) -> Search {
+    let mut undetermined = Matches::default();
+    undetermined.add(&process.stat(), Environment::Unavailable, |_| true);
+    let mut search = Search::default();
+    assert!(!search.signal_all(|_| undetermined.clone(), drop).unwrap().is_empty());
+    search
+}
+
+#[test]
+fn search_finds_the_successor_of_an_undetermined_process_without_another_scan() {
+    let undetermined = TestProcess::start(&mut Command::new("cat"));
+    let mut search = search_with_undetermined(&undetermined);
+    let successor = TestProcess::start(&mut Command::new("cat"));
+    drop(undetermined);
+    let select = |table: &ProcessTable| {
+        Matches::of(table.processes().keys().copied().filter(|pid| *pid == successor.pid()).collect())
+    };
+    assert!(search.signal_all(select, drop).unwrap().pids.contains(&successor.pid()));
+    assert_eq!(search.scans(), 1);
+}
+
+#[test]
+fn search_ignores_new_processes_while_the_undetermined_ones_run() {
+    let undetermined = TestProcess::start(&mut Command::new("cat"));
+    let mut search = search_with_undetermined(&undetermined);
+    let unrelated = TestProcess::start(&mut Command::new("cat"));
+    let select = |table: &ProcessTable| {
+        assert!(!table.processes().contains_key(&unrelated.pid()));
+        Matches::default()
+    };
+    assert!(search.signal_all(select, drop).unwrap().is_empty());
+}
+
+#[test]
+fn new_ids_are_recognized_after_they_wrap_around() {
+    let new = |before, newest| {
+        Vec::from_iter((1..=9).filter(|pid| table::was_assigned_between(*pid, before, newest)))
+    };
+    assert_eq!(new(3, 5), [4, 5]);
+    assert_eq!(new(7, 2), [1, 2, 8, 9]);
 }
 
 #[test]
