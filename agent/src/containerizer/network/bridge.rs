@@ -12,10 +12,14 @@ use protocol::ContainerId;
 use protocol::wire::v1::NetworkInfo;
 
 use super::nftables::{Chain, Term, replace_table};
-use super::{in_namespace, links};
+use super::{NetworkSettings, conntrack, in_namespace, links, protocol_name};
 use crate::containerizer::context::During;
 
 const LOOPBACK: Subnet = Subnet { address: Ipv4Addr::new(127, 0, 0, 0), prefix: 8 };
+/// Start of the names of all bridges. Agents with different subnets have different ones.
+const BRIDGE_PREFIX: &str = "meseta";
+/// MTU on a host without a network, in bytes. Source: Ethernet.
+const DEFAULT_MTU: u32 = 1500;
 
 /// A range of IPv4 addresses, such as `10.88.0.0/22`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +69,7 @@ impl Subnet {
 
 /// Creates the bridge and its rules, or restores them. Returns its name.
 fn prepare(subnet: Subnet) -> io::Result<String> {
-    let name = format!("meseta{:08x}", subnet.address.to_bits());
+    let name = format!("{BRIDGE_PREFIX}{:08x}", subnet.address.to_bits());
     let (inbound, outbound) = (Term::OutputInterface(&name, true), Term::InputInterface(&name, true));
     let masqueraded = vec![
         vec![Term::From(subnet), Term::OutputInterface(&name, false), Term::Masquerade],
@@ -98,15 +102,24 @@ fn prepare(subnet: Subnet) -> io::Result<String> {
     fs::write("/proc/sys/net/ipv4/ip_forward", "1").map(|()| name)
 }
 
+/// Returns the largest MTU with which the packets of a container fit through every network of the host, such as a VPN.
+fn host_mtu() -> io::Result<u32> {
+    let all = links::with_addresses()?;
+    let outward = all.iter().filter(|link| link.is_connected && !link.name.starts_with(BRIDGE_PREFIX));
+    Ok(outward.map(|link| link.mtu.min(u16::MAX.into())).min().unwrap_or(DEFAULT_MTU))
+}
+
 /// Connects a namespace to the bridge. Returns its address.
 pub(super) fn add(
-    subnet: Subnet,
+    settings: &NetworkSettings,
     container_id: &ContainerId,
     namespace: &File,
     interface: &str,
     request: &NetworkInfo,
 ) -> Result<Ipv4Addr, String> {
+    let subnet = settings.bridge_subnet;
     let bridge = prepare(subnet).during("cannot create the bridge")?;
+    let mtu = settings.bridge_mtu.map_or_else(host_mtu, Ok).during("cannot read the MTU of the host")?;
     let wanted: Vec<&str> = request.ip_addresses.iter().filter_map(|one| one.ip_address.as_deref()).collect();
     let mut candidates =
         subnet.candidates().filter(|address| wanted.iter().all(|wanted| wanted.parse() == Ok(*address)));
@@ -121,6 +134,7 @@ pub(super) fn add(
             interface,
             namespace,
             address,
+            mtu,
         ) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             added => break added.map(|()| address).during("cannot create the interface")?,
@@ -147,20 +161,40 @@ pub(super) fn add(
     if !request.port_mappings.is_empty() {
         let chains = [Chain::PREROUTING, Chain::OUTPUT].map(|chain| (chain, rules.clone().collect()));
         replace_table(&table(container_id), &chains).during("cannot map the ports")?;
+        redirect_udp_clients(container_id, request);
     }
     Ok(address)
+}
+
+/// Applies a change of the rules for these mapped ports to the UDP clients that are sending already.
+fn redirect_udp_clients(container_id: &ContainerId, request: &NetworkInfo) {
+    let udp = request.port_mappings.iter().filter(|mapping| protocol_name(mapping.protocol()) == "udp");
+    let ports = udp.map(|mapping| mapping.host_port as u16).collect();
+    // New clients are not affected, so the container is still of use.
+    if let Err(error) = conntrack::delete_udp_flows(&ports) {
+        tracing::warn!(
+            %container_id,
+            ?ports,
+            %error,
+            "cannot delete tracked connections: packets of earlier UDP clients may be lost; load the module nf_conntrack_netlink"
+        );
+    }
 }
 
 fn table(container_id: &ContainerId) -> String {
     format!("meseta-{container_id}")
 }
 
-/// Removes the mapped ports of a container, and then releases its address.
+/// Removes the mapped ports of a container, and then releases its address. `added` is absent if [`add`] has not finished.
 pub(super) fn remove(
     container_id: &ContainerId,
     namespace: Option<&File>,
     interface: &str,
+    added: Option<&NetworkInfo>,
 ) -> io::Result<()> {
     replace_table(&table(container_id), &[])?;
+    if let Some(added) = added {
+        redirect_udp_clients(container_id, added);
+    }
     namespace.map_or(Ok(()), |namespace| in_namespace(namespace, || links::remove(interface)))
 }

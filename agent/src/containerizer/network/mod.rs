@@ -1,10 +1,11 @@
-//! Networks of containers: those of CNI plugins (`cni`), and a built-in one (`bridge`, with `links`, `nftables`, `netlink`).
+//! Networks of containers: those of CNI plugins (`cni`), and a built-in one (`bridge`, with `links`, `nftables`, `conntrack`, `netlink`).
 //!
 //! A network is recorded durably before it is added, and the record is removed after the network. So it is removed after every
 //! crash and reboot.
 
 mod bridge;
 mod cni;
+mod conntrack;
 pub(super) mod dns;
 mod links;
 mod netlink;
@@ -44,6 +45,8 @@ pub struct NetworkSettings {
     pub plugin_dirs: Vec<PathBuf>,
     /// `--bridge_subnet`: addresses of the built-in network.
     pub bridge_subnet: Subnet,
+    /// `--bridge_mtu`: MTU of containers in the built-in network, in bytes. Absent to follow the host.
+    pub bridge_mtu: Option<u32>,
     pub dns: DnsDefaults,
 }
 
@@ -80,6 +83,7 @@ fn in_namespace(network: &File, work: impl FnOnce() -> io::Result<()> + Send) ->
 
 /// The networks of one container. All methods may block.
 pub(super) struct ContainerNetwork<'a> {
+    /// ID of the container for plugins and firewall rules, which is unique on the host.
     pub(super) container_id: &'a ContainerId,
     /// The provisioner's directory for the container.
     pub(super) directory: &'a Path,
@@ -185,7 +189,7 @@ impl ContainerNetwork<'_> {
             Some(plugins) => plugins
                 .add(&Interface { container_id, name, namespace: &self.namespace(), directory })
                 .map(|()| plugins.addresses())?,
-            None => vec![bridge::add(settings.bridge_subnet, container_id, namespace, name, request)?.into()],
+            None => vec![bridge::add(settings, container_id, namespace, name, request)?.into()],
         };
         *status = Carried::new(&NetworkInfo {
             ip_addresses: addresses.iter().copied().map(describe_address).collect(),
@@ -223,11 +227,13 @@ impl ContainerNetwork<'_> {
             .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC));
         let namespace = &if mounted.is_some() { self.namespace() } else { PathBuf::new() };
         let mut outcome = Ok(());
-        for Attachment { interface: name, plugins, .. } in self.attachments()?.iter().rev() {
+        for Attachment { interface: name, plugins, status } in self.attachments()?.iter().rev() {
             outcome = outcome.and(match plugins {
                 Some(plugins) => plugins.delete(&Interface { container_id, name, namespace, directory }),
                 None => {
-                    bridge::remove(container_id, mounted.as_ref(), name).during("cannot leave the bridge")
+                    let added = status.as_ref().map(Carried::read);
+                    bridge::remove(container_id, mounted.as_ref(), name, added.as_ref())
+                        .during("cannot leave the bridge")
                 }
             });
         }

@@ -149,5 +149,5 @@ pub(super) fn replace_table(table: &str, chains: &[(Chain, Vec<Vec<Term<'_>>>)])
         }
     }
     batch.push(boundary(libc::NFNL_MSG_BATCH_END));
-    netlink::request(SockProtocol::NetlinkNetFilter, &batch.concat()).map(drop)
+    netlink::request(SockProtocol::NetlinkNetFilter, &batch.concat())
 }

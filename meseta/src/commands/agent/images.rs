@@ -101,6 +101,11 @@ pub(super) const NETWORKS: FlagGroup = FlagGroup {
         Flag::new("bridge_subnet", FlagKind::Text("CIDR"), "Addresses of the built-in network 'bridge'")
             .default_value("10.213.0.0/22"),
         Flag::new(
+            "bridge_mtu",
+            FlagKind::Number,
+            "MTU of containers on the bridge, in bytes (default: the smallest MTU of the host's interfaces)",
+        ),
+        Flag::new(
             "network_cni_config_dir",
             FlagKind::Text("DIR"),
             "Directory with the configurations of CNI networks",
@@ -169,6 +174,7 @@ pub(super) fn settings(flags: &Flags) -> Result<ProvisionerSettings, FlagError> 
             bridge_subnet: text("bridge_subnet")
                 .parse()
                 .map_err(|problem: &str| flags.invalid("bridge_subnet", problem))?,
+            bridge_mtu: bridge_mtu(flags)?,
             dns: document(flags, "default_container_dns", |bytes| serde_json::from_slice(bytes))?
                 .unwrap_or_default(),
         },
@@ -181,6 +187,14 @@ pub(super) fn settings(flags: &Flags) -> Result<ProvisionerSettings, FlagError> 
         seccomp_profile: flags.text("seccomp_profile_name").map(Into::into),
         seccomp_for_all: has("isolation", "linux/seccomp") || flags.text("seccomp_profile_name").is_some(),
     })
+}
+
+fn bridge_mtu(flags: &Flags) -> Result<Option<u32>, FlagError> {
+    if flags.text("bridge_mtu").is_none() {
+        return Ok(None);
+    }
+    let mtu = flags.parsed("bridge_mtu").filter(|mtu| (576..=65_535).contains(mtu));
+    mtu.map(Some).ok_or_else(|| flags.invalid("bridge_mtu", "expected 576 to 65535"))
 }
 
 fn images(flags: &Flags) -> Result<ImageSettings, FlagError> {
