@@ -5,6 +5,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use nix::sys::signal::{self, Signal};
+use nix::sys::statvfs::{Statvfs, fstatvfs, statvfs};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{self, Pid, SysconfVar};
 
@@ -117,11 +118,58 @@ pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error().map(nix::Error::from_raw), Some(nix::Error::EMFILE | nix::Error::ENFILE))
 }
 
-/// Returns the bytes available to unprivileged users on the file system of `path`, and the size of that file system.
-pub(crate) fn disk_space(path: &Path) -> io::Result<(u64, u64)> {
-    let stats = nix::sys::statvfs::statvfs(path)?;
-    let block_size = stats.fragment_size();
-    Ok((stats.blocks_available() * block_size, stats.blocks() * block_size))
+/// Size of a file system in one unit, and the part of it that unprivileged users can still use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Capacity {
+    pub(crate) free: u64,
+    /// Zero if there is no limit, as for the inodes of btrfs.
+    pub(crate) total: u64,
+}
+
+impl Capacity {
+    fn used_millionths(self) -> u64 {
+        let used = u128::from(self.total.saturating_sub(self.free)) * 1_000_000;
+        used.checked_div(self.total.into()).map_or(0, |share| share as u64)
+    }
+
+    /// Whether there is a limit, and less than this amount is free.
+    pub(crate) fn is_below(self, amount: u64) -> bool {
+        self.total > 0 && self.free < amount
+    }
+}
+
+/// Space of a file system. Each file takes one inode, so many small files can fill a disk that has free bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DiskSpace {
+    pub(crate) bytes: Capacity,
+    pub(crate) inodes: Capacity,
+}
+
+impl DiskSpace {
+    /// Measures the file system of a path.
+    pub(crate) fn at(path: &Path) -> io::Result<Self> {
+        Ok(statvfs(path)?.into())
+    }
+
+    /// Measures the file system of an open file.
+    pub(crate) fn of(file: impl AsFd) -> io::Result<Self> {
+        Ok(fstatvfs(file)?.into())
+    }
+
+    /// Returns the used share of the bytes or of the inodes, whichever is larger, in millionths.
+    pub(crate) fn used_millionths(self) -> u64 {
+        self.bytes.used_millionths().max(self.inodes.used_millionths())
+    }
+}
+
+impl From<Statvfs> for DiskSpace {
+    fn from(stats: Statvfs) -> Self {
+        let in_bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
+        Self {
+            bytes: Capacity { free: in_bytes(stats.blocks_available()), total: in_bytes(stats.blocks()) },
+            inodes: Capacity { free: stats.files_available(), total: stats.files() },
+        }
+    }
 }
 
 /// Creates a file that occupies this number of bytes on the disk.

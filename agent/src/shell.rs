@@ -345,7 +345,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
             }
             Output::RecoverContainers { containers, rebooted } => {
                 crash_points::reached("recovery-requested");
-                self.sandbox_gc.start(&containers);
+                self.sandbox_gc.start(&containers, &self.containerizer.reclaimer());
                 self.containerizer.recover(containers, rebooted);
             }
             Output::ChangeVolumes(change) => self.volumes.change(change),
@@ -465,10 +465,6 @@ impl ContainerReporter {
             }
             ContainerEvent::Reported(container_id, report) => Input::ContainerReported(container_id, report),
             ContainerEvent::Resources { total } => Input::ResourcesChanged { total },
-            ContainerEvent::DiskFull => {
-                self.sandbox_gc.collect_now();
-                return None;
-            }
         })
     }
 }

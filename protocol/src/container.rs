@@ -11,6 +11,8 @@ pub const HOST_NETWORK: &str = "host";
 pub const NO_NETWORK: &str = "none";
 /// Name of the network that every agent has, behind a bridge.
 pub const BRIDGE_NETWORK: &str = "bridge";
+/// Environment variable by which an agent recognizes the processes of its containers: `OWNER/CONTAINER_ID`.
+pub const MARK_VARIABLE: &str = "MESETA_CONTAINER_MARK";
 
 /// Parameters of Docker containers that give them no access to their host and lift no limit.
 const UNPRIVILEGED_PARAMETERS: &str = "add-host cap-drop dns dns-option dns-search entrypoint env hostname init label \

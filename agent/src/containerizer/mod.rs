@@ -6,6 +6,7 @@
 //! | `containers` | lifecycle of a container: launch, updates, teardown, recovery after a restart of the agent |
 //! | [`launch`] | the launcher: forks the main process of each container and sets it up until it becomes the executor |
 //! | `process_tree` | finds and kills all processes of a container |
+//! | `owner` | tells the containers of this agent from those of other agents on the host |
 //! | [`isolation`] | the isolators, which enforce limits and isolate containers from each other |
 //! | [`provisioner`] | provides [`image`]s, [`network`]s and volumes of `plugins`, and removes them |
 //! | [`docker`] | containers that a Docker daemon runs |
@@ -34,6 +35,7 @@ pub mod logger;
 mod namespace;
 pub mod network;
 pub(crate) mod nofollow;
+mod owner;
 mod plugins;
 mod process_tree;
 pub mod provisioner;
@@ -50,7 +52,9 @@ pub(crate) use containers::family::{
     ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest, ContainerResult, InputAttachment,
     OutputChunk, Relative, is_guarded,
 };
-pub use containers::{ContainerizerError, ProcessConfig, ProcessContainerizer, make_room_to_start};
+pub use containers::{
+    ContainerizerError, ProcessConfig, ProcessContainerizer, has_running_containers, make_room_to_start,
+};
 pub use process_tree::{LauncherError, LauncherKind};
 pub(crate) use terminal::with_short_path;
 pub use usage::{Meter, Usage};
@@ -63,6 +67,7 @@ use libactor::Metrics;
 use protocol::{ContainerId, Resources};
 
 use crate::core::{ContainerEnd, ContainerReport, ContainerSpec, Found};
+use crate::sandbox_gc::Reclaimer;
 
 /// An event that a containerizer reports. The shell turns it into an input of the agent machine.
 #[derive(Debug)]
@@ -90,8 +95,6 @@ pub enum ContainerEvent {
         /// State of every container that the agent named.
         containers: BTreeMap<ContainerId, Found>,
     },
-    /// The disk of the work directory is full: old sandboxes must be removed. Repeated as long as it is.
-    DiskFull,
     /// The resources of this host have changed: a GPU has failed or has recovered.
     Resources {
         /// All resources that the agent offers from now on.
@@ -122,6 +125,11 @@ pub trait Containerizer: Send + 'static {
     /// Returns the access to nested and standalone containers, if this containerizer has them.
     fn api(&self) -> Option<ContainerApi> {
         None
+    }
+
+    /// Returns the handle through which this containerizer removes old sandboxes when it needs their space.
+    fn reclaimer(&self) -> Reclaimer {
+        Reclaimer::default()
     }
 
     /// Returns the source of usage statistics, if this containerizer has one.

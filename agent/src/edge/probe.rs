@@ -102,7 +102,7 @@ pub fn resources(
     if !is_configured("disk") {
         let failed = |source| ProbeError::Disk { path: work_dir.display().to_string(), source };
         // The total size, not the free space, so that a restarted agent offers the same amount.
-        let (_, total) = os::disk_space(nearest_existing(work_dir)).map_err(failed)?;
+        let total = os::DiskSpace::at(nearest_existing(work_dir)).map_err(failed)?.bytes.total;
         let available = without_system_share(total / MB, SYSTEM_DISK_MB);
         detected.push(Resource::scalar("disk", Scalar::from_units(available)));
     }

@@ -4,9 +4,11 @@
 //! | module | contents |
 //! |---|---|
 //! | `policy` | decides which sandbox is removed, and when |
+//! | `reclaim` | removes sandboxes at once, for work that needs their space |
 //! | `remove` | removes a directory tree whose contents are not trusted |
 
 mod policy;
+mod reclaim;
 mod remove;
 
 use std::collections::BTreeSet;
@@ -17,13 +19,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
+use libactor::sync::lock;
 use libactor::{Clock, Metrics, Time};
 use protocol::ContainerId;
 use tokio::sync::Notify;
 
 use crate::containerizer::nofollow;
-use crate::os;
-use policy::{Millionths, Policy};
+use crate::os::DiskSpace;
+use policy::{Millionths, Policy, Removal};
+pub use reclaim::Reclaimer;
 pub(crate) use remove::empty;
 
 /// Settings, with the defaults of their flags.
@@ -69,6 +73,8 @@ struct Inner {
     usage: fn(&Path) -> Millionths,
     settings: SandboxGcSettings,
     policy: Mutex<Policy>,
+    /// Locked by the thread that scans for sandboxes or removes one.
+    removing: Mutex<()>,
     /// Whether the work directory must be scanned for sandboxes that are missing in the policy.
     rescan: AtomicBool,
     /// Completed runs and their end times, which a thread writes to the modification times of their sandboxes.
@@ -100,6 +106,7 @@ impl Collector {
             settings,
             max_age_secs: AtomicU64::new(policy.max_age(0).as_secs()),
             policy: Mutex::new(policy),
+            removing: Mutex::default(),
             rescan: AtomicBool::new(true),
             completed: Mutex::default(),
             wake: Notify::new(),
@@ -127,17 +134,13 @@ impl Collector {
     }
 
     /// Starts the collection. `running` lists the recovered containers, which may still be running; all other sandboxes
-    /// belong to completed runs. Must be called on a tokio runtime.
-    pub fn start(&self, running: &[ContainerId]) {
+    /// belong to completed runs. From now on, the `reclaimer` can remove them too. Must be called on a tokio runtime.
+    pub fn start(&self, running: &[ContainerId], reclaimer: &Reclaimer) {
         let mut policy = self.0.policy();
         running.iter().for_each(|container_id| policy.run_started(container_id.clone(), None));
         drop(policy);
+        reclaimer.connect(&self.0);
         tokio::spawn(collect(self.0.clone()));
-    }
-
-    /// Checks the disk now instead of at the next interval.
-    pub fn collect_now(&self) {
-        self.0.wake.notify_one();
     }
 
     /// Marks a run as running. Must be called before its sandbox is created. `sandbox` is relative to the work
@@ -220,19 +223,25 @@ async fn collect(inner: Arc<Inner>) {
 
 /// Removes all sandboxes that exceed the maximum age for the current disk usage.
 fn collect_due(inner: &Inner) {
-    if inner.rescan.swap(false, Ordering::Relaxed) {
-        scan_sandboxes(inner);
-    }
-    let mut failed = BTreeSet::new();
-    while !inner.stopped() {
+    remove_each(inner, || {
         let usage = (inner.usage)(&inner.work_dir);
-        let now = inner.clock.now();
         let policy = inner.policy();
         inner.max_age_secs.store(policy.max_age(usage).as_secs(), Ordering::Relaxed);
-        let due = policy.due(now, usage);
-        drop(policy);
+        policy.due(inner.clock.now(), usage)
+    });
+}
+
+/// Removes sandboxes as long as `next` returns one. Several threads may do so at the same time; they take turns.
+fn remove_each(inner: &Inner, mut next: impl FnMut() -> Option<Removal>) {
+    let mut failed = BTreeSet::new();
+    while !inner.stopped() {
+        let _turn = lock(&inner.removing);
+        if inner.rescan.swap(false, Ordering::Relaxed) {
+            scan_sandboxes(inner);
+        }
         // A sandbox that cannot be removed is retried at the next check, however full the disk is.
-        let Some((container_id, sandbox)) = due.filter(|(container_id, _)| !failed.contains(container_id))
+        let Some(Removal { container_id, sandbox }) =
+            next().filter(|next| !failed.contains(&next.container_id))
         else {
             return;
         };
@@ -247,26 +256,19 @@ fn collect_due(inner: &Inner) {
             Err(error) => {
                 tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove sandbox");
                 inner.failed.fetch_add(1, Ordering::Relaxed);
-                inner.policy().removal_failed(&container_id, now);
+                inner.policy().removal_failed(&container_id, inner.clock.now());
                 failed.insert(container_id);
             }
         }
     }
 }
 
-/// Returns the used share of the disk.
+/// Returns the used share of the disk's bytes or inodes, whichever is larger.
 fn usage(work_dir: &Path) -> Millionths {
-    match os::disk_space(work_dir) {
-        Ok((free, total)) if total > 0 => {
-            let free = u128::from(free.min(total)) * 1_000_000 / u128::from(total);
-            1_000_000 - Millionths::try_from(free).unwrap_or_default()
-        }
-        Ok(_) => 0,
-        Err(error) => {
-            tracing::warn!(%error, "cannot determine the disk usage");
-            0
-        }
-    }
+    DiskSpace::at(work_dir).map(DiskSpace::used_millionths).unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot determine the disk usage");
+        0
+    })
 }
 
 /// Scans the work directory for sandboxes: `slaves/*/frameworks/*/executors/*/runs/*`.
@@ -327,122 +329,4 @@ fn record_end(sandbox: &Path, now: Time) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const HOUR: Duration = Duration::from_secs(3600);
-
-    struct TestDir {
-        directory: tempfile::TempDir,
-        clock: Clock,
-        collector: Collector,
-        metrics: Metrics,
-    }
-
-    impl TestDir {
-        /// Creates a collector for an empty work directory, with a manual clock and a constant disk usage.
-        fn new() -> Self {
-            let directory = tempfile::tempdir().unwrap();
-            let clock = Clock::manual(Clock::real().now());
-            let collector = Self::collector(&directory, &clock);
-            let metrics = Metrics::default();
-            collector.register_metrics(&metrics);
-            Self { directory, clock, collector, metrics }
-        }
-
-        fn collector(directory: &tempfile::TempDir, clock: &Clock) -> Collector {
-            let settings = SandboxGcSettings {
-                delay: 20 * HOUR,
-                headroom_millionths: 0,
-                interval: HOUR,
-                ..Default::default()
-            };
-            // With half of the disk in use, sandboxes are kept for ten hours.
-            Collector::with_usage(settings, directory.path().to_owned(), clock.clone(), |_| 500_000)
-        }
-
-        fn run(&self, executor: &str, run: &str) -> PathBuf {
-            let relative = PathBuf::from(format!("slaves/S/frameworks/F/executors/{executor}/runs/{run}"));
-            let sandbox = self.directory.path().join(&relative);
-            fs::create_dir_all(&sandbox).unwrap();
-            fs::write(sandbox.join("stdout"), "output").unwrap();
-            let latest = sandbox.with_file_name("latest");
-            let _ = fs::remove_file(&latest);
-            std::os::unix::fs::symlink(run, latest).unwrap();
-            relative
-        }
-
-        fn exists(&self, relative: &str) -> bool {
-            self.directory.path().join("slaves/S/frameworks/F/executors").join(relative).exists()
-        }
-
-        fn metric(&self, name: &str) -> f64 {
-            self.metrics.snapshot()[name]
-        }
-
-        /// Advances the clock by an hour per check until a condition holds.
-        async fn wait_until(&self, condition: impl Fn() -> bool) {
-            let wait = async {
-                while !condition() {
-                    self.clock.advance(HOUR);
-                    tokio::time::sleep(Duration::from_millis(2)).await;
-                }
-            };
-            tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
-        }
-    }
-
-    #[tokio::test]
-    async fn sandboxes_of_completed_runs_are_removed() {
-        let dir = TestDir::new();
-        dir.run("old", "a");
-        dir.run("old", "b");
-        let long_ago = dir.clock.now();
-        dir.clock.advance(5 * HOUR);
-        let running = dir.run("new", "c");
-        record_end(&dir.directory.path().join(&running), long_ago);
-        dir.collector.run_started(&"c".into(), &running);
-        let recovered = dir.run("new", "d");
-        record_end(&dir.directory.path().join(&recovered), long_ago);
-        dir.collector.start(&["d".into()]);
-        dir.wait_until(|| dir.metric("gc/path_removals_succeeded") == 2.0).await;
-        dir.wait_until(|| !dir.exists("old")).await;
-        assert!(dir.exists("new/runs/c/stdout") && dir.exists("new/runs/d"));
-        dir.collector.run_ended(&"c".into());
-        dir.collector.run_ended(&"d".into());
-        assert_eq!(dir.metric("gc/path_removals_pending"), 2.0);
-        dir.wait_until(|| !dir.directory.path().join("slaves/S").exists()).await;
-        assert_eq!(
-            (dir.metric("gc/path_removals_succeeded"), dir.metric("gc/path_removals_failed")),
-            (4.0, 0.0)
-        );
-    }
-
-    #[tokio::test]
-    async fn end_time_of_a_run_is_recorded_in_its_sandbox() {
-        let dir = TestDir::new();
-        let run = dir.run("e", "a");
-        let sandbox = dir.directory.path().join(&run);
-        dir.clock.advance(9 * HOUR);
-        dir.collector.run_started(&"a".into(), &run);
-        dir.collector.run_ended(&"a".into());
-        let ended = UNIX_EPOCH + Duration::from_nanos(dir.clock.now().as_nanos());
-        dir.wait_until(|| fs::metadata(&sandbox).unwrap().modified().unwrap() == ended).await;
-    }
-
-    #[test]
-    fn directories_of_a_starting_run_are_not_removed() {
-        let dir = TestDir::new();
-        let runs = dir.directory.path().join("slaves/S/frameworks/F/executors/e/runs");
-        fs::create_dir_all(&runs).unwrap();
-        dir.collector.run_started(&"a".into(), Path::new("slaves/S/frameworks/F/executors/e/runs/a"));
-        prune(&dir.collector.0, &runs);
-        assert!(runs.exists());
-        let sandbox = dir.collector.0.policy().run_ended("a".into(), dir.clock.now());
-        assert!(sandbox.is_some());
-        prune(&dir.collector.0, &runs);
-        assert!(
-            !dir.directory.path().join("slaves/S").exists() && dir.directory.path().join("slaves").exists()
-        );
-    }
-}
+mod tests;

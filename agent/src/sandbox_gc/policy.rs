@@ -1,6 +1,6 @@
 //! Decides which sandboxes are removed, and when.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,6 +19,15 @@ pub(super) struct Policy {
     /// Running runs and their sandboxes. `None` if a scan has yet to find the sandbox.
     running: BTreeMap<ContainerId, Option<PathBuf>>,
     completed: BTreeMap<ContainerId, CompletedRun>,
+    /// The completed runs in the order of their ends.
+    by_end: BTreeSet<(Time, ContainerId)>,
+}
+
+/// A sandbox that is to be removed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Removal {
+    pub(super) container_id: ContainerId,
+    pub(super) sandbox: PathBuf,
 }
 
 /// A completed run whose sandbox still exists.
@@ -49,7 +58,7 @@ impl Policy {
 
     /// Marks a run as running: it has started, or it continues after a restart of the agent.
     pub(super) fn run_started(&mut self, container_id: ContainerId, sandbox: Option<PathBuf>) {
-        self.completed.remove(&container_id);
+        self.take_completed(&container_id);
         self.running.insert(container_id, sandbox);
     }
 
@@ -57,7 +66,7 @@ impl Policy {
     pub(super) fn run_ended(&mut self, container_id: ContainerId, at: Time) -> Option<PathBuf> {
         let sandbox = self.running.remove(&container_id)??;
         let run = CompletedRun { ended_at: at, known_since: at, sandbox: sandbox.clone() };
-        self.completed.insert(container_id, run);
+        self.add_completed(container_id, run);
         Some(sandbox)
     }
 
@@ -74,8 +83,21 @@ impl Policy {
             *path = Some(sandbox);
             return;
         }
-        let run = CompletedRun { ended_at: modified.min(now), known_since: now, sandbox };
-        self.completed.entry(container_id).or_insert(run);
+        if !self.completed.contains_key(&container_id) {
+            let run = CompletedRun { ended_at: modified.min(now), known_since: now, sandbox };
+            self.add_completed(container_id, run);
+        }
+    }
+
+    fn add_completed(&mut self, container_id: ContainerId, run: CompletedRun) {
+        self.by_end.insert((run.ended_at, container_id.clone()));
+        self.completed.insert(container_id, run);
+    }
+
+    fn take_completed(&mut self, container_id: &ContainerId) -> Option<CompletedRun> {
+        let run = self.completed.remove(container_id)?;
+        self.by_end.remove(&(run.ended_at, container_id.clone()));
+        Some(run)
     }
 
     /// Returns whether a running or starting run has its sandbox below this directory.
@@ -89,24 +111,43 @@ impl Policy {
     }
 
     /// Returns the oldest sandbox that exceeds the maximum age.
-    pub(super) fn due(&self, now: Time, usage: Millionths) -> Option<(ContainerId, PathBuf)> {
+    pub(super) fn due(&self, now: Time, usage: Millionths) -> Option<Removal> {
         let max_age = self.max_age(usage);
-        let expired = self.completed.iter().filter(|(_, run)| {
-            now.since(run.ended_at) >= max_age && now.since(run.known_since) >= max_age.min(MIN_RETENTION)
-        });
-        let (container_id, run) = expired.min_by_key(|(_, run)| run.ended_at)?;
-        Some((container_id.clone(), run.sandbox.clone()))
+        self.older_than(now, max_age)
+            .find(|container_id| {
+                now.since(self.completed[*container_id].known_since) >= max_age.min(MIN_RETENTION)
+            })
+            .map(|container_id| self.removal(container_id))
+    }
+
+    /// Returns the oldest sandbox, if it has at least this age.
+    pub(super) fn oldest(&self, now: Time, min_age: Duration) -> Option<Removal> {
+        self.older_than(now, min_age).next().map(|container_id| self.removal(container_id))
+    }
+
+    /// Whether less of the disk is free than `--gc_disk_headroom` demands.
+    pub(super) fn lacks_headroom(&self, usage: Millionths) -> bool {
+        usage.saturating_add(self.headroom) >= ONE
+    }
+
+    fn older_than(&self, now: Time, age: Duration) -> impl Iterator<Item = &ContainerId> {
+        let old = self.by_end.iter().take_while(move |(ended_at, _)| now.since(*ended_at) >= age);
+        old.map(|(_, container_id)| container_id)
+    }
+
+    fn removal(&self, container_id: &ContainerId) -> Removal {
+        Removal { container_id: container_id.clone(), sandbox: self.completed[container_id].sandbox.clone() }
     }
 
     /// Forgets a sandbox that was removed.
     pub(super) fn removed(&mut self, container_id: &ContainerId) {
-        self.completed.remove(container_id);
+        self.take_completed(container_id);
     }
 
     /// Restarts the age of a sandbox that could not be removed, so that it is retried later.
     pub(super) fn removal_failed(&mut self, container_id: &ContainerId, now: Time) {
-        if let Some(run) = self.completed.get_mut(container_id) {
-            run.ended_at = now;
+        if let Some(run) = self.take_completed(container_id) {
+            self.add_completed(container_id.clone(), CompletedRun { ended_at: now, ..run });
         }
     }
 }
@@ -116,6 +157,10 @@ mod tests {
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3600);
+
+    fn removal(container_id: &str, sandbox: &str) -> Option<Removal> {
+        Some(Removal { container_id: container_id.into(), sandbox: sandbox.into() })
+    }
 
     #[test]
     fn fuller_disk_reduces_the_maximum_age() {
@@ -139,12 +184,12 @@ mod tests {
         assert_eq!(policy.run_ended("unknown".into(), start), None);
         assert_eq!(policy.pending(), 2);
         assert_eq!(policy.due(start + 10 * HOUR, 0), None);
-        assert_eq!(policy.due(start + 12 * HOUR, 0), Some(("found".into(), "f".into())));
+        assert_eq!(policy.due(start + 12 * HOUR, 0), removal("found", "f"));
         policy.removed(&"found".into());
-        assert_eq!(policy.due(start + 12 * HOUR, 0), Some(("a".into(), "x/a".into())));
+        assert_eq!(policy.due(start + 12 * HOUR, 0), removal("a", "x/a"));
         policy.removal_failed(&"a".into(), start + 12 * HOUR);
         assert_eq!(policy.due(start + 12 * HOUR, 0), None);
-        assert_eq!(policy.due(start + 12 * HOUR, 1_000_000), Some(("a".into(), "x/a".into())));
+        assert_eq!(policy.due(start + 12 * HOUR, 1_000_000), removal("a", "x/a"));
         policy.run_started("a".into(), None);
         assert_eq!(policy.due(start + 99 * HOUR, 1_000_000), None, "running sandboxes are never removed");
     }

@@ -92,7 +92,6 @@ fn describe(event: ContainerEvent) -> String {
             format!("recovered{}", containers.into_iter().map(describe).collect::<String>())
         }
         ContainerEvent::Reported(..) => "reported".into(),
-        ContainerEvent::DiskFull => "disk full".into(),
         ContainerEvent::Resources { .. } => "resources".into(),
     }
 }

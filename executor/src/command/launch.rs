@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use protocol::container::{ProxyRequest, TaskRuntime};
+use protocol::container::{MARK_VARIABLE, ProxyRequest, TaskRuntime};
 use protocol::{Command, CommandInfo, TaskInfo};
 use tokio::process::Child;
 
@@ -177,6 +177,10 @@ fn prepare(
     command.env("MESOS_TASK_ID", task.task_id.as_str()).env("MESOS_TASK_NAME", &task.name);
     for added in variables {
         set_variables(&mut command, added)?;
+    }
+    // A task that was submitted from another task may bring the mark of that one, and the agent would kill it as an orphan.
+    if let Some((name, mark)) = context.environment.iter().rfind(|(name, _)| name == MARK_VARIABLE) {
+        command.env(name, mark);
     }
     if let Some(user) = &info.user
         && context.runtime == TaskRuntime::Host

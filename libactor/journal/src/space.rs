@@ -14,9 +14,13 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
+use nix::sys::statvfs::fstatvfs;
 
 /// Interval between two attempts to allocate space on a full disk.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Number of inodes that must be free for a write: sled creates files for large records.
+const MIN_FREE_INODES: u64 = 8;
 
 /// The space that is allocated for sled's main file.
 #[derive(Debug, Default)]
@@ -82,6 +86,10 @@ impl Space {
     }
 
     fn allocate(&mut self, file: &File, bytes: u64, segment: u64) -> io::Result<()> {
+        // A file system without a limit reports no inodes at all.
+        if fstatvfs(file).is_ok_and(|disk| disk.files() > 0 && disk.files_available() < MIN_FREE_INODES) {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no free inodes"));
+        }
         let length = file.metadata()?.len();
         let needed = length + 2 * (bytes + segment);
         // sled truncates the file when its last segments are empty, which also releases what was allocated.

@@ -35,6 +35,7 @@ use tokio::sync::{Semaphore, mpsc};
 use super::isolation::{DeviceAccess, IsolationFlagError, IsolationSettings, IsolatorContext, Isolators};
 use super::launch::zygote::Zygote;
 use super::logger::LoggerSettings;
+use super::owner::Owner;
 use super::process_tree::{LauncherError, LauncherKind, ProcessTree};
 use super::provisioner::{Provisioner, ProvisionerSettings};
 use super::usage::{Meter, Usage};
@@ -42,12 +43,13 @@ use super::watcher::Watcher;
 use super::{ContainerEvent, Containerizer};
 use crate::core::{ContainerSpec, Limitation};
 use crate::fetcher::{Fetcher, FetcherSettings};
-use crate::sandbox_gc::SandboxGcSettings;
+use crate::sandbox_gc::{Reclaimer, SandboxGcSettings};
 use control::Control;
 use family::{ContainerApi, Family};
 use full_disk::DiskGuard;
 pub use full_disk::make_room_to_start;
 use records::ContainerRecords;
+pub use records::has_running_containers;
 use recover::recover;
 use supervise::launch;
 
@@ -149,10 +151,12 @@ pub struct ProcessContainerizer {
 /// State that the tasks of all containers share.
 struct Inner {
     config: ProcessConfig,
+    owner: Owner,
     tree: ProcessTree,
     isolators: Isolators,
     records: ContainerRecords,
     provisioner: Arc<Provisioner>,
+    reclaimer: Reclaimer,
     family: Family,
     zygote: Arc<Zygote>,
     fetcher: Fetcher,
@@ -205,7 +209,8 @@ impl ProcessContainerizer {
     pub fn new(config: ProcessConfig) -> Result<(Self, mpsc::Receiver<ContainerEvent>), ContainerizerError> {
         let in_work_dir = |source| ContainerizerError::WorkDir { path: config.work_dir.clone(), source };
         std::fs::create_dir_all(&config.work_dir).map_err(in_work_dir)?;
-        let tree = ProcessTree::choose(config.kind, &config.cgroups_root, &config.work_dir)?;
+        let owner = Owner::of(&config.work_dir).map_err(in_work_dir)?;
+        let tree = ProcessTree::choose(config.kind, &config.cgroups_root, owner)?;
         let records = ContainerRecords::open(&config.runtime_dir)
             .and_then(|records| {
                 family::lifecycle::create_runtime_directory(&config.runtime_dir).map(|()| records)
@@ -216,7 +221,7 @@ impl ProcessContainerizer {
         let context = IsolatorContext {
             work_dir: config.work_dir.clone(),
             runtime_dir: config.runtime_dir.clone(),
-            cgroup: ProcessTree::cgroup_name(&config.cgroups_root, &config.work_dir).map_err(in_work_dir)?,
+            cgroup: format!("{}/{owner}", config.cgroups_root),
             process_cgroups: tree.directory(),
             settings: Arc::new(config.settings.clone()),
             limitations,
@@ -237,11 +242,13 @@ impl ProcessContainerizer {
         let fetcher = Fetcher::new(config.fetcher.clone(), &config.work_dir)
             .map_err(ContainerizerError::FetcherCache)?;
         let inner = Inner {
-            provisioner: Provisioner::new(&config).map_err(ContainerizerError::Provisioner)?,
+            provisioner: Provisioner::new(&config, owner).map_err(ContainerizerError::Provisioner)?,
             config,
+            owner,
             tree,
             isolators,
             records,
+            reclaimer: Reclaimer::default(),
             family: Family::default(),
             zygote,
             fetcher,
@@ -254,8 +261,7 @@ impl ProcessContainerizer {
         let inner = Arc::new(inner);
         tokio::spawn(kill_limited(Arc::downgrade(&inner), exceeded));
         tokio::spawn(forward_resources(inner.events.downgrade(), totals));
-        let disk_guard = DiskGuard::start(Arc::downgrade(&inner), inner.config.work_dir.clone())
-            .map_err(ContainerizerError::DiskGuard)?;
+        let disk_guard = DiskGuard::start(Arc::downgrade(&inner)).map_err(ContainerizerError::DiskGuard)?;
         Ok((Self { inner, _disk_guard: disk_guard }, receiver))
     }
 }
@@ -318,6 +324,10 @@ impl Containerizer for ProcessContainerizer {
 
     fn api(&self) -> Option<ContainerApi> {
         Some(ContainerApi(Arc::downgrade(&self.inner)))
+    }
+
+    fn reclaimer(&self) -> Reclaimer {
+        self.inner.reclaimer.clone()
     }
 
     fn meter(&self) -> Option<Arc<dyn Meter>> {

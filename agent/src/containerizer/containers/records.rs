@@ -22,6 +22,7 @@ use super::family::heritage::Heritage;
 use super::main_process::ProcessId;
 use crate::containerizer::image::store::StoredImage;
 use crate::containerizer::isolation::States;
+use crate::containerizer::process_tree::identity;
 
 const FILE_NAME: &str = "containers";
 /// Number of obsolete lines that the file may hold before it is rewritten. Not in Mesos.
@@ -98,9 +99,8 @@ impl ContainerRecords {
     /// The file cannot be read or written.
     pub(super) fn open(runtime_dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(runtime_dir)?;
-        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let log = Log::open(runtime_dir.join(FILE_NAME))?;
-        Ok(Self { log: Mutex::new(log), boot_id: boot_id.trim().to_owned() })
+        Ok(Self { log: Mutex::new(log), boot_id: boot_id() })
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {
@@ -186,6 +186,19 @@ impl Log {
 pub(super) fn read(runtime_dir: &Path) -> BTreeMap<ContainerId, ContainerRecord> {
     let path = runtime_dir.join(FILE_NAME);
     fs::read(&path).map(|text| parse(&path, &text)).unwrap_or_default()
+}
+
+/// Returns whether a container that is recorded in a runtime directory is running.
+pub fn has_running_containers(runtime_dir: &Path) -> bool {
+    let boot_id = boot_id();
+    let is_running = |record: &ContainerRecord| {
+        record.boot_id == boot_id && identity::is_running(record.pid, record.start_time)
+    };
+    read(runtime_dir).values().any(is_running)
+}
+
+fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
 fn parse(path: &Path, text: &[u8]) -> BTreeMap<ContainerId, ContainerRecord> {

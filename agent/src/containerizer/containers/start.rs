@@ -13,6 +13,7 @@ use tokio::net::UnixStream;
 
 use super::control::Control;
 use super::family::{ContainerKind, heritage, lifecycle};
+use super::full_disk;
 use super::logger_process::{self, ForkedLogger};
 use super::main_process::MainProcess;
 use super::provision::provision;
@@ -26,7 +27,7 @@ use crate::containerizer::isolation::{IsolationError, NewContainer, States, requ
 use crate::containerizer::launch::output::OutputPipes;
 use crate::containerizer::launch::zygote::ZygoteError;
 use crate::containerizer::launch::{COMMAND_EXECUTOR_READY, DEFAULT_PATH, LaunchSpec, ProcessKind};
-use crate::containerizer::process_tree::{identity, orphans, session};
+use crate::containerizer::process_tree::{identity, session};
 use crate::containerizer::provisioner::Provision;
 use crate::containerizer::sandbox_mounts;
 use crate::core::ContainerSpec;
@@ -100,6 +101,10 @@ async fn try_start(
     control: &Control,
     process: &mut Option<MainProcess>,
 ) -> Result<Option<StdStream>, StartError> {
+    if full_disk::is_low(inner) {
+        let inner = inner.clone();
+        run_blocking(move || full_disk::remove_sandboxes(&inner)).await;
+    }
     let (spec, provision) = Box::pin(provision(inner, spec, control)).await?;
     let queue = if spec.container_id.parent().is_some() { &inner.starting_nested } else { &inner.starting };
     let permit = queue.acquire().await.expect("the semaphore is never closed");
@@ -184,6 +189,8 @@ fn fork(
     mut spec: ContainerSpec,
     mut provision: Option<Provision>,
 ) -> Result<ForkedContainer, StartError> {
+    // The launches that were ahead in the queue may have used up the space.
+    full_disk::remove_sandboxes(inner);
     if let Some(provision) = provision.as_mut().filter(|provision| provision.is_local) {
         inner.provisioner.provide(provision, &mut spec).map_err(StartError::Provision)?;
     }
@@ -198,7 +205,7 @@ fn fork(
     let mut environment = vec![("PATH".to_string(), DEFAULT_PATH.to_string())];
     let path = sandbox.to_string_lossy().into_owned();
     environment.push(("MESOS_DIRECTORY".to_string(), path.clone()));
-    environment.push((orphans::SANDBOX_VARIABLE.to_string(), path.clone()));
+    environment.push(("MESOS_SANDBOX".to_string(), path.clone()));
     // Programs such as git, and `~` in shells, need a home directory that the task's user can write to.
     environment.push(("HOME".to_string(), path));
     environment.extend(spec.environment.iter().cloned());
@@ -221,6 +228,8 @@ fn fork(
         inner.provisioner.finish(provision, &mut launch).map_err(StartError::Provision)?;
     }
     let heritage = heritage::inherit(inner, &spec, &mut launch).map_err(StartError::Provision)?;
+    // Added last: the variables of the framework or of a parent container may contain another container's mark.
+    launch.environment.push(inner.owner.mark(&spec.container_id));
     record_mounts(inner, &launch);
     protect_sandbox(inner, &spec.container_id, &launch)?;
     let launch_spec = encode(&launch)?;

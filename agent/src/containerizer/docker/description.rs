@@ -82,6 +82,7 @@ impl DockerContainer {
     pub(crate) fn new(
         daemon: DockerDaemon,
         container_id: &ContainerId,
+        host_id: &ContainerId,
         directory: PathBuf,
         info: &ContainerInfo,
         limits: Value,
@@ -93,7 +94,7 @@ impl DockerContainer {
         body["HostConfig"]["Privileged"] = docker.privileged().into();
         Self {
             daemon,
-            name: container_name(container_id),
+            name: container_name(host_id),
             directory,
             body,
             network: Carried::new(&native::network(info)),

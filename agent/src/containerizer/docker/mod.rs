@@ -20,9 +20,9 @@ use serde_json::{Value, json};
 use super::files;
 use super::http::{MAX_DOCUMENT_BYTES, SocketClient, escape};
 use super::image::Logins;
-use super::image::digest::Digest;
 use super::image::manifest::RuntimeDefaults;
 use super::image::reference::{DOCKER_HUB, ImageName};
+use super::owner::Owner;
 use super::process_tree::identity;
 pub use proxy::proxy_main;
 
@@ -49,8 +49,14 @@ pub struct DockerSettings {
 #[derive(Clone, Debug, serde::Serialize, Deserialize)]
 pub(super) struct DockerDaemon {
     client: SocketClient,
-    /// Value of [`AGENT_LABEL`], which follows from the work directory.
+    /// Value of [`AGENT_LABEL`]: the [`Owner`].
     owner: String,
+}
+
+/// A container in Docker that this agent has created.
+pub(super) struct OwnContainer {
+    pub(super) container_id: ContainerId,
+    pub(super) docker_id: String,
 }
 
 /// Returns the name of a container in Docker. A Mesos agent on the same host would remove names that start with `mesos-`.
@@ -69,9 +75,9 @@ pub(super) fn first_process(directory: &Path) -> Option<i32> {
 }
 
 impl DockerDaemon {
-    pub(super) fn new(settings: &DockerSettings, work_dir: &Path) -> Self {
+    pub(super) fn new(settings: &DockerSettings, owner: Owner) -> Self {
         let client = SocketClient { socket: settings.socket.clone(), timeout: settings.timeout };
-        Self { client, owner: Digest::of(work_dir.as_os_str().as_encoded_bytes()).short().to_owned() }
+        Self { client, owner: owner.to_string() }
     }
 
     /// Pulls an image if it is missing or `force` is set, while `report` returns true. Returns its defaults.
@@ -127,26 +133,24 @@ impl DockerDaemon {
         self.client.post(&format!("/containers/{}/update", container_name(container_id)), limits).map(drop)
     }
 
-    /// Removes a container with its anonymous volumes, if it exists.
-    pub(super) fn remove(&self, container_id: &ContainerId) -> io::Result<()> {
-        let path = format!("/containers/{}?force=true&v=true", escape(&container_name(container_id)));
+    /// Removes a container with its anonymous volumes, if it exists. `name` is its name or its ID in Docker.
+    pub(super) fn remove(&self, name: &str) -> io::Result<()> {
+        let path = format!("/containers/{}?force=true&v=true", escape(name));
         match self.client.send("DELETE", &path, &[], &Value::Null) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 
-    /// Lists the containers that agents with this work directory have created.
-    pub(super) fn own_containers(&self) -> io::Result<Vec<ContainerId>> {
+    /// Lists the containers that agents in this very work directory have created.
+    pub(super) fn own_containers(&self) -> io::Result<Vec<OwnContainer>> {
         let filter = json!({"label": [format!("{AGENT_LABEL}={}", self.owner)]});
         let all =
             self.client.get(&format!("/containers/json?all=true&filters={}", escape(&filter.to_string())))?;
-        Ok(all
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|one| one["Labels"][CONTAINER_LABEL].as_str())
-            .map(Into::into)
-            .collect())
+        let describe = |one: &Value| {
+            let container_id = one["Labels"][CONTAINER_LABEL].as_str()?.into();
+            Some(OwnContainer { container_id, docker_id: one["Id"].as_str()?.to_owned() })
+        };
+        Ok(all.as_array().into_iter().flatten().filter_map(describe).collect())
     }
 }

@@ -370,8 +370,8 @@ impl ImageStore {
     /// Removes unused images while the disk has too little room.
     pub(crate) fn collect(&self) -> io::Result<()> {
         self.remove_unused(&[], DOWNLOAD_LIFETIME, || {
-            let (free, total) = os::disk_space(&self.directory)?;
-            Ok((free as f64) < total as f64 * self.settings.disk_headroom)
+            let used = os::DiskSpace::at(&self.directory)?.used_millionths() as f64 / 1e6;
+            Ok(1.0 - used < self.settings.disk_headroom)
         })
     }
 

@@ -146,7 +146,7 @@ impl Inner {
         let all: Vec<(ContainerId, PathBuf)> =
             self.lock().iter().map(|(id, sandbox)| (id.clone(), sandbox.path.clone())).collect();
         for (container_id, path) in all {
-            let Used { bytes: used, incomplete } = match usage(&path, pacer) {
+            let Used { bytes: used, incomplete, .. } = match usage(&path, pacer) {
                 Ok(used) => used,
                 // The container may have terminated, and its sandbox may have been removed.
                 Err(error) => {
@@ -196,15 +196,16 @@ fn limitation(used: u64, incomplete: bool, limit: u64) -> Option<Limitation> {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Used {
-    bytes: u64,
+pub(in crate::containerizer) struct Used {
+    pub(in crate::containerizer) bytes: u64,
+    pub(in crate::containerizer) inodes: u64,
     /// Whether some directories were not scanned, so that the actual usage may be higher.
     incomplete: bool,
 }
 
-/// Returns the disk usage of a directory tree in bytes, without pauses.
-pub(in crate::containerizer) fn measure(path: &Path) -> io::Result<u64> {
-    Ok(usage(path, &Pacer::Urgent)?.bytes)
+/// Returns the disk usage of a directory tree, without pauses.
+pub(in crate::containerizer) fn measure(path: &Path) -> io::Result<Used> {
+    usage(path, &Pacer::Urgent)
 }
 
 /// Measures the disk usage of a directory tree. Files that are removed during the scan do not count.
@@ -213,7 +214,7 @@ fn usage(path: &Path, pacer: &Pacer) -> io::Result<Used> {
     let metadata = fstat(&root)?;
     let mut walk = Walk {
         device: metadata.st_dev,
-        used: Used { bytes: size(&metadata), incomplete: false },
+        used: Used { bytes: size(&metadata), inodes: 1, incomplete: false },
         linked: HashSet::new(),
         deep: vec![root],
         scanned: 0,
@@ -260,6 +261,7 @@ impl Walk {
                 continue;
             }
             self.used.bytes += size(&metadata);
+            self.used.inodes += 1;
             if !is_directory(&metadata) {
                 continue;
             }
@@ -312,7 +314,7 @@ mod tests {
     use super::*;
 
     fn used(path: &Path) -> u64 {
-        measure(path).unwrap()
+        measure(path).unwrap().bytes
     }
 
     #[test]

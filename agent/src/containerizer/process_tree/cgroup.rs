@@ -6,8 +6,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Seek};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -18,6 +16,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use super::frozen;
+use crate::containerizer::owner::Owner;
 use crate::containerizer::usage::{self, Usage};
 use crate::os;
 
@@ -65,10 +64,9 @@ impl ContainerCgroups {
         Err(last)
     }
 
-    /// Returns the cgroups of the agent with this work directory. Agents that share a root do not affect each
-    /// other.
-    pub(crate) fn for_work_dir(&self, work_dir: &Path) -> io::Result<Self> {
-        let root = self.root.join(agent_name(work_dir)?);
+    /// Returns the cgroups of an agent. Agents that share a root do not affect each other.
+    pub(crate) fn for_owner(&self, owner: Owner) -> io::Result<Self> {
+        let root = self.root.join(owner.to_string());
         let mut own = Self { root, _lock: None, nested: Arc::default() };
         for _ in 0..LOCK_ATTEMPTS {
             fs::create_dir_all(&own.root)?;
@@ -87,7 +85,7 @@ impl ContainerCgroups {
     /// Removes the empty cgroups of terminated agents with other work directories, which may never be started
     /// again.
     fn remove_stale(&self) {
-        for agent in directories(&self.root) {
+        for agent in directories(&self.root).filter(|path| Owner::names(path)) {
             let terminated = File::open(&agent).is_ok_and(|directory| directory.try_lock().is_ok());
             if terminated {
                 // The kernel rejects to remove a cgroup that has processes.
@@ -189,20 +187,6 @@ fn directories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
 }
 
-/// Returns the name of the cgroup that belongs to the agent with this work directory.
-pub(crate) fn agent_name(work_dir: &Path) -> io::Result<String> {
-    // Device and inode distinguish work directories that have the same path in different mount namespaces.
-    let about = fs::metadata(work_dir)?;
-    let name = [work_dir.as_os_str().as_bytes(), &about.dev().to_le_bytes(), &about.ino().to_le_bytes()];
-    Ok(format!("{:016x}", fnv(&name.concat())))
-}
-
-/// Computes the FNV-1a hash, which must not change between versions.
-fn fnv(bytes: &[u8]) -> u64 {
-    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
-}
-
 /// Parses `cgroup.events`: whether neither the cgroup nor its descendants have processes.
 fn is_empty(events: &str) -> bool {
     events.lines().any(|line| line == "populated 0")
@@ -267,14 +251,17 @@ mod tests {
             fs::create_dir(directory).unwrap();
         }
         let all = ContainerCgroups { root: root.clone(), _lock: None, nested: Arc::default() };
-        let terminated = all.for_work_dir(&first).unwrap();
+        let terminated = all.for_owner(Owner::of(&first).unwrap()).unwrap();
         terminated.create(&"empty".into()).unwrap();
         let stale = terminated.root.clone();
-        let running = all.for_work_dir(&second).unwrap();
+        let running = all.for_owner(Owner::of(&second).unwrap()).unwrap();
         running.create(&"empty".into()).unwrap();
         assert!(stale.exists(), "its agent is running");
         drop(terminated);
+        let of_another_program = root.join("backup.service");
+        fs::create_dir(&of_another_program).unwrap();
         all.remove_stale();
+        assert!(of_another_program.exists());
         assert!(!stale.exists());
         assert!(running.root.join("empty").exists());
     }

@@ -8,10 +8,11 @@ pub(crate) mod session;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use protocol::ContainerId;
 
+use super::owner::Owner;
 use super::usage::{self, Usage};
 use crate::os;
 use cgroup::ContainerCgroups;
@@ -50,25 +51,25 @@ impl ProcessTree {
     pub(super) fn choose(
         kind: LauncherKind,
         cgroups_root: &str,
-        work_dir: &Path,
+        owner: Owner,
     ) -> Result<Self, LauncherError> {
-        let cgroups = || ContainerCgroups::find(cgroups_root)?.for_work_dir(work_dir);
+        let cgroups = || ContainerCgroups::find(cgroups_root)?.for_owner(owner);
         match kind {
             LauncherKind::Cgroup => Ok(ProcessTree::Cgroup(cgroups().map_err(LauncherError::Cgroup)?)),
-            LauncherKind::Posix => Self::posix(),
-            LauncherKind::Auto if !os::is_root() => Self::posix(),
+            LauncherKind::Posix => Self::posix(owner),
+            LauncherKind::Auto if !os::is_root() => Self::posix(owner),
             LauncherKind::Auto => match cgroups() {
                 Ok(cgroups) => Ok(ProcessTree::Cgroup(cgroups)),
                 Err(error) => {
                     tracing::info!(%error, "cgroup v2 is not usable; falling back to --launcher=posix");
-                    Self::posix()
+                    Self::posix(owner)
                 }
             },
         }
     }
 
-    fn posix() -> Result<Self, LauncherError> {
-        let sessions = Sessions::new().map_err(LauncherError::Posix)?;
+    fn posix(owner: Owner) -> Result<Self, LauncherError> {
+        let sessions = Sessions::new(owner).map_err(LauncherError::Posix)?;
         tokio::spawn(session::reap_forever());
         Ok(ProcessTree::Posix(sessions))
     }
@@ -86,11 +87,6 @@ impl ProcessTree {
             ProcessTree::Cgroup(_) => "linux",
             ProcessTree::Posix(_) => "posix",
         }
-    }
-
-    /// Returns the name of the agent's own cgroup, relative to the mount point of any hierarchy.
-    pub(super) fn cgroup_name(root: &str, work_dir: &Path) -> io::Result<String> {
-        Ok(format!("{root}/{}", cgroup::agent_name(work_dir)?))
     }
 
     /// Returns the directory that contains the containers' cgroups, if they have any.
@@ -155,7 +151,7 @@ impl ProcessTree {
     pub(super) fn recover(&self, container_id: &ContainerId, main: i32) {
         session::add_awaited(main);
         if let ProcessTree::Posix(sessions) = self {
-            sessions.recover(container_id);
+            sessions.recover(container_id, main);
         }
     }
 

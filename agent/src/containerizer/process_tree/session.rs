@@ -7,7 +7,7 @@
 //! is root, other users cannot kill it.
 //!
 //! If the init process is killed nevertheless, its orphans become children of the agent, which is a subreaper
-//! too. It finds them by their session, and by the container's ID in their environment.
+//! too. It finds them by their session, and by the container's [mark](Owner::mark) in their environment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,10 +19,11 @@ use protocol::ContainerId;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::frozen;
+use crate::containerizer::owner::Owner;
 use crate::containerizer::syscalls;
 use crate::{descriptors, os};
 
-/// Environment variable that marks the processes of a container.
+/// Environment variable with the ID of a container. Other agents may have containers with the same ID.
 const CONTAINER_ID_VARIABLE: &str = "MESOS_CONTAINER_ID";
 /// Interval between scans while killed processes exit. Needed because SIGCHLD announces only the exit of
 /// children.
@@ -39,42 +40,60 @@ const MAX_UNDECIDED_SCANS: usize = 2_000;
 static AWAITED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
 /// Finds the processes of containers in `/proc`.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Sessions {
+    owner: Owner,
     state: Arc<Mutex<State>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// Containers of a previous agent process. This process has not adopted their orphans.
-    recovered: BTreeSet<ContainerId>,
+    recovered: BTreeMap<ContainerId, Recovered>,
     /// IDs and start times of processes whose container could not be determined. They are not waited for
     /// again.
     given_up: BTreeSet<(i32, u64)>,
 }
 
+/// State in which this process has found a container of a previous agent process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Recovered {
+    WithMainProcess,
+    /// The main process has exited at an unknown time. An unrelated daemon may have got its ID since, started a session with that
+    /// ID, and exited too.
+    WithoutMainProcess,
+}
+
 /// Search for the remaining processes of one container, over several scans.
 struct Search<'a> {
+    owner: Owner,
     container_id: &'a ContainerId,
     /// Process ID of the main process, which has been reaped: a running process with its ID is another one.
     main: i32,
     /// Start time of the main process, if the first scan found it. `None` before that scan.
     main_start: Option<Option<u64>>,
     recovered: bool,
-    /// Start times of processes whose environment names another container. Valid for one scan.
+    /// Whether the session with the ID `main` is known to be that of the container.
+    owns_session: bool,
+    /// Start times of processes whose environment names another container. Valid until processes are killed.
     others: BTreeMap<i32, u64>,
 }
 
 impl Sessions {
     /// Makes this process the subreaper of its descendants.
-    pub(crate) fn new() -> io::Result<Self> {
+    pub(crate) fn new(owner: Owner) -> io::Result<Self> {
         os::adopt_orphans()?;
-        Ok(Self::default())
+        Ok(Self { owner, state: Arc::default() })
     }
 
     /// Registers a container of a previous agent process.
-    pub(crate) fn recover(&self, container_id: &ContainerId) {
-        self.state().recovered.insert(container_id.clone());
+    pub(crate) fn recover(&self, container_id: &ContainerId, main: i32) {
+        let found = if Stat::read(main).is_some() {
+            Recovered::WithMainProcess
+        } else {
+            Recovered::WithoutMainProcess
+        };
+        self.state().recovered.insert(container_id.clone(), found);
     }
 
     /// Records that the main process of a container has exited by itself. It has ended all others before.
@@ -127,16 +146,24 @@ impl Sessions {
     pub(crate) async fn kill_remaining(&self, container_id: &ContainerId, main: i32) -> io::Result<()> {
         // Subscribed before the first scan, so that no exit is missed.
         let mut exited = signal(SignalKind::child())?;
-        let recovered = self.state().recovered.contains(container_id);
-        if !recovered && has_no_orphans() {
+        let recovered = self.state().recovered.get(container_id).copied();
+        if recovered.is_none() && has_no_orphans() {
             return Ok(());
         }
-        let mut search = Search { container_id, main, main_start: None, recovered, others: BTreeMap::new() };
+        let mut search = Search {
+            owner: self.owner,
+            container_id,
+            main,
+            main_start: None,
+            recovered: recovered.is_some(),
+            owns_session: recovered != Some(Recovered::WithoutMainProcess),
+            others: BTreeMap::new(),
+        };
+        let mut processes = procfs::Search::default();
         let mut undecided_scans = 0;
         loop {
-            search.others.clear();
             let mut found =
-                syscalls::with_priority(|| procfs::signal_all(|scan| search.find(scan), os::stop))?;
+                syscalls::with_priority(|| processes.signal_all(|scan| search.find(scan), os::stop))?;
             reap_orphans();
             found.undetermined = found.undetermined.difference(&self.state().given_up).copied().collect();
             if found.is_empty() {
@@ -144,6 +171,7 @@ impl Sessions {
             }
             if !found.pids.is_empty() {
                 undecided_scans = 0;
+                search.others.clear();
                 found.pids.into_iter().for_each(os::kill);
                 let _ = tokio::time::timeout(SCAN_INTERVAL, exited.recv()).await;
                 continue;
@@ -183,11 +211,9 @@ impl Search<'_> {
         let mut found = Matches::default();
         let own = std::process::id().cast_signed();
         let adopted: BTreeSet<i32> = orphans(all).map(|stat| stat.pid).collect();
+        let in_session = |stat: &Stat| !id_reused && (stat.pid == self.main || stat.session == self.main);
         for stat in all.values().filter(|stat| stat.is_alive() && stat.pid != own) {
-            if stat.pid == self.main || stat.session == self.main {
-                if !id_reused {
-                    found.pids.insert(stat.pid);
-                }
+            if self.owns_session && in_session(stat) {
                 continue;
             }
             let is_orphan = self.recovered || adopted.contains(&stat.pid);
@@ -198,10 +224,17 @@ impl Search<'_> {
             let environment = Environment::read(stat);
             // Until a process is orphaned, its parent determines its container.
             let decided_by_parent = environment == Environment::Unavailable && !is_orphan;
-            let is_marked = |environment: &Environment| is_marked(environment, self.container_id);
+            let is_marked = |environment: &Environment| {
+                self.owner.container_of(environment).as_ref() == Some(self.container_id)
+            };
             if !decided_by_parent && !found.add(stat, environment, is_marked) {
                 self.others.insert(stat.pid, stat.start_time);
             }
+        }
+        let session = Vec::from_iter(all.values().filter(|stat| in_session(stat)).map(|stat| stat.pid));
+        self.owns_session |= session.iter().any(|pid| found.pids.contains(pid));
+        if self.owns_session {
+            found.pids.extend(session);
         }
         found.pids = with_descendants(all, found.pids);
         found
@@ -272,7 +305,7 @@ fn own_session() -> Option<i32> {
 /// Returns the running processes of a container with the given main process.
 pub(crate) fn processes_of(all: &BTreeMap<i32, Stat>, container_id: &ContainerId, main: i32) -> Vec<i32> {
     let in_session = all.values().filter(|stat| stat.pid == main || stat.session == main);
-    let orphaned = orphans(all).filter(|stat| is_marked(&Environment::read(stat), container_id));
+    let orphaned = orphans(all).filter(|stat| has_id(&Environment::read(stat), container_id));
     let found = in_session.chain(orphaned).map(|stat| stat.pid).collect();
     with_descendants(all, found).into_iter().collect()
 }
@@ -295,7 +328,7 @@ fn orphans(all: &BTreeMap<i32, Stat>) -> impl Iterator<Item = &Stat> {
     })
 }
 
-fn is_marked(environment: &Environment, container_id: &ContainerId) -> bool {
+fn has_id(environment: &Environment, container_id: &ContainerId) -> bool {
     environment.value(CONTAINER_ID_VARIABLE) == Some(container_id.as_str().as_bytes())
 }
 
@@ -304,6 +337,62 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+
+    fn sessions() -> Sessions {
+        Sessions { owner: Owner::of("/".as_ref()).unwrap(), state: Arc::default() }
+    }
+
+    /// A daemon in a session whose leader has exited. Killed when the test ends.
+    struct Daemon(Stat);
+
+    impl Daemon {
+        fn start(variables: Vec<(String, String)>) -> Self {
+            let script = "sleep 1000 >/dev/null 2>&1 & echo $!";
+            let output = Command::new("setsid").args(["sh", "-c", script]).envs(variables).output().unwrap();
+            let pid = str::from_utf8(&output.stdout).unwrap().trim().parse().unwrap();
+            Self(Stat::read(pid).unwrap())
+        }
+
+        fn is_running(&self) -> bool {
+            super::super::identity::is_running(self.0.pid, self.0.start_time)
+        }
+    }
+
+    impl Drop for Daemon {
+        fn drop(&mut self) {
+            if self.is_running() {
+                os::kill(self.0.pid);
+            }
+        }
+    }
+
+    /// Tears down a container whose main process had the ID of the daemon's session, and has exited while no agent ran.
+    async fn tear_down_recovered(container_id: &ContainerId, daemon: &Daemon) {
+        let sessions = sessions();
+        sessions.recover(container_id, daemon.0.session);
+        sessions.kill_remaining(container_id, daemon.0.session).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn session_with_the_id_of_a_long_exited_main_process_is_killed_only_with_a_mark() {
+        let container_id = ContainerId::from(format!("reused-{}", std::process::id()));
+        let unrelated = Daemon::start(Vec::new());
+        tear_down_recovered(&container_id, &unrelated).await;
+        assert!(unrelated.is_running());
+        let own = Daemon::start(vec![sessions().owner.mark(&container_id)]);
+        tear_down_recovered(&container_id, &own).await;
+        assert!(!own.is_running());
+    }
+
+    #[tokio::test]
+    async fn container_of_another_agent_with_the_same_id_survives() {
+        let container_id = ContainerId::from(format!("same-{}", std::process::id()));
+        let other_agent = Owner::of("/proc".as_ref()).unwrap();
+        let id_variable = (CONTAINER_ID_VARIABLE.to_owned(), container_id.to_string());
+        let foreign = Daemon::start(vec![other_agent.mark(&container_id), id_variable]);
+        tear_down_recovered(&container_id, &foreign).await;
+        assert!(foreign.is_running());
+    }
 
     #[test]
     fn container_includes_its_session_and_all_descendants() {
@@ -330,7 +419,7 @@ mod tests {
         })
         .unwrap();
         let pid = other.id().cast_signed();
-        let sessions = Sessions::default();
+        let sessions = sessions();
         sessions.kill_remaining(&"none".into(), pid).await.unwrap();
         assert!(Stat::read(pid).unwrap().is_alive());
         assert_eq!(other.try_wait().unwrap(), None);

@@ -85,6 +85,7 @@ impl Provisioner {
                 DockerContainer::new(
                     daemon,
                     &spec.container_id,
+                    &self.host_id(spec),
                     self.directory(&spec.container_id),
                     &info,
                     limits,

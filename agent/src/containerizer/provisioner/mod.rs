@@ -36,8 +36,10 @@ use super::image::top_layer::TopLayers;
 use super::image::{ImageSettings, ImageStore};
 use super::namespace::{ID_COUNT, create_empty_mounts, create_user_namespace};
 use super::network::NetworkSettings;
+use super::owner::Owner;
 use super::plugins::VolumePlugins;
-use super::{ProcessConfig, Usage, nofollow, usage};
+use super::{ProcessConfig, Usage, files, nofollow, usage};
+use crate::core::ContainerSpec;
 pub(super) use admit::Provision;
 pub(super) use release::RunningContainers;
 use threads::on_thread;
@@ -50,6 +52,10 @@ const DEFAULT_FIRST_ID: u32 = 0x7000_0000;
 const IMAGES_FILE: &str = "images.json";
 /// File with the daemon of a Docker container.
 const DOCKER_FILE: &str = "docker.json";
+/// File with the [host ID](Provisioner::host_id) of a container, if that differs from its ID.
+const HOST_ID_FILE: &str = "host-id.json";
+/// Framework ID in the specification of a standalone container, and of the containers in it.
+pub(super) const STANDALONE_FRAMEWORK: &str = "standalone";
 
 /// Settings for images, networks and volumes. The defaults are those of the flags.
 #[derive(Clone, Debug)]
@@ -108,6 +114,7 @@ struct Holdings {
 
 pub(super) struct Provisioner {
     config: ProcessConfig,
+    owner: Owner,
     pub(super) store: Arc<ImageStore>,
     daemon: Option<DockerDaemon>,
     plugins: VolumePlugins,
@@ -121,8 +128,12 @@ pub(super) struct Provisioner {
 
 /// Returns the directory of a container, and that with the changes to its root file system. Both count as its disk usage.
 pub(super) fn directories(work_dir: &Path, container_id: &ContainerId) -> [PathBuf; 2] {
-    ["provisioner", "changes"]
-        .map(|parent| [work_dir, parent.as_ref(), container_id.as_str().as_ref()].iter().collect())
+    [records(work_dir), work_dir.join("changes")].map(|parent| parent.join(container_id.as_str()))
+}
+
+/// Returns the directory that names everything which the containers of an agent hold outside its work directory.
+pub fn records(work_dir: &Path) -> PathBuf {
+    work_dir.join("provisioner")
 }
 
 /// Calls a function with a short path of the socket on which a container's executor waits for a restarted agent.
@@ -132,6 +143,12 @@ pub(super) fn with_executor_socket<T>(
 ) -> io::Result<T> {
     let directory = nofollow::open_directory(directory)?;
     call(format!("/proc/self/fd/{}/{}", directory.as_raw_fd(), executor_socket()))
+}
+
+/// Returns the [host ID](Provisioner::host_id) with which a container was launched. May block.
+fn recorded_host_id(directory: &Path, container_id: &ContainerId) -> Result<ContainerId, String> {
+    let recorded = files::read_optional(&directory.join(HOST_ID_FILE)).during("cannot read its record")?;
+    Ok(recorded.unwrap_or_else(|| container_id.clone()))
 }
 
 /// Returns a path of an open file for other processes, which is valid while this process runs.
@@ -144,20 +161,21 @@ fn executor_socket() -> String {
 }
 
 impl Provisioner {
-    pub(super) fn new(config: &ProcessConfig) -> Result<Arc<Self>, String> {
+    pub(super) fn new(config: &ProcessConfig, owner: Owner) -> Result<Arc<Self>, String> {
         let (settings, work_dir) = (&config.provisioner, &config.work_dir);
         let provisioner = Self {
             store: Arc::new(
                 ImageStore::open(settings.images.clone(), work_dir)
                     .during("cannot open the store of images")?,
             ),
-            daemon: settings.docker.as_ref().map(|docker| DockerDaemon::new(docker, work_dir)),
+            daemon: settings.docker.as_ref().map(|docker| DockerDaemon::new(docker, owner)),
             plugins: VolumePlugins::new(settings.csi_config_dir.clone(), work_dir),
             user_namespace: OnceLock::new(),
             empty_mounts: OnceLock::new(),
             top_layers: TopLayers::new("/etc"),
             containers: Mutex::default(),
             config: config.clone(),
+            owner,
         };
         if settings.user_namespaces == Some(true) {
             provisioner.user_namespace()?;
@@ -183,6 +201,16 @@ impl Provisioner {
     fn directory(&self, container_id: &ContainerId) -> PathBuf {
         let [directory, _] = directories(&self.config.work_dir, container_id);
         directory
+    }
+
+    /// Returns the ID by which Docker, plugins and firewall rules know a container. It is unique on the host: the agent's own IDs
+    /// are random, but clients may give the same ID to standalone containers of several agents.
+    fn host_id(&self, spec: &ContainerSpec) -> ContainerId {
+        if spec.framework_id.as_str() == STANDALONE_FRAMEWORK {
+            format!("{}-{}", spec.container_id, self.owner).into()
+        } else {
+            spec.container_id.clone()
+        }
     }
 
     /// Returns the images of a container, with only the fields that a restarted agent needs to protect them.
@@ -273,9 +301,13 @@ impl Provisioner {
         }
         let limits =
             docker::description::limits(resources, Default::default(), &self.config.settings.cgroups);
+        let directory = self.directory(container_id);
         let container_id = container_id.clone();
-        on_thread(move || daemon.update(&container_id, &limits).during("cannot update the Docker container"))
-            .await
+        on_thread(move || {
+            let host_id = recorded_host_id(&directory, &container_id)?;
+            daemon.update(&host_id, &limits).during("cannot update the Docker container")
+        })
+        .await
     }
 
     /// Connects to the executor of a recovered container, if it waits for that.

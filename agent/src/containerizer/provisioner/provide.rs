@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol::ContainerId;
 use protocol::container::image_name;
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::{Mode, source};
 use tokio::sync::watch;
 
 use super::admit::host_user;
-use super::{DOCKER_FILE, Holdings, Provision, Provisioner, directories, on_thread};
+use super::{DOCKER_FILE, HOST_ID_FILE, Holdings, Provision, Provisioner, directories, on_thread};
 use crate::containerizer::context::During;
 use crate::containerizer::docker::{DockerDaemon, container_name};
 use crate::containerizer::files;
@@ -102,7 +103,9 @@ impl Provisioner {
             Holdings { images: images.clone(), is_local, networks: Vec::new(), docker: docker.clone() };
         self.containers().insert(spec.container_id.clone(), held);
         let directory = self.directory(&spec.container_id);
-        create_directory(&directory, docker.as_ref()).during("cannot record the container")?;
+        let host_id = self.host_id(spec);
+        let other_id = Some(&host_id).filter(|id| **id != spec.container_id);
+        create_directory(&directory, other_id, docker.as_ref()).during("cannot record the container")?;
         let mut images = images.iter();
         for volume in std::mem::take(&mut provision.volumes) {
             let image = volume.image.as_ref().and_then(|_| images.next());
@@ -114,9 +117,9 @@ impl Provisioner {
             self.set_environment(spec, &provision.defaults, home);
         }
         if docker.is_none() {
-            return self.add_network(provision, &directory);
+            return self.add_network(provision, &host_id, &directory);
         }
-        spec.environment.push(("MESOS_CONTAINER_NAME".into(), container_name(&spec.container_id)));
+        spec.environment.push(("MESOS_CONTAINER_NAME".into(), container_name(&host_id)));
         Ok(())
     }
 
@@ -162,7 +165,7 @@ impl Provisioner {
                 .extend(source.tmpfs.and_then(|tmpfs| tmpfs.size_mb).map(|size| format!(",size={size}m")));
         } else {
             let path = self.plugins.mount(
-                &spec.container_id,
+                &self.host_id(spec),
                 &self.directory(&spec.container_id),
                 &source,
                 volume.mode(),
@@ -230,9 +233,14 @@ impl Provisioner {
         );
     }
 
-    fn add_network(&self, provision: &mut Provision, directory: &Path) -> Result<(), String> {
+    fn add_network(
+        &self,
+        provision: &mut Provision,
+        host_id: &ContainerId,
+        directory: &Path,
+    ) -> Result<(), String> {
         let Provision { container_id, info, plan, .. } = provision;
-        let own = ContainerNetwork { container_id, directory };
+        let own = ContainerNetwork { container_id: host_id, directory };
         plan.hostname.clone_from(&info.hostname);
         if network::is_requested(info) {
             let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
@@ -263,8 +271,15 @@ impl Provisioner {
     }
 }
 
-fn create_directory(directory: &Path, docker: Option<&DockerDaemon>) -> std::io::Result<()> {
+fn create_directory(
+    directory: &Path,
+    host_id: Option<&ContainerId>,
+    docker: Option<&DockerDaemon>,
+) -> std::io::Result<()> {
     files::create_private(directory)?;
+    if let Some(host_id) = host_id {
+        files::write_json(&directory.join(HOST_ID_FILE), host_id)?;
+    }
     docker.map_or(Ok(()), |daemon| files::write_json(&directory.join(DOCKER_FILE), daemon))
 }
 

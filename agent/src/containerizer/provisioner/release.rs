@@ -8,9 +8,12 @@ use protocol::ContainerId;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, directories, executor_socket, on_thread};
+use super::{
+    DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, directories, executor_socket, on_thread,
+    recorded_host_id,
+};
 use crate::containerizer::context::During;
-use crate::containerizer::docker::{self, DockerDaemon};
+use crate::containerizer::docker::{self, DockerDaemon, OwnContainer};
 use crate::containerizer::files;
 use crate::containerizer::image::overlay::Overlay;
 use crate::containerizer::image::store::StoredImage;
@@ -69,14 +72,17 @@ impl Provisioner {
 
     fn remove(&self, container_id: &ContainerId) -> Result<(), String> {
         let [directory, changes] = &directories(&self.config.work_dir, container_id);
+        let host_id = &recorded_host_id(directory, container_id)?;
         if let Some(daemon) = files::read_optional::<DockerDaemon>(&directory.join(DOCKER_FILE))
             .during("cannot read its record")?
         {
             // The container must end even if the daemon hangs.
             docker::first_process(directory).into_iter().for_each(os::kill);
-            daemon.remove(container_id).during("cannot remove the Docker container")?;
+            daemon.remove(&docker::container_name(host_id)).during("cannot remove the Docker container")?;
         }
-        ContainerNetwork { container_id, directory }.remove().and(self.plugins.unmount_all(directory))?;
+        ContainerNetwork { container_id: host_id, directory }
+            .remove()
+            .and(self.plugins.unmount_all(directory))?;
         for path in [changes, directory] {
             files::remove(path).during(format_args!("cannot remove {}", path.display()))?;
         }
@@ -135,10 +141,12 @@ impl Provisioner {
     /// Removes Docker containers of this agent that have no directory: a slow daemon may create one after its release.
     fn remove_orphans(&self) -> Result<(), String> {
         let Some(daemon) = &self.daemon else { return Ok(()) };
-        for container_id in daemon.own_containers().during("cannot list the containers of Docker")? {
+        for OwnContainer { container_id, docker_id } in
+            daemon.own_containers().during("cannot list the containers of Docker")?
+        {
             if !self.directory(&container_id).exists() {
                 tracing::info!(%container_id, "removing an orphaned Docker container");
-                daemon.remove(&container_id).during("cannot remove an orphaned Docker container")?;
+                daemon.remove(&docker_id).during("cannot remove an orphaned Docker container")?;
             }
         }
         Ok(())

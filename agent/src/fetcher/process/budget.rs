@@ -2,7 +2,7 @@
 
 use std::os::fd::BorrowedFd;
 
-use nix::sys::statvfs::fstatvfs;
+use crate::os::{Capacity, DiskSpace};
 
 /// Maximum number of entries in an archive. Source trees have a tenth of it. Not in Mesos.
 const MAX_ENTRIES: u64 = 1_000_000;
@@ -10,6 +10,8 @@ const MAX_ENTRIES: u64 = 1_000_000;
 const ENTRY_BYTES: u64 = 512;
 /// Number of bytes between two checks of the free disk space.
 const CHECK_BYTES: u64 = 4 << 20;
+/// Number of archive entries between two checks of the free inodes.
+const CHECK_ENTRIES: u64 = 8;
 /// Free space to preserve: a hundredth of the disk, within these limits, but at most a tenth.
 const MIN_RESERVE_BYTES: u64 = 64 << 20;
 const MAX_RESERVE_BYTES: u64 = 1 << 30;
@@ -69,20 +71,21 @@ impl<'a> Budget<'a> {
         if self.entries > MAX_ENTRIES {
             return Err(Exceeded::Entries);
         }
+        if self.entries.is_multiple_of(CHECK_ENTRIES) {
+            self.until_check = 0;
+        }
         self.spend(ENTRY_BYTES)
     }
 
     fn check_disk(&self, bytes: u64) -> Result<(), Exceeded> {
         // If the free space is unknown, the file system itself reports when it is full.
-        let Ok(disk) = fstatvfs(self.disk) else { return Ok(()) };
-        let block = disk.fragment_size();
-        let total = disk.blocks().saturating_mul(block);
-        let free = disk.blocks_available().saturating_mul(block);
+        let Ok(disk) = DiskSpace::of(self.disk) else { return Ok(()) };
+        let Capacity { free, total } = disk.bytes;
         let reserve = (total / 100).clamp(MIN_RESERVE_BYTES, MAX_RESERVE_BYTES).min(total / 10);
         if free.saturating_sub(bytes) < reserve {
             return Err(Exceeded::Disk { free, reserve });
         }
-        if disk.files() > 0 && disk.files_available() < disk.files() / 100 {
+        if disk.inodes.is_below(disk.inodes.total / 100) {
             return Err(Exceeded::Inodes);
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! An agent process that is killed and restarted at any time. Its tasks continue, and no status update is
 //! lost.
 
+mod blocked;
 mod changed_settings;
 mod copies;
 mod corruption;
@@ -15,7 +16,9 @@ mod http_executor;
 mod http_framework;
 mod images;
 mod inherited;
+mod inodes;
 mod lost_key;
+mod neighbors;
 mod private_files;
 mod restarts;
 mod revocable;

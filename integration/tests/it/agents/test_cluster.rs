@@ -121,15 +121,21 @@ impl TestCluster {
         self.agent().wait_for("registered ");
     }
 
+    /// Starts a further agent, which has no resources for tasks.
+    pub(crate) fn spawn_neighbor(&self, work_dir: &Path, flags: &[&str]) -> Daemon {
+        let work_dir = format!("--work_dir={}", work_dir.display());
+        let arguments = self
+            .agent_arguments(&[flags, &[work_dir.as_str(), "--resources=cpus:0.01;mem:1;disk:1"]].concat());
+        Daemon::start(&Vec::from_iter(arguments.iter().map(String::as_str)))
+    }
+
     /// Returns the command line of the agent. The flags override the default ones.
     fn agent_arguments(&self, flags: &[&str]) -> Vec<String> {
-        let mut arguments = vec![
-            "agent".to_owned(),
-            format!("--master={}", self.addresses()),
-            format!("--work_dir={}", self.work_dir().display()),
-        ];
+        let mut arguments = vec!["agent".to_owned(), format!("--master={}", self.addresses())];
+        let work_dir = format!("--work_dir={}", self.work_dir().display());
         let cgroups_root = format!("--cgroups_root={}", self.name);
         let defaults = [
+            work_dir.as_str(),
             cgroups_root.as_str(),
             "--ip=127.0.0.1",
             "--port=0",

@@ -5,7 +5,7 @@
 //!
 //! | work directory | agent |
 //! |---|---|
-//! | copied while its agent runs | the copy starts as a new agent |
+//! | copied while its agent runs | the copy starts as a new agent, also at the same path in another mount namespace |
 //! | copied while its agent is stopped | the first one to start continues, the other starts as a new agent |
 //! | moved, mounted elsewhere, or restored from a backup | continues, unless executors still run at the previous path |
 
@@ -17,12 +17,17 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use agent::checkpoint;
+use agent::containerizer::{has_running_containers, provisioner};
 
 use super::super::{CommandError, daemon};
 use crate::work_dir::{WorkDir, WorkDirError};
 
 /// Name of the file in the work directory.
 const FILE_NAME: &str = "identity";
+/// Name of the file with the process ID of the agent that was last started in the work directory.
+const PROCESS_FILE_NAME: &str = "agent.pid";
+/// Name of the file that an agent locks in each of its directories.
+const LOCK_FILE_NAME: &str = "agent.lock";
 
 /// Content of the file: the ID in the first line, then the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,7 +74,34 @@ impl Claim {
             let written = self.identity.write(directory);
             written.map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
         }
-        Ok(())
+        let path = self.identity.directory.join(PROCESS_FILE_NAME);
+        let written = fs::write(&path, std::process::id().to_string());
+        Ok(written.map_err(|error| format!("cannot write {}: {error}", path.display()))?)
+    }
+
+    /// Locks the runtime directory for this agent, which would otherwise kill the containers of another one that uses it.
+    /// The lock ends with the returned value.
+    ///
+    /// # Errors
+    /// Another agent uses the directory or has running containers in it, or it cannot be written.
+    pub(super) fn lock_runtime_dir(&self, path: &Path) -> Result<File, CommandError> {
+        let lock = lock_directory("runtime_dir", path)?;
+        // The other agent may only be restarting. If its work directory is gone, it cannot return.
+        let is_other_agent = |user: &WorkDirOwner| {
+            user.id != self.identity.id && WorkDirOwner::read(&user.directory).as_ref() == Some(user)
+        };
+        if let Some(other) = WorkDirOwner::read(path).filter(is_other_agent)
+            && has_running_containers(path)
+        {
+            return Err(format!(
+                "--runtime_dir {} has running containers of the agent with the work directory {}; choose another one",
+                path.display(),
+                other.directory.display()
+            )
+            .into());
+        }
+        self.identity.write(path).map_err(|error| format!("cannot write to {}: {error}", path.display()))?;
+        Ok(lock)
     }
 }
 
@@ -116,9 +148,13 @@ enum Original {
 fn lock_original(id: &str, original: &Path, work_dir: &Path) -> Original {
     let inode = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino())).ok();
     // The same directory may be mounted at two paths.
-    let is_same = original == work_dir || inode(original) == inode(work_dir);
-    if is_same || WorkDirOwner::read(original).is_none_or(|other| other.id != id) {
-        return Original::Missing;
+    let is_original = |path: &Path| {
+        inode(path) != inode(work_dir) && WorkDirOwner::read(path).is_some_and(|other| other.id == id)
+    };
+    if !is_original(original) {
+        let is_used = path_in_previous_process(original, work_dir)
+            .is_some_and(|original| is_original(&original) && is_locked(&original));
+        return if is_used { Original::InUse } else { Original::Missing };
     }
     match WorkDir::lock(original, "agent") {
         Ok(lock) => Original::Unused(lock),
@@ -131,9 +167,22 @@ fn lock_original(id: &str, original: &Path, work_dir: &Path) -> Original {
     }
 }
 
+/// Returns a path as the agent sees it that was last started in the work directory, or in its original. That agent may have
+/// another mount namespace.
+fn path_in_previous_process(path: &Path, work_dir: &Path) -> Option<PathBuf> {
+    let pid: u32 = fs::read_to_string(work_dir.join(PROCESS_FILE_NAME)).ok()?.parse().ok()?;
+    Some(Path::new(&format!("/proc/{pid}/root")).join(path.strip_prefix("/").ok()?))
+}
+
+fn is_locked(directory: &Path) -> bool {
+    File::open(directory.join(LOCK_FILE_NAME))
+        .is_ok_and(|file| matches!(journal::lock(&file), Err(TryLockError::WouldBlock)))
+}
+
 /// Renames the state of another agent. Returns the new names.
 fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>, CommandError> {
-    let copied = [checkpoint::directory(work_dir), runtime_dir.to_owned()];
+    // With the records of the provisioner, this agent would remove the networks, volumes and Docker containers of the other one.
+    let copied = [checkpoint::directory(work_dir), runtime_dir.to_owned(), provisioner::records(work_dir)];
     let mut backups = Vec::new();
     for path in copied.iter().filter(|path| path.starts_with(work_dir) && path.exists()) {
         let names = (1..).map(|number| path.with_extension(format!("copied-{number}")));
@@ -147,21 +196,20 @@ fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>, Comman
     Ok(backups)
 }
 
-/// Locks the runtime directory for this agent, which would otherwise kill the containers of another one that uses it.
-/// The lock ends with the returned value.
+/// Locks the directory that a flag names, because this agent cannot share it with another one. The lock ends with the returned value.
 ///
 /// # Errors
 /// Another agent uses the directory, or it cannot be written.
-pub(super) fn lock_runtime_dir(path: &Path) -> Result<File, CommandError> {
-    let failed = |error: io::Error| format!("cannot use --runtime_dir {}: {error}", path.display());
+pub(super) fn lock_directory(flag: &str, path: &Path) -> Result<File, CommandError> {
+    let failed = |error: io::Error| format!("cannot use --{flag} {}: {error}", path.display());
     fs::create_dir_all(path).map_err(failed)?;
-    let lock = File::options().create(true).truncate(false).write(true).open(path.join("agent.lock"));
+    let lock = File::options().create(true).truncate(false).write(true).open(path.join(LOCK_FILE_NAME));
     let lock = lock.map_err(failed)?;
     match journal::lock(&lock) {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => {
             let path = path.display();
-            Err(format!("--runtime_dir {path} is in use by another agent; choose another one").into())
+            Err(format!("--{flag} {path} is in use by another agent; choose another one").into())
         }
         Err(TryLockError::Error(error)) => Err(failed(error).into()),
     }
@@ -235,9 +283,10 @@ mod tests {
     fn runtime_directory_is_used_by_one_agent() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("run");
-        let lock = lock_runtime_dir(&path).unwrap();
-        assert!(lock_runtime_dir(&path).unwrap_err().to_string().contains("in use by another agent"));
+        let claim = claim(root.path(), &path).unwrap();
+        let lock = claim.lock_runtime_dir(&path).unwrap();
+        assert!(claim.lock_runtime_dir(&path).unwrap_err().to_string().contains("in use by another agent"));
         drop(lock);
-        lock_runtime_dir(&path).unwrap();
+        claim.lock_runtime_dir(&path).unwrap();
     }
 }

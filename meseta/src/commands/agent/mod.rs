@@ -119,8 +119,8 @@ async fn run(
         executors.listen(&node).await?;
     }
     claim.record()?;
+    let _runtime_dir = claim.lock_runtime_dir(&containers.runtime_dir)?;
     drop(claim);
-    let _runtime_dir = identity::lock_runtime_dir(&containers.runtime_dir)?;
     containers.settings.cgroups = cgroups::settings(&flags)?;
     let gpus = &mut containers.settings.gpu;
     *gpus = gpu::detect(&flags, &containers.isolation)?;
@@ -134,6 +134,8 @@ async fn run(
     tokio::task::spawn_local(release_startup_pages(node.clock().clone()));
     tracing::info!(work_dir = %work_dir.path().display(), resources = %config.info.resources, "listening on {}", config.pid);
     sandbox::configure(&flags, &config.info.resources, &mut containers)?;
+    let cache_dir = containers.fetcher.cache_dir.as_deref();
+    let _cache_dir = cache_dir.map(|path| identity::lock_directory("fetcher_cache_dir", path)).transpose()?;
     let process = ProcessInfo::new(&flags, "agent");
     let masters = libprocess::detect::start(&node, masters, security::agent::accepts_mesos(&flags))?;
     security::agent::keep_certificate(&node, policy, work_dir.path(), masters.native)?;

@@ -16,6 +16,7 @@ use super::super::supervise::supervise;
 use super::super::{Control, Inner, run_blocking};
 use super::{ContainerKind, ContainerOrigin, InputAttachment, OutputChunk, Relative, Relatives, Stage};
 use super::{console, delegated, descendants, directories, heritage, lifecycle};
+use crate::containerizer::provisioner;
 use crate::core::ContainerSpec;
 
 /// Maximum number of running containers within one outermost container, and of standalone ones. Not in Mesos.
@@ -218,7 +219,9 @@ fn describe(
     let user = command.user.clone().or_else(|| parent?.origin.user.clone());
     let spec = ContainerSpec {
         container_id: id.clone(),
-        framework_id: executor.as_ref().map_or("standalone".into(), |(framework_id, _)| framework_id.clone()),
+        framework_id: executor
+            .as_ref()
+            .map_or(provisioner::STANDALONE_FRAMEWORK.into(), |(framework_id, _)| framework_id.clone()),
         executor: ExecutorInfo::new(id.as_str(), command),
         command_executor: false,
         sandbox: sandbox.strip_prefix(work_dir).unwrap_or(&sandbox).to_owned(),

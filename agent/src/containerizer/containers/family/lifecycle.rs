@@ -296,6 +296,7 @@ pub(in super::super) async fn restore(
     inner: &Arc<Inner>,
     requested: &mut BTreeSet<ContainerId>,
     rebooted: bool,
+    deadline: tokio::time::Instant,
 ) -> Vec<ContainerRecord> {
     let records = inner.records.all();
     let (mut running, mut ended) = (BTreeSet::new(), Vec::new());
@@ -332,9 +333,14 @@ pub(in super::super) async fn restore(
         }
     }
     for (record, same_boot, is_wanted) in ended.into_iter().rev() {
-        let end =
-            tear_down_leftover(inner, &record.container_id, same_boot.then(|| record.clone()), is_wanted)
-                .await;
+        let end = tear_down_leftover(
+            inner,
+            &record.container_id,
+            same_boot.then(|| record.clone()),
+            is_wanted,
+            deadline,
+        )
+        .await;
         finish(inner, record.clone(), &end);
     }
     requested.extend(running);

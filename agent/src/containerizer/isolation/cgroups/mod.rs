@@ -35,6 +35,7 @@ use protocol::{ContainerId, Limit};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::super::owner::Owner;
 use super::super::usage::{DeviceIo, Pids, Throttling, field};
 use super::{DeviceRule, IsolationError, IsolatorContext, LaunchPlan, Usage};
 use driver::{CgroupError, Driver};
@@ -204,7 +205,7 @@ impl Drop for ControllerCgroups {
 fn remove_stale(base: &Path) {
     let entries = base.parent().and_then(|root| fs::read_dir(root).ok());
     for entry in entries.into_iter().flatten().flatten() {
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) && entry.path() != base {
+        if Owner::names(&entry.path()) && entry.path() != base {
             let _ = fs::remove_dir(entry.path());
         }
     }

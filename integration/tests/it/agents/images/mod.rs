@@ -1,8 +1,10 @@
 //! Containers with images, networks and volumes. Each test has a network and a `/run` of its own.
 
 mod boundary;
+mod bridge;
 mod docker;
 mod layers;
+mod neighbors;
 mod networks;
 mod pods;
 mod pulls;
