@@ -495,11 +495,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "system test: needs root"]
     fn commands_of_other_users_have_all_groups_of_the_user() {
-        if !geteuid().is_root() {
-            println!("SKIPPED: only root can run commands as another user");
-            return;
-        }
         let mut nobody = identity("nobody").unwrap().unwrap();
         assert!(nobody.groups.contains(&nobody.gid));
         nobody.groups.push(Gid::from_raw(1234));

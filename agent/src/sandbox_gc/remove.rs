@@ -219,18 +219,16 @@ mod tests {
         use std::os::unix::process::CommandExt;
 
         if os::is_root() {
-            let mut command = Command::new(std::env::current_exe().unwrap());
+            // Unlike the path of this program, the link needs no access to the directories above it.
+            let mut command = Command::new("/proc/self/exe");
             command.args([
                 "--exact",
                 "sandbox_gc::remove::tests::unprivileged_agent_removes_directories_locked_by_tasks",
             ]);
-            match command.current_dir("/").env("TMPDIR", "/tmp").uid(65534).gid(65534).output() {
-                Err(error) => println!("SKIPPED: cannot run this test as another user: {error}"),
-                Ok(output) => {
-                    let stdout = String::from_utf8_lossy(&output.stdout);
-                    assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
-                }
-            }
+            let output =
+                command.current_dir("/").env("TMPDIR", "/tmp").uid(65534).gid(65534).output().unwrap();
+            let stdout = String::from_utf8_lossy(&output.stdout);
+            assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
             return;
         }
         let (_dir, run) = test_dir();
@@ -264,6 +262,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "system test: needs root"]
     fn mounted_directories_are_not_entered() {
         let (dir, run) = test_dir();
         fs::create_dir(dir.path().join("beside")).unwrap();
@@ -274,10 +273,7 @@ mod tests {
             Command::new(command[0]).args(&command[1..]).status().is_ok_and(|status| status.success())
         };
         let (from, to) = (dir.path().join("beside"), run.join("mounted"));
-        if !run_command(&["mount", "--bind", from.to_str().unwrap(), to.to_str().unwrap()]) {
-            println!("SKIPPED: mounting needs root");
-            return;
-        }
+        assert!(run_command(&["mount", "--bind", from.to_str().unwrap(), to.to_str().unwrap()]));
         let result = remove(&run, &mut || true);
         assert!(run_command(&["umount", to.to_str().unwrap()]));
         assert!(result.is_err());
@@ -286,6 +282,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "system test: needs root and chattr"]
     fn entries_that_cannot_be_removed_are_reported_and_skipped() {
         let (_dir, run) = test_dir();
         fs::create_dir_all(run.join("d/e")).unwrap();
@@ -298,10 +295,7 @@ mod tests {
                 .status()
                 .is_ok_and(|status| status.success())
         };
-        if !chattr("+i") {
-            println!("SKIPPED: chattr needs root and a file system that has it");
-            return;
-        }
+        assert!(chattr("+i"), "the file system must support immutable files");
         let result = remove(&run, &mut || true);
         assert!(chattr("-i"));
         assert_eq!(result.unwrap_err().raw_os_error(), Some(Errno::EPERM as i32));

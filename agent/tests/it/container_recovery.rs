@@ -24,9 +24,10 @@ const ROOT: &str = "meseta-test-recovery";
 
 /// Not a test, but the helper process: executes the commands on its standard input and prints the events.
 #[test]
+#[ignore = "helper: the other tests of this file start it"]
 #[allow(clippy::print_stdout, reason = "the parent process reads it")]
 fn agent_process() {
-    let Ok(settings) = std::env::var(PROCESS) else { return };
+    let settings = std::env::var(PROCESS).unwrap();
     let parts: Vec<&str> = settings.split('|').collect();
     let [work_dir, kind, isolation] = parts[..] else { panic!("{settings}") };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -106,7 +107,7 @@ impl AgentProcess {
     fn start(host: &TestHost) -> Self {
         let settings = format!("{}|{}|{}", host.work_dir().display(), host.kind, host.isolation);
         let mut process = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "container_recovery::agent_process", "--nocapture"])
+            .args(["--exact", "container_recovery::agent_process", "--ignored", "--nocapture"])
             .env(PROCESS, settings)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -231,19 +232,13 @@ const COMBINATIONS: [(&str, &str); 4] = [
     ("linux", "auto,namespaces/pid,namespaces/ipc"),
 ];
 
-/// Returns the combinations of launcher and isolators that the current user can run.
+/// Returns a host for each combination of launcher and isolators.
 fn hosts() -> impl Iterator<Item = TestHost> {
-    let root = Command::new("id").arg("-u").output().unwrap().stdout == b"0\n";
-    COMBINATIONS.into_iter().filter_map(move |(kind, isolation)| {
-        if !root && kind == "linux" {
-            eprintln!("SKIPPED: {kind} {isolation}: needs root");
-            return None;
-        }
-        Some(TestHost::new(kind, isolation))
-    })
+    COMBINATIONS.into_iter().map(|(kind, isolation)| TestHost::new(kind, isolation))
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn containers_survive_a_killed_agent() {
     for host in hosts() {
         let id = unique("survivor");
@@ -278,6 +273,7 @@ fn containers_survive_a_killed_agent() {
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn recovered_containers_are_destroyed_with_all_processes() {
     for host in hosts() {
         let id = unique("recovered");
@@ -312,6 +308,7 @@ fn recovered_containers_are_destroyed_with_all_processes() {
 /// Each process clears its environment, starts its successor in a new session and exits at once, and its parent is not
 /// the agent.
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn processes_escaping_from_recovered_containers_are_killed() {
     // Without memory limits: processes that are reaped late would still be charged.
     for host in hosts().filter(|host| !host.isolation.contains("auto")) {
@@ -356,6 +353,7 @@ fn processes_escaping_from_recovered_containers_are_killed() {
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn exited_containers_are_reported_and_unknown_ones_destroyed() {
     for host in hosts() {
         let (exited, orphan) = (unique("exited"), unique("orphan"));

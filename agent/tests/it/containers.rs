@@ -23,13 +23,13 @@ pub(crate) struct TestContainerizer {
 }
 
 impl TestContainerizer {
-    /// Returns `None`, and prints why, if this host does not support the launcher.
-    fn new(kind: LauncherKind) -> Option<Self> {
+    /// Panics if this host does not support the launcher.
+    fn new(kind: LauncherKind) -> Self {
         Self::with(kind, |config| config.isolation = "posix/cpu,posix/mem".into())
     }
 
     /// Creates a containerizer with changed settings.
-    pub(crate) fn with(kind: LauncherKind, set: impl FnOnce(&mut ProcessConfig)) -> Option<Self> {
+    pub(crate) fn with(kind: LauncherKind, set: impl FnOnce(&mut ProcessConfig)) -> Self {
         let directory = tempfile::tempdir().unwrap();
         fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let mut config = ProcessConfig::new(directory.path().join("work")).unwrap();
@@ -37,13 +37,8 @@ impl TestContainerizer {
         config.kind = kind;
         config.cgroups_root = "meseta-test".into();
         set(&mut config);
-        match ProcessContainerizer::new(config) {
-            Ok((containerizer, events)) => Some(Self { directory, containerizer, events }),
-            Err(error) => {
-                eprintln!("SKIPPED for {kind:?}: {error}");
-                None
-            }
-        }
+        let (containerizer, events) = ProcessContainerizer::new(config).unwrap();
+        Self { directory, containerizer, events }
     }
 
     pub(crate) async fn event(&mut self) -> ContainerEvent {
@@ -129,10 +124,11 @@ pub(crate) fn marked_processes(id: &str) -> Vec<String> {
 }
 
 fn both_launchers() -> impl Iterator<Item = TestContainerizer> {
-    [LauncherKind::Cgroup, LauncherKind::Posix].into_iter().filter_map(TestContainerizer::new)
+    [LauncherKind::Cgroup, LauncherKind::Posix].into_iter().map(TestContainerizer::new)
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn executor_runs_in_its_sandbox() {
     for mut containers in both_launchers() {
         let id = unique("plain");
@@ -150,6 +146,7 @@ async fn executor_runs_in_its_sandbox() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn argv_is_not_interpreted_by_a_shell() {
     for mut containers in both_launchers() {
         let id = unique("argv");
@@ -163,13 +160,12 @@ async fn argv_is_not_interpreted_by_a_shell() {
 /// The framework may refer to a script on the agent by its absolute path, or to one that was fetched into the
 /// sandbox.
 #[tokio::test]
+#[ignore = "system test: needs root, cgroups and Python"]
 async fn executor_can_be_a_script() {
     let output =
         std::process::Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output();
-    let Ok(python) = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()) else {
-        eprintln!("SKIPPED: python3 is not installed");
-        return;
-    };
+    let output = output.expect("python3 must be installed");
+    let python = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     let script = "import os, sys\nprint(os.environ['COLOUR'], os.getcwd() == os.environ['MESOS_SANDBOX'])\n\
                   print('complaint', file=sys.stderr)\nsys.exit(7)\n";
     for mut containers in both_launchers() {
@@ -197,6 +193,7 @@ async fn executor_can_be_a_script() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn command_executor_continues_in_the_launcher() {
     for mut containers in both_launchers() {
         let id = unique("command");
@@ -211,9 +208,10 @@ async fn command_executor_continues_in_the_launcher() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn usage_of_a_running_container_is_reported() {
     for kind in [LauncherKind::Cgroup, LauncherKind::Posix] {
-        let Some(mut containers) = TestContainerizer::new(kind) else { continue };
+        let mut containers = TestContainerizer::new(kind);
         // Without cgroups there is an init process.
         let processes = if kind == LauncherKind::Posix { 4 } else { 3 };
         let id = unique("usage");
@@ -245,6 +243,7 @@ const DAEMON: &str = "setsid sh -c 'trap \"\" TERM HUP; (setsid sleep 1000 &); (
                       while :; do sleep 1000; done' & ";
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn destroy_leaves_no_orphans() {
     for mut containers in both_launchers() {
         let id = unique("destroy");
@@ -265,6 +264,7 @@ async fn destroy_leaves_no_orphans() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn orphans_of_an_executor_are_killed() {
     for mut containers in both_launchers() {
         let id = unique("leave");
@@ -279,6 +279,7 @@ async fn orphans_of_an_executor_are_killed() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn concurrent_launches_and_kills_all_finish() {
     for mut containers in both_launchers() {
         let ids: Vec<String> = (0..40).map(|number| unique(&format!("many{number}"))).collect();
@@ -308,6 +309,7 @@ async fn concurrent_launches_and_kills_all_finish() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn launch_errors_name_the_cause() {
     for mut containers in both_launchers() {
         let argv = CommandInfo::argv("/no/such/program", Vec::<String>::new());
@@ -347,12 +349,8 @@ async fn missing_launcher_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn agent_of_root_runs_tasks_as_their_user() {
-    let id = std::process::Command::new("id").arg("-u").output().unwrap();
-    if id.stdout != b"0\n" {
-        eprintln!("SKIPPED: only root can change the user");
-        return;
-    }
     for mut containers in both_launchers() {
         let id = unique("switch");
         let mut spec = spec(&id, CommandInfo::shell("id -un; touch mine; stat -c %U mine stdout ."));
@@ -367,16 +365,14 @@ async fn agent_of_root_runs_tasks_as_their_user() {
 
 /// The runtime of the first containerizer stops like a killed agent, which does not kill its containers.
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn restarted_agent_kills_containers_that_it_does_not_know() {
     for kind in [LauncherKind::Cgroup, LauncherKind::Posix] {
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let (id, other_id) = (unique("left"), unique("other"));
         let first = runtime();
-        let (Some(mut containers), Some(mut other)) =
-            first.block_on(async { (TestContainerizer::new(kind), TestContainerizer::new(kind)) })
-        else {
-            continue;
-        };
+        let mut containers = first.block_on(async { TestContainerizer::new(kind) });
+        let mut other = first.block_on(async { TestContainerizer::new(kind) });
         let script = "trap '' TERM; (setsid sleep 1000 &); echo ready > \"$READY\"; sleep 1000";
         first.block_on(async {
             for (containers, id) in [(&mut containers, &id), (&mut other, &other_id)] {

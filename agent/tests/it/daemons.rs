@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates one containerizer for each method of tracking processes.
 fn both_containerizers() -> impl Iterator<Item = TestContainerizer> {
-    [LauncherKind::Cgroup, LauncherKind::Posix].into_iter().filter_map(|kind| {
+    [LauncherKind::Cgroup, LauncherKind::Posix].into_iter().map(|kind| {
         TestContainerizer::with(kind, |config: &mut ProcessConfig| config.isolation = "posix/cpu".to_owned())
     })
 }
@@ -51,6 +51,7 @@ async fn assert_destroyed(mut containers: TestContainerizer, program: &Path, con
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn daemons_with_a_cleared_environment_are_killed() {
     for containers in both_containerizers() {
         let program = copy_of("/bin/sleep", &containers);
@@ -62,6 +63,7 @@ async fn daemons_with_a_cleared_environment_are_killed() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn daemons_end_with_an_executor_that_exits_by_itself() {
     for mut containers in both_containerizers() {
         let program = copy_of("/bin/sleep", &containers);
@@ -78,6 +80,7 @@ async fn daemons_end_with_an_executor_that_exits_by_itself() {
 
 /// Each process clears its environment, starts its successor and exits.
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn short_lived_processes_with_a_cleared_environment_are_killed() {
     for containers in both_containerizers() {
         let shell = copy_of("/bin/sh", &containers);
@@ -92,6 +95,7 @@ async fn short_lived_processes_with_a_cleared_environment_are_killed() {
 
 /// Without the agent's privileges, a task cannot remove the process that adopts its orphans.
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn daemons_of_a_task_that_kills_its_parents_are_killed() {
     for containers in both_containerizers() {
         let program = copy_of("/bin/sleep", &containers);
@@ -107,6 +111,7 @@ async fn daemons_of_a_task_that_kills_its_parents_are_killed() {
 
 /// The tracer suppresses SIGSTOP, and a traced process stops once more before it exits.
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn traced_processes_are_killed() {
     const PROGRAM: &str = "#include <signal.h>\n#include <sys/ptrace.h>\n#include <sys/wait.h>\n#include <unistd.h>\n\
         int main(void) { int s; pid_t p = fork(); if (!p) { ptrace(PTRACE_TRACEME, 0, 0, 0); raise(SIGSTOP); for (;;) pause(); }\n\
@@ -117,10 +122,7 @@ async fn traced_processes_are_killed() {
         let source = program.with_extension("c");
         fs::write(&source, PROGRAM).unwrap();
         let compiled = std::process::Command::new("cc").arg("-o").args([&program, &source]).status();
-        if !compiled.is_ok_and(|status| status.success()) {
-            eprintln!("SKIPPED: no C compiler is installed");
-            return;
-        }
+        assert!(compiled.unwrap().success());
         let script = format!("(env -i setsid {} &); while :; do sleep 1000; done", program.display());
         assert_destroyed(containers, &program, spec(&unique("traced"), CommandInfo::shell(script))).await;
     }
@@ -128,16 +130,14 @@ async fn traced_processes_are_killed() {
 
 /// SIGKILL has no effect on a process as long as version 1 of cgroups has frozen it.
 #[tokio::test]
+#[ignore = "system test: needs root and the freezer of cgroup v1"]
 async fn frozen_processes_are_killed() {
     let hierarchy = Path::new("/sys/fs/cgroup/freezer");
     for mut containers in both_containerizers() {
         let program = copy_of("/bin/sleep", &containers);
         let id = unique("frozen");
         let cgroup = hierarchy.join(&id);
-        if let Err(error) = fs::create_dir(&cgroup) {
-            eprintln!("SKIPPED: cannot create a cgroup that freezes processes: {error}");
-            return;
-        }
+        fs::create_dir(&cgroup).expect("the freezer of cgroup v1 must be mounted");
         let ready = containers.ready_pipe();
         let (path, group, ready_path) = (program.display(), cgroup.display(), ready.display());
         let script = format!(

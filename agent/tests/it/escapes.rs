@@ -20,7 +20,7 @@ fn all_containerizers() -> impl Iterator<Item = TestContainerizer> {
         (LauncherKind::Posix, "posix/cpu"),
         (LauncherKind::Cgroup, "auto,namespaces/pid"),
     ];
-    kinds.into_iter().filter_map(|(kind, isolation)| {
+    kinds.into_iter().map(|(kind, isolation)| {
         TestContainerizer::with(kind, |config: &mut ProcessConfig| config.isolation = isolation.to_owned())
     })
 }
@@ -49,6 +49,7 @@ async fn kill_escaping(mut containers: TestContainerizer, runner: &str) {
 /// Each process starts its successor in a new session and exits, so that a process found in a scan no longer
 /// exists when it is killed.
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn processes_that_move_from_session_to_session_are_killed() {
     for containers in all_containerizers() {
         kill_escaping(containers, "#!/bin/sh\ntrap '' TERM HUP INT\nsetsid $0 &\nsleep 0.02\nexit 0\n").await;
@@ -57,6 +58,7 @@ async fn processes_that_move_from_session_to_session_are_killed() {
 
 /// These processes exit faster than a scan of all processes takes.
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn short_lived_processes_are_killed() {
     for containers in all_containerizers() {
         kill_escaping(containers, "#!/bin/sh\nsetsid $0 &\nexit 0\n").await;
@@ -65,6 +67,7 @@ async fn short_lived_processes_are_killed() {
 
 /// The name of a process can contain any bytes.
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn processes_with_invalid_names_are_killed() {
     for mut containers in all_containerizers() {
         let id = unique("nameless");
@@ -88,6 +91,7 @@ async fn processes_with_invalid_names_are_killed() {
 
 /// The kernel reports such a process as a zombie, without an environment.
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn process_whose_main_thread_has_exited_is_killed() {
     const PROGRAM: &str = "#include <pthread.h>\n#include <unistd.h>\n\
                            static void *rest(void *none) { for (;;) pause(); }\n\
@@ -102,10 +106,7 @@ async fn process_whose_main_thread_has_exited_is_killed() {
             .args(["-pthread", "-o"])
             .args([&program, &directory.join("headless.c")])
             .status();
-        if !compiled.is_ok_and(|status| status.success()) {
-            eprintln!("SKIPPED: no C compiler is installed");
-            return;
-        }
+        assert!(compiled.unwrap().success());
         let script = format!(
             "(setsid {} & echo $! > pid); until grep -q ') Z ' /proc/$(cat pid)/stat; do :; done; \
              cp pid {}; while :; do sleep 1000; done",
@@ -128,6 +129,7 @@ async fn process_whose_main_thread_has_exited_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn container_that_writes_without_end_is_killed() {
     for mut containers in all_containerizers() {
         let id = unique("filler");
@@ -148,6 +150,7 @@ async fn container_that_writes_without_end_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn container_inherits_no_descriptors_of_the_agent() {
     for mut containers in all_containerizers() {
         let id = unique("descriptors");
@@ -180,15 +183,16 @@ fn signal(name: &str, pid: i32) {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn killed_launcher_is_restarted_and_exits_with_its_agent() {
     for kind in [LauncherKind::Cgroup, LauncherKind::Posix] {
         let mut program = PathBuf::new();
-        let containers = TestContainerizer::with(kind, |config| {
+        let mut containers = TestContainerizer::with(kind, |config| {
             program = config.work_dir.with_file_name("launcher");
             fs::copy(&config.launcher[0], &program).unwrap();
             config.launcher = vec![program.clone().into_os_string()];
         });
-        let Some(mut containers) = containers else { continue };
+
         let [first] = processes_of(&program)[..] else { panic!("expected one launcher") };
         signal("KILL", first);
         for attempt in 0..3 {
@@ -212,9 +216,10 @@ async fn killed_launcher_is_restarted_and_exits_with_its_agent() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn launch_errors_in_a_pid_namespace_name_the_cause() {
     let isolated = |config: &mut ProcessConfig| config.isolation = "namespaces/pid".to_owned();
-    let Some(mut containers) = TestContainerizer::with(LauncherKind::Cgroup, isolated) else { return };
+    let mut containers = TestContainerizer::with(LauncherKind::Cgroup, isolated);
     let id = unique("program");
     containers.containerizer.launch(spec(&id, CommandInfo::argv("/no/such/program", Vec::<String>::new())));
     let reason = containers.launched().await.unwrap_err();

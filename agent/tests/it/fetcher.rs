@@ -222,12 +222,10 @@ async fn checksums_are_verified() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root"]
 async fn files_are_read_as_the_tasks_user() {
     let test = TestFetcher::new(|_| {});
-    if fs::metadata(test.sandbox()).unwrap().uid() != 0 {
-        println!("SKIPPED: only root can change the user");
-        return;
-    }
+    assert_eq!(fs::metadata(test.sandbox()).unwrap().uid(), 0, "only root can change the user");
     let (secret, open) = (test.write("secret", "root's"), test.write("open", "for all"));
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
     for secret in [uri(&secret), cached(&secret)] {

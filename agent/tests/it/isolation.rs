@@ -17,15 +17,15 @@ use protocol::{Carried, CommandInfo};
 
 use crate::containers::{TestContainerizer, marked_processes, spec, unique, wait_ready};
 
-/// Returns `None`, and prints why, if the agent is not root.
-pub(crate) fn containers_with(isolation: &str) -> Option<TestContainerizer> {
+/// Creates a containerizer with these isolators, which needs root.
+pub(crate) fn containers_with(isolation: &str) -> TestContainerizer {
     containers_configured(isolation, |_| {})
 }
 
 pub(crate) fn containers_configured(
     isolation: &str,
     set: impl FnOnce(&mut ProcessConfig),
-) -> Option<TestContainerizer> {
+) -> TestContainerizer {
     TestContainerizer::with(LauncherKind::Cgroup, |config| {
         config.isolation = isolation.to_owned();
         set(config);
@@ -65,8 +65,9 @@ impl TestContainerizer {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn container_only_sees_its_own_processes() {
-    let Some(mut containers) = containers_with("namespaces/pid") else { return };
+    let mut containers = containers_with("namespaces/pid");
     let id = unique("pid");
     // The executor has ID 2: process 1 is the launcher's, which reaps.
     let script = "echo $$; (sh -c 'sleep 0.01' &); ls /proc | grep -c '^[0-9]'; kill -9 -1; exit 4";
@@ -82,8 +83,9 @@ async fn container_only_sees_its_own_processes() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn container_that_kills_everything_only_kills_itself() {
-    let Some(mut containers) = containers_with("namespaces/pid") else { return };
+    let mut containers = containers_with("namespaces/pid");
     let neighbor = unique("neighbor");
     let ready = containers.ready_pipe();
     let script = format!("echo ready > {}; sleep 1000", ready.display());
@@ -105,8 +107,9 @@ async fn container_that_kills_everything_only_kills_itself() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn shared_memory_is_private() {
-    let Some(mut containers) = containers_with("namespaces/ipc") else { return };
+    let mut containers = containers_with("namespaces/ipc");
     let id = unique("shm");
     let beacon = format!("/dev/shm/{id}");
     fs::write(&beacon, "").unwrap();
@@ -167,8 +170,9 @@ pub(crate) fn volumes(volumes: Vec<Volume>) -> ContainerInfo {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn volumes_are_mounted_and_read_only_ones_reject_writes() {
-    let Some(mut containers) = containers_with("filesystem/linux") else { return };
+    let mut containers = containers_with("filesystem/linux");
     let id = unique("volumes");
     let data = containers.directory.path().join("data");
     fs::create_dir_all(data.join("deep")).unwrap();
@@ -197,8 +201,9 @@ async fn volumes_are_mounted_and_read_only_ones_reject_writes() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn sandbox_volume_belongs_to_the_tasks_user() {
-    let Some(mut containers) = containers_with("filesystem/linux") else { return };
+    let mut containers = containers_with("filesystem/linux");
     let id = unique("owner");
     let requested = volumes(vec![volume("/mnt", Mode::Rw, own("kept/here"))]);
     let spec =
@@ -208,8 +213,9 @@ async fn sandbox_volume_belongs_to_the_tasks_user() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn volumes_outside_their_base_are_rejected() {
-    let Some(mut containers) = containers_with("filesystem/linux") else { return };
+    let mut containers = containers_with("filesystem/linux");
     let victim = containers.directory.path().join("victim");
     fs::create_dir(&victim).unwrap();
     let data = containers.directory.path().join("data");
@@ -237,8 +243,9 @@ async fn volumes_outside_their_base_are_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn output_is_not_written_through_a_symlink() {
-    let Some(mut containers) = containers_with("posix/cpu") else { return };
+    let mut containers = containers_with("posix/cpu");
     let id = unique("output");
     let victim = containers.directory.path().join("victim");
     fs::write(&victim, "").unwrap();
@@ -250,9 +257,10 @@ async fn output_is_not_written_through_a_symlink() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn tmp_is_private() {
     let private = |config: &mut ProcessConfig| config.settings.filesystem.private_tmp = true;
-    let Some(mut containers) = containers_configured("filesystem/linux", private) else { return };
+    let mut containers = containers_configured("filesystem/linux", private);
     let id = unique("tmp");
     let beacon = tempfile::NamedTempFile::new_in("/tmp").unwrap();
     let script = format!(
@@ -276,8 +284,9 @@ fn limit(kind: Type, soft: Option<u64>, hard: Option<u64>) -> RLimit {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn rlimits_are_applied() {
-    let Some(mut containers) = containers_with("auto") else { return };
+    let mut containers = containers_with("auto");
     let requested = limits(vec![
         limit(Type::RlmtNofile, Some(50), Some(60)),
         limit(Type::RlmtFsize, Some(1024), Some(1024)),
@@ -299,18 +308,14 @@ async fn rlimits_are_applied() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn hard_limit_above_the_agents_own_is_rejected() {
-    let Some(mut containers) = containers_with("posix/rlimits") else { return };
-    let status = fs::read_to_string("/proc/self/status").unwrap();
-    let held = status.lines().find_map(|line| line.strip_prefix("CapEff:")).unwrap();
-    if u64::from_str_radix(held.trim(), 16).unwrap() & (1 << 24) != 0 {
-        eprintln!("SKIPPED: this agent has CAP_SYS_RESOURCE");
-        return;
-    }
-    let spec = spec_with_info(&unique("raise"), "true", &limits(vec![limit(Type::RlmtMemlock, None, None)]));
+    let mut containers = containers_with("posix/rlimits");
+    // The kernel never allows an unlimited number of files, not even with CAP_SYS_RESOURCE.
+    let spec = spec_with_info(&unique("raise"), "true", &limits(vec![limit(Type::RlmtNofile, None, None)]));
     let reason = containers.rejection(spec).await;
     assert!(
-        reason.contains("RLMT_MEMLOCK to infinity") && reason.contains("cannot raise a hard limit"),
+        reason.contains("RLMT_NOFILE to infinity") && reason.contains("cannot raise a hard limit"),
         "{reason}"
     );
 }
@@ -322,12 +327,13 @@ pub(crate) fn capabilities(all: &[capability_info::Capability]) -> Option<Capabi
 const CAPS: &str = "grep -E 'Cap(Eff|Prm|Bnd|Amb)' /proc/self/status | tr -d '\\t' | tr '\\n' ' '";
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn container_has_exactly_the_requested_capabilities() {
     use capability_info::Capability::{Chown, Kill, NetRaw};
     let set = |config: &mut ProcessConfig| {
         config.settings.capabilities.bounding = Some("CHOWN,KILL,NET_RAW".parse().unwrap());
     };
-    let Some(mut containers) = containers_configured("linux/capabilities", set) else { return };
+    let mut containers = containers_configured("linux/capabilities", set);
     let requested = LinuxInfo {
         effective_capabilities: capabilities(&[NetRaw]),
         bounding_capabilities: capabilities(&[NetRaw, Kill]),
@@ -358,13 +364,14 @@ async fn container_has_exactly_the_requested_capabilities() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn capabilities_are_limited_by_the_agents_flags() {
     use capability_info::Capability::{Chown, NetRaw};
     let set = |config: &mut ProcessConfig| {
         config.settings.capabilities.bounding = Some("CHOWN,KILL".parse().unwrap());
         config.settings.capabilities.effective = Some("KILL".parse().unwrap());
     };
-    let Some(mut containers) = containers_configured("linux/capabilities", set) else { return };
+    let mut containers = containers_configured("linux/capabilities", set);
     let (_, output) =
         containers.run(spec_with_info(&unique("default"), CAPS, &ContainerInfo::default())).await;
     assert!(output.contains("CapEff:0000000000000020 CapBnd:0000000000000021"), "{output}");
@@ -383,9 +390,10 @@ async fn capabilities_are_limited_by_the_agents_flags() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn set_user_id_programs_gain_no_privileges() {
     for (isolation, gained) in [("posix/cpu", "0"), ("linux/nnp", "65534")] {
-        let Some(mut containers) = containers_with(isolation) else { return };
+        let mut containers = containers_with(isolation);
         // A set-user-ID program that belongs to root.
         let path = containers.directory.path().join("id");
         fs::copy("/usr/bin/id", &path).unwrap();
@@ -397,26 +405,26 @@ async fn set_user_id_programs_gain_no_privileges() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn supplementary_groups_of_the_user_are_set() {
-    let Some(mut containers) = containers_with("auto") else { return };
-    let groups = fs::read_to_string("/etc/group").unwrap();
-    let member = groups.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        let (name, user) = (fields.next()?, fields.nth(2)?.split(',').next()?);
-        (!user.is_empty() && user != "root").then(|| (name.to_owned(), user.to_owned()))
-    });
-    let Some((group, user)) = member else {
-        eprintln!("SKIPPED: no user of this host is in a second group");
-        return;
-    };
-    let spec = spec(&unique("groups"), CommandInfo::shell("id -Gn"));
-    let (_, output) = containers.run(ContainerSpec { user: Some(user), ..spec }).await;
-    assert!(output.split_whitespace().any(|one| one == group), "{group}: {output}");
+    let groups = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&groups, "second:x:54321:nobody\n").unwrap();
+    // Only this thread, and the threads and processes that it starts, see the other file.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+    let script = "mount --make-rprivate / && mount --bind $0 /etc/group";
+    let mounted = std::process::Command::new("sh").args(["-c", script]).arg(groups.path()).status();
+    assert!(mounted.unwrap().success());
+
+    let mut containers = containers_with("auto");
+    let spec = spec(&unique("groups"), CommandInfo::shell("id -G"));
+    let (_, output) = containers.run(ContainerSpec { user: Some("nobody".into()), ..spec }).await;
+    assert!(output.split_whitespace().any(|group| group == "54321"), "{output}");
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn features_without_an_isolator_are_rejected() {
-    let Some(mut containers) = containers_with("posix/cpu") else { return };
+    let mut containers = containers_with("posix/cpu");
     let pids = LinuxInfo { share_pid_namespace: Some(false), ..LinuxInfo::default() };
     let memory = LinuxInfo { shm_size: Some(1), ..LinuxInfo::default() };
     let caps = LinuxInfo { effective_capabilities: capabilities(&[]), ..LinuxInfo::default() };
@@ -434,8 +442,9 @@ async fn features_without_an_isolator_are_rejected() {
 
 /// The kernel never releases such memory by itself.
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn shared_memory_is_released_with_its_container() {
-    let Some(mut containers) = containers_with("auto") else { return };
+    let mut containers = containers_with("auto");
     let id = unique("leak");
     let neighbor = format!("/dev/shm/{}", unique("neighbor"));
     fs::write(&neighbor, "").unwrap();

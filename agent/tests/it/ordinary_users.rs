@@ -33,8 +33,9 @@ fn set_mode(path: &Path, mode: u32) {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn volumes_over_system_files_do_not_make_a_user_root() {
-    let Some(mut containers) = containers_with("filesystem/linux") else { return };
+    let mut containers = containers_with("filesystem/linux");
     // A set-user-ID program that belongs to root, as `su` does.
     let program = containers.directory.path().join("id");
     fs::copy("/usr/bin/id", &program).unwrap();
@@ -50,8 +51,9 @@ async fn volumes_over_system_files_do_not_make_a_user_root() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn users_get_no_volumes_that_they_cannot_access() {
-    let Some(mut containers) = containers_with("filesystem/linux") else { return };
+    let mut containers = containers_with("filesystem/linux");
     let private = directory(&containers, "private", 0o700);
     let readable = directory(&containers, "readable", 0o755);
     let writable = directory(&containers, "writable", 0o1777);
@@ -74,8 +76,9 @@ async fn users_get_no_volumes_that_they_cannot_access() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn secret_files_are_private_and_only_in_memory() {
-    let Some(mut containers) = containers_with("filesystem/linux") else { return };
+    let mut containers = containers_with("filesystem/linux");
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
     let requested = volumes(vec![
         volume("keys/db", Mode::Rw, secret(b"hunter2\n")),
@@ -111,8 +114,9 @@ async fn secret_files_are_private_and_only_in_memory() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn users_cannot_request_capabilities_that_the_operator_has_not_allowed() {
-    let Some(mut containers) = containers_with("linux/capabilities") else { return };
+    let mut containers = containers_with("linux/capabilities");
     for capability in [Capability::DacOverride, Capability::SysAdmin, Capability::Setuid] {
         let info = LinuxInfo { effective_capabilities: capabilities(&[capability]), ..LinuxInfo::default() };
         let error = containers.rejection(as_nobody("true", &linux(info))).await;

@@ -25,8 +25,9 @@ fn create(containers: &TestContainerizer, id: &str) -> PathBuf {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn volumes_outlive_their_containers() {
-    let Some(mut containers) = containers_with("filesystem/linux,disk/du") else { return };
+    let mut containers = containers_with("filesystem/linux,disk/du");
     let path = create(&containers, "data");
     let (status, output) =
         containers.run(with_volume("echo first > in/side/file", "disk(a/b)[data:in/side]:1", None)).await;
@@ -50,9 +51,10 @@ async fn volumes_outlive_their_containers() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn missing_volumes_are_not_replaced_by_empty_ones() {
     for isolation in ["filesystem/linux", "filesystem/posix", "posix/cpu"] {
-        let Some(mut containers) = containers_with(isolation) else { return };
+        let mut containers = containers_with(isolation);
         let error = containers.rejection(with_volume("true", "disk(a/b)[lost:data]:1", None)).await;
         assert!(error.contains("persistent volume 'lost'") && error.contains("does not exist"), "{error}");
         assert!(!containers.directory.path().join("work/volumes").exists());
@@ -60,8 +62,9 @@ async fn missing_volumes_are_not_replaced_by_empty_ones() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn agents_that_cannot_mount_link_volumes_into_the_sandbox() {
-    let Some(mut containers) = containers_with("filesystem/posix") else { return };
+    let mut containers = containers_with("filesystem/posix");
     let path = create(&containers, "data");
     for number in ["1", "2"] {
         let script = format!("echo {number} >> data/file");
@@ -85,8 +88,9 @@ async fn agents_that_cannot_mount_link_volumes_into_the_sandbox() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn shared_volume_belongs_to_its_first_user() {
-    let Some(mut containers) = containers_with("filesystem/linux") else { return };
+    let mut containers = containers_with("filesystem/linux");
     let path = create(&containers, "data");
     for user in ["nobody", "daemon"] {
         let container = with_volume("true", "disk(a/b)[data:data]<SHARED>:1", Some(user));

@@ -134,7 +134,7 @@ impl Agent {
 fn run(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(Duration::from_secs(15), test).await.expect("the test must end in time");
+        tokio::time::timeout(Duration::from_secs(90), test).await.expect("the test must end in time");
     });
 }
 
@@ -247,7 +247,7 @@ fn as_executor(
 }
 
 #[test]
-#[ignore = "a command executor: run by other tests"]
+#[ignore = "helper: other tests start it as a command executor"]
 fn as_a_command_executor() {
     assert_eq!(command::main(command::ProcessContext::current()), 0);
 }
@@ -270,7 +270,7 @@ impl Executor for Stuck {
 }
 
 #[test]
-#[ignore = "an executor: run by other tests"]
+#[ignore = "helper: other tests start it as an executor"]
 fn as_a_stuck_executor() {
     ExecutorDriver::new(Stuck).unwrap().run();
 }

@@ -36,55 +36,47 @@ fn orphans_are_reaped_while_the_task_runs() {
 }
 
 /// Starts an executor as the init process of a PID namespace. `options` of `unshare` may mount its `/proc`.
-fn as_init_process(agent: &Agent, options: &[&str]) -> Option<tokio::process::Child> {
-    let works = std::process::Command::new("unshare")
-        .args(["--pid", "--fork", "true"])
-        .output()
-        .is_ok_and(|output| output.status.success());
-    if !works {
-        println!("SKIPPED: this host does not allow PID namespaces");
-        return None;
-    }
+fn as_init_process(agent: &Agent, options: &[&str]) -> tokio::process::Child {
     let mut command = tokio::process::Command::new("unshare");
     command.args(["--pid", "--fork", "--kill-child"]).args(options).arg(std::env::current_exe().unwrap());
-    Some(as_executor(command, agent, "as_a_command_executor", "5secs"))
+    as_executor(command, agent, "as_a_command_executor", "5secs")
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn an_init_process_reaps_orphans() {
     run(async {
         let sandbox = tempfile::tempdir().unwrap();
         let mut agent = Agent::start().await;
-        if let Some(executor) = as_init_process(&agent, &["--mount-proc"]) {
-            reaps_orphans(&mut agent, executor, &sandbox).await;
-        }
+        let executor = as_init_process(&agent, &["--mount-proc"]);
+        reaps_orphans(&mut agent, executor, &sandbox).await;
         agent.node.shutdown().await;
     });
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn an_init_process_kills_all_processes_of_its_namespace() {
     for options in [&["--mount-proc"][..], &[]] {
         run(async {
             let mut agent = Agent::start().await;
-            if let Some(mut executor) = as_init_process(&agent, options) {
-                let sandbox = tempfile::tempdir().unwrap();
-                let ready = sandbox.path().join("ready");
-                let runaway = format!("trap \"\" TERM; echo > {}; sleep 1000", ready.display());
-                let text = format!("trap '' TERM; (setsid sh -c '{runaway}' &); sleep 1000; sleep 1000");
-                let pid = agent.launch(&text).await;
-                for state in [TaskState::Starting, TaskState::Running] {
-                    assert_eq!(agent.update().await.state, state);
-                }
-                while !ready.exists() {
-                    tokio::task::yield_now().await;
-                }
-                let kill_policy = Some(KillPolicy { grace_period: Some(Duration::from_millis(50)) });
-                agent.tell(&pid, ExecutorEvent::Kill { task_id: "t".into(), kill_policy });
-                let status = agent.update().await;
-                assert_eq!((status.state, status.exit_status), (TaskState::Killed, Some(137)));
-                assert!(executor.wait().await.unwrap().success());
+            let mut executor = as_init_process(&agent, options);
+            let sandbox = tempfile::tempdir().unwrap();
+            let ready = sandbox.path().join("ready");
+            let runaway = format!("trap \"\" TERM; echo > {}; sleep 1000", ready.display());
+            let text = format!("trap '' TERM; (setsid sh -c '{runaway}' &); sleep 1000; sleep 1000");
+            let pid = agent.launch(&text).await;
+            for state in [TaskState::Starting, TaskState::Running] {
+                assert_eq!(agent.update().await.state, state);
             }
+            while !ready.exists() {
+                tokio::task::yield_now().await;
+            }
+            let kill_policy = Some(KillPolicy { grace_period: Some(Duration::from_millis(50)) });
+            agent.tell(&pid, ExecutorEvent::Kill { task_id: "t".into(), kill_policy });
+            let status = agent.update().await;
+            assert_eq!((status.state, status.exit_status), (TaskState::Killed, Some(137)));
+            assert!(executor.wait().await.unwrap().success());
             agent.node.shutdown().await;
         });
     }

@@ -24,7 +24,7 @@
 //! after every input.
 //!
 //! A failing seed prints the command that repeats it: `MESETA_SIM_SEED=17 cargo test -p integration
-//! sim_replay -- --nocapture`. `MESETA_SIM_SEEDS` sets the number of seeds, `MESETA_SIM_LINES` the number of
+//! sim_replay -- --ignored --nocapture`. `MESETA_SIM_SEEDS` sets the number of seeds, `MESETA_SIM_LINES` the number of
 //! trace lines that are printed.
 //!
 //! In a [`SimulatedCluster::stateful`] cluster, frameworks and operators also change reservations, volumes and quotas.

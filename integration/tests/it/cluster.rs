@@ -107,19 +107,28 @@ fn driver(cluster: &Cluster, scheduler: SingleTaskScheduler, framework: Framewor
     driver
 }
 
+fn large_cluster() -> Cluster {
+    Cluster::start(ClusterConfig { masters: 3, agents: 5, ..ClusterConfig::default() }).unwrap()
+}
+
 #[test]
-fn clusters_start_within_100_ms_and_remove_their_files() {
+fn clusters_remove_their_files() {
+    let cluster = large_cluster();
+    let directory = cluster.work_dir().to_owned();
+    assert!(directory.exists());
+    drop(cluster);
+    assert!(!directory.exists(), "the sandboxes have not been removed");
+}
+
+#[test]
+#[ignore = "benchmark: needs an idle machine"]
+fn clusters_start_within_100_ms() {
     let clock = Clock::real();
     let mut best = Duration::MAX;
     for _ in 0..5 {
         let start = clock.now();
-        let cluster =
-            Cluster::start(ClusterConfig { masters: 3, agents: 5, ..ClusterConfig::default() }).unwrap();
+        let _cluster = large_cluster();
         best = best.min(clock.now().since(start));
-        let directory = cluster.work_dir().to_owned();
-        assert!(directory.exists());
-        drop(cluster);
-        assert!(!directory.exists(), "the sandboxes have not been removed");
     }
     assert!(best < Duration::from_millis(100), "{best:?}");
 }

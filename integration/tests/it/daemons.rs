@@ -166,19 +166,20 @@ impl Drop for Daemon {
 }
 
 /// Returns the build directory. This test program is in its subdirectory `deps`.
-pub(crate) fn target_directory() -> PathBuf {
+fn target_directory() -> PathBuf {
     let own = std::env::current_exe().expect("the test program must have a path");
     own.ancestors().nth(2).expect("the test program must be in target/PROFILE/deps").to_owned()
 }
 
 /// Returns the path of `meseta`. If the program is older than its sources, it is built first. This is
-/// necessary if only the tests of this package run.
+/// necessary if only the tests of this package run. `MESETA_IS_BUILT` is set by callers that have built the whole workspace.
 pub(crate) fn meseta_program() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
         let path = target_directory().join("meseta");
         let built = std::fs::metadata(&path).and_then(|data| data.modified()).ok();
-        if built.is_none_or(|built| newest_source() > built) {
+        let is_built = std::env::var_os("MESETA_IS_BUILT").is_some();
+        if !is_built && built.is_none_or(|built| newest_source() > built) {
             let release = target_directory().ends_with("release");
             let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
             cargo.args(["build", "--package", "meseta"]).args(release.then_some("--release"));
@@ -190,7 +191,8 @@ pub(crate) fn meseta_program() -> &'static Path {
 
 fn newest_source() -> SystemTime {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let crates = ["protocol", "libactor", "master", "agent", "executor", "scheduler-driver", "meseta"];
+    let crates =
+        ["protocol", "libactor", "master", "agent", "executor", "scheduler-driver", "jobs", "meseta"];
     let mut folders: Vec<PathBuf> = crates.iter().map(|name| root.join(name).join("src")).collect();
     let mut newest = SystemTime::UNIX_EPOCH;
     while let Some(folder) = folders.pop() {

@@ -48,10 +48,11 @@ fn uri(value: String) -> Value {
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn uris_are_fetched_and_old_sandboxes_are_removed() {
     let directory = tempfile::tempdir().unwrap();
     let flags = ["--isolation=posix/cpu", "--gc_delay=1secs", "--disk_watch_interval=500ms"];
-    let Some(mut harness) = IsolationHarness::start(directory.path(), &flags) else { return };
+    let mut harness = IsolationHarness::start(directory.path(), &flags);
     let archive = include_bytes!("../../../agent/src/fetcher/process/file.tar.xz");
     let address = serve(archive.to_vec());
     let name = format!("http://{address}/a.tar.xz");
@@ -76,6 +77,7 @@ fn uris_are_fetched_and_old_sandboxes_are_removed() {
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn tasks_that_exceed_disk_or_port_limits_are_terminated() {
     let directory = tempfile::tempdir().unwrap();
     let flags = [
@@ -86,7 +88,7 @@ fn tasks_that_exceed_disk_or_port_limits_are_terminated() {
         "--container_ports_watch_interval=200ms",
         "--max_stdout_size=1MB",
     ];
-    let Some(mut harness) = IsolationHarness::start(directory.path(), &flags) else { return };
+    let mut harness = IsolationHarness::start(directory.path(), &flags);
     let disk = json!([{ "name": "disk", "type": "SCALAR", "scalar": { "value": 20.0 } }]);
     let filler = "i=0; while :; do head -c 1000000 /dev/zero > fill.$i; i=$((i+1)); sleep 0.02; done";
     harness.task("filler", json!({ "value": filler }), disk);

@@ -28,8 +28,8 @@ const BEHAVIORS: [Behavior; 26] = [
     ("a subscription's headers and heartbeats", subscription),
     ("an offer's fields", offer_fields),
     ("offers 5 s after a decline", declined),
-    ("offers in the next allocation after a decline without a timeout", declined_without_timeout),
-    ("offers immediately after a revival", revived),
+    ("offers after a decline without a timeout", declined_without_timeout),
+    ("offers after a revival", revived),
     ("acceptance of an unknown offer", bogus_offer),
     ("acceptance of offers from two agents", two_agents),
     ("a task with resources of another role", foreign_role),
@@ -53,8 +53,7 @@ fn meseta_behaves_like_mesos() {
     let mut failed = Vec::new();
     for (name, test) in behaviors {
         // Use a new cluster for each behavior, so that the tests do not affect each other.
-        let cluster = Cluster::start(ClusterConfig { agents: 2, ..ClusterConfig::default() }).unwrap();
-        agents_of(cluster.master(0), 2);
+        let cluster = two_agent_cluster();
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| test(cluster.master(0)))) {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
@@ -62,6 +61,38 @@ fn meseta_behaves_like_mesos() {
         }
     }
     assert!(failed.is_empty(), "{} differences:\n{}", failed.len(), failed.join("\n"));
+}
+
+/// The other test checks only that nothing happens too early, which also holds on a busy machine.
+#[test]
+#[ignore = "benchmark: needs an idle machine"]
+fn meseta_reacts_as_quickly_as_mesos() {
+    let assert_within = |millis: u64, measure: fn(SocketAddr) -> Duration| {
+        let cluster = two_agent_cluster();
+        let took = measure(cluster.master(0));
+        assert!(took < Duration::from_millis(millis), "{took:?} instead of less than {millis} ms");
+    };
+    assert_within(16_000, time_until_second_heartbeat);
+    assert_within(7_000, |master| offered_again(&mut HttpScheduler::subscribe(master, framework()), None));
+    assert_within(1_500, |master| {
+        offered_again(&mut HttpScheduler::subscribe(master, framework()), Some(0.0))
+    });
+    assert_within(500, time_until_offer_after_revival);
+    assert_within(1_500, time_until_removal);
+}
+
+/// Has a test of its own, because it waits for 15 seconds.
+#[test]
+fn heartbeats_are_not_more_frequent_than_in_mesos() {
+    let cluster = two_agent_cluster();
+    let took = time_until_second_heartbeat(cluster.master(0));
+    assert!(took >= Duration::from_millis(14_500), "{took:?}");
+}
+
+fn two_agent_cluster() -> Cluster {
+    let cluster = Cluster::start(ClusterConfig { agents: 2, ..ClusterConfig::default() }).unwrap();
+    agents_of(cluster.master(0), 2);
+    cluster
 }
 
 fn framework() -> Value {
@@ -160,10 +191,15 @@ fn subscription(master: SocketAddr) {
     assert_eq!(info["pid"], format!("master@{master}"));
     assert_eq!((&info["ip"], &info["port"]), (&json!(16_777_343), &json!(master.port())));
     assert_eq!(events.next(), Some(json!({ "type": "HEARTBEAT" })));
+}
+
+fn time_until_second_heartbeat(master: SocketAddr) -> Duration {
     let start = Clock::real().now();
+    let mut events = EventStream::subscribe(master, SCHEDULER, &subscribe_call(&framework()))
+        .expect("the master must open a stream");
     events.wait_for("HEARTBEAT");
-    let interval = Clock::real().now().since(start).as_secs_f64();
-    assert!((14.5..16.0).contains(&interval), "heartbeats are {interval} s apart");
+    events.wait_for("HEARTBEAT");
+    Clock::real().now().since(start)
 }
 
 fn offer_fields(master: SocketAddr) {
@@ -196,8 +232,8 @@ fn offered_again(scheduler: &mut HttpScheduler, filters: Option<f64>) -> Duratio
     if let Some(seconds) = filters {
         decline["filters"] = json!({ "refuse_seconds": seconds });
     }
-    scheduler.call_ok(json!({ "type": "DECLINE", "decline": decline }));
     let start = Clock::real().now();
+    scheduler.call_ok(json!({ "type": "DECLINE", "decline": decline }));
     if filters.is_none_or(|seconds| seconds < 10.0) {
         scheduler.offers();
     }
@@ -206,15 +242,18 @@ fn offered_again(scheduler: &mut HttpScheduler, filters: Option<f64>) -> Duratio
 
 fn declined(master: SocketAddr) {
     let took = offered_again(&mut HttpScheduler::subscribe(master, framework()), None);
-    assert!((4.8..7.0).contains(&took.as_secs_f64()), "{took:?}");
+    assert!(took >= Duration::from_millis(4_800), "{took:?}");
 }
 
 fn declined_without_timeout(master: SocketAddr) {
-    let took = offered_again(&mut HttpScheduler::subscribe(master, framework()), Some(0.0));
-    assert!(took < Duration::from_millis(1500), "{took:?}");
+    offered_again(&mut HttpScheduler::subscribe(master, framework()), Some(0.0));
 }
 
 fn revived(master: SocketAddr) {
+    time_until_offer_after_revival(master);
+}
+
+fn time_until_offer_after_revival(master: SocketAddr) -> Duration {
     let mut scheduler = HttpScheduler::subscribe(master, framework());
     offered_again(&mut scheduler, Some(1000.0));
     let quiet = scheduler.events.next_within(Duration::from_millis(1500));
@@ -222,11 +261,7 @@ fn revived(master: SocketAddr) {
     scheduler.call_ok(json!({ "type": "REVIVE" }));
     let start = Clock::real().now();
     scheduler.offers();
-    assert!(
-        Clock::real().now().since(start) < Duration::from_millis(500),
-        "{:?}",
-        Clock::real().now().since(start)
-    );
+    Clock::real().now().since(start)
 }
 
 fn resources(role: Option<&str>) -> Value {
@@ -358,18 +393,29 @@ fn failover(master: SocketAddr) {
     second.call_ok(json!({ "type": "REVIVE" }));
 }
 
-fn disconnected(master: SocketAddr) {
-    let scheduler = HttpScheduler::subscribe(master, framework());
+fn time_until_removal(master: SocketAddr) -> Duration {
+    disconnect_until_removed(master, HttpScheduler::subscribe(master, framework()))
+}
+
+/// Closes the stream of a scheduler, and returns the time until its framework is removed.
+fn disconnect_until_removed(master: SocketAddr, scheduler: HttpScheduler) -> Duration {
     let id = scheduler.id.clone();
     scheduler.events.close();
     let start = Clock::real().now();
     loop {
         let all = Connection::open(master).request("GET", "/frameworks", &[], b"").json();
+        let took = Clock::real().now().since(start);
         if all["completed_frameworks"].as_array().expect("a list").iter().any(|one| one["id"] == id) {
-            break;
+            return took;
         }
-        assert!(Clock::real().now().since(start) < Duration::from_millis(1500), "{all}");
+        assert!(took < crate::http::TIMEOUT, "{all}");
     }
+}
+
+fn disconnected(master: SocketAddr) {
+    let scheduler = HttpScheduler::subscribe(master, framework());
+    let id = scheduler.id.clone();
+    disconnect_until_removed(master, scheduler);
     let mut info = framework();
     info["id"] = json!({ "value": id });
     let mut call = subscribe_call(&info);

@@ -53,7 +53,7 @@ fn describe_failure(seed: u64, why: &str) -> String {
     let (cluster, _) = run(seed, keep);
     let tail: Vec<&str> = cluster.sim().trace().lines().collect();
     format!(
-        "seed {seed}: {why}\n{}\nrepeat with: MESETA_SIM_SEED={seed} cargo test -p integration sim_replay -- --nocapture\n",
+        "seed {seed}: {why}\n{}\nrepeat with: MESETA_SIM_SEED={seed} cargo test -p integration sim_replay -- --ignored --nocapture\n",
         tail.join("\n")
     )
 }
@@ -136,11 +136,9 @@ fn simulation_is_reproducible() {
 
 /// Runs the seed in `MESETA_SIM_SEED`, and prints the trace if it fails.
 #[test]
+#[ignore = "manual: replays the seed in MESETA_SIM_SEED"]
 fn sim_replay() {
-    let Some(seed) = number("MESETA_SIM_SEED") else {
-        println!("SKIPPED: MESETA_SIM_SEED is not set");
-        return;
-    };
+    let seed = number("MESETA_SIM_SEED").expect("MESETA_SIM_SEED must be set");
     let (_, result) = run(seed, 0);
     match result {
         Ok(hash) => println!("seed {seed} passes, trace {hash:016x}"),

@@ -165,11 +165,10 @@ fn environment_of_an_exited_process_is_unavailable() {
 }
 
 #[test]
+#[ignore = "system test: needs the PID namespace of the host"]
 fn environment_of_a_kernel_thread_is_empty() {
-    let Some(kernel_thread) = processes().unwrap().into_values().find(Stat::is_kernel_thread) else {
-        eprintln!("SKIPPED: kernel threads are not visible here");
-        return;
-    };
+    let kernel_thread = processes().unwrap().into_values().find(Stat::is_kernel_thread);
+    let kernel_thread = kernel_thread.expect("kernel threads must be visible");
     assert_eq!(Environment::read(&kernel_thread), Environment::Entries(Vec::new()));
 }
 

@@ -161,20 +161,28 @@ mod tests {
 
     #[test]
     fn kernel_reports_the_owner_of_a_socket() {
-        for ip in ["127.0.0.1", "::1"] {
-            let Ok(listener) = TcpListener::bind((ip, 0)) else { continue };
-            let address = listener.local_addr().unwrap();
-            let client = TcpStream::connect(address).unwrap();
-            let peer = client.local_addr().unwrap();
-            let Ok(netlink) = open() else { return eprintln!("SKIPPED: no netlink") };
-            let own = Some(Some(geteuid().as_raw()));
-            let user = |found: Option<Option<SocketOwner>>| found.map(|owner| owner.map(|owner| owner.user));
-            assert_eq!(user(owner(&netlink, peer, address).unwrap()), own);
-            let anybody: IpAddr = if address.is_ipv4() { "0.0.0.0" } else { "::" }.parse().unwrap();
-            assert_eq!(user(owner(&netlink, address, (anybody, 0).into()).unwrap()), own);
-            assert_eq!(owner(&netlink, (anybody, 1).into(), address).unwrap(), None);
-            assert!(may_claim(peer, address, "10.0.0.9:5050".parse().unwrap(), address.ip()).unwrap());
-        }
+        check_owners("127.0.0.1");
+    }
+
+    #[test]
+    #[ignore = "system test: needs IPv6"]
+    fn kernel_reports_the_owner_of_an_ipv6_socket() {
+        check_owners("::1");
+    }
+
+    fn check_owners(ip: &str) {
+        let listener = TcpListener::bind((ip, 0)).unwrap();
+        let address = listener.local_addr().unwrap();
+        let client = TcpStream::connect(address).unwrap();
+        let peer = client.local_addr().unwrap();
+        let netlink = open().unwrap();
+        let own = Some(Some(geteuid().as_raw()));
+        let user = |found: Option<Option<SocketOwner>>| found.map(|owner| owner.map(|owner| owner.user));
+        assert_eq!(user(owner(&netlink, peer, address).unwrap()), own);
+        let anybody: IpAddr = if address.is_ipv4() { "0.0.0.0" } else { "::" }.parse().unwrap();
+        assert_eq!(user(owner(&netlink, address, (anybody, 0).into()).unwrap()), own);
+        assert_eq!(owner(&netlink, (anybody, 1).into(), address).unwrap(), None);
+        assert!(may_claim(peer, address, "10.0.0.9:5050".parse().unwrap(), address.ip()).unwrap());
     }
 
     #[test]

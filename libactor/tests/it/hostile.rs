@@ -165,6 +165,7 @@ async fn connections_cannot_claim_the_address_of_the_node() {
 
 /// A task must not speak for the agent's master, or for another executor.
 #[tokio::test]
+#[ignore = "system test: needs root and bash"]
 async fn other_users_cannot_claim_the_address_of_another_process() {
     use std::os::unix::process::CommandExt;
     local(async {
@@ -180,7 +181,7 @@ async fn other_users_cannot_claim_the_address_of_another_process() {
             let claim = move || std::process::Command::new("bash").args(["-c", &script]).uid(user).output();
             tokio::task::spawn_blocking(claim)
         };
-        let Ok(other) = claim(65534).await.unwrap() else { return eprintln!("SKIPPED: needs root") };
+        let other = claim(65534).await.unwrap().expect("only root can change the user");
         assert_eq!(other.stdout, b"", "the connection is closed without a response");
         assert_eq!(metric(&node, "dropped_forged_sender"), 1.0);
         assert_eq!(claim(0).await.unwrap().unwrap().stdout, b"lactor\n");

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use libactor::{Node, NodeConfig, Pid};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
 
 use crate::kit::{Event, Events, Order, local, node, note, until, witness};
 
@@ -97,21 +98,53 @@ async fn removed_link_reports_nothing() {
     .await;
 }
 
+/// An address whose connections lead to a node of the test's choice. The test also decides when the dialing node
+/// learns that a connection has ended.
+struct SharedPort(TcpListener);
+
+impl SharedPort {
+    async fn bind() -> Self {
+        Self(TcpListener::bind("127.0.0.1:0").await.unwrap())
+    }
+
+    fn pid(&self, name: &str) -> Pid {
+        Pid::new(name, self.0.local_addr().unwrap())
+    }
+
+    /// Forwards the next connection to a node. The dialing side stays open until the returned task is aborted.
+    async fn forward_to(&self, node: &Node) -> JoinHandle<()> {
+        let (mut near, _) = self.0.accept().await.unwrap();
+        let mut far = TcpStream::connect(node.address()).await.unwrap();
+        tokio::task::spawn_local(async move {
+            let (mut from_near, mut to_near) = near.split();
+            let (mut from_far, mut to_far) = far.split();
+            tokio::select! {
+                _ = tokio::io::copy(&mut from_near, &mut to_far) => {}
+                _ = tokio::io::copy(&mut from_far, &mut to_near) => {}
+            }
+            std::future::pending::<()>().await;
+        })
+    }
+}
+
 #[tokio::test]
 async fn restarted_process_is_reported_as_exited() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
+        let again = node().await;
+        let port = SharedPort::bind().await;
         let (watcher, mut events) = witness(&here, "watcher");
-        let targets = ["a", "b"].map(|name| witness(&there, name).0);
+        let _actors = [witness(&there, "a"), witness(&there, "b"), witness(&again, "a")];
+        let targets = [port.pid("a"), port.pid("b")];
         for target in &targets {
             here.tell(&watcher, Order::Link(target.clone())).unwrap();
         }
+        let connection = port.forward_to(&there).await;
         until(&there, "links_in", 2.0).await;
-        there.shutdown().await;
-        let config = NodeConfig { listen: there.address(), ..NodeConfig::default() };
-        let again = Node::bind(config).await.unwrap();
-        let (target, _) = witness(&again, "a");
-        assert_eq!(target, targets[0]);
+
+        // A process that dies reports nothing: its connections are closed.
+        connection.abort();
         let mut exited = Vec::new();
         for _ in 0..2 {
             let Some(Event::Exited(pid)) = events.recv().await else { panic!("expected an exit") };
@@ -119,15 +152,64 @@ async fn restarted_process_is_reported_as_exited() {
         }
         exited.sort();
         assert_eq!(exited, targets);
+
         // A link to the new incarnation is a new one.
-        here.tell(&watcher, Order::Link(target.clone())).unwrap();
+        here.tell(&watcher, Order::Link(port.pid("a"))).unwrap();
+        let connection = port.forward_to(&again).await;
         until(&again, "links_in", 1.0).await;
         nothing_before(&here, &watcher, &mut events).await;
-        again.shutdown().await;
-        assert_eq!(events.recv().await, Some(Event::Exited(target)));
-        here.shutdown().await;
+        connection.abort();
+        assert_eq!(events.recv().await, Some(Event::Exited(port.pid("a"))));
+        for node in [here, there, again] {
+            node.shutdown().await;
+        }
     })
     .await;
+}
+
+/// Messages that were sent after the link are lost with the old connection, and `Exited` is the only notice of that.
+#[tokio::test]
+async fn link_on_the_connection_to_an_earlier_process_ends_with_it() {
+    local(async {
+        let here = node().await;
+        let there = node().await;
+        let again = node().await;
+        let port = SharedPort::bind().await;
+        let target = port.pid("a");
+        let (watcher, mut events) = witness(&here, "watcher");
+        let (first, _first_events) = witness(&there, "a");
+        let (_, mut second_events) = witness(&again, "a");
+        here.tell(&watcher, Order::Link(target.clone())).unwrap();
+        let old_connection = port.forward_to(&there).await;
+        until(&there, "links_in", 1.0).await;
+        there.tell(&first, Order::Stop).unwrap();
+        assert_eq!(events.recv().await, Some(Event::Exited(target.clone())));
+        there.shutdown().await;
+
+        // The new process already runs, but the end of the old connection has not arrived.
+        here.tell(&watcher, Order::Link(target.clone())).unwrap();
+        here.tell(&watcher, Order::Tell(target.clone(), 1)).unwrap();
+        nothing_before(&here, &watcher, &mut events).await;
+        old_connection.abort();
+        assert_eq!(events.recv().await, Some(Event::Exited(target.clone())));
+
+        // The next link reaches the new process, and the lost message does not.
+        here.tell(&watcher, Order::Link(target.clone())).unwrap();
+        here.tell(&watcher, Order::Tell(target, 2)).unwrap();
+        let _connection = port.forward_to(&again).await;
+        until(&again, "links_in", 1.0).await;
+        assert_eq!(second_events.recv().await, Some(Event::Note(Some(watcher.clone()), 2)));
+        nothing_before(&here, &watcher, &mut events).await;
+        here.shutdown().await;
+        again.shutdown().await;
+    })
+    .await;
+}
+
+/// Creates a node on the thread of the test. A busy machine delays it together with the node that watches it, which does
+/// not count that time as silence.
+async fn node_on_this_thread() -> Node {
+    Node::bind(NodeConfig { workers: 0, ..NodeConfig::default() }).await.unwrap()
 }
 
 #[tokio::test]
@@ -139,7 +221,7 @@ async fn silent_host_is_reported_as_unresponsive() {
             ..NodeConfig::default()
         };
         let here = Node::bind(config).await.unwrap();
-        let there = node().await;
+        let there = node_on_this_thread().await;
         // A proxy between the nodes that can stop forwarding without closing the connections.
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let wire = listener.local_addr().unwrap();
@@ -148,7 +230,7 @@ async fn silent_host_is_reported_as_unresponsive() {
         let destination = there.address();
         tokio::task::spawn_local(async move {
             let (mut near, _) = listener.accept().await.unwrap();
-            let mut far = tokio::net::TcpStream::connect(destination).await.unwrap();
+            let mut far = TcpStream::connect(destination).await.unwrap();
             let copy = tokio::io::copy_bidirectional(&mut near, &mut far);
             cutting.run_until_cancelled(copy).await;
             std::future::pending::<()>().await;
@@ -229,7 +311,8 @@ async fn slow_actors_are_not_silence() {
             silence: Duration::from_millis(100),
             ..NodeConfig::default()
         };
-        let (here, there) = (Node::bind(config).await.unwrap(), node().await);
+        let here = Node::bind(config).await.unwrap();
+        let there = node_on_this_thread().await;
         let slow = there
             .spawn_with(
                 "slow",
@@ -298,7 +381,7 @@ async fn peer_considered_dead_is_disconnected() {
         let cutting = cut.clone();
         tokio::task::spawn_local(async move {
             let (mut near, _) = listener.accept().await.unwrap();
-            let mut far = tokio::net::TcpStream::connect(bound).await.unwrap();
+            let mut far = TcpStream::connect(bound).await.unwrap();
             let copy = tokio::io::copy_bidirectional(&mut near, &mut far);
             cutting.run_until_cancelled(copy).await;
             std::future::pending::<()>().await;

@@ -6,7 +6,7 @@ use std::time::Instant;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::support::{Meseta, TIMEOUT, start_master, wait_until_gone};
+use crate::support::{Meseta, TIMEOUT, start_master, unique_mark, wait_until_gone};
 
 /// Master with the agents `one` and `two`.
 struct TwoAgentCluster {
@@ -127,7 +127,7 @@ fn agents_are_listed_deactivated_drained_and_removed() {
 impl TwoAgentCluster {
     /// Starts a job whose task ignores SIGTERM, and waits until it runs.
     fn job(&self, mark: &str) -> Meseta {
-        let (master, mark) = (format!("--master={}", self.address), format!("--env=MESETA_TEST_MARK={mark}"));
+        let (master, mark) = (format!("--master={}", self.address), format!("--env={mark}"));
         let stubborn = "--command=trap '' TERM; while :; do sleep 1; done";
         let arguments =
             ["run", &master, &mark, "--resources=cpus:0.1;mem:32", "--kill_grace_period=1hrs", stubborn];
@@ -141,14 +141,15 @@ impl TwoAgentCluster {
 fn a_drained_agent_ends_its_tasks_and_receives_no_others() {
     let mut cluster = TwoAgentCluster::start();
     cluster.succeed(&["deactivate", "two"]);
-    let mut job = cluster.job("drained-771");
+    let mark = unique_mark();
+    let mut job = cluster.job(&mark);
     let output = cluster.succeed(&["drain", "one", "--max_grace_period=200ms", "--wait"]);
     assert!(output.contains("1 task to end") && output.ends_with("on one is drained"), "{output}");
     job.wait_for("TASK_KILLED");
     let (status, stdout, stderr) = job.wait();
     assert!(stderr.iter().any(|line| line.contains("AGENT_DRAINING")), "{stdout:?} {stderr:?}");
     assert_eq!(status.code(), Some(75), "the task can run again elsewhere");
-    wait_until_gone("MESETA_TEST_MARK=drained-771");
+    wait_until_gone(&mark);
     // No agent is offered now, so the next task waits.
     let master = format!("--master={}", cluster.address);
     let mut next = Meseta::start(&["run", &master, "--resources=cpus:0.1;mem:32", "--", "true"]);
@@ -162,7 +163,8 @@ fn a_drained_agent_ends_its_tasks_and_receives_no_others() {
 fn a_disconnected_agent_drains_when_it_reregisters() {
     let mut cluster = TwoAgentCluster::start();
     cluster.succeed(&["deactivate", "two"]);
-    let mut job = cluster.job("drained-away-772");
+    let mark = unique_mark();
+    let mut job = cluster.job(&mark);
     // The task continues without its agent.
     cluster.agents.remove(0).signal(Signal::SIGKILL);
     cluster.agent("one", |agent| agent["state"] == "disconnected");
@@ -180,7 +182,7 @@ fn a_disconnected_agent_drains_when_it_reregisters() {
     let output = cluster.succeed(&["drain", "one", "--max_grace_period=200ms", "--wait"]);
     assert!(output.ends_with("on one is drained"), "{output}");
     job.wait_for("TASK_KILLED");
-    wait_until_gone("MESETA_TEST_MARK=drained-away-772");
+    wait_until_gone(&mark);
 }
 
 #[test]

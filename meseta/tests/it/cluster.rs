@@ -5,7 +5,9 @@ use std::net::TcpStream;
 
 use nix::sys::signal::Signal;
 
-use crate::support::{LocalCluster, Meseta, get, get_with, post, start_agent, start_master, wait_until_gone};
+use crate::support::{
+    LocalCluster, Meseta, get, get_with, post, start_agent, start_master, unique_mark, wait_until_gone,
+};
 
 fn run(address: &str, arguments: &[&str]) -> Meseta {
     let master = format!("--master={address}");
@@ -39,21 +41,23 @@ fn an_interrupted_run_kills_tasks_that_ignore_sigterm_and_leave_their_session() 
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
     let script = "trap '' TERM; (setsid sh -c 'trap \"\" TERM; while :; do sleep 1; done' &) ; while :; do sleep 1; done";
-    let mark = "--env=MESETA_TEST_MARK=interrupted-run-551";
-    let mut job = run(&cluster.address, &[mark, "--kill_grace_period=100ms", &format!("--command={script}")]);
+    let mark = unique_mark();
+    let variable = &format!("--env={mark}");
+    let mut job =
+        run(&cluster.address, &[variable, "--kill_grace_period=100ms", &format!("--command={script}")]);
     job.wait_for("TASK_RUNNING");
     job.signal(Signal::SIGINT);
     job.wait_for("TASK_KILLED");
     let (status, ..) = job.wait();
     assert_eq!(status.code(), Some(130));
-    wait_until_gone("MESETA_TEST_MARK=interrupted-run-551");
+    wait_until_gone(&mark);
 }
 
 #[test]
 fn a_job_survives_the_kill_and_restart_of_its_agent() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
-    let mark = format!("MESETA_TEST_MARK=killed-agent-{}", std::process::id());
+    let mark = unique_mark();
     let mut job = run(&cluster.address, &[&format!("--env={mark}"), "--command=sleep 1000"]);
     job.wait_for("TASK_RUNNING");
     cluster.agent.signal(Signal::SIGKILL);
@@ -72,13 +76,14 @@ fn a_job_survives_the_kill_and_restart_of_its_agent() {
 fn an_agent_stops_its_tasks_on_sigusr1() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
-    let mark = "--env=MESETA_TEST_MARK=clean-end-17";
-    let mut job = run(&cluster.address, &[mark, "--command=sleep 1000"]);
+    let mark = unique_mark();
+    let variable = &format!("--env={mark}");
+    let mut job = run(&cluster.address, &[variable, "--command=sleep 1000"]);
     job.wait_for("TASK_RUNNING");
     cluster.agent.signal(Signal::SIGUSR1);
     let (status, _, stderr) = cluster.agent.wait();
     assert_eq!(status.code(), Some(0), "{stderr:?}");
-    wait_until_gone("MESETA_TEST_MARK=clean-end-17");
+    wait_until_gone(&mark);
     cluster.master.signal(Signal::SIGTERM);
     let (status, _, stderr) = cluster.master.wait();
     assert_eq!(status.code(), Some(0), "{stderr:?}");
@@ -108,7 +113,7 @@ fn invalid_data_on_the_port_does_no_harm() {
 fn a_lost_master_is_reported_once() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
-    let mark = "MESETA_TEST_MARK=left-alone-83";
+    let mark = unique_mark();
     let mut job = run(&cluster.address, &[&format!("--env={mark}"), "--command=sleep 1000"]);
     job.wait_for("TASK_RUNNING");
     cluster.master.signal(Signal::SIGKILL);
@@ -124,7 +129,7 @@ fn a_lost_master_is_reported_once() {
     // Without a master the job could not kill its task. SIGKILL would leave the task running for the next agent process.
     cluster.agent.signal(Signal::SIGUSR1);
     cluster.agent.wait();
-    wait_until_gone(mark);
+    wait_until_gone(&mark);
 }
 
 /// The first address in the list of masters is not in use.

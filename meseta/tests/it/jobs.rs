@@ -3,7 +3,8 @@
 use nix::sys::signal::Signal;
 
 use crate::support::{
-    LocalCluster, Meseta, get, start_agent, start_agent_with, start_master_with, wait_until, wait_until_gone,
+    LocalCluster, Meseta, get, start_agent, start_agent_with, start_master_with, unique_mark, wait_until,
+    wait_until_gone,
 };
 
 fn run(address: &str, arguments: &[&str]) -> Meseta {
@@ -90,14 +91,15 @@ fn a_job_continues_when_its_unreachable_agent_returns() {
 fn a_job_survives_its_terminal() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
-    let mut job = run(&cluster.address, &["--env=MESETA_TEST_MARK=terminal-441", "--command=sleep 1000"]);
+    let mark = unique_mark();
+    let mut job = run(&cluster.address, &[&format!("--env={mark}"), "--command=sleep 1000"]);
     job.wait_for("TASK_RUNNING");
     job.signal(Signal::SIGHUP);
     job.wait_for("the terminal was closed (SIGHUP); the job continues");
     job.signal(Signal::SIGTERM);
     let (status, ..) = job.wait();
     assert_eq!(status.code(), Some(143));
-    wait_until_gone("MESETA_TEST_MARK=terminal-441");
+    wait_until_gone(&mark);
 }
 
 #[test]
@@ -143,7 +145,8 @@ fn failures_of_the_cluster_have_their_own_exit_statuses() {
 fn a_job_runs_as_its_caller_and_may_use_gpus() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
-    let mut job = run(&cluster.address, &["--env=MESETA_TEST_MARK=caller-442", "--command=sleep 1000"]);
+    let mark = unique_mark();
+    let mut job = run(&cluster.address, &[&format!("--env={mark}"), "--command=sleep 1000"]);
     job.wait_for("TASK_RUNNING");
     let answer = get(&cluster.address, "/frameworks");
     let (_, body) = answer.split_once("\r\n\r\n").unwrap();
@@ -154,7 +157,7 @@ fn a_job_runs_as_its_caller_and_may_use_gpus() {
     assert_eq!(framework["capabilities"], serde_json::json!(["GPU_RESOURCES", "PARTITION_AWARE"]));
     job.signal(Signal::SIGINT);
     job.wait();
-    wait_until_gone("MESETA_TEST_MARK=caller-442");
+    wait_until_gone(&mark);
 }
 
 #[test]

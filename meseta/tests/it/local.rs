@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal;
 
-use crate::support::{Meseta, wait_until_gone};
+use crate::support::{Meseta, unique_mark, wait_until_gone};
 
 #[test]
 fn the_first_command_of_the_readme_prints_the_output_of_the_task() {
@@ -39,13 +39,14 @@ fn large_outputs_are_complete() {
 #[test]
 fn an_interrupt_stops_the_cluster_and_all_processes() {
     let script = "trap '' TERM; echo ready; while :; do sleep 1; done";
-    let environment = [("MESETA_TEST_MARK", "interrupt-local-7321")];
+    let mark = unique_mark();
+    let environment = [mark.split_once('=').unwrap()];
     let mut local = Meseta::start_with(&["local", "--run", script], &environment);
     local.wait_for("ready");
     local.signal(Signal::SIGINT);
     let (status, _, stderr) = local.wait();
     assert_eq!(status.code(), Some(130), "{stderr:?}");
-    wait_until_gone("MESETA_TEST_MARK=interrupt-local-7321");
+    wait_until_gone(&mark);
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! The dashboard and the alert rules in `docs/monitoring/`.
 
-use std::io::{ErrorKind, Write};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -40,6 +39,7 @@ fn dashboard_and_alerts_use_metrics_that_exist() {
 }
 
 #[test]
+#[ignore = "system test: needs promtool"]
 fn prometheus_accepts_the_alerts_and_the_queries_of_the_dashboard() {
     let rule = |(index, query)| json!({ "record": format!("query{index}"), "expr": query });
     let rules: Vec<_> = dashboard_queries().into_iter().enumerate().map(rule).collect();
@@ -48,11 +48,8 @@ fn prometheus_accepts_the_alerts_and_the_queries_of_the_dashboard() {
     {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
-        match Command::new("promtool").args(["check", "rules"]).arg(file.path()).output() {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                return writeln!(std::io::stderr().lock(), "SKIPPED: promtool is not installed").unwrap();
-            }
-            output => assert!(output.as_ref().unwrap().status.success(), "{output:?}"),
-        }
+        let output = Command::new("promtool").args(["check", "rules"]).arg(file.path()).output();
+        let output = output.expect("promtool must be installed");
+        assert!(output.status.success(), "{output:?}");
     }
 }

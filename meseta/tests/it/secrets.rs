@@ -105,10 +105,9 @@ fn tasks_get_secrets_that_no_file_page_or_log_contains() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn secret_volumes_survive_their_agent_and_leave_nothing() {
-    if !nix::unistd::geteuid().is_root() {
-        return eprintln!("SKIPPED: only root can mount file systems");
-    }
+    assert!(nix::unistd::geteuid().is_root(), "only root can mount file systems");
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
     let address = cluster.address.clone();

@@ -1,8 +1,9 @@
 //! Starts the program and reads its output.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io::{BufRead, BufReader, Read, Write as _};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
@@ -12,6 +13,9 @@ use nix::unistd::Pid;
 
 /// Time for a single step, long enough for a loaded machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Pause between two checks of a condition. Without it, the test would take a processor from the daemons.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub(crate) struct Line {
@@ -25,6 +29,8 @@ pub(crate) struct Meseta {
     lines: Receiver<Line>,
     /// Lines that were read already.
     output: Vec<Line>,
+    /// The value of `--work_dir`.
+    work_dir: Option<String>,
 }
 
 impl Meseta {
@@ -73,7 +79,8 @@ impl Meseta {
                 }
             });
         }
-        Self { child, lines, output: Vec::new() }
+        let work_dir = arguments.iter().find_map(|argument| argument.strip_prefix("--work_dir="));
+        Self { child, lines, output: Vec::new(), work_dir: work_dir.map(str::to_owned) }
     }
 
     /// Returns the process ID.
@@ -127,7 +134,25 @@ impl Drop for Meseta {
     fn drop(&mut self) {
         self.child.kill().ok();
         self.child.wait().ok();
+        // Tasks survive their agent, and a test that has failed does not stop them.
+        if let Some(work_dir) = self.work_dir.as_ref().filter(|_| std::thread::panicking()) {
+            for pid in processes_with(&format!("MESOS_SANDBOX={work_dir}/")) {
+                kill(Pid::from_raw(pid), Signal::SIGKILL).ok();
+            }
+        }
     }
+}
+
+/// Returns a variable, as `NAME=VALUE`, by which a test finds its processes. No other run has the same value.
+pub(crate) fn unique_mark() -> String {
+    format!("MESETA_TEST_MARK={:016x}", RandomState::new().hash_one(std::process::id()))
+}
+
+/// Returns the directory of a third-party program that `cargo xtask` has installed with `xtask/install/NAME.sh`.
+pub(crate) fn installed_client(name: &str) -> PathBuf {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients").join(name);
+    assert!(directory.join("complete").exists(), "{name} is not installed; run 'cargo xtask install {name}'");
+    directory
 }
 
 /// Returns the other processes whose environment contains a text.
@@ -158,7 +183,7 @@ pub(crate) fn wait_until_gone(text: &str) {
             return;
         }
         assert!(start.elapsed() < TIMEOUT, "processes are still running: {left:?}");
-        std::thread::yield_now();
+        std::thread::park_timeout(POLL_INTERVAL);
     }
 }
 
@@ -167,7 +192,7 @@ pub(crate) fn wait_until(description: &str, condition: impl Fn() -> bool) {
     let start = std::time::Instant::now();
     while !condition() {
         assert!(start.elapsed() < TIMEOUT, "{description}");
-        std::thread::yield_now();
+        std::thread::park_timeout(POLL_INTERVAL);
     }
 }
 

@@ -1,49 +1,24 @@
 //! The web interface in Chromium. The scripts in `tests/browser/` start clusters of real processes.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
-use crate::support::{get, get_with, start_master, wait_until};
+use crate::support::{get, get_with, installed_client, start_master, wait_until};
 
-/// Packages that drive the browser and check the accessibility.
-const PACKAGES: [&str; 2] = ["playwright-core@1.66.1", "axe-core@4.14.1"];
-
-fn find_program(name: &str) -> Result<PathBuf, String> {
+fn find_program(name: &str) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found =
         std::env::split_paths(&path).map(|directory| directory.join(name)).find(|path| path.is_file());
-    found.ok_or_else(|| format!("{name} is not installed"))
-}
-
-/// Returns the directory with [`PACKAGES`].
-fn install_packages() -> Result<PathBuf, String> {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(PACKAGES.join("-"));
-    if !directory.join("complete").exists() {
-        std::fs::create_dir_all(&directory).unwrap();
-        let mut npm = Command::new(find_program("npm")?);
-        npm.args(["install", "--no-save", "--ignore-scripts", "--engine-strict", "--prefix"])
-            .arg(&directory)
-            .args(PACKAGES);
-        let output = npm.output().unwrap();
-        if !output.status.success() {
-            return Err(format!("npm has failed: {}", String::from_utf8_lossy(&output.stderr)));
-        }
-        std::fs::write(directory.join("complete"), "").unwrap();
-    }
-    Ok(directory.join("node_modules"))
+    found.unwrap_or_else(|| panic!("{name} is not installed"))
 }
 
 fn run(script: &str) {
-    // A browser uses all processors of a small machine.
+    // A browser uses all processors of a small machine. `.config/nextest.toml` has the same rule.
     static BROWSER: Mutex<()> = Mutex::new(());
     let _only = BROWSER.lock().unwrap_or_else(PoisonError::into_inner);
-    let (chromium, packages) = match find_program("chromium").and_then(|path| Ok((path, install_packages()?)))
-    {
-        Ok(tools) => tools,
-        Err(reason) => return writeln!(std::io::stderr().lock(), "SKIPPED: {script}: {reason}").unwrap(),
-    };
+    let chromium = find_program("chromium");
+    let packages = installed_client("playwright").join("node_modules");
     let mut node = Command::new("node");
     // This reporter repeats the failures at the end, which remains when a log is cut.
     node.arg("--test-reporter=spec");
@@ -54,16 +29,19 @@ fn run(script: &str) {
 }
 
 #[test]
+#[ignore = "system test: needs Chromium, Node.js and Playwright"]
 fn operators_see_and_steer_a_cluster_in_a_browser() {
     run("cluster.mjs");
 }
 
 #[test]
+#[ignore = "system test: needs Chromium, Node.js and Playwright"]
 fn browsers_log_in_to_a_closed_cluster() {
     run("login.mjs");
 }
 
 #[test]
+#[ignore = "system test: needs Chromium, Node.js and Playwright"]
 fn browsers_follow_the_leader() {
     run("masters.mjs");
 }

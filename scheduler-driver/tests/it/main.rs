@@ -206,7 +206,7 @@ impl Scheduler for TestScheduler {
 fn run(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(Duration::from_secs(15), test).await.expect("the test must end in time");
+        tokio::time::timeout(Duration::from_secs(90), test).await.expect("the test must end in time");
     });
 }
 

@@ -119,7 +119,7 @@ impl JournalUser for Checkpoint {
 }
 
 #[test]
-#[ignore = "helper process that other tests start"]
+#[ignore = "helper: other tests start it as a process"]
 fn writer() {
     support::write::<Checkpoint>();
 }
@@ -130,11 +130,13 @@ fn durable_records_survive_a_killed_process() {
 }
 
 #[test]
+#[ignore = "system test: needs root and loop devices"]
 fn durable_records_survive_a_power_loss() {
     support::power_loss::<Checkpoint>();
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn writer_waits_for_space_on_a_full_disk() {
     support::full_disk::<Checkpoint>();
 }

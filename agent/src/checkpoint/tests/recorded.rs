@@ -16,7 +16,7 @@ fn group() -> Group {
 }
 
 #[test]
-#[ignore = "writes the recorded file, which must not change"]
+#[ignore = "manual: writes the recorded file, which must not change"]
 fn record() {
     std::fs::write(
         concat!(env!("CARGO_MANIFEST_DIR"), "/src/checkpoint/recorded/group-1.bin"),

@@ -102,13 +102,12 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "system test: needs root"]
     fn changed_host_file_gives_a_new_layer_and_the_old_one_stays_while_it_is_used() {
         let directory = tempfile::tempdir().unwrap();
         let store = ImageStore::open(Default::default(), directory.path()).unwrap();
         store.create().and_then(|()| store.finish_recovery()).unwrap();
-        if !crate::os::is_root() {
-            return println!("SKIPPED: only root can change the owners of files");
-        }
+
         let layers = TopLayers::new(directory.path());
         let with_hosts = |text: &str| {
             fs::write(directory.path().join("hosts"), text).unwrap();

@@ -357,7 +357,8 @@ impl Simulation {
 fn invariants_hold_and_all_tasks_terminate() {
     let mut reasons = BTreeSet::new();
     let mut crashes = 0;
-    for seed in 0..SEEDS {
+    let seeds = std::env::var("MESETA_SIM_SEEDS").ok().and_then(|text| text.parse().ok());
+    for seed in 0..seeds.unwrap_or(SEEDS).max(SEEDS) {
         let mut simulation = Simulation::new(seed);
         simulation.feed(Input::MasterDetected {
             master: Some(Leader { pid: simulation.master.clone(), epoch: 1 }),

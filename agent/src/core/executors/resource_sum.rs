@@ -171,7 +171,7 @@ mod tests {
 
     /// `cargo test -p agent resource_sum -- --ignored --nocapture`
     #[test]
-    #[ignore = "benchmark"]
+    #[ignore = "benchmark: launches and terminations in the core"]
     fn launch_and_termination_rates() {
         const TASKS: u32 = 5_000;
         let clock = libactor::Clock::real();

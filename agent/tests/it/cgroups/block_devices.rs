@@ -23,27 +23,18 @@ struct ThrottledDisk {
 }
 
 impl ThrottledDisk {
-    /// Returns `None`, and prints why, if no loop device can be created.
-    fn new() -> Option<Self> {
+    fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let blocks = directory.path().join("blocks");
         std::fs::File::create(&blocks).unwrap().set_len(8 * MB).unwrap();
-        let output = Command::new("losetup").args(["--find", "--show"]).arg(&blocks).output();
-        let path = match output {
-            Ok(output) if output.status.success() => {
-                String::from_utf8(output.stdout).unwrap().trim().to_owned()
-            }
-            other => {
-                eprintln!("SKIPPED: cannot create a loop device: {other:?}");
-                return None;
-            }
-        };
-        let path = PathBuf::from(path);
+        let output = Command::new("losetup").args(["--find", "--show"]).arg(&blocks).output().unwrap();
+        assert!(output.status.success(), "cannot create a loop device: {output:?}");
+        let path = PathBuf::from(String::from_utf8(output.stdout).unwrap().trim());
         let number = Path::new("/sys/block").join(path.file_name().unwrap()).join("dev");
         let number = std::fs::read_to_string(number).unwrap();
         let (major, minor) = number.trim().split_once(':').unwrap();
         let number = (major.parse().unwrap(), minor.parse().unwrap());
-        Some(Self { path, number, _directory: directory })
+        Self { path, number, _directory: directory }
     }
 }
 
@@ -79,8 +70,9 @@ fn rates(stdout: &str) -> (f64, f64) {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root, cgroups and loop devices"]
 async fn bandwidth_is_limited_and_counted() {
-    let Some(disk) = ThrottledDisk::new() else { return };
+    let disk = ThrottledDisk::new();
     let limit = IoLimit {
         device: disk.number,
         read_bytes_per_sec: Some(MB),
@@ -89,7 +81,7 @@ async fn bandwidth_is_limited_and_counted() {
     };
     for (limits, name) in [(with_limit(limit), "limited"), (CgroupSettings::default(), "free")] {
         let is_limited = !limits.io_limits.is_empty();
-        let Some(mut harness) = CgroupHarness::new("cgroups/blkio", limits) else { return };
+        let mut harness = CgroupHarness::new("cgroups/blkio", limits);
         let container = harness.start(name, "mem:64", &script(&disk.path)).await;
         harness.wait_for_line(&container.0, "done").await;
         let (read, written) = rates(&harness.stdout(&container.0));
@@ -109,15 +101,16 @@ async fn bandwidth_is_limited_and_counted() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root, cgroups and loop devices"]
 async fn operations_are_limited() {
-    let Some(disk) = ThrottledDisk::new() else { return };
+    let disk = ThrottledDisk::new();
     let limit = IoLimit {
         device: disk.number,
         reads_per_sec: Some(20),
         writes_per_sec: Some(1000),
         ..IoLimit::default()
     };
-    let Some(mut harness) = CgroupHarness::new("cgroups/blkio", with_limit(limit)) else { return };
+    let mut harness = CgroupHarness::new("cgroups/blkio", with_limit(limit));
     let container = harness.start("operations", "mem:64", &script(&disk.path)).await;
     harness.wait_for_line(&container.0, "done").await;
     let (read, _) = rates(&harness.stdout(&container.0));
@@ -131,8 +124,9 @@ async fn operations_are_limited() {
 
 /// The flags of the previous agent process no longer apply.
 #[test]
+#[ignore = "system test: needs root, cgroups and loop devices"]
 fn limits_of_a_previous_run_are_removed() {
-    let Some(disk) = ThrottledDisk::new() else { return };
+    let disk = ThrottledDisk::new();
     let (major, minor) = disk.number;
     let device = format!("{major}:{minor} ");
     let limit = IoLimit {
@@ -143,15 +137,14 @@ fn limits_of_a_previous_run_are_removed() {
     };
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let first = runtime();
-    let started = first.block_on(async {
-        let mut harness = CgroupHarness::new("cgroups/blkio", with_limit(limit))?;
+    let (directory, container) = first.block_on(async {
+        let mut harness = CgroupHarness::new("cgroups/blkio", with_limit(limit));
         let container = harness.start("told", "mem:64", "echo ready; exec sleep 1000").await;
         harness.wait_for_line(&container.0, "ready").await;
         assert!(harness.read_cgroup_file(&container.0, &LIMITS).contains(&device));
-        Some((harness.into_directory(), container))
+        (harness.into_directory(), container)
     });
     drop(first);
-    let Some((directory, container)) = started else { return };
     runtime().block_on(async {
         let requested = vec![container.0.clone()];
         let other = IoLimit {

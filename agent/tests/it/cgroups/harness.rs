@@ -28,14 +28,14 @@ pub(super) struct CgroupHarness {
 }
 
 impl CgroupHarness {
-    /// Returns `None`, and prints why, if this host does not support the isolators.
-    pub(super) fn new(isolation: &str, settings: CgroupSettings) -> Option<Self> {
+    /// Panics if this host does not support the isolators.
+    pub(super) fn new(isolation: &str, settings: CgroupSettings) -> Self {
         let directory = tempfile::tempdir().unwrap();
         fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
         Self::within(directory, isolation, settings)
     }
 
-    fn within(directory: tempfile::TempDir, isolation: &str, settings: CgroupSettings) -> Option<Self> {
+    fn within(directory: tempfile::TempDir, isolation: &str, settings: CgroupSettings) -> Self {
         let name = directory.path().file_name().unwrap().to_string_lossy();
         let root = format!("meseta-test-{}", name.trim_start_matches('.'));
         let mut config = ProcessConfig::new(directory.path().join("work")).unwrap();
@@ -45,11 +45,10 @@ impl CgroupHarness {
         config.isolation = isolation.to_owned();
         config.settings.cgroups = settings;
         match ProcessContainerizer::new(config) {
-            Ok((containerizer, events)) => Some(Self { directory, containerizer, events, root }),
+            Ok((containerizer, events)) => Self { directory, containerizer, events, root },
             Err(error) => {
                 remove(&root);
-                eprintln!("SKIPPED: {error}");
-                None
+                panic!("this host does not support {isolation}: {error}");
             }
         }
     }
@@ -98,7 +97,7 @@ impl CgroupHarness {
         settings: CgroupSettings,
         containers: Vec<ContainerId>,
     ) -> (Self, BTreeMap<ContainerId, Found>) {
-        let mut harness = Self::within(directory, isolation, settings).expect("isolators that worked before");
+        let mut harness = Self::within(directory, isolation, settings);
         harness.containerizer.recover(containers, false);
         match harness.event().await {
             ContainerEvent::Recovered { containers } => (harness, containers),

@@ -37,9 +37,10 @@ fn soft_limit(bytes: u64) -> Option<u64> {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn limits_are_set_and_updated() {
     let cfs = CgroupSettings { enable_cfs: true, pids_limit: Some(77), ..settings() };
-    let Some(mut harness) = CgroupHarness::new("cgroups/cpu,cgroups/mem,cgroups/pids", cfs) else { return };
+    let mut harness = CgroupHarness::new("cgroups/cpu,cgroups/mem,cgroups/pids", cfs);
     let container = harness.start("limits", "cpus:0.5;mem:64", IDLE).await;
     let usage = harness.usage(&container);
     assert_eq!(usage.cpus_limit, Some(0.5));
@@ -60,6 +61,7 @@ async fn limits_are_set_and_updated() {
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn tasks_may_use_more_than_they_request_up_to_their_limit() {
     const BOTH: &str = "cgroups/cpu,cgroups/mem";
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -69,9 +71,9 @@ fn tasks_may_use_more_than_they_request_up_to_their_limit() {
     let limits = |usage: &Usage| (usage.cpus_limit, usage.mem_limit_bytes, usage.mem_soft_limit_bytes);
     let expected = [(Some(2.0), Some(128 * MB), soft_limit(64 * MB)), (None, None, soft_limit(64 * MB))];
     let first = runtime();
-    let started = first.block_on(async {
+    let (directory, containers) = first.block_on(async {
         // With CFS, a container without limits of its own could use half a CPU.
-        let mut harness = CgroupHarness::new(BOTH, CgroupSettings { enable_cfs: true, ..settings() })?;
+        let mut harness = CgroupHarness::new(BOTH, CgroupSettings { enable_cfs: true, ..settings() });
         let (mut containers, mut found) = (Vec::new(), Vec::new());
         for (name, limits_of_task) in [("limited", limited), ("infinite", infinite)] {
             let container = harness.start_with_limits(name, "cpus:0.5;mem:64", limits_of_task, IDLE).await;
@@ -82,10 +84,9 @@ fn tasks_may_use_more_than_they_request_up_to_their_limit() {
             containers.push(container);
         }
         assert_eq!(found, expected);
-        Some((harness.into_directory(), containers))
+        (harness.into_directory(), containers)
     });
     drop(first);
-    let Some((directory, containers)) = started else { return };
     runtime().block_on(async {
         let requested = containers.iter().map(|container| container.0.clone()).collect();
         let (mut harness, _) = CgroupHarness::restart(directory, BOTH, settings(), requested).await;
@@ -98,9 +99,10 @@ fn tasks_may_use_more_than_they_request_up_to_their_limit() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn memory_limit_is_not_reduced_below_the_usage() {
     let cfs = CgroupSettings { enable_cfs: true, ..settings() };
-    let Some(mut harness) = CgroupHarness::new("cgroups/cpu,cgroups/mem", cfs) else { return };
+    let mut harness = CgroupHarness::new("cgroups/cpu,cgroups/mem", cfs);
     // The kernel cannot reclaim the line without an end that `tail` buffers.
     let script = "exec 3>&1; (head -c 52000000 /dev/zero; echo ready >&3; exec sleep 1000) | tail >/dev/null";
     let container = harness.start("shrink", "cpus:3;mem:256", script).await;
@@ -119,12 +121,13 @@ async fn memory_limit_is_not_reduced_below_the_usage() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn cpu_is_shared_by_weight() {
     let one_cpu = CgroupSettings { cpus: Some("0".to_owned()), ..settings() };
     // A host with one CPU needs no CPU set, and may not have the controller.
     let single = std::thread::available_parallelism().unwrap().get() == 1;
     let isolation = if single { "cgroups/cpu" } else { "cgroups/cpu,cgroups/cpuset" };
-    let Some(mut harness) = CgroupHarness::new(isolation, one_cpu) else { return };
+    let mut harness = CgroupHarness::new(isolation, one_cpu);
     let small = harness.start("small", "cpus:0.5;mem:32", BURN).await;
     let large = harness.start("large", "cpus:2;mem:32", BURN).await;
     let time = |usage: Usage| (usage.cpus_user + usage.cpus_system).as_secs_f64();
@@ -149,9 +152,10 @@ async fn cpu_is_shared_by_weight() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn cpu_quota_is_enforced_on_an_idle_host() {
     let cfs = CgroupSettings { enable_cfs: true, ..settings() };
-    let Some(mut harness) = CgroupHarness::new("cgroups/cpu", cfs) else { return };
+    let mut harness = CgroupHarness::new("cgroups/cpu", cfs);
     let container = harness.start("quota", "cpus:0.2;mem:32", BURN).await;
     let usage = harness
         .wait_for_usage(&container, |usage| {
@@ -181,8 +185,9 @@ fn assert_memory_limitation(end: &ContainerEnd) -> String {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn container_that_exceeds_its_memory_limit_is_killed_alone() {
-    let Some(mut harness) = CgroupHarness::new("cgroups/mem", settings()) else { return };
+    let mut harness = CgroupHarness::new("cgroups/mem", settings());
     let neighbor = harness.start("neighbor", "mem:64", IDLE).await;
     // The kernel kills `tail`, not the main process.
     let script = "sleep 1000 & tail /dev/zero; echo survived; sleep 1000";
@@ -200,9 +205,10 @@ async fn container_that_exceeds_its_memory_limit_is_killed_alone() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn fork_bomb_is_limited_and_does_not_affect_others() {
     let few = CgroupSettings { pids_limit: Some(40), ..settings() };
-    let Some(mut harness) = CgroupHarness::new("cgroups/pids", few) else { return };
+    let mut harness = CgroupHarness::new("cgroups/pids", few);
     let script = "(while :; do sleep 1000 & done) 2>/dev/null; echo rejected; exec sleep 1000";
     let bomb = harness.start("bomb", "mem:64", script).await;
     harness.wait_for_line(&bomb.0, "rejected").await;
@@ -219,11 +225,12 @@ async fn fork_bomb_is_limited_and_does_not_affect_others() {
 const DEVICE_WITHOUT_DRIVER: DeviceRule = DeviceRule { block: false, major: 195, minor: Some(7) };
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn device_files_are_denied_unless_allowed() {
     let allowed = CgroupSettings { allowed_devices: vec![DEVICE_WITHOUT_DRIVER], ..settings() };
     for (settings, error) in [(settings(), "Operation not permitted"), (allowed, "No such device or address")]
     {
-        let Some(mut harness) = CgroupHarness::new("cgroups/devices", settings) else { return };
+        let mut harness = CgroupHarness::new("cgroups/devices", settings);
         let script = "head -c 1 /dev/zero >/dev/null && echo zero; while [ ! -e go ]; do sleep 0.1; done; cat node 2>&1; mknod other c 195 9 && echo made; exit 0";
         let (id, _) = harness.start("devices", "mem:64", script).await;
         let node = harness.sandbox(&id).join("node");
@@ -241,10 +248,9 @@ async fn device_files_are_denied_unless_allowed() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn exited_containers_leave_no_open_files() {
-    let Some(mut harness) = CgroupHarness::new("cgroups/cpu,cgroups/mem,cgroups/pids", settings()) else {
-        return;
-    };
+    let mut harness = CgroupHarness::new("cgroups/cpu,cgroups/mem,cgroups/pids", settings());
     for number in 0..5 {
         let container = harness.start(&format!("files-{number}"), "cpus:0.1;mem:32", IDLE).await;
         // Reading the memory pressure opens files.
@@ -264,13 +270,11 @@ async fn exited_containers_leave_no_open_files() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root, cgroups and two CPUs"]
 async fn whole_cpus_are_exclusive_and_the_others_are_shared() {
-    if std::thread::available_parallelism().unwrap().get() < 2 {
-        eprintln!("SKIPPED: needs two CPUs");
-        return;
-    }
+    assert!(std::thread::available_parallelism().unwrap().get() >= 2, "this test needs two CPUs");
     let pin = CgroupSettings { pin: true, cpus: Some("0-1".to_owned()), ..settings() };
-    let Some(mut harness) = CgroupHarness::new("cgroups/cpuset", pin) else { return };
+    let mut harness = CgroupHarness::new("cgroups/cpuset", pin);
     let allowed = |pid: u32| {
         let status =
             std::fs::read_to_string(Path::new("/proc").join(pid.to_string()).join("status")).unwrap();
@@ -292,12 +296,13 @@ async fn whole_cpus_are_exclusive_and_the_others_are_shared() {
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn restarted_agent_restores_the_limits_of_its_containers() {
     const ALL: &str = "cgroups/cpu,cgroups/mem,cgroups/pids";
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let first = runtime();
-    let containers = first.block_on(async {
-        let mut harness = CgroupHarness::new(ALL, settings())?;
+    let (directory, later, away, idle, go) = first.block_on(async {
+        let mut harness = CgroupHarness::new(ALL, settings());
         let waits = "echo ready; while [ ! -e go ]; do sleep 0.1; done; tail /dev/zero; sleep 1000";
         let later = harness.start("later", "cpus:1;mem:64", waits).await;
         let away = harness.start("away", "cpus:1;mem:64", &waits.replace("; sleep 1000", "")).await;
@@ -306,11 +311,10 @@ fn restarted_agent_restores_the_limits_of_its_containers() {
             harness.wait_for_line(&container.0, "ready").await;
         }
         let go = harness.sandbox(&away.0).join("go");
-        Some((harness.into_directory(), later, away, idle, go))
+        (harness.into_directory(), later, away, idle, go)
     });
     // The agent stops, with everything that it was doing.
     drop(first);
-    let Some((directory, later, away, idle, go)) = containers else { return };
     std::fs::write(go, "").unwrap();
     runtime().block_on(async {
         let exited = async {
@@ -340,10 +344,11 @@ fn restarted_agent_restores_the_limits_of_its_containers() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn revocable_cpus_have_a_low_priority() {
     for (revocable_low_priority, expected) in [(true, ["20", "2"]), (false, ["2048", "200"])] {
         let settings = CgroupSettings { revocable_low_priority, ..settings() };
-        let Some(mut harness) = CgroupHarness::new("cgroups/cpu", settings) else { return };
+        let mut harness = CgroupHarness::new("cgroups/cpu", settings);
         let container = harness.start("revocable", "cpus{REV}:2;mem:64", IDLE).await;
         let share = harness.read_cgroup_file(&container.0, &["cpu.shares", "cpu.weight"]);
         assert!(expected.contains(&share.as_str()), "{share}");

@@ -1,8 +1,7 @@
 //! Runs the cgroup tests in other kernels that only have cgroup v2: user-mode Linux, which is a process of
 //! this host, and an emulated machine with two CPUs.
 
-use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 /// Environment variable that is set for the tests in such a kernel.
@@ -14,25 +13,15 @@ pub(super) fn is_here() -> bool {
 }
 
 #[test]
+#[ignore = "system test: needs root and user-mode Linux"]
 fn cgroup_v2_only() {
-    if is_here() {
-        let controllers = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap();
-        assert!(
-            ["cpu", "io", "memory", "pids"].iter().all(|name| controllers.contains(name)),
-            "{controllers}"
-        );
-        return;
-    }
-    if Command::new("linux.uml").arg("--version").output().is_err() {
-        eprintln!("SKIPPED: user-mode Linux is not installed (apt-get install user-mode-linux kmod)");
-        return;
-    }
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pure_v2.sh");
     let own = std::env::current_exe().unwrap();
     // User-mode Linux has one slow CPU: runs one test at a time, and none that needs two CPUs.
     let run = Command::new(script)
         .arg(own)
-        .args(["cgroups::", "--test-threads=1", "--nocapture", "--skip=whole_cpus"])
+        .args(["cgroups::", "--test-threads=1", "--nocapture", "--include-ignored"])
+        .args(["--skip=whole_cpus", "--skip=pure_v2"])
         .env(PURE_V2_VARIABLE, "1")
         .output();
     let run = run.unwrap();
@@ -45,37 +34,29 @@ fn cgroup_v2_only() {
 
 /// The tests of CPU sets, which need more CPUs than user-mode Linux has.
 #[test]
+#[ignore = "system test: needs qemu, cpio and a kernel in /boot"]
 fn cgroup_v2_only_with_two_cpus() {
-    if is_here() {
-        return;
-    }
-    let is_installed = |program: &str| Command::new(program).arg("--version").output().is_ok();
-    let kernels = std::fs::read_dir("/boot").into_iter().flatten().flatten().map(|entry| entry.path());
-    let is_kernel = |path: &PathBuf| path.to_string_lossy().contains("/vmlinuz-") && File::open(path).is_ok();
-    let kernel = std::env::var_os("TWO_CPUS_KERNEL").is_some() || kernels.filter(is_kernel).count() > 0;
-    if !cfg!(target_arch = "x86_64")
-        || !is_installed("qemu-system-x86_64")
-        || !is_installed("cpio")
-        || !kernel
-    {
-        eprintln!("SKIPPED: needs qemu-system-x86_64, cpio, and a kernel in /boot (see .ci/run)");
-        return;
-    }
     let run = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/two_cpus_v2.sh"))
         .arg(env!("CARGO_BIN_EXE_agent-launch"))
         .arg("--")
         .arg(std::env::current_exe().unwrap())
-        .args(["cgroups::whole_cpus", "cgroups::cpu_is_shared", "--test-threads=1", "--nocapture"])
+        .args([
+            "cgroups::whole_cpus",
+            "cgroups::cpu_is_shared",
+            "--test-threads=1",
+            "--nocapture",
+            "--ignored",
+        ])
         .env(PURE_V2_VARIABLE, "1")
         .output();
     let run = run.unwrap();
     let output = String::from_utf8_lossy(&run.stdout).into_owned() + &String::from_utf8_lossy(&run.stderr);
     println!("{output}");
     let controllers = output.lines().find_map(|line| line.split_once("available controllers: "));
-    if !controllers.is_some_and(|(_, controllers)| controllers.contains("cpuset")) {
-        eprintln!("SKIPPED: the kernel in /boot does not run in qemu, or has no CPU sets");
-        return;
-    }
+    assert!(
+        controllers.is_some_and(|(_, controllers)| controllers.contains("cpuset")),
+        "the kernel in /boot does not run in qemu, or has no CPU sets"
+    );
     assert!(run.status.success(), "{}", run.status);
     assert!(output.contains("test result: ok. 2 passed"), "two tests must run");
 }

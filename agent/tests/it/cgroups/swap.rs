@@ -30,11 +30,12 @@ fn has_no_limit(content: &str) -> bool {
 
 /// The flag of the previous agent process no longer applies, and does not prevent a higher limit.
 #[test]
+#[ignore = "system test: needs root and cgroups"]
 fn swap_limit_follows_the_flag_after_a_restart() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let first = runtime();
-    let started = first.block_on(async {
-        let mut harness = CgroupHarness::new("cgroups/mem", settings(true))?;
+    let (directory, container) = first.block_on(async {
+        let mut harness = CgroupHarness::new("cgroups/mem", settings(true));
         let container = harness.start("swap", "mem:64", "echo ready; exec sleep 1000").await;
         harness.wait_for_line(&container.0, "ready").await;
         let content = harness.read_cgroup_file(&container.0, &LIMITS);
@@ -44,10 +45,9 @@ fn swap_limit_follows_the_flag_after_a_restart() {
             let content = harness.read_cgroup_file(&container.0, &LIMITS);
             assert!(is_limited_to(&content, mem * MB), "{content}");
         }
-        Some((harness.into_directory(), container))
+        (harness.into_directory(), container)
     });
     drop(first);
-    let Some((directory, container)) = started else { return };
     let requested = || vec![container.0.clone()];
     let second = runtime();
     let directory = second.block_on(async {
@@ -111,22 +111,20 @@ impl Drop for Swap {
 
 /// Only runs in a separate kernel, because the swap space would be available to all processes of this host.
 #[tokio::test]
+#[ignore = "helper: cgroup_v2_only runs it in a kernel of its own"]
 async fn swapped_out_memory_counts_toward_the_limit() {
-    if !pure_v2::is_here() {
-        println!("SKIPPED: runs as part of cgroup_v2_only");
-        return;
-    }
+    assert!(pure_v2::is_here(), "this test must not change the kernel of the host");
     let _swap = Swap::create();
     // Uses more memory than its limit.
     let hog = "exec 3>&1; (head -c 76000000 /dev/zero; echo held >&3; exec sleep 1000) | tail >/dev/null";
-    let mut harness = CgroupHarness::new("cgroups/mem", settings(false)).unwrap();
+    let mut harness = CgroupHarness::new("cgroups/mem", settings(false));
     let container = harness.start("flees", "mem:64", hog).await;
     harness.wait_for_line(&container.0, "held").await;
     let swapped = harness.usage(&container).mem_swap_bytes.unwrap();
     assert!(swapped > 4 * MB, "{swapped}");
     harness.destroy(&container.0).await;
     harness.close();
-    let mut harness = CgroupHarness::new("cgroups/mem", settings(true)).unwrap();
+    let mut harness = CgroupHarness::new("cgroups/mem", settings(true));
     let container = harness.start("stays", "mem:64", hog).await;
     let end = harness.exit(&container.0).await;
     assert_eq!(end.limitation.map(|limitation| limitation.reason), Some(Reason::ContainerLimitationMemory));

@@ -55,7 +55,7 @@ fn children_and_threads() -> (usize, usize) {
 }
 
 #[tokio::test]
-#[ignore = "measures its own process: run by a_thousand_checks_use_little_cpu_and_no_processes"]
+#[ignore = "helper: measures its own process, and is run by a_thousand_checks_use_little_cpu_and_no_processes"]
 async fn a_thousand_checks() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

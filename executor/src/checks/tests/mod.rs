@@ -217,11 +217,9 @@ async fn https_probes_accept_any_certificate() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs IPv6"]
 async fn probes_support_ipv6() {
-    let Ok(listener) = TcpListener::bind("[::1]:0").await else {
-        println!("SKIPPED: this host has no IPv6");
-        return;
-    };
+    let listener = TcpListener::bind("[::1]:0").await.expect("this host must have IPv6");
     let address = listener.local_addr().unwrap();
     assert_eq!(
         run_probe(Probe::Tcp { port: address.port(), ipv6: true }).await,

@@ -329,11 +329,8 @@ async fn a_check_command_gets_its_secrets() {
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root"]
 async fn a_check_command_runs_as_the_user_of_its_task() {
-    if !nix::unistd::geteuid().is_root() {
-        println!("SKIPPED: only root can run commands as another user");
-        return;
-    }
     let mut task = checked_task(Some(command_check("test \"$(id -un)\" = nobody")), None);
     task.command.as_mut().unwrap().user = Some("nobody".into());
     let runner = TestRunner::start(TaskScope::Marked);

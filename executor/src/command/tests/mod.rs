@@ -403,7 +403,7 @@ fn a_subreaper_kills_orphans_of_its_task() {
 }
 
 #[tokio::test]
-#[ignore = "makes its process a subreaper: run by a_subreaper_kills_orphans_of_its_task"]
+#[ignore = "helper: makes its process a subreaper, and is run by a_subreaper_kills_orphans_of_its_task"]
 async fn as_a_subreaper() {
     process::become_subreaper().unwrap();
     for (text, state) in [

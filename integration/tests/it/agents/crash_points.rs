@@ -18,14 +18,6 @@ const VOLUME_POINTS: &[&str] = &["volume-changing", "volume-changed"];
 /// Crash points before a launch is durable. The task may be lost, but then it must not have run.
 const BEFORE_CHECKPOINT: &[&str] = &["checkpoint-requested", "checkpoint-written"];
 
-/// Whether the agent supports crash points. Prints a note if it does not.
-fn has_crash_points() -> bool {
-    if !cfg!(debug_assertions) {
-        println!("SKIPPED: only debug builds have crash points");
-    }
-    cfg!(debug_assertions)
-}
-
 fn assert_ran_once(framework: &TestFramework, id: &str, history: &TaskHistory) {
     let states = history.states();
     assert_eq!(states.last(), Some(&TaskState::Finished), "{id}: {history:#?}");
@@ -70,10 +62,8 @@ fn crash_at(
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "manual: needs a debug build")]
 fn tasks_run_once_if_the_agent_crashes_during_their_launch() {
-    if !has_crash_points() {
-        return;
-    }
     let mut cluster = TestCluster::start();
     let framework = TestFramework::start(&cluster, "steps", true);
     let others = |name: &&&str| !START_POINTS.contains(name) && !VOLUME_POINTS.contains(name);
@@ -97,10 +87,8 @@ fn tasks_run_once_if_the_agent_crashes_during_their_launch() {
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "manual: needs a debug build")]
 fn running_tasks_survive_a_crash_during_the_restart_of_their_agent() {
-    if !has_crash_points() {
-        return;
-    }
     let mut cluster = TestCluster::start();
     let framework = TestFramework::start(&cluster, "returns", true);
     for crash_point in START_POINTS {

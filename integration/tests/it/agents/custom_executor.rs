@@ -87,7 +87,8 @@ impl TaskBehavior {
 
 pub(crate) fn executor_info(cluster: &TestCluster, id: &str, api: ExecutorApi) -> ExecutorInfo {
     let program = std::env::current_exe().unwrap().display().to_string();
-    let arguments = [&program, "--exact", "agents::custom_executor::run_as_executor", "--nocapture"];
+    let arguments =
+        [&program, "--exact", "agents::custom_executor::run_as_executor", "--ignored", "--nocapture"];
     let mut command = CommandInfo::argv(program.clone(), arguments.map(ToOwned::to_owned));
     let variables = [
         (CLUSTER_VARIABLE, cluster.name.clone()),
@@ -100,10 +101,11 @@ pub(crate) fn executor_info(cluster: &TestCluster, id: &str, api: ExecutorApi) -
     info
 }
 
-/// Runs the executor if this program was started by an agent. In an ordinary test run it does nothing.
+/// Runs the executor.
 #[test]
+#[ignore = "helper: agents start it as an executor"]
 fn run_as_executor() {
-    let Ok(api) = std::env::var(API_VARIABLE) else { return };
+    let api = std::env::var(API_VARIABLE).unwrap();
     let shared_dir = PathBuf::from(std::env::var(SHARED_DIR_VARIABLE).unwrap());
     if api == format!("{:?}", ExecutorApi::Http) {
         return http_executor::run(&shared_dir);

@@ -121,11 +121,8 @@ fn insert(cluster: &TestCluster, row: &str) -> String {
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "manual: needs a debug build")]
 fn database_survives_crash_failover_upgrade_and_reboot() {
-    if !cfg!(debug_assertions) {
-        println!("SKIPPED: only debug builds accept another boot ID");
-        return;
-    }
     let mut cluster = TestCluster::without_agent();
     cluster.add_master(2);
     cluster.add_master(3);

@@ -44,7 +44,7 @@ fn finish(cluster: &TestCluster, framework: &TestFramework, id: &str) {
 
 #[test]
 fn recovered_gpu_is_offered_again_and_runs_a_new_task() {
-    let Some(mut gpus) = FakeGpus::new() else { return };
+    let mut gpus = FakeGpus::new();
     let mut cluster = TestCluster::start_with(&[&gpus.flag()]);
     let framework = TestFramework::start(&cluster, "heals", true);
     wait_for_gpus(&cluster, 2.0);

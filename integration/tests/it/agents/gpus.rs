@@ -19,8 +19,8 @@ pub(super) struct FakeGpus {
 }
 
 impl FakeGpus {
-    /// Builds the fake library. Returns `None` and prints the reason if that is impossible.
-    pub(super) fn new() -> Option<Self> {
+    /// Builds the fake library.
+    pub(super) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/tests/fake_nvml.c");
         let lines = vec!["driver version=550.54.15".to_owned(), gpu(0), gpu(1)];
@@ -31,12 +31,9 @@ impl FakeGpus {
             .arg(source)
             .arg("-ldl")
             .status();
-        if !built.is_ok_and(|status| status.success()) {
-            println!("SKIPPED: cannot build the fake NVML library without a C compiler");
-            return None;
-        }
+        assert!(built.unwrap().success(), "cannot build the fake NVML library");
         gpus.write();
-        Some(gpus)
+        gpus
     }
 
     fn library(&self) -> PathBuf {
@@ -84,7 +81,7 @@ pub(super) fn read_visible_gpus(visible: &Path) -> String {
 
 #[test]
 fn tasks_keep_their_gpus_across_agent_crashes_until_a_gpu_fails() {
-    let Some(mut gpus) = FakeGpus::new() else { return };
+    let mut gpus = FakeGpus::new();
     let flag = gpus.flag();
     let mut cluster = TestCluster::start_with(&[&flag]);
     let framework = TestFramework::start(&cluster, "gpus", true);
@@ -123,7 +120,7 @@ fn tasks_keep_their_gpus_across_agent_crashes_until_a_gpu_fails() {
 
 #[test]
 fn offer_constraints_select_agents_by_their_gpus() {
-    let Some(gpus) = FakeGpus::new() else { return };
+    let gpus = FakeGpus::new();
     let mut cluster = TestCluster::start_with(&[&gpus.flag()]);
     let agents = Connection::open(cluster.address).request("GET", "/slaves", &[], b"").json();
     assert_eq!(agents["slaves"][0]["attributes"], json!({}));

@@ -6,6 +6,7 @@ use super::test_cluster::TestCluster;
 use super::test_framework::TestFramework;
 
 #[test]
+#[ignore = "system test: needs root"]
 fn tasks_have_defined_process_attributes() {
     let mut cluster = TestCluster::start();
     cluster.agent().signal(Signal::SIGUSR1);

@@ -167,11 +167,8 @@ fn agent_accepts_additional_resources_and_rejects_incompatible_settings() {
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "manual: needs a debug build")]
 fn tasks_are_gone_after_a_reboot_and_the_agent_keeps_its_id() {
-    if !cfg!(debug_assertions) {
-        println!("SKIPPED: only debug builds accept another boot ID");
-        return;
-    }
     let mut cluster = TestCluster::start();
     let boot_id = cluster.shared_dir().join("boot-id");
     fs::write(&boot_id, "another boot\n").unwrap();
@@ -228,11 +225,12 @@ fn executors_exit_if_their_agent_does_not_come_back() {
 struct SmallFileSystem(PathBuf);
 
 impl SmallFileSystem {
-    fn mount(path: PathBuf) -> Option<Self> {
+    fn mount(path: PathBuf) -> Self {
         fs::create_dir_all(&path).unwrap();
         let mounted =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=8m", "tmpfs"]).arg(&path).status();
-        mounted.is_ok_and(|status| status.success()).then_some(Self(path))
+        assert!(mounted.unwrap().success(), "only root can mount a file system");
+        Self(path)
     }
 }
 
@@ -244,16 +242,14 @@ impl Drop for SmallFileSystem {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn agent_waits_for_space_on_a_full_disk() {
     let mut cluster = TestCluster::start();
     cluster.agent().signal(Signal::SIGUSR1);
     assert_eq!(cluster.wait_for_agent_exit().code, Some(0));
     let checkpoint = cluster.work_dir().join("checkpoint");
     fs::remove_dir_all(&checkpoint).unwrap();
-    let Some(file_system) = SmallFileSystem::mount(checkpoint.clone()) else {
-        println!("SKIPPED: cannot mount a file system");
-        return;
-    };
+    let file_system = SmallFileSystem::mount(checkpoint.clone());
     cluster.start_agent(&[], &[]);
     let framework = TestFramework::start(&cluster, "full", true);
     framework.launch("goes-on", "exec sleep 1000");
@@ -279,14 +275,12 @@ fn agent_waits_for_space_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn container_that_fills_the_disk_is_killed_and_the_agent_continues() {
     let mut cluster = TestCluster::start();
     cluster.agent().signal(Signal::SIGUSR1);
     assert_eq!(cluster.wait_for_agent_exit().code, Some(0));
-    let Some(file_system) = SmallFileSystem::mount(cluster.work_dir()) else {
-        println!("SKIPPED: cannot mount a file system");
-        return;
-    };
+    let file_system = SmallFileSystem::mount(cluster.work_dir());
     cluster.start_agent(&[], &[]);
     let framework = TestFramework::start(&cluster, "culprit", true);
     framework.launch("small", "exec sleep 1000");

@@ -180,11 +180,8 @@ fn agent_names_a_missing_volume_and_offers_the_others() {
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "manual: needs a debug build")]
 fn changes_of_volumes_complete_after_a_crash() {
-    if !cfg!(debug_assertions) {
-        println!("SKIPPED: only debug builds have crash points");
-        return;
-    }
     let flags = ["--resources=cpus:1;mem:64;disk(db):100"];
     let mut cluster = TestCluster::without_agent();
     let directory = cluster.work_dir().join("volumes/roles/db/v");

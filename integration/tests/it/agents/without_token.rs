@@ -29,10 +29,10 @@ fn launch(framework: &TestFramework, id: &'static str, script: &str) {
 }
 
 #[test]
+#[ignore = "system test: needs root and curl"]
 fn process_without_a_token_speaks_for_its_own_container_only() {
-    if !nix::unistd::geteuid().is_root() || Command::new("curl").arg("--version").output().is_err() {
-        return println!("SKIPPED: needs root and curl");
-    }
+    assert!(nix::unistd::geteuid().is_root(), "only root can run tasks as another user");
+    Command::new("curl").arg("--version").output().expect("curl must be installed");
     let cluster = TestCluster::start();
     let root = cluster.work_dir().parent().unwrap().to_owned();
     fs::set_permissions(root, fs::Permissions::from_mode(0o755)).unwrap();

@@ -6,11 +6,9 @@ use super::hosts::NetworkHosts;
 use crate::daemons::Daemon;
 
 #[test]
+#[ignore = "system test: needs root and ip"]
 fn master_with_a_copied_work_directory_does_not_start() {
-    let hosts = match NetworkHosts::make(2) {
-        Ok(hosts) => hosts,
-        Err(reason) => return println!("SKIPPED: cannot create network hosts: {reason}"),
-    };
+    let hosts = NetworkHosts::make(2);
     let directory = tempfile::tempdir().unwrap();
     let start = |host: u8, name: &str| {
         let work_dir = format!("--work_dir={}", directory.path().join(name).display());

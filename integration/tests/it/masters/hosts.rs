@@ -14,16 +14,14 @@ pub(crate) struct NetworkHosts {
 }
 
 impl NetworkHosts {
-    /// Creates hosts 1 to `count`, or returns the reason why this machine does not support them.
-    pub(crate) fn make(count: u8) -> Result<Self, String> {
-        if !nix::unistd::geteuid().is_root() {
-            return Err("network namespaces need root".to_owned());
-        }
+    /// Creates hosts 1 to `count`.
+    pub(crate) fn make(count: u8) -> Self {
+        assert!(nix::unistd::geteuid().is_root(), "network namespaces need root");
         static NETWORKS: AtomicU32 = AtomicU32::new(0);
         let number = NETWORKS.fetch_add(1, Ordering::Relaxed);
         let hosts = Self { name: format!("meseta-{}-{number}", std::process::id()), count };
-        hosts.build()?;
-        Ok(hosts)
+        hosts.build().unwrap();
+        hosts
     }
 
     fn build(&self) -> Result<(), String> {

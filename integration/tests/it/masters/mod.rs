@@ -31,14 +31,9 @@ enum LeaderFault {
 }
 
 #[test]
+#[ignore = "system test: needs root and ip"]
 fn tasks_continue_when_the_leader_fails() {
-    let hosts = match NetworkHosts::make(MasterProcesses::HOSTS) {
-        Ok(hosts) => hosts,
-        Err(reason) => {
-            println!("SKIPPED: cannot create network hosts: {reason}");
-            return;
-        }
-    };
+    let hosts = NetworkHosts::make(MasterProcesses::HOSTS);
     let rounds = std::env::var("MESETA_DRILL_ROUNDS").map_or(ROUNDS, |text| text.parse().unwrap());
     let directory = tempfile::tempdir().unwrap();
     let mut masters = MasterProcesses::start(&hosts, directory.path());

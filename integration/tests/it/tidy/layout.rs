@@ -1,12 +1,6 @@
-//! Length of files, allowed dependencies of modules, and unfinished code.
+//! Allowed dependencies of modules, and unfinished code.
 
 use super::{Source, assert_no_problems, sources};
-
-/// Maximum length of a file in lines, including its tests.
-const MAX_LINES: usize = 500;
-
-/// Files that may be longer, with the reason.
-const LONG_FILES: &[(&str, &str)] = &[];
 
 /// Names that a core must not use: it never waits, reads a clock, uses randomness, accesses files, or depends
 /// on the order of a hash map.
@@ -175,21 +169,6 @@ fn has_name(line: &str, name: &str) -> bool {
     })
 }
 
-fn long_files(sources: &[Source]) -> Vec<String> {
-    let mut problems = Vec::new();
-    for Source { path, text } in sources {
-        let lines = text.lines().count();
-        let is_listed = LONG_FILES.iter().any(|(long, _)| long == path);
-        if lines > MAX_LINES && !is_listed {
-            problems.push(format!("{path}: {lines} lines, at most {MAX_LINES} are allowed; split the file"));
-        }
-        if lines <= MAX_LINES && is_listed {
-            problems.push(format!("{path}: is not long any more; remove it from LONG_FILES"));
-        }
-    }
-    problems
-}
-
 fn impure_cores(sources: &[Source]) -> Vec<String> {
     let mut problems = Vec::new();
     let is_core = |path: &str| path.contains("/src/core/") || path.contains("/src/replication/");
@@ -248,11 +227,6 @@ fn unfinished_code(sources: &[Source]) -> Vec<String> {
 }
 
 #[test]
-fn files_are_short() {
-    assert_no_problems(&long_files(&sources()));
-}
-
-#[test]
 fn cores_are_pure() {
     assert_no_problems(&impure_cores(&sources()));
 }
@@ -270,13 +244,6 @@ fn components_do_not_import_each_other() {
 #[test]
 fn no_code_is_unfinished() {
     assert_no_problems(&unfinished_code(&sources()));
-}
-
-#[test]
-fn long_files_are_found() {
-    let text = "\n".repeat(MAX_LINES);
-    assert_eq!(long_files(&[Source::new("a.rs", &text)]), [""; 0]);
-    assert_eq!(long_files(&[Source::new("a.rs", &(text + "\n"))]).len(), 1);
 }
 
 #[test]

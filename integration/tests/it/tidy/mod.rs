@@ -5,9 +5,10 @@
 //!
 //! | file | rules |
 //! |---|---|
-//! | `layout.rs` | length of files, allowed dependencies of modules, unfinished code |
+//! | `layout.rs` | allowed dependencies of modules, unfinished code |
 //! | `language.rs` | comments, docstrings and test names in plain English |
 //! | `names.rs` | type names that are used for too many different things |
+//! | `skips.rs` | tests that pass without having run |
 //! | `architecture.rs` | tests and paths that ARCHITECTURE.md names exist |
 //! | `dependencies.rs` | number of packages that a first build compiles |
 
@@ -16,6 +17,7 @@ mod dependencies;
 mod language;
 mod layout;
 mod names;
+mod skips;
 
 use std::path::{Path, PathBuf};
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use libactor::Random;
 
 use super::JournalUser;
-use super::mounts::{Mount, print_skipped};
+use super::mounts::Mount;
 
 /// Environment variable with the directory to which the writer process writes.
 const DIRECTORY: &str = "JOURNAL_WRITER_DIRECTORY";
@@ -20,7 +20,7 @@ const KEEP_ALL: &str = "JOURNAL_WRITER_KEEP_ALL";
 
 /// Writes as fast as possible, and prints the durable records, until the process is killed.
 pub(crate) fn write<K: JournalUser>() {
-    let Some(directory) = std::env::var_os(DIRECTORY) else { return };
+    let directory = std::env::var_os(DIRECTORY).unwrap();
     let keep_all = std::env::var_os(KEEP_ALL).is_some();
     let open = K::open(Path::new(&directory)).unwrap();
     let mut output = std::io::stdout();
@@ -111,33 +111,26 @@ pub(crate) fn killed_process<K: JournalUser>() {
 }
 
 /// Creates an ext4 file system in a file.
-fn image(root: &Path) -> Option<PathBuf> {
+fn image(root: &Path) -> PathBuf {
     let image = root.join("image");
     fs::File::create(&image).unwrap().set_len(96 << 20).unwrap();
-    match Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image).output() {
-        Ok(output) if output.status.success() => Some(image),
-        other => {
-            print_skipped(&format!("cannot create an ext4 file system: {other:?}"));
-            None
-        }
-    }
+    let output = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image).output().unwrap();
+    assert!(output.status.success(), "cannot create an ext4 file system: {output:?}");
+    image
 }
 
 pub(crate) fn power_loss<K: JournalUser>() {
     let root = tempfile::tempdir().unwrap();
-    let Some(image) = image(root.path()) else { return };
+    let image = image(root.path());
     for round in 0..rounds(3) {
-        let Some(mount) = Mount::new(root.path(), &["-o", "loop"], &image) else { return };
+        let mount = Mount::new(root.path(), &["-o", "loop"], &image);
         let directory = mount.path().join(K::DIRECTORY);
         let mut writer = WriterProcess::start::<K>(&directory, false);
         assert!(writer.read_until_durable(1 + Random::new(round).below(60)), "the writer ended by itself");
-        if !mount.lose_power() {
-            writer.kill();
-            return;
-        }
+        mount.lose_power();
         writer.kill();
         drop(mount);
-        let mount = Mount::new(root.path(), &["-o", "loop"], &image).expect("the image was mounted before");
+        let mount = Mount::new(root.path(), &["-o", "loop"], &image);
         writer.verify::<K>(&mount.path().join(K::DIRECTORY), false);
     }
 }
@@ -146,9 +139,7 @@ pub(crate) fn power_loss<K: JournalUser>() {
 pub(crate) fn full_disk<K: JournalUser>() {
     let root = tempfile::tempdir().unwrap();
     let size = format!("size={}", K::FULL_DISK_SIZE);
-    let Some(mount) = Mount::new(root.path(), &["-t", "tmpfs", "-o", &size], Path::new("tmpfs")) else {
-        return;
-    };
+    let mount = Mount::new(root.path(), &["-t", "tmpfs", "-o", &size], Path::new("tmpfs"));
     let directory = mount.path().join(K::DIRECTORY);
     let mut writer = WriterProcess::start::<K>(&directory, true);
     let (count, larger) = (AtomicU64::new(0), AtomicBool::new(false));

@@ -1,29 +1,20 @@
-//! File systems for the tests, on hosts where they can be mounted.
+//! File systems for the tests. Mounting them needs root.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Prints why a test is print_skipped.
-pub(crate) fn print_skipped(reason: &str) {
-    eprintln!("SKIPPED: {reason}");
-}
-
 /// A mounted file system, unmounted when dropped.
 pub(crate) struct Mount(PathBuf);
 
 impl Mount {
-    pub(crate) fn new(root: &Path, options: &[&str], source: &Path) -> Option<Self> {
+    pub(crate) fn new(root: &Path, options: &[&str], source: &Path) -> Self {
         let path = root.join("mounted");
         fs::create_dir_all(&path).unwrap();
-        match Command::new("mount").args(options).arg(source).arg(&path).output() {
-            Ok(output) if output.status.success() => Some(Self(path)),
-            other => {
-                print_skipped(&format!("cannot mount a file system: {other:?}"));
-                None
-            }
-        }
+        let output = Command::new("mount").args(options).arg(source).arg(&path).output().unwrap();
+        assert!(output.status.success(), "cannot mount a file system: {output:?}");
+        Self(path)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -37,9 +28,8 @@ impl Mount {
         assert!(status.success());
     }
 
-    /// Shuts an ext4 file system down without writing its log, as a power failure does. Returns whether that
-    /// is possible here.
-    pub(crate) fn lose_power(&self) -> bool {
+    /// Shuts an ext4 file system down without writing its log, as a power failure does.
+    pub(crate) fn lose_power(&self) {
         // Source: linux, fs/ext4/ext4.h: EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH.
         const SHUTDOWN: u64 = 0x8004_587d;
         let without_log: u32 = 2;
@@ -47,13 +37,7 @@ impl Mount {
         #[allow(unsafe_code, reason = "no crate provides this ioctl of ext4")]
         // SAFETY: the descriptor is open, and the request reads one u32, which outlives the call.
         let result = unsafe { nix::libc::ioctl(directory.as_raw_fd(), SHUTDOWN, &raw const without_log) };
-        if result != 0 {
-            print_skipped(&format!(
-                "cannot shut down an ext4 file system: {}",
-                std::io::Error::last_os_error()
-            ));
-        }
-        result == 0
+        assert_eq!(result, 0, "cannot shut down an ext4 file system: {}", std::io::Error::last_os_error());
     }
 }
 

@@ -147,11 +147,14 @@ fn sockets_and_devices_are_rejected() {
     fixture.no_file("/zero");
     fixture.link("/dev/zero", "zero");
     fixture.rejected("/r/zero");
-    let device = fixture.root().join("device");
-    match mknod(&device, SFlag::S_IFCHR, Mode::S_IRWXU, makedev(1, 5)) {
-        Ok(()) => fixture.no_file("/r/device"),
-        Err(error) => println!("SKIPPED: cannot create a device: {error}"),
-    }
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn device_files_in_a_directory_are_rejected() {
+    let fixture = fixture();
+    mknod(&fixture.root().join("device"), SFlag::S_IFCHR, Mode::S_IRWXU, makedev(1, 5)).unwrap();
+    fixture.no_file("/r/device");
 }
 
 #[test]

@@ -122,7 +122,7 @@ impl JournalUser for Replica {
 }
 
 #[test]
-#[ignore = "started as a process by other tests"]
+#[ignore = "helper: other tests start it as a process"]
 fn writer() {
     support::write::<Replica>();
 }
@@ -133,11 +133,13 @@ fn persisted_records_survive_kill_9() {
 }
 
 #[test]
+#[ignore = "system test: needs root and loop devices"]
 fn persisted_records_survive_power_loss() {
     support::power_loss::<Replica>();
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn writer_waits_for_space_on_a_full_disk() {
     support::full_disk::<Replica>();
 }

@@ -14,7 +14,7 @@ fn measured_writes_are_stored() {
 }
 
 #[test]
-#[ignore = "a measurement that takes a minute"]
+#[ignore = "benchmark: takes a minute"]
 fn write_speed() {
     let clock = libactor::Clock::real();
     for (entries, bytes, in_flight) in [
@@ -36,7 +36,7 @@ fn write_speed() {
 
 /// The log is compacted as fast as it is written, so its file must not grow with the total amount written.
 #[test]
-#[ignore = "a measurement that takes a minute"]
+#[ignore = "benchmark: takes a minute"]
 fn log_file_does_not_grow_while_the_log_is_compacted() {
     let clock = libactor::Clock::real();
     let root = tempfile::tempdir().unwrap();

@@ -236,6 +236,7 @@ fn large(agents: usize, tasks: usize) -> Mirror {
 }
 
 #[test]
+#[ignore = "benchmark: needs an idle machine"]
 fn snapshot_of_a_large_cluster_takes_less_than_a_millisecond() {
     let mut mirror = large(50_000, 250_000);
     let cluster = TestCluster::new(1);

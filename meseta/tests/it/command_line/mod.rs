@@ -8,7 +8,6 @@ mod run;
 mod tasks;
 mod terminal;
 
-use std::io::Write as _;
 use std::process::Command;
 
 use nix::sys::signal::Signal;
@@ -101,11 +100,8 @@ impl Drop for Workplace {
     }
 }
 
-/// Returns whether a program is installed, and reports the test as skipped if not.
-fn is_installed(program: &str) -> bool {
-    let exists = Command::new("sh").args(["-c", "command -v $0", program]).output().unwrap().status.success();
-    if !exists {
-        writeln!(std::io::stderr().lock(), "SKIPPED: {program} is not installed").unwrap();
-    }
-    exists
+#[track_caller]
+fn assert_installed(program: &str) {
+    let found = Command::new("sh").args(["-c", "command -v $0", program]).output().unwrap();
+    assert!(found.status.success(), "{program} is not installed");
 }

@@ -1,16 +1,13 @@
 //! The scripts in `packaging/`.
 
-use std::io::Write as _;
 use std::process::Command;
 
-use super::{PROGRAM, is_installed};
+use super::{PROGRAM, assert_installed};
 
 fn build_and_test(kind: &str, tools: &[&str]) {
-    if !nix::unistd::geteuid().is_root() {
-        return writeln!(std::io::stderr().lock(), "SKIPPED: the tests of packages need root").unwrap();
-    }
-    if !tools.iter().all(|tool| is_installed(tool)) {
-        return;
+    assert!(nix::unistd::geteuid().is_root(), "the tests of packages need root");
+    for tool in tools {
+        assert_installed(tool);
     }
     let run = |script: String, arguments: &[&str]| {
         let output = Command::new(format!("{}/../packaging/{script}", env!("CARGO_MANIFEST_DIR")))
@@ -28,11 +25,13 @@ fn build_and_test(kind: &str, tools: &[&str]) {
 }
 
 #[test]
+#[ignore = "system test: needs root, user-mode Linux, systemd and dpkg-dev"]
 fn task_survives_an_upgrade_of_the_debian_package_under_systemd() {
     build_and_test("deb", &["dpkg-shlibdeps", "linux.uml", "systemctl"]);
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn container_image_runs_a_task() {
     build_and_test("image", &["busybox", "skopeo", "umoci"]);
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::{PROGRAM, Workplace, is_installed};
+use super::{PROGRAM, Workplace, assert_installed};
 use crate::support::TIMEOUT;
 
 /// A tmux server with one window.
@@ -16,6 +16,8 @@ struct TmuxWindow<'a> {
 impl<'a> TmuxWindow<'a> {
     fn open(place: &'a Workplace, shell: &str) -> Self {
         let words: Vec<&str> = shell.split(' ').collect();
+        assert_installed("tmux");
+        assert_installed(words[0]);
         let window = Self { place, socket: place.path(&format!("{}.socket", words[0])) };
         window.tmux(&[&["-f/dev/null", "new-session", "-d", "-x100", "-y30"], &words[..]].concat());
         window
@@ -53,6 +55,7 @@ impl Drop for TmuxWindow<'_> {
 }
 
 #[test]
+#[ignore = "system test: needs tmux, bash, zsh and fish"]
 fn shells_complete_commands_flags_and_live_ids() {
     let place = Workplace::start();
     let _jobs = [place.task("nightly", "sleep 1000"), place.task("x;reboot", "sleep 1000")];
@@ -61,9 +64,6 @@ fn shells_complete_commands_flags_and_live_ids() {
         ("zsh -f", "autoload compinit; compinit -u; source <(meseta completion zsh)"),
         ("fish --no-config", "meseta completion fish | source"),
     ] {
-        if !is_installed("tmux") || !is_installed(shell.split(' ').next().unwrap()) {
-            continue;
-        }
         let window = TmuxWindow::open(&place, shell);
         window.press(&format!("{setup}; echo rea''dy\r"), "ready");
         window.press("meseta tas\tsh\tni\t--outp\tya\t\r", "id: nightly");
@@ -75,10 +75,8 @@ fn shells_complete_commands_flags_and_live_ids() {
 }
 
 #[test]
+#[ignore = "system test: needs tmux and bash"]
 fn full_screen_view_browses_reads_kills_and_drains() {
-    if !is_installed("tmux") {
-        return;
-    }
     let place = Workplace::start();
     let _jobs = [place.task("web", "seq 100; echo oops >&2; sleep 1000"), place.task("db", "sleep 1000")];
     let window = TmuxWindow::open(&place, "bash --norc");
@@ -101,10 +99,8 @@ fn full_screen_view_browses_reads_kills_and_drains() {
 }
 
 #[test]
+#[ignore = "system test: needs groff"]
 fn manual_pages_are_formatted_without_warnings() {
-    if !is_installed("groff") {
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     assert!(
         Command::new(PROGRAM).args(["man", "--directory"]).arg(directory.path()).status().unwrap().success()

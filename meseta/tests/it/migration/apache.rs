@@ -1,8 +1,8 @@
 //! Runs the scenarios with the master, the agent and the C++ driver of Apache Mesos 1.11, and with pesos.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
+
+use crate::support::installed_client;
 
 pub(super) const PROGRAM: &str = env!("CARGO_BIN_EXE_meseta");
 pub(super) const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../integration/tests/clients");
@@ -14,24 +14,8 @@ pub(super) fn output_of(command: &mut Command) -> Result<String, String> {
     if output.status.success() { Ok(text) } else { Err(text) }
 }
 
-/// Installs a client beside the program, unless it is there.
-#[allow(clippy::print_stdout, reason = "skipped tests are reported")]
-pub(super) fn install(script: &str, name: &str) -> Option<PathBuf> {
-    let folder = Path::new(PROGRAM).with_file_name("clients").join(name);
-    if !folder.join("complete").exists()
-        && let Err(output) = output_of(Command::new(format!("{CLIENTS}/{script}")).arg(&folder))
-    {
-        println!("SKIPPED: all tests with {name}: {}", output.lines().last().unwrap_or_default());
-        return None;
-    }
-    Some(folder)
-}
-
 fn run(scenario: &str) {
-    static PACKAGES: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let Some(packages) = PACKAGES.get_or_init(|| install("apache/install.sh", "mesos-1.11.0")) else {
-        return;
-    };
+    let packages = &installed_client("apache-mesos");
     let directory = tempfile::tempdir().unwrap();
     let mut command = Command::new(packages.join("python"));
     command
@@ -43,52 +27,61 @@ fn run(scenario: &str) {
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn drivers_of_mesos_log_in_fail_over_and_survive_their_agent() {
     run("drivers");
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn pesos_runs_tasks() {
     run("pesos");
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn agent_of_mesos_serves_our_master() {
     run("agent_of_mesos");
 }
 
 #[test]
-#[ignore = "system test: needs root and Apache Mesos"]
+#[ignore = "nightly test: needs root and Apache Mesos"]
 fn app_without_a_user_runs_on_an_agent_of_mesos() {
     run("app_without_user");
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn our_agent_serves_a_master_of_mesos() {
     run("master_of_mesos");
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn tasks_survive_the_move_to_our_master_and_back() {
     run("migration");
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn offers_match_those_of_mesos() {
     run("compare_offers");
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn operations_match_those_of_mesos() {
     run("compare_operations");
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn operator_calls_match_those_of_mesos() {
     run("compare_operator_calls");
 }
 
 #[test]
+#[ignore = "nightly test: needs Apache Mesos"]
 fn quotas_match_those_of_mesos() {
     run("compare_quotas");
 }

@@ -1,16 +1,13 @@
 //! Java frameworks with our `libmesos.so`.
 
-use std::path::PathBuf;
 use std::process::Command;
-use std::sync::OnceLock;
 
-use super::apache::{CLIENTS, install, output_of};
-use crate::support::{start_agent_with, start_master, wait_until_gone};
+use super::apache::{CLIENTS, output_of};
+use crate::support::{installed_client, start_agent_with, start_master, wait_until_gone};
 
 /// Compiles and runs a class with these jars of Spark.
 fn run(class: &str, jars: &str) {
-    static PACKAGES: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let Some(packages) = PACKAGES.get_or_init(|| install("java/install.sh", "spark-3.5.3")) else { return };
+    let packages = installed_client("spark");
     let (directory, spark) = (tempfile::tempdir().unwrap(), packages.join("pyspark"));
     let (_master, address) = start_master(directory.path());
     let _agent = start_agent_with(
@@ -48,11 +45,13 @@ fn run(class: &str, jars: &str) {
 }
 
 #[test]
+#[ignore = "nightly test: needs Java and Spark"]
 fn java_bindings_run_tasks_and_store_state() {
     run("Bindings", "mesos-1.4.3-shaded-protobuf.jar");
 }
 
 #[test]
+#[ignore = "nightly test: needs Java and Spark"]
 fn spark_runs_a_job() {
     run("SparkSum", "*");
 }

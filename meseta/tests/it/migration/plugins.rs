@@ -18,6 +18,7 @@ use crate::support::{Meseta, get_with, start_agent_with, start_master, start_mas
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/plugins");
 
 #[test]
+#[ignore = "system test: needs Python"]
 fn plugins_take_part_in_containers_and_their_failures_spare_the_agent() {
     let root = tempfile::tempdir().unwrap();
     let script = "#!/bin/sh\ncase $(cat) in *task-crash*) kill -9 $$;; *task-hang*) sleep 600;; *task-junk*) echo junk;; esac\n";
@@ -45,6 +46,7 @@ fn plugins_take_part_in_containers_and_their_failures_spare_the_agent() {
 }
 
 #[test]
+#[ignore = "system test: needs Python"]
 fn hooks_of_a_master_label_tasks_and_learn_of_removed_agents() {
     let root = tempfile::tempdir().unwrap();
     let flag = format!("--hooks=/bin/false,{EXAMPLES}/master_hook.py");
@@ -60,6 +62,7 @@ fn hooks_of_a_master_label_tasks_and_learn_of_removed_agents() {
 }
 
 #[test]
+#[ignore = "system test: needs Python"]
 fn hooks_of_a_master_label_the_tasks_of_a_libprocess_driver() {
     let root = tempfile::tempdir().unwrap();
     let (_master, address) = start_master_with(root.path(), &[&format!("--hooks={EXAMPLES}/master_hook.py")]);
@@ -85,6 +88,7 @@ fn hooks_of_a_master_label_the_tasks_of_a_libprocess_driver() {
 }
 
 #[test]
+#[ignore = "system test: needs Python"]
 fn authenticator_grants_its_role_and_no_more() {
     let root = tempfile::tempdir().unwrap();
     let program = root.path().join("authenticator.py");

@@ -48,10 +48,9 @@ fn health_checks_have_no_rights_at_daemons() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn output_of_checks_is_rotated() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&["--max_stderr_size=64KB"]);
     let group = format!("{SLEEPER}health = {{ command = 'seq 20000', interval = 0.1 }}");
     let _run = cluster.run("p", &group, &["--user=nobody"]);

@@ -64,10 +64,9 @@ fn containers_nest_up_to_a_limit_and_end_with_their_parent() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn parent_gets_the_memory_of_an_ended_child_back() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let mut cluster = PodCluster::start(&[]);
     let root = json!({ "value": "alone" });
     let launch = |cluster: &PodCluster, id: &Value, mem, script: &str| {

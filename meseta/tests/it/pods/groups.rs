@@ -5,6 +5,17 @@ use super::*;
 
 #[test]
 fn pod_runs_init_tasks_and_sidecars_with_a_shared_directory() {
+    run_group_with_all_kinds_of_tasks(&["--launcher=posix", "--isolation=filesystem/posix"]);
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn pod_runs_init_tasks_and_sidecars_with_a_shared_directory_in_a_pid_namespace() {
+    assert_root();
+    run_group_with_all_kinds_of_tasks(&["--private_tmp", "--isolation=auto,namespaces/pid"]);
+}
+
+fn run_group_with_all_kinds_of_tasks(flags: &[&'static str]) {
     let group = r#"
         scratch = "shared"
         task = [
@@ -13,28 +24,24 @@ fn pod_runs_init_tasks_and_sidecars_with_a_shared_directory() {
             { name = "helper", kind = "sidecar", command = "echo $MESOS_TASK_ID; touch shared/up; sleep 600" },
             { name = "main", command = "until [ -e shared/up ]; do sleep 0.05; done; cat shared/file" },
         ]"#;
-    let mut settings = vec![["--launcher=posix", "--isolation=filesystem/posix"]];
-    settings.extend(is_root().then_some(["--private_tmp", "--isolation=auto,namespaces/pid"]));
-    for flags in settings {
-        let cluster = PodCluster::start(&flags);
-        fs::write(cluster.path("input"), "prepared\n").unwrap();
-        let (status, mut stdout, stderr) =
-            cluster.run("p", group, &[&format!("--file={}", cluster.path("input").display())]).wait();
-        stdout.sort();
-        assert!(status.success(), "{flags:?}: {stderr:#?}");
-        assert_eq!(stdout, ["p.helper | p.helper", "p.main | prepared"]);
-        assert_eq!(cluster.task("p.optional")["reason"], "REASON_CONTAINER_LAUNCH_FAILED");
-        assert_eq!(cluster.meseta(&["logs", "p.main"]).wait().1, ["prepared"]);
-        assert_eq!(cluster.meseta(&["cp", "p.main:shared/file", "-"]).wait().1, ["prepared"]);
-        eventually(vec![], || cluster.processes());
-    }
+
+    let cluster = PodCluster::start(flags);
+    fs::write(cluster.path("input"), "prepared\n").unwrap();
+    let (status, mut stdout, stderr) =
+        cluster.run("p", group, &[&format!("--file={}", cluster.path("input").display())]).wait();
+    stdout.sort();
+    assert!(status.success(), "{flags:?}: {stderr:#?}");
+    assert_eq!(stdout, ["p.helper | p.helper", "p.main | prepared"]);
+    assert_eq!(cluster.task("p.optional")["reason"], "REASON_CONTAINER_LAUNCH_FAILED");
+    assert_eq!(cluster.meseta(&["logs", "p.main"]).wait().1, ["prepared"]);
+    assert_eq!(cluster.meseta(&["cp", "p.main:shared/file", "-"]).wait().1, ["prepared"]);
+    eventually(vec![], || cluster.processes());
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn volumes_can_be_copied_only_if_they_are_part_of_the_sandbox() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let mut cluster = PodCluster::start(&[]);
     let mut framework = HttpFramework::subscribe(&cluster);
     let volume = |target, source: &std::path::Path| json!({ "mode": "RW", "container_path": target, "host_path": source });
@@ -73,10 +80,9 @@ fn failure_of_one_task_kills_the_others_after_their_grace_period() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn executor_shares_its_volumes_with_several_groups_and_exits_after_the_last() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&["--isolation=auto,namespaces/pid"]);
     let mut framework = HttpFramework::subscribe(&cluster);
     let volume = json!({ "mode": "RW", "container_path": "data", "host_path": cluster.directory.path() });
@@ -105,10 +111,9 @@ fn executor_shares_its_volumes_with_several_groups_and_exits_after_the_last() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn memory_limits_apply_to_single_tasks_or_to_the_whole_pod() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     let greedy = "[[task]]\nname = 'greedy'\ncommand = 'dd if=/dev/zero of=/dev/null bs=400M count=1'\nresources = 'cpus:1;mem:32'\n";
     let limited =

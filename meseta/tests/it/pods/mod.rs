@@ -29,14 +29,9 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_meseta");
 /// A group with one task that prints a line and continues.
 const SLEEPER: &str = "[[task]]\nname = 'a'\ncommand = 'echo up; exec sleep 600'\n";
 
-/// Returns whether the test can run, and reports it as skipped otherwise.
-fn is_root() -> bool {
-    let is_root = nix::unistd::geteuid().is_root();
-    if !is_root {
-        std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED: isolation of pods needs root\n")
-            .unwrap();
-    }
-    is_root
+#[track_caller]
+fn assert_root() {
+    assert!(nix::unistd::geteuid().is_root(), "the isolation of pods needs root");
 }
 
 /// Waits for a state that has no event.
@@ -128,18 +123,17 @@ impl PodCluster {
     }
 
     /// Runs the task `p.a` as `nobody` in user and mount namespaces of its own, and waits until it has run `setup` there.
-    /// Reports the test as skipped if the host forbids that.
-    #[expect(clippy::print_stdout, reason = "CI lists the skipped tests from their output")]
-    fn sleeper_in_own_mounts(&self, setup: &str) -> Option<Meseta> {
+    fn sleeper_in_own_mounts(&self, setup: &str) -> Meseta {
         let inside = format!("unshare -Urm sh -ec '{setup}; echo started with; sleep 600'");
         let script = format!("unshare -Urm true || echo started without; exec {inside}");
         let mut run =
             self.run("p", &format!("task = [{{ name = 'a', command = \"{script}\" }}]"), &["--user=nobody"]);
-        if run.wait_for("| started ") == "without" {
-            println!("SKIPPED: users cannot create namespaces on this host");
-            return None;
-        }
-        Some(run)
+        assert_eq!(
+            run.wait_for("| started "),
+            "with",
+            "users must be able to create namespaces on this host"
+        );
+        run
     }
 
     fn task(&self, id: &str) -> Value {

@@ -3,10 +3,9 @@
 use super::*;
 
 #[test]
+#[ignore = "system test: needs root"]
 fn volume_above_a_sandbox_gives_no_directory_of_the_host_to_its_user() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
     let sandbox = cluster.exec("p.a", "pwd");
@@ -20,10 +19,9 @@ fn volume_above_a_sandbox_gives_no_directory_of_the_host_to_its_user() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn volume_in_the_place_of_an_output_file_keeps_its_owner() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     cluster.shell("touch victim; chmod 666 victim");
     let volume = format!("--volume={}:stdout", cluster.path("victim").display());
@@ -32,24 +30,22 @@ fn volume_in_the_place_of_an_output_file_keeps_its_owner() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn session_does_not_start_in_a_directory_that_has_replaced_the_sandbox() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     cluster.shell("mkdir -p private/inner; echo secret > private/inner/file");
     fs::set_permissions(cluster.path("private"), fs::Permissions::from_mode(0o700)).unwrap();
     let replace = "own=$PWD; cd /; mount -t tmpfs x ${own%/*}; ln -s $DIR/private/inner $own";
-    let Some(_run) = cluster.sleeper_in_own_mounts(replace) else { return };
+    let _run = cluster.sleeper_in_own_mounts(replace);
     let output = cluster.shell("$EXEC p.a -- cat file");
     assert!(output.contains("a mount hides the sandbox"), "{output}");
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn only_the_users_of_a_pod_can_reach_its_files() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     let group =
         format!("scratch = 's'\n{SLEEPER}user = 'daemon'\n{}user = 'sys'", SLEEPER.replace("'a'", "'b'"));
@@ -69,10 +65,9 @@ fn only_the_users_of_a_pod_can_reach_its_files() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn link_in_the_place_of_a_nested_sandbox_is_not_followed() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
     let sandbox = cluster.exec("p.a", "pwd");
@@ -86,10 +81,9 @@ fn link_in_the_place_of_a_nested_sandbox_is_not_followed() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn garbage_collection_leaves_the_directories_of_a_task_alone() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&["--gc_delay=1secs", "--disk_watch_interval=1secs"]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
     // The task can rename a mount point that root has created, and replace it by a link at any time.
@@ -103,10 +97,9 @@ fn garbage_collection_leaves_the_directories_of_a_task_alone() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn pipes_and_links_in_a_reused_sandbox_do_not_become_output_files() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
     let containers = format!("{}/containers", cluster.exec("p.a", "pwd"));
@@ -131,10 +124,9 @@ fn pipes_and_links_in_a_reused_sandbox_do_not_become_output_files() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn mount_points_are_created_with_the_rights_of_the_user() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
     // The link hides that the last mount point is in the second volume.
@@ -153,10 +145,9 @@ fn mount_points_are_created_with_the_rights_of_the_user() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn links_in_paths_of_the_host_can_be_refused() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     for (flags, follows) in [(&[][..], true), (&["--no-follow_host_path_links"], false)] {
         let cluster = PodCluster::start(flags);
         cluster.shell("mkdir -p data/real; ln -s real data/link");

@@ -37,10 +37,9 @@ fn only_operators_and_the_owner_of_a_task_can_enter_it() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn executor_launches_only_within_its_container_and_with_its_privileges() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let mut cluster = PodCluster::start(&[]);
     let (_other, other) = cluster.sleeper(&[]);
     let mut run = cluster.meseta(&[
@@ -80,10 +79,9 @@ fn executor_launches_only_within_its_container_and_with_its_privileges() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn tasks_of_a_pod_have_their_own_users_and_cannot_use_the_socket_of_executors() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     let group = r#"scratch = "s"
         task = [{ name = "a", command = "touch $HOME/a s/a; id -un" }, { name = "b", user = "daemon", command = "touch $HOME/b s/b && id -un" }]"#;
@@ -96,20 +94,18 @@ fn tasks_of_a_pod_have_their_own_users_and_cannot_use_the_socket_of_executors() 
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn session_in_mounts_that_a_user_has_made_gains_no_privileges() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
-    let Some(_run) = cluster.sleeper_in_own_mounts("true") else { return };
+    let _run = cluster.sleeper_in_own_mounts("true");
     assert_eq!(cluster.exec("p.a", "grep NoNewPrivs /proc/self/status"), "NoNewPrivs:\t1");
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn executor_gains_nothing_from_containers_of_operators_or_volumes_of_its_parent() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let mut cluster = PodCluster::start(&[]);
     fs::create_dir_all(cluster.path("host/private/inner")).unwrap();
     fs::set_permissions(cluster.path("host/private"), fs::Permissions::from_mode(0o700)).unwrap();
@@ -148,10 +144,9 @@ fn executor_gains_nothing_from_containers_of_operators_or_volumes_of_its_parent(
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn nested_containers_cannot_speak_for_their_executor() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let cluster = PodCluster::start(&[]);
     // As soon as the file appears, the script sends a heartbeat without a token.
     let script = r#"until [ -e $DIR/body ]; do sleep 0.05; done; body=$(cat $DIR/body)
@@ -182,10 +177,9 @@ fn nested_containers_cannot_speak_for_their_executor() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn agent_without_root_explains_why_it_cannot_switch_users() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     // Other users may have no access to the directory of the build.
     let directory = tempfile::tempdir().unwrap();
     fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o777)).unwrap();

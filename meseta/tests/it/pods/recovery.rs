@@ -78,28 +78,32 @@ fn tasks_end_with_their_executor_even_without_an_agent() {
 
 #[test]
 fn tasks_without_checkpointing_get_sigterm_when_their_agent_dies() {
-    for flags in [&[][..], &["--isolation=auto,namespaces/pid"]].into_iter().take(1 + usize::from(is_root()))
-    {
-        let mut cluster = PodCluster::start(flags);
-        let [up, stopped] = ["up", "stopped"].map(|name| cluster.path(name));
-        let mut framework = HttpFramework::subscribe(&cluster);
-        let script = format!(
-            "trap 'touch {}; exit' TERM; touch {}; sleep 600 & wait",
-            stopped.display(),
-            up.display()
-        );
-        let executor =
-            json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64) });
-        let tasks = [framework.task("a", &script)];
-        framework.accept("LAUNCH_GROUP", json!({ "executor": executor, "task_group": { "tasks": tasks } }));
-        eventually(true, || up.exists());
-        cluster.agent.as_ref().unwrap().signal(Signal::SIGKILL);
-        eventually(true, || stopped.exists());
-        drop(framework);
-        cluster.agent = None;
-        // The next agent process removes the cgroups.
-        cluster.start_agent();
-    }
+    kill_agent_and_expect_sigterm(&[]);
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn tasks_without_checkpointing_get_sigterm_when_their_agent_dies_in_a_pid_namespace() {
+    assert_root();
+    kill_agent_and_expect_sigterm(&["--isolation=auto,namespaces/pid"]);
+}
+
+fn kill_agent_and_expect_sigterm(flags: &[&'static str]) {
+    let mut cluster = PodCluster::start(flags);
+    let [up, stopped] = ["up", "stopped"].map(|name| cluster.path(name));
+    let mut framework = HttpFramework::subscribe(&cluster);
+    let script =
+        format!("trap 'touch {}; exit' TERM; touch {}; sleep 600 & wait", stopped.display(), up.display());
+    let executor = json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources(64) });
+    let tasks = [framework.task("a", &script)];
+    framework.accept("LAUNCH_GROUP", json!({ "executor": executor, "task_group": { "tasks": tasks } }));
+    eventually(true, || up.exists());
+    cluster.agent.as_ref().unwrap().signal(Signal::SIGKILL);
+    eventually(true, || stopped.exists());
+    drop(framework);
+    cluster.agent = None;
+    // The next agent process removes the cgroups.
+    cluster.start_agent();
 }
 
 #[test]

@@ -68,10 +68,9 @@ fn path_in_the_parent_names_the_own_volume_of_a_task() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn sandbox_paths_lead_into_persistent_volumes() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     let tasks = [
         ("touch x/1 y/2", vec![sandbox_volume("SELF", "data", "x"), sandbox_volume("SELF", "data/new", "y")]),
         ("touch x/3", vec![sandbox_volume("PARENT", "data/new", "x")]),
@@ -84,10 +83,9 @@ fn sandbox_paths_lead_into_persistent_volumes() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
 fn tasks_of_an_ordinary_user_can_write_to_their_volumes() {
-    if !is_root() {
-        return;
-    }
+    assert_root();
     for flags in MOUNTS_AND_LINKS {
         let tasks = [
             ("touch data/1", vec![]),

@@ -94,11 +94,10 @@ fn check_dns(user: &JobsUser) {
 }
 
 #[test]
+#[ignore = "system test: needs HAProxy, dig and Perl"]
 fn failing_update_under_load_loses_no_request_although_agent_and_leader_are_killed() {
-    if let Some(missing) =
-        ["haproxy", "dig", "perl"].iter().find(|program| Command::new(program).arg("-v").output().is_err())
-    {
-        return println!("SKIPPED: the update of a service under load needs {missing}");
+    for program in ["haproxy", "dig", "perl"] {
+        assert!(Command::new(program).arg("-v").output().is_ok(), "{program} is not installed");
     }
     let (directory, mut masters, port) = (tempfile::tempdir().unwrap(), Masters::start(), free_ports(201));
     let all = [1, 2, 3].map(|id| masters.address(id)).join(",");

@@ -261,18 +261,14 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "system test: needs root and cpuset as cgroup v1"]
     fn cpus_of_ancestors_are_not_changed() {
         let temp = tempfile::tempdir().unwrap();
         let (mut context, _limitations) = isolator_context(temp.path(), IsolationSettings::default());
         let others = format!("meseta-test-cpuset-{}", std::process::id());
         context.cgroup = format!("{others}/agents/own");
-        let cgroups = match ControllerCgroups::new(Controller::Cpuset, &context) {
-            Ok(cgroups) if cgroups.driver.version() == Version::V1 => cgroups,
-            other => {
-                println!("SKIPPED: cpuset is not mounted as cgroup v1: {:?}", other.err());
-                return;
-            }
-        };
+        let cgroups = ControllerCgroups::new(Controller::Cpuset, &context).unwrap();
+        assert_eq!(cgroups.driver.version(), Version::V1, "cpuset must be mounted as cgroup v1");
         let others = cgroups.mount.join(others);
         cgroups.driver.set_cpus(&others, "0").unwrap();
         drop(cgroups);

@@ -208,12 +208,10 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "system test: needs cgroups"]
     fn hierarchies_of_this_host_are_found() {
         let hierarchies = Hierarchies::find(None).unwrap();
-        if hierarchies.layout() == Layout::None {
-            eprintln!("SKIPPED: no cgroups are mounted here");
-            return;
-        }
+        assert_ne!(hierarchies.layout(), Layout::None, "cgroups must be mounted");
         for controller in Controller::ALL {
             if let Some(hierarchy) = hierarchies.hierarchy(controller) {
                 assert!(hierarchy.mount.join("cgroup.procs").exists(), "{controller:?}: {hierarchy:?}");

@@ -17,22 +17,13 @@ use super::{ControllerCgroups, DeviceRule, bpf, v2};
 struct Cgroup(PathBuf);
 
 impl Cgroup {
-    /// Returns `None`, and prints why, if cgroup v2 is not mounted or not writable.
-    fn create(name: &str) -> Option<Self> {
+    fn create(name: &str) -> Self {
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
         let mount = mounts.lines().find(|line| line.split(' ').nth(2) == Some("cgroup2"));
-        let Some(mount) = mount.and_then(|line| line.split(' ').nth(1)) else {
-            eprintln!("SKIPPED: no cgroup2 file system is mounted");
-            return None;
-        };
+        let mount = mount.and_then(|line| line.split(' ').nth(1)).expect("cgroup v2 must be mounted");
         let path = Path::new(mount).join(format!("meseta-test-{name}-{}", std::process::id()));
-        match create(&path) {
-            Ok(()) => Some(Self(path)),
-            Err(error) => {
-                eprintln!("SKIPPED: {error}");
-                None
-            }
-        }
+        create(&path).unwrap();
+        Self(path)
     }
 
     /// Runs a script in the cgroup. Returns its standard output and error.
@@ -53,8 +44,9 @@ impl Drop for Cgroup {
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroup v2"]
 fn device_program_replaces_the_previous_one() {
-    let Some(cgroup) = Cgroup::create("devices") else { return };
+    let cgroup = Cgroup::create("devices");
     let rule = |minor| DeviceRule { block: false, major: 1, minor: Some(minor) };
     let script = "for one in zero full random; do head -c 1 /dev/$one >/dev/null && echo $one; done";
     let [null, zero, full] = [rule(3), rule(5), rule(7)];
@@ -72,8 +64,9 @@ fn device_program_replaces_the_previous_one() {
 }
 
 #[test]
+#[ignore = "system test: needs root and cgroup v2"]
 fn cgroup_is_removed_with_its_descendants() {
-    let Some(cgroup) = Cgroup::create("below") else { return };
+    let cgroup = Cgroup::create("below");
     create(&cgroup.0.join("one/two")).unwrap();
     remove(&cgroup.0).unwrap();
     assert!(!cgroup.0.exists());

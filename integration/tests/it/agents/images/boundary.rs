@@ -4,8 +4,9 @@ use super::*;
 use crate::agents::gpus::FakeGpus;
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn root_in_an_image_has_no_access_to_the_host() {
-    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let mut test = ImageCluster::start("", &[]);
     let script = "not mount -t tmpfs a /tmp; not unshare -U true; not mknod /tmp/disk b 7 0; not hostname a; not ip link set lo down
         not cat /proc/1/exe; not readlink /proc/1/fd/0; test $PPID = 1; test -z \"$(cat /proc/timer_list; ls /sys/firmware)\"
         grep -q ' /proc proc rw' /proc/mounts; grep -q ' /sys/firmware tmpfs ro' /proc/mounts; grep -q 'CapEff:.*[1-9a-f]' /proc/self/status
@@ -40,8 +41,9 @@ fn root_in_an_image_has_no_access_to_the_host() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn images_can_read_their_cgroups_with_any_isolation() {
-    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let mut test = ImageCluster::start("", &[]);
     let script = "cd /sys/fs/cgroup; cat memory.max || cat memory/memory.limit_in_bytes";
     assert_eq!(test.run("limit", in_image("busybox", script)), (64 << 20).to_string());
     for launcher in ["linux", "posix"] {
@@ -55,8 +57,9 @@ fn images_can_read_their_cgroups_with_any_isolation() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn mounts_in_an_image_do_not_propagate_to_a_host_with_shared_mounts() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     // As systemd sets them up.
     shell("mount --make-rshared /");
     test.start_agent(&[]);
@@ -74,8 +77,9 @@ fn mounts_in_an_image_do_not_propagate_to_a_host_with_shared_mounts() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn later_mounts_of_the_host_do_not_appear_among_the_cgroups_of_an_image() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     shell("mount --make-rshared /");
     test.start_agent(&[]);
     let script = "until [ -e go ]; do sleep 0.05; done; cat /proc/mounts; echo done; sleep 600";
@@ -91,8 +95,9 @@ fn later_mounts_of_the_host_do_not_appear_among_the_cgroups_of_an_image() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn each_image_gets_its_own_copy_of_the_current_hosts_file() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     shell("echo first >/run/hosts; mount --bind /run/hosts /etc/hosts");
     test.start_agent(&[]);
     let task = || in_image("busybox", "cat /etc/hosts; echo changed >/etc/hosts");
@@ -103,8 +108,9 @@ fn each_image_gets_its_own_copy_of_the_current_hosts_file() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn volume_at_etc_does_not_hide_the_hosts_file() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     shell("echo host >/run/hosts; mount --bind /run/hosts /etc/hosts");
     test.start_agent(&[]);
     let volumes = json!([{"mode": "RW", "container_path": "/etc", "source": {"type": "TMPFS"}}]);
@@ -115,15 +121,17 @@ fn volume_at_etc_does_not_hide_the_hosts_file() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn pipe_in_place_of_a_file_of_the_host_blocks_no_launch() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     shell("mkfifo /run/hostname; mount --bind /run/hostname /etc/hostname");
     assert_eq!(test.run("task", in_image("busybox", "cat /etc/hostname")), "");
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn image_without_checkpointing_and_network_is_stopped_gracefully_when_its_agent_dies() {
-    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let mut test = ImageCluster::start("", &[]);
     test.framework = TestFramework::start(&test.cluster, "volatile", false);
     let task = in_image("busybox", "trap 'echo stopped; exit' TERM; echo started; sleep 600 & wait");
     test.launch("task", task.with("container.network_infos", json!([{"name": "none"}])));
@@ -136,8 +144,9 @@ fn image_without_checkpointing_and_network_is_stopped_gracefully_when_its_agent_
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn known_escapes_of_runtimes_fail() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     write("/run/host/victim", "intact");
     let links = [
         ("proc", "/tmp"),
@@ -172,8 +181,9 @@ fn known_escapes_of_runtimes_fail() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn seccomp_profiles_apply_with_and_without_an_image() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     let rule = json!({"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"});
     write("/run/seccomp/strict", json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}));
     write("/run/seccomp/broken", json!({"defaultAction": "SCMP_ACT_NOTIFY"}));
@@ -191,16 +201,15 @@ fn seccomp_profiles_apply_with_and_without_an_image() {
         with("profile_name", json!("../seccomp/strict")),
         "is not in the agent's --seccomp_config_dir",
     );
-    match fs::copy("/usr/share/containers/seccomp.json", "/run/seccomp/podman") {
-        Ok(_) => drop(test.run("podman", with("profile_name", json!("podman")))),
-        Err(_) => println!("SKIPPED: the seccomp profile of Podman is not installed"),
-    }
+    fs::copy("/usr/share/containers/seccomp.json", "/run/seccomp/podman").expect("Podman must be installed");
+    test.run("podman", with("profile_name", json!("podman")));
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn images_get_the_driver_and_only_their_gpus() {
-    let Some(gpus) = FakeGpus::new() else { return };
-    let Some(test) = ImageCluster::start("", &[&gpus.flag()]) else { return };
+    let gpus = FakeGpus::new();
+    let test = ImageCluster::start("", &[&gpus.flag()]);
     test.registry.push("second", &json!({"Env": ["NVIDIA_VISIBLE_DEVICES=1,7"]}), &[TarLayer::busybox()]);
     let run = |id, resources, image, script| {
         test.launch_with(id, resources, in_image(image, script));
@@ -230,8 +239,9 @@ fn images_get_the_driver_and_only_their_gpus() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn ids_of_images_cannot_reach_a_sandbox_from_the_host() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     shell(&format!("chmod 755 {}/..", test.cluster.work_dir().display()));
     test.run("victim", in_image("busybox", "echo secret >file; chmod 777 ."));
     // All images share their IDs, so any task can get these through a set-user-ID program.
@@ -244,7 +254,7 @@ fn ids_of_images_cannot_reach_a_sandbox_from_the_host() {
 #[test]
 #[ignore = "system test: needs root"]
 fn programs_in_an_image_can_open_their_output_again() {
-    let Some(mut test) = ImageCluster::start("", &[]) else { panic!("images are not available") };
+    let mut test = ImageCluster::start("", &[]);
     // As in a cron job, the standard output of the writer itself leads elsewhere.
     let script = "echo 1; echo 2 >/dev/stdout; sh -c 'echo 3 >/proc/1/fd/1' >/dev/null; echo 4 >/proc/1/fd/2; not touch /proc/1/fd/3
         chown -R 5:5 $MESOS_SANDBOX; seq 300000 >&2";

@@ -27,7 +27,7 @@ fn start_receiver(test: &ImageCluster, id: &str) -> UdpSocket {
 #[test]
 #[ignore = "system test: needs root and tools for images"]
 fn udp_client_reaches_each_new_owner_of_a_mapped_port() {
-    let test = ImageCluster::start("", &[]).unwrap();
+    let test = ImageCluster::start("", &[]);
     shell("ip address add 192.0.2.1/32 dev lo");
     let client = UdpSocket::bind("192.0.2.1:0").unwrap();
     let wait_until_received = |what: &str, receiver: UdpSocket| {
@@ -48,7 +48,7 @@ fn udp_client_reaches_each_new_owner_of_a_mapped_port() {
 #[test]
 #[ignore = "system test: needs root and tools for images"]
 fn containers_get_the_smallest_mtu_of_the_host() {
-    let mut test = ImageCluster::start("", &[]).unwrap();
+    let mut test = ImageCluster::start("", &[]);
     let add_interface = |name: &str, mtu: u32, address: &str| {
         shell(&format!(
             "ip link add {name} mtu {mtu} up type veth peer {name}-peer mtu {mtu}; ip link set {name}-peer up

@@ -66,8 +66,9 @@ fn check_basics(test: &ImageCluster) {
 }
 
 #[test]
+#[ignore = "system test: needs root and Docker"]
 fn docker_runs_tasks_with_their_limits_volumes_and_parameters() {
-    let Some(test) = ImageCluster::start("dockerd", &FLAGS) else { return };
+    let test = ImageCluster::start("dockerd", &FLAGS);
     let _containerd = start_containerd();
     test.fails("down", in_docker(&test, "true"), "cannot connect to /var/run/docker.sock");
     let _dockerd = start_dockerd();
@@ -126,8 +127,9 @@ fn docker_runs_tasks_with_their_limits_volumes_and_parameters() {
 }
 
 #[test]
+#[ignore = "system test: needs root and Docker"]
 fn docker_tasks_survive_crashes_and_can_be_killed_while_the_daemon_hangs() {
-    let Some(mut test) = ImageCluster::start("dockerd", &FLAGS) else { return };
+    let mut test = ImageCluster::start("dockerd", &FLAGS);
     let _containerd = start_containerd();
     let dockerd = start_dockerd();
     let web = in_docker(&test, SERVER)
@@ -185,11 +187,9 @@ fn docker_tasks_survive_crashes_and_can_be_killed_while_the_daemon_hangs() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn podman_runs_tasks_like_docker() {
-    let Some(test) = ImageCluster::start("podman runc", &[FLAGS[0], "--docker_socket=/run/podman.sock"])
-    else {
-        return;
-    };
+    let test = ImageCluster::start("podman runc", &[FLAGS[0], "--docker_socket=/run/podman.sock"]);
     write(
         "/run/containers.conf",
         "[containers]\ndefault_ulimits = ['nofile=1024:1024', 'nproc=30000:30000']\n[engine]\nlock_type = 'file'",

@@ -5,8 +5,9 @@ use tar::EntryType;
 use super::*;
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn odd_layers_give_the_files_that_the_specification_demands() {
-    let Some(test) = ImageCluster::start("getfattr", &[]) else { return };
+    let test = ImageCluster::start("getfattr", &[]);
     let long = format!("{0}/{0}", "n".repeat(250));
     let lower =
         ["gone", "tree/a", "opaque/old", "opaque/sub/old", "to-file/a", "to-directory", "usr/lib/a", &long];
@@ -61,8 +62,9 @@ fn odd_layers_give_the_files_that_the_specification_demands() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn no_layer_reaches_files_of_the_host() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     write("/run/host/victim", "intact");
     let (new, up) = (TarLayer::new, "../../../../../../../../run/host");
     let cases = [
@@ -106,8 +108,9 @@ fn no_layer_reaches_files_of_the_host() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn pulls_and_changes_to_an_image_cannot_fill_the_disk() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     shell("mkdir /run/store; mount -t tmpfs -o size=65m store /run/store");
     test.start_agent(&["--docker_store_dir=/run/store"]);
     test.fails("pull", in_image("busybox", "true"), "the disk of the agent is full");
@@ -121,8 +124,9 @@ fn pulls_and_changes_to_an_image_cannot_fill_the_disk() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn kill_sends_the_stop_signal_of_the_image() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     test.registry.push("server", &json!({"StopSignal": "SIGUSR2"}), &[TarLayer::busybox()]);
     let task = in_image("server", "trap 'echo graceful; exit' USR2; touch /ready; sleep 600 & wait");
     let check = super::health_check("command", json!({"value": "test -e /ready"}));

@@ -88,31 +88,28 @@ struct ImageCluster {
 }
 
 impl ImageCluster {
-    /// Moves this thread into new namespaces. Returns `None` and prints the reason if the test cannot run.
-    fn without_agent(tools: &str) -> Option<Self> {
+    /// Moves this thread into new namespaces. Panics without root, or if one of the `tools` is missing.
+    fn without_agent(tools: &str) -> Self {
         let needs = format!(
             "[ $(id -u) = 0 ]; for tool in ip nft /bin/busybox {tools}; do command -v $tool; done; ! ldd /bin/busybox"
         );
-        if try_shell(&needs).is_err() || unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).is_err()
-        {
-            println!("SKIPPED: this test needs root, namespaces, a static busybox, and: ip nft {tools}");
-            return None;
-        }
+        assert!(try_shell(&needs).is_ok(), "this test needs root, a static busybox, and: ip nft {tools}");
+        unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
         shell("mount --make-rprivate /; mount -t tmpfs -o mode=755 run /run; ip link set lo up");
         let (cluster, registry) = (TestCluster::without_agent(), FakeRegistry::start());
         registry.push("busybox", &json!({}), &[TarLayer::busybox()]);
-        Some(Self {
+        Self {
             framework: TestFramework::start(&cluster, "images", true),
             cluster,
             registry,
             flags: Vec::new(),
-        })
+        }
     }
 
-    fn start(tools: &str, flags: &[&str]) -> Option<Self> {
-        let mut this = Self::without_agent(tools)?;
+    fn start(tools: &str, flags: &[&str]) -> Self {
+        let mut this = Self::without_agent(tools);
         this.start_agent(flags);
-        Some(this)
+        this
     }
 
     fn start_agent(&mut self, flags: &[&str]) {

@@ -36,7 +36,7 @@ fn stop_standalone(agent: SocketAddr) {
 #[test]
 #[ignore = "system test: needs root and tools for images"]
 fn standalone_containers_of_two_agents_can_have_the_same_id() {
-    let mut test = ImageCluster::start("", &[]).unwrap();
+    let mut test = ImageCluster::start("", &[]);
     let first = SocketAddr::from(([127, 0, 0, 1], test.cluster.agent_port()));
     let flags = Vec::from_iter(test.flags.iter().map(String::as_str));
     let mut neighbor = test.cluster.spawn_neighbor(&test.cluster.shared_dir().join("second"), &flags);
@@ -53,7 +53,7 @@ fn standalone_containers_of_two_agents_can_have_the_same_id() {
 #[test]
 #[ignore = "system test: needs root and tools for images"]
 fn agent_in_a_copy_of_a_work_directory_removes_no_network_of_the_original() {
-    let test = ImageCluster::start("", &[]).unwrap();
+    let test = ImageCluster::start("", &[]);
     let server = in_image("busybox", SERVER)
         .with("container.network_infos", mapped(31000))
         .with("health_check", health_check("http", json!({"port": 80})));

@@ -35,11 +35,10 @@ fn write_networks() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn bridge_maps_ports_and_closes_all_others() {
     let dns = json!({"mesos": [{"network_mode": "CNI", "dns": {"nameservers": ["192.0.2.53"]}}]});
-    let Some(mut test) = ImageCluster::start("", &[&format!("--default_container_dns={dns}")]) else {
-        return;
-    };
+    let mut test = ImageCluster::start("", &[&format!("--default_container_dns={dns}")]);
     shell(
         "ip netns add far; ip link add out type veth peer in netns far; ip address add 192.0.2.1/24 dev out; ip link set out up
         ip -n far address add 192.0.2.2/24 dev in; ip -n far link set in up; echo far >/run/index.html",
@@ -83,8 +82,9 @@ fn bridge_maps_ports_and_closes_all_others() {
 }
 
 #[test]
+#[ignore = "system test: needs root and CNI plugins"]
 fn cni_networks_are_added_and_deleted_even_after_a_reboot() {
-    let Some(mut test) = ImageCluster::start("/usr/lib/cni/bridge iptables", &CNI_FLAGS) else { return };
+    let mut test = ImageCluster::start("/usr/lib/cni/bridge iptables", &CNI_FLAGS);
     write_networks();
     let back = json!({"name": "back", "ip_addresses": [{"ip_address": "10.2.0.77"}]});
     test.launch_with("web", "ports:[31000-31000]", server(&[mapped("front", 31000), back]));
@@ -106,8 +106,9 @@ fn cni_networks_are_added_and_deleted_even_after_a_reboot() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn cni_delete_follows_an_interrupted_add_and_is_retried() {
-    let Some(mut test) = ImageCluster::start("", &CNI_FLAGS) else { return };
+    let mut test = ImageCluster::start("", &CNI_FLAGS);
     write(
         "/run/plugins/slow",
         r#"#!/bin/sh
@@ -128,8 +129,9 @@ fn cni_delete_follows_an_interrupted_add_and_is_retried() {
 }
 
 #[test]
+#[ignore = "system test: needs root and CNI plugins"]
 fn crashes_during_launches_leak_no_address_rule_mount_or_layer() {
-    let Some(mut test) = ImageCluster::start("/usr/lib/cni/bridge iptables", &CNI_FLAGS) else { return };
+    let mut test = ImageCluster::start("/usr/lib/cni/bridge iptables", &CNI_FLAGS);
     write_networks();
     for round in 0..12 {
         let (name, port) = (format!("t{round}"), 31000 + round);
@@ -163,8 +165,9 @@ fn crashes_during_launches_leak_no_address_rule_mount_or_layer() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn custom_executors_subscribe_from_an_image_on_the_bridge() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     shell("ip address add 192.0.2.1/32 dev lo");
     test.start_agent(&["--ip=192.0.2.1"]);
     let script = r#"ids='"framework_id":{"value":"'$MESOS_FRAMEWORK_ID'"},"executor_id":{"value":"custom"}'
@@ -181,10 +184,9 @@ fn custom_executors_subscribe_from_an_image_on_the_bridge() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn job_files_run_images_behind_mapped_ports() {
-    let Some(test) = ImageCluster::start("", &["--resources=cpus:4;mem:1024;ports:[31000-31000]"]) else {
-        return;
-    };
+    let test = ImageCluster::start("", &["--resources=cpus:4;mem:1024;ports:[31000-31000]"]);
     test.registry.push("site", &json!({"Cmd": ["sh", "-c", SERVER]}), &[TarLayer::busybox()]);
     write(
         "/run/site.toml",

@@ -32,8 +32,9 @@ impl ImageCluster {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn session_in_an_image_is_confined_like_its_task() {
-    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let mut test = ImageCluster::start("", &[]);
     test.registry.push(
         "app",
         &json!({"User": "1000", "WorkingDir": "/srv", "Env": ["A=b"]}),
@@ -57,8 +58,9 @@ fn session_in_an_image_is_confined_like_its_task() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn tasks_with_images_share_the_network_ipc_and_volumes_of_their_pod() {
-    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let mut test = ImageCluster::start("", &[]);
     let scratch = json!({"mode": "RW", "container_path": "/scratch", "source": {"type": "SANDBOX_PATH", "sandbox_path": {"type": "PARENT", "path": "s"}}});
     let task = |script, check| {
         in_image("busybox", script).with("container.volumes", json!([scratch])).with("health_check", check)
@@ -86,9 +88,10 @@ fn tasks_with_images_share_the_network_ipc_and_volumes_of_their_pod() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn working_directory_in_a_volume_needs_the_rights_of_the_user() {
     for setting in ["--user_namespaces=auto", "--user_namespaces=off"] {
-        let Some(test) = ImageCluster::start("", &[setting]) else { return };
+        let test = ImageCluster::start("", &[setting]);
         check_working_directories(&test);
     }
 }
@@ -114,8 +117,9 @@ fn check_working_directories(test: &ImageCluster) {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn tasks_with_and_without_an_image_own_the_same_files_in_scratch() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     let group = r#"scratch = "s"
         task = [
             { name = "a", kind = "init", command = "umask 077; mkdir s/host; echo 1 > s/host/file" },
@@ -132,16 +136,18 @@ fn tasks_with_and_without_an_image_own_the_same_files_in_scratch() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn terminal_of_a_task_in_an_image_has_a_name() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     let task = in_image("busybox", "set +x; test /dev/console -ef /proc/self/fd/0; echo hello >/dev/console");
     let output = test.run("t", task.with("container.tty_info", json!({})));
     assert!(output.ends_with("hello"), "{output}");
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn pod_publishes_ports() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     let task = format!("{{ name = 'web', image = 'busybox', command = '{SERVER}' }}");
     write("/run/group.toml", format!("publish = ['31080:80']\ntask = [{task}]"));
     let run = format!("$MESETA run --master={} --task_group=/run/group.toml", test.cluster.address);
@@ -149,8 +155,9 @@ fn pod_publishes_ports() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn session_starts_in_a_working_directory_that_only_root_of_the_image_can_reach() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     let layer = TarLayer::new()
         .entry(tar::EntryType::Directory, "closed", 0o700, b"")
         .file("closed/app/file", "here");

@@ -10,8 +10,9 @@ fn login(registry: impl ToString) -> String {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn tasks_get_the_defaults_of_their_image_unless_they_have_their_own() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     let script = "echo $0 $A $(id -u):$(id -g) $PWD $HOME; touch $MESOS_SANDBOX/file";
     let defaults = json!({"Entrypoint": ["sh", "-ec", script], "Cmd": ["default"], "Env": ["A=image"], "User": "app", "WorkingDir": "/srv/new"});
     test.registry.push("app", &defaults, &[TarLayer::busybox()]);
@@ -55,8 +56,9 @@ fn tasks_get_the_defaults_of_their_image_unless_they_have_their_own() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn many_tasks_share_one_pull_that_reports_progress_and_resumes() {
-    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let mut test = ImageCluster::start("", &[]);
     let layer = Digest::of(TarLayer::busybox()).to_string();
     test.registry.contents().stalls = true;
     let ids = Vec::from_iter((0..20).map(|index| format!("t{index}")));
@@ -90,8 +92,9 @@ fn many_tasks_share_one_pull_that_reports_progress_and_resumes() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn every_digest_is_checked_and_tags_are_pulled_again_on_request() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     let layer = |text| TarLayer::new().file("version", text).finish();
     let push = |name, text| test.registry.push(name, &json!({}), &[TarLayer::busybox(), layer(text)]);
     let first = push("app", "1");
@@ -118,8 +121,9 @@ fn every_digest_is_checked_and_tags_are_pulled_again_on_request() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn private_images_need_a_login_even_if_they_are_stored() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     let proxy = format!("http://{}", test.registry.address);
     test.cluster
         .start_agent(&["--insecure_registries=registry.test"], &[("ALL_PROXY", &proxy), ("NO_PROXY", "")]);
@@ -140,8 +144,9 @@ fn private_images_need_a_login_even_if_they_are_stored() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn credential_helper_of_the_agent_logs_in() {
-    let Some(mut test) = ImageCluster::without_agent("") else { return };
+    let mut test = ImageCluster::without_agent("");
     shell(
         r#"mkdir /run/bin; cd /run/bin; cat >docker-credential-test <<'END'
 #!/bin/sh
@@ -166,11 +171,9 @@ END
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn images_of_other_tools_run_from_registries_and_archives() {
-    let Some(mut test) = ImageCluster::without_agent("umoci skopeo buildah docker-registry openssl perl")
-    else {
-        return;
-    };
+    let mut test = ImageCluster::without_agent("umoci skopeo buildah docker-registry openssl perl");
     fs::write("/run/base.tar", TarLayer::busybox()).unwrap();
     let tls = json!({"certificate": "/run/cert", "key": "/run/key"});
     write(
@@ -213,8 +216,9 @@ fn images_of_other_tools_run_from_registries_and_archives() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn garbage_collection_spares_running_and_excluded_images() {
-    let Some(mut test) = ImageCluster::start("", &[]) else { return };
+    let mut test = ImageCluster::start("", &[]);
     for name in ["running", "excluded", "unused"] {
         test.registry.push(
             name,

@@ -11,8 +11,9 @@ fn volume(path: &str, field: &str, source: impl Into<Value>) -> Value {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn volumes_of_all_kinds_appear_in_an_image() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     let shared = test.cluster.shared_dir().display().to_string();
     shell(&format!(
         "cd {shared}; chmod 755 ..; echo host >file; echo fetched >uri; mkdir own; chown nobody: own; touch own/secret; chmod 600 own/secret"
@@ -51,8 +52,9 @@ fn volumes_of_all_kinds_appear_in_an_image() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
-    let Some(test) = ImageCluster::start("", &["--resources=cpus:4;mem:1024;disk(db):100"]) else { return };
+    let test = ImageCluster::start("", &["--resources=cpus:4;mem:1024;disk(db):100"]);
     let disk = json!({"persistence": {"id": "v"}, "volume": {"mode": "RW", "container_path": "/data"}});
     let scalar = |name: &str, value: u32| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let volume = scalar("disk", 10).with("role", "db").with("disk", disk);
@@ -80,8 +82,9 @@ fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn relative_source_names_the_volume_at_that_path() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     shell(
         "mkdir -p /run/outer /run/victim; chown nobody /run/outer /run/victim; ln -s /run/victim /run/outer/link",
     );
@@ -122,8 +125,9 @@ fn share_volume(mut test: ImageCluster, source: &Value, calls: &PluginCalls) -> 
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn docker_volume_plugins_mount_and_unmount_for_each_container() {
-    let Some(test) = ImageCluster::start("", &[]) else { return };
+    let test = ImageCluster::start("", &[]);
     fs::create_dir_all("/run/docker/plugins").unwrap();
     let (listener, calls) =
         (UnixListener::bind("/run/docker/plugins/fake.sock").unwrap(), PluginCalls::default());
@@ -190,8 +194,9 @@ async fn serve_csi(listener: UnixListener, data: PathBuf, calls: PluginCalls) {
 }
 
 #[test]
+#[ignore = "system test: needs root and tools for images"]
 fn csi_volumes_are_unstaged_after_their_last_container() {
-    let Some(test) = ImageCluster::start("", &["--csi_plugin_config_dir=/run/csi"]) else { return };
+    let test = ImageCluster::start("", &["--csi_plugin_config_dir=/run/csi"]);
     write(
         "/run/csi/fake",
         json!({"type": "fake", "endpoints": [{"csi_service": "NODE_SERVICE", "endpoint": "unix:///run/csi.sock"}]}),

@@ -7,13 +7,13 @@ use super::super::GpuSettings;
 use super::fake_driver::{FakeDriver, uuid};
 use super::harness::{GpuHarness, isolator_context, remove_cgroups};
 
-fn harness(gpus: u32) -> Option<GpuHarness> {
-    FakeDriver::with_gpus(gpus).map(GpuHarness::new)
+fn harness(gpus: u32) -> GpuHarness {
+    GpuHarness::new(FakeDriver::with_gpus(gpus))
 }
 
 #[tokio::test]
 async fn containers_get_exclusive_gpus() {
-    let Some(harness) = harness(4) else { return };
+    let harness = harness(4);
     let (environment, state) = harness.prepare("a", "1").unwrap();
     assert_eq!(environment["NVIDIA_VISIBLE_DEVICES"], uuid(0));
     assert_eq!(environment["CUDA_VISIBLE_DEVICES"], uuid(0));
@@ -35,7 +35,7 @@ async fn containers_get_exclusive_gpus() {
 
 #[tokio::test]
 async fn container_without_gpus_sees_none() {
-    let Some(harness) = harness(1) else { return };
+    let harness = harness(1);
     let (environment, state) = harness.prepare("a", "0").unwrap();
     assert_eq!(environment["NVIDIA_VISIBLE_DEVICES"], "void");
     assert_eq!(environment["CUDA_VISIBLE_DEVICES"], "");
@@ -46,7 +46,7 @@ async fn container_without_gpus_sees_none() {
 
 #[tokio::test]
 async fn assignments_survive_a_restart() {
-    let Some(harness) = harness(4) else { return };
+    let harness = harness(4);
     let (_, one) = harness.prepare("a", "1").unwrap();
     let (_, two) = harness.prepare("b", "2").unwrap();
     let (_, none) = harness.prepare("c", "0").unwrap();
@@ -61,7 +61,7 @@ async fn assignments_survive_a_restart() {
 
 #[tokio::test]
 async fn changed_assignments_survive_a_restart() {
-    let Some(harness) = harness(4) else { return };
+    let harness = harness(4);
     let (_, state) = harness.prepare("a", "0").unwrap();
     harness.update("a", "3").unwrap();
     assert_eq!(harness.grants.of("a").len(), 4);
@@ -82,7 +82,7 @@ async fn changed_assignments_survive_a_restart() {
 
 #[tokio::test]
 async fn container_is_killed_if_its_gpu_is_missing_after_a_restart() {
-    let Some(mut harness) = harness(2) else { return };
+    let mut harness = harness(2);
     let (_, state) = harness.prepare("a", "2").unwrap();
     harness.fake.set(1, "rc", 15);
     let mut harness = harness.restart();
@@ -108,7 +108,7 @@ async fn container_is_killed_if_its_gpu_is_missing_after_a_restart() {
 
 #[tokio::test]
 async fn containers_with_gpus_are_killed_if_the_driver_is_missing_after_a_restart() {
-    let Some(harness) = harness(1) else { return };
+    let harness = harness(1);
     let (_, state) = harness.prepare("a", "1").unwrap();
     let temp = harness.context.runtime_dir.clone();
     let mut gpu = GpuSettings::find(Some("/nowhere".as_ref()), "").unwrap();
@@ -122,7 +122,7 @@ async fn containers_with_gpus_are_killed_if_the_driver_is_missing_after_a_restar
 
 #[tokio::test]
 async fn gpu_utilization_is_part_of_the_usage() {
-    let Some(mut harness) = harness(2) else { return };
+    let mut harness = harness(2);
     harness.prepare("a", "1").unwrap();
     harness.fake.set(0, "util", 77);
     let mut usage = Usage::default();
@@ -154,7 +154,7 @@ async fn missing_driver_disables_the_isolator() {
 
 #[test]
 fn named_gpus_must_exist() {
-    let Some(mut fake) = FakeDriver::with_gpus(3) else { return };
+    let mut fake = FakeDriver::with_gpus(3);
     let found = |filter: &str| {
         let settings = GpuSettings::find(Some(&fake.library()), filter).map_err(|error| error.to_string())?;
         Ok::<_, String>(settings.devices.all.iter().map(|device| device.index).collect::<Vec<_>>())

@@ -33,28 +33,20 @@ fn open_errors(directory: &Path, plan: &LaunchPlan, minors: &[u32]) -> Vec<&'sta
 }
 
 #[tokio::test]
+#[ignore = "system test: needs root and cgroups"]
 async fn container_can_only_open_its_own_gpus() {
     let temp = tempfile::tempdir().unwrap();
     for minor in [0, 1, 255] {
         let node = temp.path().join(format!("nvidia{minor}"));
         let mknod = Command::new("mknod").arg(node).args(["c", "195", &minor.to_string()]).output().unwrap();
-        if !mknod.status.success() {
-            eprintln!("SKIPPED: cannot create device files (needs root)");
-            return;
-        }
+        assert!(mknod.status.success(), "{mknod:?}");
     }
-    let Some(fake) = FakeDriver::with_gpus(2) else { return };
+    let fake = FakeDriver::with_gpus(2);
     let mut gpu = GpuSettings::find(Some(&fake.library()), "").unwrap();
     (gpu.dev, gpu.proc) = (temp.path().join("dev"), temp.path().join("proc"));
     let (context, _limitations, _totals) = isolator_context(temp.path(), gpu);
     fs::create_dir_all(&context.runtime_dir).unwrap();
-    let isolators = match Isolators::from_names("cgroups/devices,gpu", &context) {
-        Ok(isolators) => isolators,
-        Err(error) => {
-            eprintln!("SKIPPED: {error}");
-            return;
-        }
-    };
+    let isolators = Isolators::from_names("cgroups/devices,gpu", &context).unwrap();
     let plan = |name: &str, gpus: &str| {
         let spec = spec(name, gpus);
         isolators.prepare(&NewContainer { spec: &spec, sandbox: temp.path() }).unwrap().0

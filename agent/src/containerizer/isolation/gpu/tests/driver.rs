@@ -11,7 +11,7 @@ use super::fake_driver::{FakeDriver, uuid};
 
 #[test]
 fn inventory_is_read() {
-    let Some(fake) = FakeDriver::with_gpus(4) else { return };
+    let fake = FakeDriver::with_gpus(4);
     let inventory = fake.driver().inventory().unwrap();
     assert_eq!(inventory.driver, "550.54.15");
     assert_eq!(inventory.failures, Vec::<String>::new());
@@ -29,7 +29,7 @@ fn inventory_is_read() {
 
 #[test]
 fn mig_instances_replace_their_gpu() {
-    let Some(mut fake) = FakeDriver::with_gpus(2) else { return };
+    let mut fake = FakeDriver::with_gpus(2);
     fake.set(1, "mig", 1);
     fake.add("instance gpu=1 index=0 uuid=MIG-a name=Fake_1g gi=7 ci=0 mem=2000");
     fake.add("instance gpu=1 index=3 uuid=MIG-b name=Fake_1g gi=9 ci=1 mem=2000");
@@ -52,14 +52,14 @@ fn missing_driver_is_an_error() {
     assert_eq!(library, "/nowhere/libnvidia-ml.so.1");
     assert!(reason.contains("cannot open shared object file"), "{reason}");
     // The library exists, but the kernel module does not.
-    let Some(fake) = FakeDriver::new(&["init rc=9"]) else { return };
+    let fake = FakeDriver::new(&["init rc=9"]);
     let error = Driver::open(Some(&fake.library())).unwrap_err();
     assert!(error.to_string().ends_with("NVIDIA driver is not loaded"), "{error}");
 }
 
 #[test]
 fn library_without_functions_returns_errors() {
-    let Some(fake) = FakeDriver::bare() else { return };
+    let fake = FakeDriver::bare();
     let driver = fake.driver();
     assert!(matches!(driver.inventory(), Err(DriverError::Failed(_))));
     assert!(driver.health(vec![uuid(0)]).unwrap()[0].problem.is_some());
@@ -71,7 +71,7 @@ fn library_without_functions_returns_errors() {
 /// Only functions that identify a GPU are required.
 #[test]
 fn unsupported_values_are_absent() {
-    let Some(mut fake) = FakeDriver::with_gpus(1) else { return };
+    let mut fake = FakeDriver::with_gpus(1);
     for symbol in ["MinorNumber", "Name", "MemoryInfo_v2", "PciInfo_v3", "NumaNodeId", "EccMode", "MigMode"] {
         fake.add(&format!("fail symbol=nvmlDeviceGet{symbol} rc=13"));
     }
@@ -82,7 +82,7 @@ fn unsupported_values_are_absent() {
 
 #[test]
 fn lost_gpu_is_reported_and_skipped() {
-    let Some(mut fake) = FakeDriver::with_gpus(2) else { return };
+    let mut fake = FakeDriver::with_gpus(2);
     fake.set(0, "rc", 15);
     let inventory = fake.driver().inventory().unwrap();
     assert_eq!(inventory.gpus.len(), 1);
@@ -92,7 +92,7 @@ fn lost_gpu_is_reported_and_skipped() {
 
 #[test]
 fn usage_and_health_are_read() {
-    let Some(mut fake) = FakeDriver::with_gpus(2) else { return };
+    let mut fake = FakeDriver::with_gpus(2);
     let driver = fake.driver();
     fake.set(1, "util", 93);
     let usage = driver.usage(vec![uuid(1), "GPU-none".into()]).unwrap();
@@ -115,7 +115,7 @@ fn usage_and_health_are_read() {
 
 #[test]
 fn events_are_reported_in_order() {
-    let Some(mut fake) = FakeDriver::with_gpus(2) else { return };
+    let mut fake = FakeDriver::with_gpus(2);
     fake.add("event seq=1 gpu=1 type=8 data=79");
     fake.add("event seq=2 gpu=0 type=2 data=0 gi=3");
     fake.add("event seq=3 gpu=0 type=16");

@@ -16,55 +16,47 @@ pub(super) struct FakeDriver {
     lines: Vec<String>,
 }
 
-/// Returns the built library, or why it cannot be built.
-fn build_library(flags: &'static [&'static str]) -> Result<Vec<u8>, String> {
-    static FULL: OnceLock<Result<Vec<u8>, String>> = OnceLock::new();
-    static BARE: OnceLock<Result<Vec<u8>, String>> = OnceLock::new();
+/// Returns the content of the built library.
+fn build_library(flags: &'static [&'static str]) -> &'static [u8] {
+    static FULL: OnceLock<Vec<u8>> = OnceLock::new();
+    static BARE: OnceLock<Vec<u8>> = OnceLock::new();
     let build = || {
-        let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
+        let directory = tempfile::tempdir().unwrap();
         let library = directory.path().join("fake.so");
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fake_nvml.c");
         let mut cc = Command::new("cc");
         cc.args(["-shared", "-fPIC", "-O1", "-w"]).args(flags).arg("-o").arg(&library).args([source, "-ldl"]);
-        let output = cc.output().map_err(|error| format!("no C compiler: {error}"))?;
-        match output.status.success() {
-            true => fs::read(&library).map_err(|error| error.to_string()),
-            false => panic!("{}", String::from_utf8_lossy(&output.stderr)),
-        }
+        let output = cc.output().expect("the C compiler that has built this test must run");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        fs::read(&library).unwrap()
     };
     let library = if flags.is_empty() { &FULL } else { &BARE };
-    library.get_or_init(build).clone()
+    library.get_or_init(build)
 }
 
 impl FakeDriver {
-    /// Creates a fake with these lines. Returns `None`, and prints why, if the library cannot be built.
-    pub(super) fn new(lines: &[&str]) -> Option<Self> {
+    /// Creates a fake with these lines.
+    pub(super) fn new(lines: &[&str]) -> Self {
         Self::with(lines, &[])
     }
 
     /// Creates a fake whose library has no functions but those for initialization.
-    pub(super) fn bare() -> Option<Self> {
+    pub(super) fn bare() -> Self {
         Self::with(&[], &["-DBARE"])
     }
 
-    fn with(lines: &[&str], flags: &'static [&'static str]) -> Option<Self> {
-        let library = match build_library(flags) {
-            Ok(library) => library,
-            Err(reason) => {
-                eprintln!("SKIPPED: {reason}");
-                return None;
-            }
-        };
+    fn with(lines: &[&str], flags: &'static [&'static str]) -> Self {
+        let library = build_library(flags);
         let directory = tempfile::tempdir().unwrap();
         let fake = Self { directory, lines: lines.iter().map(|line| (*line).to_owned()).collect() };
         fs::write(fake.library(), library).unwrap();
         fake.write();
-        Some(fake)
+        fake
     }
 
     /// Creates a fake with this number of GPUs, of which each two neighbors are close to each other: 0 and 1,
     /// 2 and 3.
-    pub(super) fn with_gpus(count: u32) -> Option<Self> {
+    pub(super) fn with_gpus(count: u32) -> Self {
         let mut fake = Self::new(&["driver version=550.54.15"])?;
         for index in 0..count {
             fake.lines.push(gpu(index));

@@ -7,7 +7,7 @@ use super::harness::GpuHarness;
 
 #[tokio::test]
 async fn unhealthy_gpu_kills_only_its_container() {
-    let Some(fake) = FakeDriver::with_gpus(2) else { return };
+    let fake = FakeDriver::with_gpus(2);
     let mut harness = GpuHarness::new(fake);
     harness.prepare("a", "1").unwrap();
     harness.prepare("b", "1").unwrap();
@@ -41,7 +41,7 @@ async fn unhealthy_gpu_kills_only_its_container() {
 
 #[tokio::test]
 async fn lost_gpu_is_detected_without_events_and_can_recover() {
-    let Some(mut fake) = FakeDriver::with_gpus(2) else { return };
+    let mut fake = FakeDriver::with_gpus(2);
     fake.add("fail symbol=nvmlEventSetCreate rc=3");
     let mut harness = GpuHarness::new(fake);
     harness.prepare("a", "1").unwrap();
@@ -62,7 +62,7 @@ async fn lost_gpu_is_detected_without_events_and_can_recover() {
 
 #[tokio::test]
 async fn error_of_a_mig_instance_does_not_affect_others() {
-    let Some(mut fake) = FakeDriver::with_gpus(1) else { return };
+    let mut fake = FakeDriver::with_gpus(1);
     fake.set(0, "mig", 1);
     fake.add("instance gpu=0 index=0 uuid=MIG-a name=Fake_1g gi=1 ci=0 mem=100");
     fake.add("instance gpu=0 index=1 uuid=MIG-b name=Fake_1g gi=2 ci=0 mem=100");
@@ -87,7 +87,7 @@ async fn error_of_a_mig_instance_does_not_affect_others() {
 
 #[tokio::test]
 async fn changed_mig_instances_change_the_total() {
-    let Some(mut fake) = FakeDriver::with_gpus(1) else { return };
+    let mut fake = FakeDriver::with_gpus(1);
     fake.set(0, "mig", 1);
     fake.add("instance gpu=0 index=0 uuid=MIG-a name=Fake_1g gi=1 ci=0 mem=100");
     let mut harness = GpuHarness::new(fake);

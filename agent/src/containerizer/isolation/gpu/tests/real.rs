@@ -1,4 +1,4 @@
-//! Reads real GPUs, if `MESETA_NVML=real` is set.
+//! Reads real GPUs.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -6,11 +6,8 @@ use std::time::Duration;
 use super::super::{Driver, GpuSettings};
 
 #[test]
+#[ignore = "GPU test: needs an NVIDIA GPU and its driver"]
 fn real_gpus_are_found() {
-    if std::env::var("MESETA_NVML").as_deref() != Ok("real") {
-        eprintln!("SKIPPED: set MESETA_NVML=real to test with real GPUs");
-        return;
-    }
     let driver = Driver::open(None).unwrap();
     let inventory = driver.inventory().unwrap();
     assert!(!inventory.gpus.is_empty() && !inventory.driver.is_empty(), "{inventory:#?}");

@@ -1,0 +1,74 @@
+#!/usr/bin/env bash
+# packages.sh system|nightly: installs the packages of Debian that a level of tests needs, unless their programs exist.
+set -euo pipefail
+
+missing=()
+# need PACKAGE COMMAND...: the package is missing if the command fails.
+need() {
+    local package=$1
+    shift
+    "$@" >/dev/null 2>&1 || missing+=("$package")
+}
+# programs PROGRAM[:PACKAGE]...
+programs() {
+    local one
+    for one in "$@"; do need "${one#*:}" command -v "${one%:*}"; done
+}
+is_static() { [ -x "$1" ] && ! ldd "$1"; }
+
+programs ip:iproute2 python3
+need python3-venv python3 -c 'import ensurepip, venv'
+case $1 in
+system)
+    # Third-party clients, browsers, service discovery and monitoring.
+    programs node:nodejs npm chromium curl perl haproxy dig:bind9-dnsutils promtool:prometheus
+    # The command line and the packages.
+    programs tmux zsh fish groff:groff-base dpkg-shlibdeps:dpkg-dev systemctl:systemd
+    # Images and networks. The tests start the daemons themselves.
+    programs skopeo umoci buildah podman runc docker-registry dockerd:docker.io getfattr:attr iptables nft:nftables openssl
+    need busybox-static is_static /bin/busybox
+    need containernetworking-plugins test -x /usr/lib/cni/bridge
+    need golang-github-containers-common test -e /usr/share/containers/seccomp.json
+    # File systems, and kernels that only have cgroup v2.
+    programs mkfs.ext4:e2fsprogs linux.uml:user-mode-linux insmod:kmod qemu-system-x86_64:qemu-system-x86 cpio
+    need linux-image-cloud-amd64 compgen -G '/boot/vmlinuz-*'
+    ;;
+nightly)
+    programs javac:default-jdk-headless c++:g++
+    need libsasl2-modules compgen -G '/usr/lib/*/sasl2/libcrammd5.so'
+    ;;
+esac
+[ ${#missing[@]} -gt 0 ] || exit 0
+
+if ! command -v apt-get >/dev/null; then
+    echo "cannot install packages without apt-get; install the equivalents of: ${missing[*]}" >&2
+    exit 1
+fi
+echo "installing ${missing[*]}"
+export DEBIAN_FRONTEND=noninteractive
+apt() { apt-get -qq -o DPkg::Lock::Timeout=600 -o Acquire::Retries=3 "$@"; }
+unpacked=$(mktemp -d)
+trap 'rm -rf "$unpacked"' EXIT
+cd "$unpacked"
+unpack() {
+    apt download "$1"
+    dpkg -x "$1"_*.deb .
+}
+
+apt update
+packages=()
+for package in "${missing[@]}"; do
+    case $package in
+    # These two are only unpacked: one would start a server, and the other would change how this host boots.
+    prometheus)
+        unpack prometheus
+        cp usr/bin/promtool /usr/local/bin/
+        ;;
+    linux-image-*)
+        unpack "$(apt-cache depends "$package" | sed -n 's/.*Depends: \(linux-image-[^ ]*\)/\1/p' | tail -n 1)"
+        cp boot/vmlinuz-* /boot/
+        ;;
+    *) packages+=("$package") ;;
+    esac
+done
+[ ${#packages[@]} -eq 0 ] || apt install -y --no-install-recommends "${packages[@]}"

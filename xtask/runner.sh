@@ -1,0 +1,27 @@
+#!/bin/sh
+# runner.sh PROGRAM [ARGUMENT...]: cargo starts programs with this script; see .cargo/config.toml.
+# A test must not depend on the shell of the developer, so it inherits no ignored signals, umask, proxies, logins or settings.
+set -eu
+
+case ${1%/*} in
+*/deps | */rustdoctest*) ;;
+*) exec "$@" ;;
+esac
+
+if [ -n "${MESETA_TEST_USER:-}" ]; then
+    exec unshare --mount --net "$(dirname "$0")/as-user.sh" "$0" "$@"
+fi
+
+umask 022
+settings='(MESOS|LIBPROCESS)_[A-Za-z0-9_]*|LIBACTOR_CLUSTER'
+settings="$settings|MESETA_(CONTEXT|TOKEN|MASTERS)|[a-z]*_proxy|[A-Z]*_PROXY|NO_COLOR"
+for name in $(env | sed -n -E "s/^($settings)=.*/\\1/p"); do
+    unset "$name"
+done
+export XDG_CONFIG_HOME=/nonexistent
+
+# `nohup` ignores SIGHUP, and a shell ignores SIGINT and SIGQUIT for its background jobs. A shell cannot undo this itself.
+if env --default-signal true 2>/dev/null; then
+    exec env --default-signal "$@"
+fi
+exec "$@"

@@ -1,0 +1,47 @@
+//! Errors of all commands.
+
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::{fmt, io};
+
+/// The reason why a command has failed.
+#[derive(Debug)]
+pub(crate) enum TaskError {
+    Usage,
+    NotRoot,
+    NoTests,
+    Start { command: String, error: io::Error },
+    Failed { command: String, status: ExitStatus },
+    File { path: PathBuf, error: io::Error },
+    UnknownLevel { test: String },
+    AmbiguousLevel { test: String },
+    PartsFailed(Vec<&'static str>),
+}
+
+impl fmt::Display for TaskError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Usage => write!(f, "invalid arguments\n{}", crate::USAGE),
+            Self::NotRoot => {
+                write!(
+                    f,
+                    "these tests need root; run them in a virtual machine, or with sudo -E env PATH=\"$PATH\""
+                )
+            }
+            Self::NoTests => write!(f, "no test is selected"),
+            Self::Start { command, error } => write!(f, "cannot start '{command}': {error}"),
+            Self::Failed { command, status } => write!(f, "'{command}' failed with {status}"),
+            Self::File { path, error } => write!(f, "cannot access {}: {error}", path.display()),
+            Self::UnknownLevel { test } => write!(
+                f,
+                "the test {test} is ignored and would never run; start its reason with a level from CONTRIBUTING.md"
+            ),
+            Self::AmbiguousLevel { test } => {
+                write!(f, "two tests of different levels are named {test}; rename one of them")
+            }
+            Self::PartsFailed(parts) => write!(f, "these parts have failed: {}", parts.join(", ")),
+        }
+    }
+}
+
+impl std::error::Error for TaskError {}

@@ -1,0 +1,49 @@
+//! `cargo xtask` runs the levels of tests above `cargo test`. CONTRIBUTING.md describes the levels.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "this program reports its progress")]
+
+mod catalog;
+mod error;
+mod install;
+mod nightly;
+mod process;
+mod runner;
+mod system_tests;
+
+use std::process::ExitCode;
+
+use error::TaskError;
+
+const USAGE: &str = "\
+usage: cargo xtask COMMAND
+
+  system-tests [FILTER...]  Install packages and clients, then run all ordinary and system tests as root.
+                            With filters, run only the tests whose names contain one of them.
+  nightly [PART...]         Run the long tests. Parts: seeds, drills, fuzz, programs, benchmarks. The default is all of them.
+  install CLIENT...         Install third-party clients for tests: xtask/install/ has a script for each.
+
+MESETA_SIM_SEEDS sets the number of simulated seeds, and MESETA_FUZZ_SECONDS the time for each fuzz target.";
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    match run(&arguments) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("xtask: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: &[&str]) -> Result<(), TaskError> {
+    if arguments.iter().any(|argument| ["--help", "-h"].contains(argument)) {
+        println!("{USAGE}");
+        return Ok(());
+    }
+    match arguments {
+        ["system-tests", filters @ ..] => system_tests::run(filters),
+        ["nightly", parts @ ..] => nightly::run(parts),
+        ["install", clients @ ..] if !clients.is_empty() => install::clients(clients),
+        _ => Err(TaskError::Usage),
+    }
+}

@@ -1,0 +1,146 @@
+//! `cargo xtask nightly`: the tests that take hours.
+
+use crate::catalog::{Catalog, Level};
+use crate::process::{self, cargo, cargo_has};
+use crate::runner::{RunMode, set_default, test_command};
+use crate::{TaskError, install};
+
+/// A part of the nightly run that can be selected by name.
+#[derive(Debug)]
+struct NightlyPart {
+    name: &'static str,
+    run: fn() -> Result<(), TaskError>,
+}
+
+const PARTS: &[NightlyPart] = &[
+    NightlyPart { name: "seeds", run: seeds },
+    NightlyPart { name: "drills", run: drills },
+    NightlyPart { name: "fuzz", run: fuzz },
+    NightlyPart { name: "programs", run: programs },
+    NightlyPart { name: "benchmarks", run: benchmarks },
+];
+
+/// Number of seeds of each simulation.
+const SEEDS: u64 = 5_000;
+
+/// Filters for the tests that read `MESETA_SIM_SEEDS`.
+const SIMULATIONS: &[&str] = &["simulation::", "replication::tests::random::", "core::chaos::"];
+
+/// Time for each fuzz target, in seconds.
+const FUZZ_SECONDS: &str = "600";
+
+/// Tests that inject faults into real processes and files, with the variable that sets their number of rounds.
+#[derive(Debug)]
+struct FaultDrill {
+    filter: &'static str,
+    variable: &'static str,
+    rounds: u64,
+}
+
+const DRILLS: &[FaultDrill] = &[
+    FaultDrill { filter: "agents::crashes::", variable: "MESETA_AGENT_KILLS", rounds: 200 },
+    FaultDrill { filter: "agents::corruption::", variable: "MESETA_CORRUPTIONS", rounds: 300 },
+    FaultDrill {
+        filter: "tasks_continue_when_the_leader_fails",
+        variable: "MESETA_DRILL_ROUNDS",
+        rounds: 60,
+    },
+    FaultDrill { filter: "::tests::crash::", variable: "DISK_ROUNDS", rounds: 50 },
+    FaultDrill { filter: "::tests::crash::", variable: "DISK_TRIALS", rounds: 500 },
+    FaultDrill { filter: "mutations::", variable: "LIBACTOR_MUTATED_FRAMES", rounds: 500_000 },
+];
+
+/// Runs the parts with these names, or all of them. A part that fails does not stop the others.
+pub(crate) fn run(names: &[&str]) -> Result<(), TaskError> {
+    let mut failed = Vec::new();
+    for part in select(names)? {
+        println!("\n==== {}", part.name);
+        if let Err(error) = (part.run)() {
+            eprintln!("xtask: {}: {error}", part.name);
+            failed.push(part.name);
+        }
+    }
+    if failed.is_empty() { Ok(()) } else { Err(TaskError::PartsFailed(failed)) }
+}
+
+fn select(names: &[&str]) -> Result<Vec<&'static NightlyPart>, TaskError> {
+    if names.is_empty() {
+        return Ok(PARTS.iter().collect());
+    }
+    names.iter().map(|name| PARTS.iter().find(|part| part.name == *name).ok_or(TaskError::Usage)).collect()
+}
+
+/// Returns the ordinary and system tests that match filters. Each filter must match, so that a renamed test is noticed.
+fn matching<'a>(catalog: &'a Catalog, filters: &[&str]) -> Result<Vec<&'a str>, TaskError> {
+    let levels = [Level::Ordinary, Level::System];
+    if filters.iter().any(|filter| catalog.select(&levels, &[filter]).is_empty()) {
+        return Err(TaskError::NoTests);
+    }
+    Ok(catalog.select(&levels, filters))
+}
+
+fn seeds() -> Result<(), TaskError> {
+    let catalog = Catalog::load()?;
+    let mut command = test_command(RunMode::Simulation, &matching(&catalog, SIMULATIONS)?)?;
+    set_default(&mut command, "MESETA_SIM_SEEDS", SEEDS);
+    process::run(&mut command)
+}
+
+fn drills() -> Result<(), TaskError> {
+    process::require_root()?;
+    install::packages("nightly")?;
+    let catalog = Catalog::load()?;
+    let filters: Vec<&str> = DRILLS.iter().map(|drill| drill.filter).collect();
+    let mut command = test_command(RunMode::Nightly, &matching(&catalog, &filters)?)?;
+    for drill in DRILLS {
+        set_default(&mut command, drill.variable, drill.rounds);
+    }
+    process::run(&mut command)
+}
+
+fn fuzz() -> Result<(), TaskError> {
+    if !cargo_has("fuzz") {
+        process::run(&mut cargo(&["install", "--locked", "cargo-fuzz"]))?;
+    }
+    let seconds = std::env::var("MESETA_FUZZ_SECONDS").unwrap_or_else(|_| FUZZ_SECONDS.to_owned());
+    let targets = process::read(&mut cargo(&["fuzz", "list"]))?;
+    let mut result = if targets.is_empty() { Err(TaskError::NoTests) } else { Ok(()) };
+    for target in targets.lines() {
+        // Sanitizers need a nightly compiler.
+        let mut command = cargo(&["fuzz", "run", "--sanitizer=none", target, "--"]);
+        command.arg(format!("-max_total_time={seconds}"));
+        // A finding in one target does not stop the others.
+        result = result.and(process::run(&mut command));
+    }
+    result
+}
+
+fn programs() -> Result<(), TaskError> {
+    process::require_root()?;
+    install::packages("nightly")?;
+    install::clients(&["spark", "apache-mesos"])?;
+    let catalog = Catalog::load()?;
+    process::run(&mut test_command(RunMode::Nightly, &catalog.select(&[Level::Nightly], &[]))?)
+}
+
+fn benchmarks() -> Result<(), TaskError> {
+    process::require_root()?;
+    let catalog = Catalog::load()?;
+    let tests =
+        process::run(&mut test_command(RunMode::Benchmark, &catalog.select(&[Level::Benchmark], &[]))?);
+    let cluster = process::run(&mut cargo(&["run", "--release", "--", "bench"]));
+    let actors = process::run(&mut cargo(&["bench", "--package", "libactor"]));
+    tests.and(cluster).and(actors)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_selected_by_name() {
+        assert_eq!(select(&[]).unwrap().len(), PARTS.len());
+        assert_eq!(select(&["fuzz"]).unwrap()[0].name, "fuzz");
+        assert!(matches!(select(&["fuzz", "seed"]), Err(TaskError::Usage)));
+    }
+}
