@@ -1,5 +1,6 @@
 //! Commands: what tasks and executors run.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::secret::{MissingSecret, SecretText, SecretVariable};
@@ -121,14 +122,14 @@ impl CommandInfo {
     /// Adds the values of the secrets of the cluster, which `reveal` returns for their names.
     ///
     /// # Errors
-    /// Those of `reveal`.
-    pub fn reveal_secrets<E>(
+    /// Those of `reveal`, or a variable refers to a secret that is not a text.
+    pub fn reveal_secrets(
         &mut self,
-        reveal: &mut impl FnMut(&str) -> Result<SecretText, E>,
-    ) -> Result<(), E> {
+        reveal: &mut impl FnMut(&str) -> Result<Bytes, String>,
+    ) -> Result<(), String> {
         for variable in &mut self.secrets {
             if let Some(name) = &variable.reference {
-                variable.value = Some(reveal(name)?);
+                variable.value = Some(SecretText::for_variable(name, &reveal(name)?)?);
             }
         }
         Ok(())

@@ -6,8 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Carried, CarriedSecrets, CommandInfo, ExecutorId, FrameworkId, Label, MissingSecret, Resources,
-    SecretText, wire,
+    Carried, CarriedSecrets, CommandInfo, ExecutorId, FrameworkId, Label, MissingSecret, Resources, wire,
 };
 
 /// A custom executor, as its framework describes it. Source: Mesos `ExecutorInfo`.
@@ -67,11 +66,11 @@ impl ExecutorInfo {
     /// Adds the values of the secrets of the cluster, which `reveal` returns for their names.
     ///
     /// # Errors
-    /// Those of `reveal`.
-    pub fn reveal_secrets<E>(
+    /// Those of `reveal`, or a variable refers to a secret that is not a text.
+    pub fn reveal_secrets(
         &mut self,
-        reveal: &mut impl FnMut(&str) -> Result<SecretText, E>,
-    ) -> Result<(), E> {
+        reveal: &mut impl FnMut(&str) -> Result<Bytes, String>,
+    ) -> Result<(), String> {
         self.command.reveal_secrets(reveal)?;
         self.unread_secrets.reveal(self.unread.as_ref(), reveal)
     }

@@ -3,6 +3,7 @@
 //! A framework sends the value, or refers to a secret of the cluster. The leading master adds the values of references when it sends
 //! a task to its agent. Only descriptions on their way to a process have values: records and pages have none.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
@@ -32,6 +33,21 @@ impl SecretText {
     /// Wraps a secret.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
+    }
+
+    /// Converts the value of the cluster's secret `name` for an environment variable.
+    ///
+    /// # Errors
+    /// The value is not UTF-8, or contains NUL. The message does not contain the value.
+    pub(crate) fn for_variable(name: &str, value: &[u8]) -> Result<Self, String> {
+        match str::from_utf8(value) {
+            Ok(text) if !text.contains('\0') => Ok(Self::new(text)),
+            _ => Err(format!(
+                "The secret '{}' cannot be an environment variable, because it is not UTF-8 or contains NUL: mount it as a file \
+                 (--secret_volume, or a volume with 'secret'), or store it in base64",
+                name.escape_debug()
+            )),
+        }
     }
 
     /// Returns the secret, for the process that needs it.
@@ -74,18 +90,27 @@ impl CarriedSecrets {
     }
 
     /// Adds the values of references, which `reveal` returns for their names.
-    pub(crate) fn reveal<T: HasSecrets, E>(
+    pub(crate) fn reveal<T: HasSecrets>(
         &mut self,
         carried: Option<&Carried<T>>,
-        reveal: &mut impl FnMut(&str) -> Result<SecretText, E>,
-    ) -> Result<(), E> {
+        reveal: &mut impl FnMut(&str) -> Result<Bytes, String>,
+    ) -> Result<(), String> {
         if self.0.iter().all(Option::is_some) {
             return Ok(());
         }
         let mut message = carried.map(Carried::read).unwrap_or_default();
+        let of_variables: BTreeSet<String> = message
+            .variable_secrets_mut()
+            .into_iter()
+            .filter_map(|secret| Some(secret.reference.as_ref()?.name.clone()))
+            .collect();
         for (secret, value) in message.secrets_mut().into_iter().zip(&mut self.0) {
             if let (None, Some(reference)) = (&value, &secret.reference) {
-                *value = Some(reveal(&reference.name)?.0.into());
+                let revealed = reveal(&reference.name)?;
+                if of_variables.contains(&reference.name) {
+                    SecretText::for_variable(&reference.name, &revealed)?;
+                }
+                *value = Some(revealed);
             }
         }
         Ok(())

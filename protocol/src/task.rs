@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AgentId, Carried, CarriedSecrets, CommandInfo, ExecutorId, ExecutorInfo, FrameworkId, MissingSecret,
-    ResourceLimits, Resources, Role, SecretText, TaskId, TaskStatus, Uuid, wire,
+    ResourceLimits, Resources, Role, TaskId, TaskStatus, Uuid, wire,
 };
 
 pub use crate::task_state::TaskState;
@@ -102,11 +102,11 @@ impl TaskInfo {
     /// Adds the values of the secrets of the cluster, which `reveal` returns for their names.
     ///
     /// # Errors
-    /// Those of `reveal`.
-    pub fn reveal_secrets<E>(
+    /// Those of `reveal`, or a variable refers to a secret that is not a text.
+    pub fn reveal_secrets(
         &mut self,
-        reveal: &mut impl FnMut(&str) -> Result<SecretText, E>,
-    ) -> Result<(), E> {
+        reveal: &mut impl FnMut(&str) -> Result<Bytes, String>,
+    ) -> Result<(), String> {
         self.command.iter_mut().try_for_each(|command| command.reveal_secrets(reveal))?;
         self.executor.iter_mut().try_for_each(|executor| executor.reveal_secrets(reveal))?;
         self.unread_secrets.reveal(self.unread.as_ref(), reveal)

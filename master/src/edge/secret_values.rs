@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use libactor::login::SealingKey;
-use protocol::SecretText;
 use protocol::limits::MAX_GROUP_BYTES;
 use protocol::messages::AgentEvent;
 use tokio::sync::watch;
@@ -41,15 +41,16 @@ impl SecretValues {
     ///
     /// # Errors
     /// The cluster is open, or the operating system provides no random numbers.
-    pub(crate) fn seal(&self, name: &str, value: &str) -> Result<SealedValue, String> {
-        let sealed = self.key.get().ok_or(OPEN)?.seal(name, value.as_bytes());
+    pub(crate) fn seal(&self, name: &str, value: &[u8]) -> Result<SealedValue, String> {
+        let sealed = self.key.get().ok_or(OPEN)?.seal(name, value);
         sealed.map(SealedValue).ok_or_else(|| "the operating system provides no random numbers".to_owned())
     }
 
     /// Adds the values of all secrets to which the tasks in a message refer.
     ///
     /// # Errors
-    /// The reason for the framework: it may not use one of the secrets, or there is none with this name.
+    /// The reason for the framework: it may not use one of the secrets, there is none with this name, or
+    /// its value cannot be a variable.
     pub(crate) fn add_to(&self, event: &mut AgentEvent) -> Result<(), String> {
         let (framework, executor, tasks) = match event {
             AgentEvent::RunTask { framework, task, .. } => {
@@ -63,16 +64,16 @@ impl SecretValues {
         let principal = framework.principal.as_deref();
         let mut bytes = 0;
         let reveal = &mut |name: &str| {
-            let text = self.reveal(name, principal)?;
-            bytes += text.reveal().len();
+            let value = self.reveal(name, principal)?;
+            bytes += value.len();
             let error = format!("The secrets of the task have more than {MAX_REVEALED_BYTES} bytes together");
-            if bytes > MAX_REVEALED_BYTES { Err(error) } else { Ok(text) }
+            if bytes > MAX_REVEALED_BYTES { Err(error) } else { Ok(value) }
         };
         executor.into_iter().try_for_each(|executor| executor.reveal_secrets(reveal))?;
         tasks.iter_mut().try_for_each(|task| task.reveal_secrets(reveal))
     }
 
-    fn reveal(&self, name: &str, principal: Option<&str>) -> Result<SecretText, String> {
+    fn reveal(&self, name: &str, principal: Option<&str>) -> Result<Bytes, String> {
         let shown = name.escape_debug();
         let key = self.key.get().ok_or_else(|| format!("Cannot use the secret '{shown}': {OPEN}"))?;
         let stored = self.stored.borrow();
@@ -80,8 +81,7 @@ impl SecretValues {
             let who = principal.map_or_else(String::new, |name| format!(" for the principal '{name}'"));
             return Err(format!("There is no secret '{shown}'{who}: an administrator can set it"));
         };
-        let text = key.open(name, &secret.value.0).and_then(|bytes| String::from_utf8(bytes).ok());
-        text.map(SecretText::new).ok_or_else(|| {
+        key.open(name, &secret.value.0).map(Bytes::from).ok_or_else(|| {
             format!("The secret '{shown}' cannot be decrypted: an administrator must set it again")
         })
     }
@@ -100,7 +100,7 @@ mod tests {
     fn secrets_are_added_for_their_principals_only() {
         let (publish, stored) = watch::channel(Arc::new(Secrets::default()));
         let values = SecretValues::new(stored);
-        assert!(values.seal("db", "x").unwrap_err().contains("--insecure"));
+        assert!(values.seal("db", b"x").unwrap_err().contains("--insecure"));
         let event = |principal: Option<&str>, secret: &str| {
             let principal = principal.map(ToOwned::to_owned);
             let framework = FrameworkInfo { principal, ..FrameworkInfo::new("f") };
@@ -116,7 +116,7 @@ mod tests {
         assert!(values.add_to(&mut event(None, "db")).unwrap_err().contains("--insecure"));
         values.set_key(SealingKey::derive(b"key", "secrets").unwrap());
         let secret = Secret {
-            value: values.seal("db", "hunter2").unwrap(),
+            value: values.seal("db", b"hunter2").unwrap(),
             principals: ["alice".to_owned()].into(),
             version: 1,
             changed: UnixTime(1),

@@ -3,12 +3,13 @@
 //! | path | content |
 //! |---|---|
 //! | `GET /secrets` | names, principals and versions. No endpoint returns values. |
-//! | `POST /secrets/set` | stores a secret. Body: `{"name": "db", "value": "...", "principals": ["alice"]}`. Without `principals`, those of the previous value stay. |
+//! | `POST /secrets/set` | stores a secret. Body: `{"name": "db", "value": "...", "principals": ["alice"]}`. `value_base64` replaces `value` for bytes that are no text. Without `principals`, those of the previous value stay. |
 //! | `POST /secrets/remove` | removes a secret. Body: `{"name": "db"}` |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use libactor::http::{HttpRequest, HttpResponse};
 use protocol::UnixTime;
 use serde::Deserialize;
@@ -28,7 +29,7 @@ const MAX_PRINCIPALS: usize = 100;
 
 /// Changes with their paths and help texts.
 pub(super) const CHANGES: [(&str, SecretEndpoint, &str); 2] = [
-    ("/secrets/set", SecretEndpoint::Set, "stores a secret. Body: name, value, principals"),
+    ("/secrets/set", SecretEndpoint::Set, "stores a secret. Body: name, value or value_base64, principals"),
     ("/secrets/remove", SecretEndpoint::Remove, "removes a secret. Body: name"),
 ];
 
@@ -42,7 +43,8 @@ pub(super) enum SecretEndpoint {
 #[serde(deny_unknown_fields)]
 struct SetSecret {
     name: String,
-    value: String,
+    value: Option<String>,
+    value_base64: Option<String>,
     principals: Option<BTreeSet<String>>,
 }
 
@@ -73,10 +75,18 @@ pub(super) async fn change(api: Arc<Api>, request: HttpRequest, change: SecretEn
 /// Validates and encrypts a secret. Returns the change of the registry, and the response to the client. Errors must not contain the
 /// value.
 fn set(api: &Api, body: SetSecret) -> Result<(AccessChange, Value), String> {
-    let SetSecret { name, value, principals } = body;
+    let SetSecret { name, value, value_base64, principals } = body;
     let name = valid_name("name", name)?;
-    if value.len() > MAX_VALUE_BYTES || value.contains('\0') {
-        return Err(format!("'value' must have at most {MAX_VALUE_BYTES} bytes, and no NUL"));
+    let value = match (value, value_base64) {
+        (Some(text), None) => text.into_bytes(),
+        // The error of the decoder quotes a character of the value.
+        (None, Some(encoded)) => {
+            BASE64_STANDARD.decode(encoded).map_err(|_| "'value_base64' must be base64 with padding")?
+        }
+        _ => return Err("the body needs exactly one of 'value' and 'value_base64'".to_owned()),
+    };
+    if value.len() > MAX_VALUE_BYTES {
+        return Err(format!("'value' must have at most {MAX_VALUE_BYTES} bytes"));
     }
     if principals.as_ref().is_some_and(|principals| principals.len() > MAX_PRINCIPALS) {
         return Err(format!("'principals' must have at most {MAX_PRINCIPALS} names"));

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Read};
 use std::process::ExitCode;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
 use super::leader::{CLUSTER_FLAGS, client, get, post};
@@ -19,7 +20,7 @@ pub const COMMAND: Command = Command {
     synopsis: "[ACTION] [flags]",
     actions: &[
         ("list", "List the secrets, without their values; this is the default"),
-        ("set NAME", "Store a value from standard input, without the newline at its end"),
+        ("set NAME", "Store the bytes of standard input unchanged"),
         ("rm SECRET...", "Remove secrets; running tasks keep their values"),
     ],
     summary: "list, set or remove the secrets of tasks",
@@ -75,7 +76,12 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
                 .await;
             }
             SecretAction::Set { name, principals } => {
-                let mut body = json!({ "name": name, "value": read_value()? });
+                let mut body = match String::from_utf8(read_value()?) {
+                    Ok(text) => json!({ "name": name, "value": text }),
+                    Err(binary) => {
+                        json!({ "name": name, "value_base64": BASE64_STANDARD.encode(binary.as_bytes()) })
+                    }
+                };
                 if let Some(principals) = principals {
                     body["principals"] = principals.into();
                 }
@@ -95,16 +101,23 @@ fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
 }
 
 /// Reads the value from standard input: other users can see the arguments of a process.
-fn read_value() -> Result<String, CommandError> {
+fn read_value() -> Result<Vec<u8>, CommandError> {
     let input = io::stdin();
     if input.is_terminal() {
         print_progress(COMMAND.name, "type the value, then Enter and Ctrl-D");
     }
-    let mut value = String::new();
-    let read = input.lock().take(MAX_INPUT_BYTES).read_to_string(&mut value);
+    let mut value = Vec::new();
+    let read = input.lock().take(MAX_INPUT_BYTES).read_to_end(&mut value);
     read.map_err(|error| format!("cannot read the value from standard input: {error}"))?;
-    if value.ends_with('\n') {
+    let is_one_line = value.strip_suffix(b"\n").is_some_and(|line| !line.contains(&b'\n'));
+    if is_one_line && input.is_terminal() {
+        // Enter ends the typing, and is no part of the value.
         value.pop();
+    } else if is_one_line {
+        print_progress(
+            COMMAND.name,
+            "the value ends with a newline, which tasks get too; for a password, use printf %s instead of echo",
+        );
     }
     if value.is_empty() {
         return Err("the value is empty: write it to standard input".into());

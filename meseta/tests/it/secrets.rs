@@ -17,22 +17,22 @@ const SECOND: &str = "second-value-of-the-secret-4712";
 const PRINT_HASH: &str = "printf %s \"$PASSWORD\" | sha256sum";
 
 /// Runs a program with a text as its standard input. Returns its exit code and its output.
-fn pipe(mut command: Command, input: &str) -> (Option<i32>, String) {
+fn pipe(mut command: Command, input: impl AsRef<[u8]>) -> (Option<i32>, String) {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    child.stdin.take().unwrap().write_all(input.as_ref()).unwrap();
     let output = child.wait_with_output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(text).unwrap())
 }
 
-fn secret(address: &str, arguments: &[&str], input: &str) -> (Option<i32>, String) {
+fn secret(address: &str, arguments: &[&str], input: impl AsRef<[u8]>) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_meseta"));
     command.arg("secret").args(arguments).arg(format!("--master={address}"));
     pipe(command, input)
 }
 
-fn hash(text: &str) -> String {
+fn hash(text: impl AsRef<[u8]>) -> String {
     pipe(Command::new("sha256sum"), text).1.trim().to_owned()
 }
 
@@ -67,7 +67,7 @@ fn tasks_get_secrets_that_no_file_page_or_log_contains() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
     let address = cluster.address.clone();
-    let set = |value: &str| secret(&address, &["set", "db"], &format!("{value}\n"));
+    let set = |value: &str| secret(&address, &["set", "db"], value);
     assert_eq!(set(FIRST), (Some(0), "secret db is set\n".to_owned()));
 
     // A task continues with its secret when its agent returns.
@@ -178,6 +178,41 @@ fn only_frameworks_of_listed_principals_get_a_secret() {
     assert!(!status.success() && stderr.iter().any(|line| line.contains("no secret 'db'")), "{stderr:?}");
     let list: Value = serde_json::from_str(&secret(address, &["list", "--json"], "").1).unwrap();
     assert_eq!(list["secrets"], Value::Array(Vec::new()));
+}
+
+#[test]
+fn variables_get_every_byte_of_a_text_and_refuse_other_secrets() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = LocalCluster::start(directory.path());
+    let address = &cluster.address;
+    let run = || start_with(address, PRINT_HASH, &["--secret_env=PASSWORD=db"], "").wait();
+    let (code, output) = secret(address, &["set", "db"], " pässword\r\n");
+    assert!(code == Some(0) && output.contains("ends with a newline"), "{output}");
+    let (_, stdout, stderr) = run();
+    assert_eq!(stdout, [hash(" pässword\r\n")], "{stderr:?}");
+
+    assert_eq!(secret(address, &["set", "db"], b"\x30\x82\xff").0, Some(0));
+    let (status, _, stderr) = run();
+    assert!(!status.success() && stderr.iter().any(|line| line.contains("mount it as a file")), "{stderr:?}");
+    let (code, output) = secret(address, &["set", "db"], vec![0xff; (64 << 10) + 1]);
+    assert!(code != Some(0) && output.contains("at most 65536 bytes"), "{output}");
+}
+
+#[test]
+#[ignore = "system test: needs root"]
+fn files_get_every_byte_of_a_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = LocalCluster::start(directory.path());
+    let all_bytes: Vec<u8> = (0..=255).cycle().take(64 << 10).collect();
+    for value in [&b"-----BEGIN KEY-----\nabc\n-----END KEY-----\n"[..], b"a\0b", &all_bytes] {
+        assert_eq!(
+            secret(&cluster.address, &["set", "db"], value),
+            (Some(0), "secret db is set\n".to_owned())
+        );
+        let (_, stdout, stderr) =
+            start_with(&cluster.address, "sha256sum <db", &["--secret_volume=db=db"], "").wait();
+        assert_eq!(stdout, [hash(value)], "{stderr:?}");
+    }
 }
 
 #[test]

@@ -352,7 +352,7 @@ fn references_are_replaced_by_values() {
     let mut revealed = 0;
     let reveal = &mut |name: &str| {
         revealed += 1;
-        Ok::<_, ()>(SecretText::new(format!("value of {name}")))
+        Ok(format!("value of {name}").into())
     };
     task_info.reveal_secrets(reveal).unwrap();
     assert_eq!((revealed, task_info.check_secret_values()), (3, Ok(())));
@@ -363,6 +363,27 @@ fn references_are_replaced_by_values() {
     let health_check = crate::wire::convert::health_check(&fields.health_check.unwrap()).unwrap();
     let crate::Probe::Command(command) = health_check.probe else { panic!() };
     assert_eq!(command.variables(), Ok(vec![("A", "value of db")]));
+}
+
+#[test]
+fn binary_secrets_become_files_and_are_refused_as_variables() {
+    let reference = r#"{"type": "REFERENCE", "reference": {"name": "db"}}"#;
+    let plain = r#"{"value": "true"}"#;
+    let variable = format!(r#"{{"name": "A", "type": "SECRET", "secret": {reference}}}"#);
+    let secret = format!(r#"{{"value": "true", "environment": {{"variables": [{variable}]}}}}"#);
+    for value in [&b"a\0b"[..], b"\xff\n"] {
+        let reveal = &mut |_: &str| Ok(value.into());
+        let mut with_file = task_from_json(&format!(r#""command": {plain}, {}"#, container_with(reference)));
+        with_file.reveal_secrets(reveal).unwrap();
+        let volume = with_file.read_unread().container.unwrap().volumes.remove(0);
+        assert_eq!(volume.source.unwrap().secret.unwrap().value.unwrap().data, value);
+        let in_check =
+            format!(r#""command": {plain}, "health_check": {{"type": "COMMAND", "command": {secret}}}"#);
+        for fields in [format!(r#""command": {secret}"#), in_check] {
+            let error = task_from_json(&fields).reveal_secrets(reveal).unwrap_err();
+            assert!(error.contains("'db' cannot be an environment variable"), "{error}");
+        }
+    }
 }
 
 #[test]

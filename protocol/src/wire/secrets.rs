@@ -6,17 +6,21 @@ use super::v1;
 pub trait HasSecrets: prost::Message + Default + PartialEq {
     /// Returns all secrets, always in the same order.
     fn secrets_mut(&mut self) -> Vec<&mut v1::Secret>;
+
+    /// Returns the secrets that become environment variables.
+    fn variable_secrets_mut(&mut self) -> Vec<&mut v1::Secret> {
+        Vec::new()
+    }
 }
 
 impl HasSecrets for v1::TaskInfo {
     fn secrets_mut(&mut self) -> Vec<&mut v1::Secret> {
-        let of_check = self.check.iter_mut().flat_map(|check| &mut check.command);
-        let commands = of_check.map(|command| &mut command.command);
-        let commands = commands.chain(self.health_check.iter_mut().flat_map(|check| &mut check.command));
-        // Tasks of a group have their command here.
-        let commands = commands.chain(&mut self.command);
         let of_container = self.container.iter_mut().flat_map(of_container);
-        of_container.chain(commands.flat_map(of_command)).collect()
+        of_container.chain(of_commands(&mut self.check, &mut self.health_check, &mut self.command)).collect()
+    }
+
+    fn variable_secrets_mut(&mut self) -> Vec<&mut v1::Secret> {
+        of_commands(&mut self.check, &mut self.health_check, &mut self.command).collect()
     }
 }
 
@@ -24,6 +28,17 @@ impl HasSecrets for v1::ExecutorInfo {
     fn secrets_mut(&mut self) -> Vec<&mut v1::Secret> {
         self.container.iter_mut().flat_map(of_container).collect()
     }
+}
+
+/// Returns the secrets in the commands of a task. Only tasks of a group have their own `command` in these fields.
+fn of_commands<'a>(
+    check: &'a mut Option<v1::CheckInfo>,
+    health_check: &'a mut Option<v1::HealthCheck>,
+    command: &'a mut Option<v1::CommandInfo>,
+) -> impl Iterator<Item = &'a mut v1::Secret> {
+    let of_check = check.iter_mut().flat_map(|check| &mut check.command).map(|probe| &mut probe.command);
+    let of_health_check = health_check.iter_mut().flat_map(|check| &mut check.command);
+    of_check.chain(of_health_check).chain(command).flat_map(of_command)
 }
 
 fn of_command(command: &mut v1::CommandInfo) -> impl Iterator<Item = &mut v1::Secret> {
