@@ -57,6 +57,7 @@ pub mod edge;
 pub mod fetcher;
 mod os;
 pub mod oversubscription;
+mod retry;
 pub mod sandbox_gc;
 pub mod shell;
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::wire::v1::{self, container_info::Type};
-use crate::{Carried, Command};
+use crate::{Carried, Command, Label};
 
 /// Name of the network of the agent's host.
 pub const HOST_NETWORK: &str = "host";
@@ -13,6 +13,9 @@ pub const NO_NETWORK: &str = "none";
 pub const BRIDGE_NETWORK: &str = "bridge";
 /// Environment variable by which an agent recognizes the processes of its containers: `OWNER/CONTAINER_ID`.
 pub const MARK_VARIABLE: &str = "MESETA_CONTAINER_MARK";
+
+/// Account on the host of a task whose user exists only in its image.
+pub const UNPRIVILEGED_ACCOUNT: &str = "nobody";
 
 /// Parameters of Docker containers that give them no access to their host and lift no limit.
 const UNPRIVILEGED_PARAMETERS: &str = "add-host cap-drop dns dns-option dns-search entrypoint env hostname init label \
@@ -35,6 +38,58 @@ pub fn image_name(info: &v1::ContainerInfo) -> Option<&str> {
         Type::Docker => Some(&info.docker.as_ref()?.image),
         Type::Mesos => Some(&info.mesos.as_ref()?.image.as_ref()?.docker.as_ref()?.name),
     }
+}
+
+/// Returns whether a user has the form `USER:GROUP`, which only containers with an image accept.
+pub fn has_group(user: &str) -> bool {
+    user.contains(':')
+}
+
+/// Returns the account that a task with this user has on its host.
+pub fn host_account(user: &str) -> &str {
+    if has_group(user) { UNPRIVILEGED_ACCOUNT } else { user }
+}
+
+/// The build to which an agent has resolved the tag of an image. Status updates carry it as a label.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResolvedImage {
+    /// The name of the image as the task has it, without a digest.
+    pub name: String,
+    /// The digest of the document that the tag names. With an index, it is valid for all architectures.
+    pub digest: String,
+}
+
+impl ResolvedImage {
+    /// Key of the label, whose value is [`Self::pinned_name`].
+    pub const LABEL: &str = "meseta.image";
+
+    /// Returns `NAME@DIGEST`, which names this build wherever the tag moves.
+    pub fn pinned_name(&self) -> String {
+        format!("{}@{}", self.name, self.digest)
+    }
+
+    /// Returns the label for a status update.
+    pub fn to_label(&self) -> Label {
+        Label { key: Self::LABEL.to_owned(), value: Some(self.pinned_name()) }
+    }
+
+    /// Reads a label of a status update. Returns `None` for other labels, and for invalid digests.
+    pub fn from_label(label: &Label) -> Option<Self> {
+        let value = label.value.as_deref().filter(|_| label.key == Self::LABEL)?;
+        let (name, digest) = value.split_once('@')?;
+        is_digest(digest).then(|| Self { name: name.to_owned(), digest: digest.to_owned() })
+    }
+}
+
+/// Returns whether a text is `sha256:` and 64 hexadecimal digits.
+pub fn is_digest(text: &str) -> bool {
+    let Some(digits) = text.strip_prefix("sha256:") else { return false };
+    digits.len() == 64 && digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// Returns whether the name of an image has a tag that can move. Names with a digest and URLs of archives have none.
+pub fn has_movable_tag(name: &str) -> bool {
+    !name.contains('@') && !name.contains("://")
 }
 
 /// The command that an image runs by default.

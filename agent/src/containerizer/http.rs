@@ -17,6 +17,7 @@ use ureq::unversioned::transport::{
 
 use super::namespace::NOBODY;
 use crate::fetcher::process::download::trusted_certificates;
+use crate::retry::Trouble;
 
 /// Maximum size of a document that is read into memory, in bytes. Source: twice the limit of registries for manifests.
 pub(super) const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
@@ -52,6 +53,14 @@ impl Reply {
     pub(super) fn json(self) -> io::Result<Value> {
         let bytes = read_document(self.into_reader())?;
         Ok(if bytes.is_empty() { Value::Null } else { serde_json::from_slice(&bytes)? })
+    }
+
+    /// Turns the response of an overloaded or failing server into a passing error.
+    pub(super) fn unless_busy(self) -> io::Result<Self> {
+        match Trouble::of_response(self.0.status(), self.0.headers()) {
+            Some(trouble) => self.success().map_err(|error| trouble.error(error)),
+            None => Ok(self),
+        }
     }
 
     /// Turns a failure into an error with the message of a registry, Docker or a volume plugin.

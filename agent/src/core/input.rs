@@ -202,6 +202,8 @@ pub enum ContainerReport {
     Progress(String),
     /// The container has these networks instead of that of the host.
     Networks(Vec<NetworkInfo>),
+    /// The container, or one in it, runs this build of an image.
+    Image(protocol::container::ResolvedImage),
 }
 
 /// How a container terminated.

@@ -59,3 +59,5 @@ pub const MAX_REPORTED_TASKS: usize = 1000;
 /// Size from which the next completed task is reported in another message, in bytes. Not in Mesos: far below the limit
 /// of a message.
 pub const REPORT_BYTES: usize = 1 << 20;
+/// Maximum number of images whose digests the status updates of an executor name. Not in Mesos.
+pub const MAX_REPORTED_IMAGES: usize = 128;

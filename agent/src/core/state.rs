@@ -112,6 +112,8 @@ pub struct Executor {
     pub os_pid: Option<u32>,
     /// Networks of its container; empty for that of the host. Reported again after a restart, so they are not recorded.
     pub networks: Vec<protocol::wire::v1::NetworkInfo>,
+    /// Builds of the images of its containers, for the labels of status updates. Not recorded: frameworks need them only once.
+    pub images: Vec<protocol::container::ResolvedImage>,
     /// Tasks that wait for the executor to subscribe, in order. They are also in [`Framework::tasks`].
     pub queued: VecDeque<TaskOrGroup>,
     /// Tasks whose terminal update is acknowledged, oldest first.

@@ -21,6 +21,8 @@ use super::uri::{Handling, Source};
 pub(super) const JOB_VARIABLE: &str = "MESETA_FETCH";
 /// Exit status for a file that is too large for the cache.
 pub(super) const CACHE_FULL: u8 = 3;
+/// Exit status for a disk without enough free space or inodes.
+pub(super) const DISK_FULL: u8 = 4;
 /// Maximum length of an error message, in bytes.
 const MAX_MESSAGE_BYTES: u64 = 8 << 10;
 
@@ -59,6 +61,9 @@ pub(super) struct Limits {
     pub(super) max_bytes: u64,
     /// Maximum time without progress.
     pub(super) stall_timeout: Duration,
+    /// Maximum sum of the pauses after passing errors.
+    #[serde(default)]
+    pub(super) retry_time: Duration,
 }
 
 /// Source of the content, and its destination if that is the cache.
@@ -84,6 +89,8 @@ pub(super) enum JobError {
     Cache(#[from] io::Error),
     #[error("the fetcher cache has no room for the file")]
     CacheFull,
+    #[error("{0}")]
+    DiskFull(String),
     #[error("{0}")]
     Failed(String),
 }
@@ -121,6 +128,7 @@ impl Job {
         match status.code() {
             Some(0) => Ok(bytes.map_err(JobError::Output)?.trim().parse().unwrap_or(0)),
             Some(code) if code == i32::from(CACHE_FULL) => Err(JobError::CacheFull),
+            Some(code) if code == i32::from(DISK_FULL) => Err(JobError::DiskFull(message.trim().to_owned())),
             _ if !message.trim().is_empty() && status.code().is_some() => {
                 Err(JobError::Failed(message.trim().to_owned()))
             }

@@ -21,13 +21,14 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use libactor::Metrics;
 use protocol::{FrameworkId, Uri};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
+use crate::disk_space::OtherCache;
 use cache::{Cache, CachedFile};
 use job::{Content, Job, JobError, Limits, Target};
 use uri::{FetchItem, Source};
@@ -50,6 +51,8 @@ pub struct FetcherSettings {
     pub cache_bytes: u64,
     /// `--fetcher_stall_timeout`: a transfer fails if no data arrives for this long.
     pub stall_timeout: Duration,
+    /// Maximum sum of the pauses after passing errors, for a download that makes no progress.
+    pub retry_time: Duration,
     /// `--fetcher_max_unpacked_size`: maximum size of everything that is fetched for one container, in bytes.
     pub max_bytes: u64,
     /// `--frameworks_home`: directory to which relative paths refer.
@@ -64,6 +67,7 @@ impl FetcherSettings {
             cache_dir: None,
             cache_bytes: 2 << 30,
             stall_timeout: Duration::from_secs(60),
+            retry_time: crate::retry::RETRY_TIME,
             max_bytes: 10 << 30,
             frameworks_home: None,
         }
@@ -112,6 +116,8 @@ struct Inner {
     settings: FetcherSettings,
     cache: Cache,
     slots: Slots,
+    /// Frees space that other parts of the agent use as a cache.
+    other_cache: OnceLock<OtherCache>,
 }
 
 /// Limits the number of concurrent fetcher processes.
@@ -161,12 +167,23 @@ impl Fetcher {
     pub fn new(settings: FetcherSettings, work_dir: &Path) -> io::Result<Self> {
         let cache_dir = settings.cache_dir.clone().unwrap_or_else(|| work_dir.join("fetch"));
         let cache = Cache::open(&cache_dir, settings.cache_bytes)?;
-        Ok(Self(Arc::new(Inner { settings, cache, slots: Slots::new() })))
+        Ok(Self(Arc::new(Inner { settings, cache, slots: Slots::new(), other_cache: OnceLock::new() })))
     }
 
     /// Registers the fetcher's metrics, under Mesos's names.
     pub fn register_metrics(&self, metrics: &Metrics) {
         self.0.cache.register_metrics(metrics);
+    }
+
+    /// Names a cache that is emptied if a download needs its space. The first call counts.
+    pub(crate) fn reclaim_from(&self, cache: OtherCache) {
+        self.0.other_cache.get_or_init(|| cache);
+    }
+
+    /// Returns the fetcher's cache for another part of the agent that needs space.
+    pub(crate) fn as_other_cache(&self) -> OtherCache {
+        let inner = Arc::downgrade(&self.0);
+        OtherCache::new(move || inner.upgrade().is_some_and(|inner| inner.cache.evict_unused()))
     }
 
     /// Fetches all URIs into the sandbox, and makes the task's user its owner. Does nothing without URIs.
@@ -191,10 +208,31 @@ impl Fetcher {
         for uri in request.uris {
             let failed = |reason: String| FetchError { uri: uri::redact(&uri.value), reason };
             let item = FetchItem::parse(uri, settings.frameworks_home.as_deref()).map_err(failed)?;
-            let bytes = self.fetch_one(request, &item, remaining).await;
+            let bytes = self.fetch_with_room(request, &item, remaining).await;
             remaining = remaining.saturating_sub(bytes.map_err(|error| failed(error.to_string()))?);
         }
         Ok(())
+    }
+
+    /// Fetches one URI. If the disk is full, tries again without the unused files of the cache, and then without those of
+    /// the other cache.
+    async fn fetch_with_room(
+        &self,
+        request: &FetchRequest<'_>,
+        item: &FetchItem,
+        max_bytes: u64,
+    ) -> Result<u64, JobError> {
+        let mut fetched = self.fetch_one(request, item, max_bytes).await;
+        for cache in [self.as_other_cache()].into_iter().chain(self.0.other_cache.get().cloned()) {
+            if !matches!(fetched, Err(JobError::DiskFull(_))) {
+                break;
+            }
+            let has_freed = tokio::task::spawn_blocking(move || cache.evict_unused()).await;
+            if has_freed.map_err(io::Error::other)? {
+                fetched = self.fetch_one(request, item, max_bytes).await;
+            }
+        }
+        fetched
     }
 
     /// Fetches one URI. Returns how many bytes it has written to the sandbox.
@@ -239,7 +277,7 @@ impl Fetcher {
 
     fn job(&self, request: &FetchRequest<'_>, target: Target, sha256: Option<String>, max_bytes: u64) -> Job {
         let stall_timeout = self.0.settings.stall_timeout;
-        let limits = Limits { max_bytes, stall_timeout };
+        let limits = Limits { max_bytes, stall_timeout, retry_time: self.0.settings.retry_time };
         Job { user: request.user.map(str::to_owned), source: None, target, sha256, limits }
     }
 }

@@ -13,6 +13,8 @@ use agent::fetcher::{FetchError, FetchRequest, Fetcher, FetcherSettings};
 use libactor::Metrics;
 use protocol::{FrameworkId, Uri};
 
+mod retries;
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A small HTTP server, which serves a handler per path and records the requests.
@@ -193,7 +195,7 @@ async fn http_errors_are_reported() {
         ("/short", bytes("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhello")),
         ("/file", bytes("HTTP/1.1 302 Found\r\nLocation: file:///etc/passwd\r\nContent-Length: 0\r\n\r\n")),
     ]);
-    let test = TestFetcher::new(|_| {});
+    let test = TestFetcher::new(|settings| settings.retry_time = Duration::from_millis(300));
     test.fetch(uri(server.uri("/hello?x=1"))).await.unwrap_err();
     test.fetch(uri(server.uri("/hello"))).await.unwrap();
     test.fetch(uri(server.uri("/moved"))).await.unwrap();
@@ -315,7 +317,10 @@ async fn stalled_and_cancelled_fetches_stop() {
         let _ = closed.lock().unwrap().send(());
     });
     let server = Server::start(vec![("/silent", stalled)]);
-    let test = TestFetcher::new(|settings| settings.stall_timeout = Duration::from_secs(1));
+    let test = TestFetcher::new(|settings| {
+        settings.stall_timeout = Duration::from_secs(1);
+        settings.retry_time = Duration::ZERO;
+    });
     let error = test.fetch(uri(server.uri("/silent"))).await.unwrap_err().to_string();
     assert!(error.contains("timeout") || error.contains("no data arrived"), "{error}");
     end.recv_timeout(TIMEOUT).unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::{Invalid, excerpt};
-use crate::container::{HOST_NETWORK, NO_NETWORK, image_name};
+use crate::container::{HOST_NETWORK, NO_NETWORK, has_group, image_name};
 use crate::wire::v1::container_info::{DockerInfo, Type, docker_info::Network};
 use crate::wire::v1::{self, ContainerInfo};
 use crate::{Command, CommandInfo};
@@ -14,20 +14,43 @@ const MAX_NETWORKS: usize = 16;
 /// Maximum length of a host name, in bytes. Source: Linux.
 const MAX_HOSTNAME_BYTES: usize = 64;
 
-/// Validates a command, which needs no program if its container has an image.
+/// Validates a command. If its container has an image, the command needs no program, and its user may be `USER:GROUP`.
 pub(super) fn command(
     command: &CommandInfo,
     container: impl FnOnce() -> Option<ContainerInfo>,
 ) -> Result<(), Invalid> {
-    match &command.command {
-        Command::Argv { path, arguments }
-            if path.is_empty() && container().as_ref().and_then(image_name).is_some() =>
-        {
-            let of_image = Command::Argv { path: "entrypoint".into(), arguments: arguments.clone() };
-            super::command(&CommandInfo { command: of_image, ..command.clone() })
-        }
-        _ => super::command(command),
+    let lacks_program = matches!(&command.command, Command::Argv { path, .. } if path.is_empty());
+    let names_group = command.user.as_deref().is_some_and(has_group);
+    if (lacks_program || names_group) && container().as_ref().and_then(image_name).is_some() {
+        command_in_image(command)
+    } else {
+        super::command(command)
     }
+}
+
+/// Validates the command of a container with an image.
+///
+/// # Errors
+/// If a part of the command is invalid.
+pub fn command_in_image(command: &CommandInfo) -> Result<(), Invalid> {
+    let mut checked = command.clone();
+    if let Command::Argv { path, .. } = &mut checked.command
+        && path.is_empty()
+    {
+        path.push_str("entrypoint");
+    }
+    if let Some(user) = checked.user.take() {
+        user_in_image(&user)?;
+    }
+    super::command(&checked)
+}
+
+/// Validates a user of an image: `USER` or `USER:GROUP`, as names or numbers.
+///
+/// # Errors
+/// No user or group can have this name.
+pub fn user_in_image(user: &str) -> Result<(), Invalid> {
+    user.splitn(2, ':').try_for_each(super::user)
 }
 
 pub(super) fn container(info: &ContainerInfo) -> Result<(), String> {

@@ -69,8 +69,8 @@ impl DiskGuard {
             Some(shortage) if was_full => kill_largest(&inner, shortage),
             Some(shortage) => {
                 tracing::warn!(work_dir = %work_dir.display(), ?shortage, "the disk is full");
-                if let Err(error) = inner.provisioner.store.collect() {
-                    tracing::warn!(%error, "cannot remove unused images");
+                if let Err(error) = inner.provisioner.store.make_room() {
+                    tracing::warn!(%error, "cannot make room by emptying the caches");
                 }
             }
         }

@@ -241,8 +241,11 @@ impl ProcessContainerizer {
         let controls = Mutex::default();
         let fetcher = Fetcher::new(config.fetcher.clone(), &config.work_dir)
             .map_err(ContainerizerError::FetcherCache)?;
+        let provisioner = Provisioner::new(&config, owner).map_err(ContainerizerError::Provisioner)?;
+        provisioner.store.reclaim_from(fetcher.as_other_cache());
+        fetcher.reclaim_from(provisioner.store.as_other_cache());
         let inner = Inner {
-            provisioner: Provisioner::new(&config, owner).map_err(ContainerizerError::Provisioner)?,
+            provisioner,
             config,
             owner,
             tree,

@@ -11,7 +11,7 @@ use super::family::ContainerKind;
 use super::start::{StartError, fetch};
 use super::{Inner, run_blocking};
 use crate::containerizer::ContainerEvent;
-use crate::containerizer::provisioner::{Provision, RunningContainers};
+use crate::containerizer::provisioner::{Provision, PullReport, RunningContainers};
 use crate::core::{ContainerReport, ContainerSpec};
 
 /// Time until the progress of a pull is reported for the first time. Doubled each time. Not in Mesos.
@@ -36,13 +36,14 @@ pub(super) async fn provision(
     };
     let mut provision = admitted.map_err(StartError::Provision)?;
     fetch(inner, &spec, control).await?;
-    let (progress, reports) = watch::channel(String::new());
+    let (progress, reports) = watch::channel(PullReport::default());
     tokio::select! {
         biased;
         () = control.must_kill() => return Err(StartError::Killed),
         pulled = inner.provisioner.pull(&mut provision, &spec, progress) => pulled.map_err(StartError::Provision)?,
-        never = report_progress(inner, &spec.container_id, reports) => match never {},
+        never = report_progress(inner, &spec.container_id, &reports) => match never {},
     }
+    report_image(inner, &spec.container_id, &reports).await;
     if provision.is_local {
         return Ok((spec, Some(provision)));
     }
@@ -55,18 +56,27 @@ pub(super) async fn provision(
 async fn report_progress(
     inner: &Inner,
     container_id: &ContainerId,
-    progress: watch::Receiver<String>,
+    progress: &watch::Receiver<PullReport>,
 ) -> std::convert::Infallible {
     let (mut interval, mut reported) = (FIRST_REPORT, String::new());
     loop {
         tokio::time::sleep(interval).await;
         interval = MAX_REPORT_INTERVAL.min(interval * 2);
-        let latest = progress.borrow().clone();
+        report_image(inner, container_id, progress).await;
+        let latest = progress.borrow().message.clone();
         if std::mem::replace(&mut reported, latest.clone()) != latest {
             inner
                 .report(ContainerEvent::Reported(container_id.clone(), ContainerReport::Progress(latest)))
                 .await;
         }
+    }
+}
+
+async fn report_image(inner: &Inner, container_id: &ContainerId, progress: &watch::Receiver<PullReport>) {
+    let image = progress.borrow().image.clone();
+    if let Some(image) = image {
+        // The tasks of a pod get their status updates through the container of their executor.
+        inner.report(ContainerEvent::Reported(container_id.root(), ContainerReport::Image(image))).await;
     }
 }
 

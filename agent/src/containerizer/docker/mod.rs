@@ -24,6 +24,7 @@ use super::image::manifest::RuntimeDefaults;
 use super::image::reference::{DOCKER_HUB, ImageName};
 use super::owner::Owner;
 use super::process_tree::identity;
+use crate::retry::{RETRY_TIME, Retries, Trouble};
 pub use proxy::proxy_main;
 
 /// Label with the identity of the agent that has created a container.
@@ -34,6 +35,40 @@ const CONTAINER_LABEL: &str = "meseta.container";
 const PROCESS_FILE: &str = "docker-process.json";
 /// A daemon may be silent for this many timeouts during a pull, while it unpacks a large layer.
 const PULL_PATIENCE: u32 = 10;
+
+/// Parts of the messages with which Docker and Podman report passing errors of a registry. Their API has no codes for these.
+const PASSING_ERRORS: [(&str, Trouble); 12] = [
+    ("toomanyrequests", Trouble::Busy(None)),
+    ("too many requests", Trouble::Busy(None)),
+    (" 429 ", Trouble::Busy(None)),
+    ("status: 500", Trouble::Busy(None)),
+    ("bad gateway", Trouble::Busy(None)),
+    ("service unavailable", Trouble::Busy(None)),
+    ("gateway time", Trouble::Busy(None)),
+    ("unexpected eof", Trouble::Interrupted),
+    ("connection reset", Trouble::Interrupted),
+    ("connection refused", Trouble::Unreachable),
+    ("i/o timeout", Trouble::Silent),
+    ("handshake timeout", Trouble::Silent),
+];
+
+/// An image that the daemon has.
+pub(super) struct DockerImage {
+    pub(super) defaults: RuntimeDefaults,
+    /// Digest by which its registry serves it. Absent if the daemon names none, or several.
+    pub(super) digest: Option<Digest>,
+}
+
+/// Marks the error of a pull as passing if the registry has caused it. A daemon that hangs is not asked again.
+fn classify(error: io::Error) -> io::Error {
+    let message = error.to_string();
+    let lowercase = message.to_lowercase();
+    let passing = PASSING_ERRORS.iter().find(|(part, _)| lowercase.contains(part));
+    match passing {
+        Some((_, trouble)) if error.kind() == io::ErrorKind::Other => trouble.error(message),
+        _ => io::Error::other(message),
+    }
+}
 
 #[derive(Clone, Debug)]
 pub struct DockerSettings {
@@ -80,26 +115,45 @@ impl DockerDaemon {
         Self { client, owner: owner.to_string() }
     }
 
-    /// Pulls an image if it is missing or `force` is set, while `report` returns true. Returns its defaults.
+    /// Pulls an image if it is missing or `force` is set, while `report` returns true.
     pub(super) fn pull(
         &self,
         name: &str,
         force: bool,
         logins: &Logins,
         report: impl Fn(String) -> bool,
-    ) -> io::Result<RuntimeDefaults> {
+    ) -> io::Result<DockerImage> {
         let image = ImageName::parse(name).map_err(io::Error::other)?;
-        let inspect = || {
-            io::Result::Ok(
-                Option::deserialize(&self.client.get(&format!("/images/{name}/json"))?["Config"])?
-                    .unwrap_or_default(),
-            )
-        };
-        match inspect() {
+        match self.inspect(name, &image) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Ok(_) if force => {}
             found => return found,
         }
+        let report = |state: String| {
+            if report(state) { Ok(()) } else { Err(io::Error::other("the pull was cancelled")) }
+        };
+        let mut retries = Retries::new(RETRY_TIME);
+        while let Err(error) = self.download(&image, logins, report) {
+            retries.wait(classify(error), |message| report(format!("retrying after: {message}")))?;
+        }
+        self.inspect(name, &image)
+    }
+
+    fn inspect(&self, name: &str, image: &ImageName) -> io::Result<DockerImage> {
+        let details = self.client.get(&format!("/images/{name}/json"))?;
+        let names = details["RepoDigests"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let mut digests: Vec<Digest> = names.filter_map(|other| image.digest_in(other)).collect();
+        // With several digests, one may be that of this host's architecture, which other hosts cannot run.
+        let digest = digests.pop().filter(|_| digests.is_empty());
+        Ok(DockerImage { defaults: Option::deserialize(&details["Config"])?.unwrap_or_default(), digest })
+    }
+
+    fn download(
+        &self,
+        image: &ImageName,
+        logins: &Logins,
+        report: impl Fn(String) -> io::Result<()>,
+    ) -> io::Result<()> {
         let login = logins.for_docker(image.registry.as_deref().unwrap_or(DOCKER_HUB[0]))?;
         let login = login.as_deref().map(|login| ("x-registry-auth", login));
         let patient = SocketClient {
@@ -117,15 +171,10 @@ impl DockerDaemon {
             }
             let amount =
                 event["progressDetail"]["current"].as_u64().map(|bytes| format!(", {} MB", bytes >> 20));
-            if !report(format!(
-                "{:.100}{}",
-                event["status"].as_str().unwrap_or_default(),
-                amount.unwrap_or_default()
-            )) {
-                return Err(io::Error::other("the pull was cancelled"));
-            }
+            let status = event["status"].as_str().unwrap_or_default();
+            report(format!("{status:.100}{}", amount.unwrap_or_default()))?;
         }
-        inspect()
+        Ok(())
     }
 
     /// Changes the limits of a container.

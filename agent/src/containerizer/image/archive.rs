@@ -11,7 +11,7 @@ use tar::EntryType;
 use super::digest::Digest;
 use super::layer::{decompress, is_compressed};
 use super::manifest;
-use super::pull::{PullProgress, copy};
+use super::pull::Puller;
 use super::reference::{ImageName, normalize};
 use crate::containerizer::http::read_document;
 
@@ -35,12 +35,7 @@ struct SavedImage {
 
 impl ImageArchive {
     /// Opens `REPOSITORY:TAG.tar` in a directory; the tag `latest` may be left out. Source: Mesos.
-    pub(super) fn find(
-        directory: &Path,
-        image: &ImageName,
-        scratch: &Path,
-        progress: &PullProgress,
-    ) -> io::Result<Self> {
+    pub(super) fn find(directory: &Path, image: &ImageName, puller: &Puller<'_>) -> io::Result<Self> {
         let named = format!("{image}.tar");
         let mut file = File::open(directory.join(&named))
             .or_else(|_| File::open(directory.join(named.replace(":latest.tar", ".tar"))))
@@ -48,22 +43,18 @@ impl ImageArchive {
         let mut magic = [0; 4];
         file.read_exact(&mut magic)?;
         file.rewind()?;
-        if is_compressed(&magic) { Self::receive(file, scratch, progress) } else { Self::open(file) }
+        if is_compressed(&magic) { Self::receive(file, puller) } else { Self::open(file) }
     }
 
-    /// Stores an archive in a file without a name, in the directory `scratch`.
-    pub(super) fn receive(
-        reader: impl Read + Send,
-        scratch: &Path,
-        progress: &PullProgress,
-    ) -> io::Result<Self> {
+    /// Stores an archive in a file without a name, on the disk of the store.
+    pub(super) fn receive(reader: impl Read + Send, puller: &Puller<'_>) -> io::Result<Self> {
         use std::os::unix::fs::OpenOptionsExt;
-        let mut file =
-            File::options().read(true).write(true).custom_flags(nix::libc::O_TMPFILE).open(scratch)?;
-        copy(decompress(reader)?, &file, |count| {
-            progress.add(count);
-            progress.check()
-        })?;
+        let mut file = File::options()
+            .read(true)
+            .write(true)
+            .custom_flags(nix::libc::O_TMPFILE)
+            .open(puller.store.path("staging"))?;
+        puller.copy(decompress(reader)?, &file, |count| puller.progress.add(count))?;
         file.rewind()?;
         Self::open(file)
     }

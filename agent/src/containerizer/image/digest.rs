@@ -19,12 +19,10 @@ impl TryFrom<String> for Digest {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let is_hex = |digits: &str| {
-            digits.len() == 64 && digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
-        };
-        match text.strip_prefix(PREFIX).is_some_and(is_hex) {
-            true => Ok(Self(text)),
-            false => Err("a digest must be 'sha256:' and 64 hexadecimal digits".to_owned()),
+        if protocol::container::is_digest(&text) {
+            Ok(Self(text))
+        } else {
+            Err("a digest must be 'sha256:' and 64 hexadecimal digits".to_owned())
         }
     }
 }

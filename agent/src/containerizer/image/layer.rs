@@ -23,9 +23,10 @@ use tar::{Entry, EntryType};
 use super::archive::clean;
 use super::digest::{Digest, Hashing};
 use super::overlay::Overlay;
-use super::pull::{PullProgress, copy};
+use super::pull::Puller;
 use crate::containerizer::namespace::{self, ID_COUNT, NOBODY};
 use crate::containerizer::{files, syscalls};
+use crate::os::DiskSpace;
 
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
@@ -102,7 +103,7 @@ pub(super) fn unpack(
     archive: impl Read + Send,
     expected: &Digest,
     overlay: &Overlay,
-    progress: &PullProgress,
+    puller: &Puller<'_>,
 ) -> io::Result<u64> {
     namespace::on_own_thread(|| {
         namespace::unshare_mounts()?;
@@ -114,7 +115,7 @@ pub(super) fn unpack(
         let mut hashing = Hashing::new(Rationed(decompress(archive)?, &remaining));
         let mut layer = NewLayer {
             first_id: overlay.first_id,
-            progress,
+            puller,
             written: BTreeSet::new(),
             name_bytes: 0,
             bytes: 0,
@@ -122,7 +123,8 @@ pub(super) fn unpack(
         // Some tools omit the padding of the last file.
         for entry in tar::Archive::new((&mut hashing).chain(&[0; 1024][..])).entries()? {
             let mut entry = entry?;
-            progress.check()?;
+            puller.progress.check()?;
+            puller.room.ensure(DiskSpace::at(Path::new("/"))?)?;
             remaining.set(u64::MAX);
             let path = Path::new("/").join(clean(&entry.path()?));
             layer
@@ -137,7 +139,7 @@ pub(super) fn unpack(
 
 struct NewLayer<'a> {
     first_id: u32,
-    progress: &'a PullProgress,
+    puller: &'a Puller<'a>,
     /// Paths that this layer contains, with their parents. Whiteouts only hide those of lower layers.
     written: BTreeSet<OsString>,
     name_bytes: usize,
@@ -175,7 +177,7 @@ impl NewLayer<'_> {
             EntryType::Fifo => nix::unistd::mkfifo(path, Mode::S_IRUSR)?,
             // Containers get their devices from the agent.
             EntryType::Char | EntryType::Block => return Ok(()),
-            _ => self.bytes += copy(&mut *entry, &File::create_new(path)?, |_| self.progress.check())?,
+            _ => self.bytes += self.puller.copy(&mut *entry, &File::create_new(path)?, |_| {})?,
         }
         self.set_metadata(path, entry)
     }

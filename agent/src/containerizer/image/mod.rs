@@ -6,7 +6,9 @@
 //! | `login`, `registry`, `archive` | sources of images |
 //! | `pull` | downloads and unpacks the layers that are missing |
 //! | `layer`, `overlay` | unpacks a layer, and stacks layers |
-//! | `store` | the images of an agent, and their garbage collection |
+//! | `store` | the images of an agent |
+//! | `store::garbage` | removes unused images: on request, when the disk fills up, and when a pull needs room |
+//! | `room` | free space and inodes of the disk |
 //! | `users` | users and groups of an image |
 
 mod archive;
@@ -15,9 +17,10 @@ mod layer;
 pub(super) mod login;
 pub(super) mod manifest;
 pub(super) mod overlay;
-mod pull;
+pub(super) mod pull;
 pub(super) mod reference;
 mod registry;
+mod room;
 pub(super) mod store;
 pub(super) mod top_layer;
 pub(super) mod users;
@@ -42,7 +45,7 @@ pub struct ImageSettings {
     pub logins: Logins,
     /// `--fetcher_stall_timeout`: longest time for which a server may be silent.
     pub stall_timeout: Duration,
-    /// Unused images are removed while less than this part of the disk is free.
+    /// Unused images are removed while less than this part of the disk's bytes or inodes is free.
     pub disk_headroom: f64,
     /// Time between two checks of the free space.
     pub watch_interval: Duration,

@@ -6,6 +6,9 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use libactor::sync::lock;
 
 use super::archive::ImageArchive;
 use super::digest::Digest;
@@ -14,17 +17,18 @@ use super::login::{self, Logins};
 use super::manifest::{self, Descriptor};
 use super::overlay::Overlay;
 use super::reference::{DOCKER_HUB, ImageName, is_url};
-use super::registry::{Repository, is_loopback};
+use super::registry::{Repository, Resolution, is_loopback};
+use super::room::RoomMaker;
 use super::store::{EMPTY_LAYER, ImageLease, ImageStore, StoredImage};
 use crate::containerizer::files;
 use crate::containerizer::http::WebClient;
+use crate::os::DiskSpace;
+use crate::retry::{RETRY_TIME, Retries, Trouble};
 
 /// Maximum number of layers of an image. Source: Docker.
 const MAX_LAYERS: usize = 128;
 /// Number of layers of one image that are downloaded at once. Source: Docker.
 const PARALLEL_DOWNLOADS: usize = 3;
-/// Free space that a pull leaves on its disk, in bytes, so that no container is killed because of a full disk.
-const MIN_FREE_BYTES: u64 = 64 << 20;
 
 /// Progress of a pull, shared with the launches that wait for it.
 #[derive(Debug, Default)]
@@ -34,6 +38,10 @@ pub(crate) struct PullProgress {
     /// Number of the layer that is being unpacked, from 1.
     unpacking: AtomicUsize,
     layers: AtomicUsize,
+    /// The error after which the pull waits for its next attempt.
+    trouble: Mutex<Option<String>>,
+    /// The digest to which the registry has resolved the name.
+    digest: Mutex<Option<Digest>>,
     pub(super) cancelled: AtomicBool,
 }
 
@@ -47,36 +55,45 @@ impl PullProgress {
         if self.cancelled.load(Relaxed) { Err(io::Error::other("the pull was cancelled")) } else { Ok(()) }
     }
 
-    pub(super) fn describe(&self) -> String {
+    /// Waits after a failed attempt, and shows the error meanwhile. Fails if no further attempt follows.
+    pub(super) fn wait(&self, retries: &mut Retries, error: io::Error) -> io::Result<()> {
+        let waited = retries.wait(error, |message| {
+            *lock(&self.trouble) = Some(message.to_owned());
+            self.check()
+        });
+        *lock(&self.trouble) = None;
+        waited
+    }
+
+    /// Repeats an attempt after passing errors.
+    pub(super) fn retry<T>(
+        &self,
+        retry_time: Duration,
+        attempt: impl Fn() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut retries = Retries::new(retry_time);
+        loop {
+            match attempt() {
+                Err(error) => self.wait(&mut retries, error)?,
+                done => return done,
+            }
+        }
+    }
+
+    pub(crate) fn digest(&self) -> Option<Digest> {
+        lock(&self.digest).clone()
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        if let Some(error) = &*lock(&self.trouble) {
+            return format!("retrying after: {error}");
+        }
         let (received, total) = (self.received_bytes.load(Relaxed), self.total_bytes.load(Relaxed));
         match (self.unpacking.load(Relaxed), total) {
             (0, 0) => format!("{} MB", received >> 20),
             (0, _) => format!("{} of {} MB", received.min(total) >> 20, total.div_ceil(1 << 20)),
             (layer, _) => format!("unpacking layer {layer} of {}", self.layers.load(Relaxed)),
         }
-    }
-}
-
-/// Copies into a file while the disk has room, and reports the size of each part. Returns the number of bytes.
-pub(super) fn copy(
-    mut reader: impl Read,
-    mut file: &File,
-    copied: impl Fn(u64) -> io::Result<()>,
-) -> io::Result<u64> {
-    let (mut buffer, mut total) = (vec![0; 1 << 16], 0);
-    loop {
-        let count = match reader.read(&mut buffer) {
-            Ok(0) => return Ok(total),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            count => count?,
-        };
-        let disk = nix::sys::statvfs::fstatvfs(file)?;
-        if disk.blocks_available() * disk.fragment_size() < MIN_FREE_BYTES {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk of the agent is full"));
-        }
-        file.write_all(&buffer[..count])?;
-        total += count as u64;
-        copied(count as u64)?;
     }
 }
 
@@ -94,6 +111,7 @@ pub(super) struct Puller<'a> {
     /// ID on the host of the image's user 0.
     pub(super) first_id: u32,
     pub(super) progress: &'a PullProgress,
+    pub(super) room: &'a RoomMaker,
 }
 
 impl Puller<'_> {
@@ -109,45 +127,77 @@ impl Puller<'_> {
             &self.store.settings.registries
         };
         let mut errors = Vec::new();
-        for source in sources {
-            match self.pull_from(source, &image) {
+        let mut troubled = Vec::new();
+        for (index, source) in sources.iter().enumerate() {
+            // A mirror in trouble must not delay the sources after it.
+            let retry_time = if index + 1 < sources.len() { Duration::ZERO } else { RETRY_TIME };
+            match self.pull_from(source, &image, retry_time) {
                 Ok(lease) => return Ok(lease),
-                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    errors.push(format!("{source}: {error}; check the name of the image and the login"))
+                Err(error) if !source.starts_with('/') && Trouble::of_error(&error).is_some() => {
+                    troubled.push((source, error))
                 }
-                Err(error) => errors.push(format!("{source}: {error}")),
+                Err(error) => errors.push(describe_failure(source, &error)),
+            }
+        }
+        for (source, error) in troubled {
+            let waited = self.progress.wait(&mut Retries::new(RETRY_TIME), error);
+            match waited.and_then(|()| self.pull_from(source, &image, RETRY_TIME)) {
+                Ok(lease) => return Ok(lease),
+                Err(error) => errors.push(describe_failure(source, &error)),
             }
         }
         Err(errors.join("; "))
     }
 
+    /// Copies into a file, makes room on the disk as needed, and reports the size of each part. Returns the number of bytes.
+    pub(super) fn copy(
+        &self,
+        mut reader: impl Read,
+        mut file: &File,
+        copied: impl Fn(u64),
+    ) -> io::Result<u64> {
+        let mut buffer = vec![0; 1 << 16];
+        let mut total = 0;
+        loop {
+            let count = match reader.read(&mut buffer) {
+                Ok(0) => return Ok(total),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                count => count?,
+            };
+            self.room.ensure(DiskSpace::of(file)?)?;
+            file.write_all(&buffer[..count])?;
+            total += count as u64;
+            copied(count as u64);
+            self.progress.check()?;
+        }
+    }
+
     fn pull_url(&self) -> io::Result<ImageLease> {
         let client = WebClient::new(self.store.settings.stall_timeout, is_loopback(self.name))?;
-        let body = client.get(self.name, &[])?.success()?.into_reader();
-        self.load(ImageArchive::receive(body, &self.store.path("staging"), self.progress)?)
+        let receive = || {
+            self.progress.received_bytes.store(0, Relaxed);
+            ImageArchive::receive(client.get(self.name, &[])?.unless_busy()?.success()?.into_reader(), self)
+        };
+        self.load(self.progress.retry(RETRY_TIME, receive)?)
     }
 
     fn load(&self, archive: ImageArchive) -> io::Result<ImageLease> {
         let (config, layers) = archive.resolve(self.name)?;
-        self.assemble(&config, layers.len(), &LayerSource::Archive(archive, layers))
+        self.assemble(&config, None, layers.len(), &LayerSource::Archive(archive, layers))
     }
 
-    fn pull_from(&self, source: &str, image: &ImageName) -> io::Result<ImageLease> {
+    /// Pulls from one source. `retry_time` applies to the search for the image; its layers always get all attempts.
+    fn pull_from(&self, source: &str, image: &ImageName, retry_time: Duration) -> io::Result<ImageLease> {
         if source.starts_with('/') {
-            return self.load(ImageArchive::find(
-                Path::new(source),
-                image,
-                &self.store.path("staging"),
-                self.progress,
-            )?);
+            return self.load(ImageArchive::find(Path::new(source), image, self)?);
         }
         let resolve = |name: String| {
             let repository = Repository::new(source, name, &self.store.settings, self.logins)?;
-            repository.resolve(image).map(|resolved| (repository, resolved))
+            repository.resolve(image, self.progress, retry_time).map(|resolved| (repository, resolved))
         };
         // Mirrors of Docker Hub have official images in `library`. Other default registries need no prefix, as in Mesos.
         let is_official = image.registry.is_none() && !image.repository.contains('/');
-        let (repository, (config, layers)) = match is_official
+        let (repository, Resolution { digest, config, layers }) = match is_official
             .then(|| resolve(format!("library/{}", image.repository)))
         {
             Some(Err(error))
@@ -159,10 +209,16 @@ impl Puller<'_> {
             Some(resolved) => resolved?,
             None => resolve(image.repository.clone())?,
         };
-        self.assemble(&config, layers.len(), &LayerSource::Registry(repository, layers))
+        self.assemble(&config, Some(digest), layers.len(), &LayerSource::Registry(repository, layers))
     }
 
-    fn assemble(&self, config: &[u8], count: usize, source: &LayerSource) -> io::Result<ImageLease> {
+    fn assemble(
+        &self,
+        config: &[u8],
+        digest: Option<Digest>,
+        count: usize,
+        source: &LayerSource,
+    ) -> io::Result<ImageLease> {
         let (defaults, contents) = manifest::parse_config(config)?;
         if contents.len() != count || count > MAX_LAYERS {
             return Err(io::Error::other(format!(
@@ -177,8 +233,9 @@ impl Puller<'_> {
         });
         // The query of a URL may be a signature.
         let name = self.name.split('?').next().unwrap_or_default().to_owned();
-        let lease =
-            self.store.lease(StoredImage { name, id: Digest::of(config), layers: chain.collect(), defaults });
+        lock(&self.progress.digest).clone_from(&digest);
+        let image = StoredImage { name, id: Digest::of(config), digest, layers: chain.collect(), defaults };
+        let lease = self.store.lease(image);
         let layers = &lease.image.layers;
         let missing = || {
             Vec::from_iter(
@@ -187,6 +244,24 @@ impl Puller<'_> {
         };
         let _claim = self.store.claim(missing().iter().map(|index| layers[*index].clone()).collect());
         let missing = missing();
+        let added = self.add_layers(source, layers, &contents, &missing);
+        // The next pull continues the downloads of a cancelled one.
+        if added.is_err() && self.progress.check().is_ok() {
+            for index in missing {
+                files::remove(&self.store.path("downloads").join(&layers[index]))?;
+            }
+        }
+        added.map(|()| lease)
+    }
+
+    /// Downloads and unpacks the layers with these indices. `contents` are the digests of all uncompressed layers.
+    fn add_layers(
+        &self,
+        source: &LayerSource,
+        layers: &[String],
+        contents: &[Digest],
+        missing: &[usize],
+    ) -> io::Result<()> {
         let download = |index: usize| self.store.path("downloads").join(&layers[index]);
         if let LayerSource::Registry(repository, all) = source {
             self.download(
@@ -194,8 +269,8 @@ impl Puller<'_> {
                 missing.iter().map(|index| (download(*index), &all[*index])).collect(),
             )?;
         }
-        self.progress.layers.store(count, Relaxed);
-        for index in missing {
+        self.progress.layers.store(layers.len(), Relaxed);
+        for index in missing.iter().copied() {
             self.progress.unpacking.store(index + 1, Relaxed);
             let unpacked = match source {
                 LayerSource::Registry(..) => {
@@ -209,18 +284,28 @@ impl Puller<'_> {
             unpacked
                 .map_err(|error| io::Error::other(format!("cannot unpack layer {}: {error}", index + 1)))?;
         }
-        Ok(lease)
+        Ok(())
     }
 
     fn download(&self, repository: &Repository, layers: BTreeMap<PathBuf, &Descriptor>) -> io::Result<()> {
-        self.progress
-            .total_bytes
-            .store(layers.values().fold(0, |sum, layer| layer.size.saturating_add(sum)), Relaxed);
+        let bytes = layers.values().fold(0, |sum, layer| layer.size.saturating_add(sum));
+        let disk = DiskSpace::at(&self.store.path("downloads"))?;
+        // Such a pull would remove all unused images in vain.
+        if (1..bytes).contains(&disk.bytes.total) {
+            let message = format!(
+                "the disk of the agent is too small: it has {} MB, and the image needs more than {} MB",
+                disk.bytes.total >> 20,
+                bytes >> 20
+            );
+            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
+        }
+        self.room.ensure(disk)?;
+        self.progress.total_bytes.store(bytes, Relaxed);
         let queue = Mutex::new(layers);
         let queue = || queue.lock().unwrap_or_else(PoisonError::into_inner);
         let work = || loop {
             let Some((path, layer)) = queue().pop_first() else { return Ok(()) };
-            repository.download(layer, &path, self.progress).inspect_err(|_| queue().clear())?;
+            repository.download(layer, &path, self).inspect_err(|_| queue().clear())?;
         };
         std::thread::scope(|scope| {
             let start =
@@ -241,10 +326,19 @@ impl Puller<'_> {
             first_id: self.first_id,
         };
         files::remove(&overlay.directory)?;
-        let unpacked = layer::unpack(archive, content, &overlay, self.progress).and_then(|bytes| {
+        self.room.ensure(DiskSpace::at(&overlay.store)?)?;
+        let unpacked = layer::unpack(archive, content, &overlay, self).and_then(|bytes| {
             fs::write(self.store.path("sizes").join(name), bytes.to_string())?;
             fs::rename(overlay.directory.join("upper"), overlay.store.join(name))
         });
         unpacked.and(files::remove(&overlay.directory))
+    }
+}
+
+fn describe_failure(source: &str, error: &io::Error) -> String {
+    if error.kind() == io::ErrorKind::PermissionDenied {
+        format!("{source}: {error}; check the name of the image and the login")
+    } else {
+        format!("{source}: {error}")
     }
 }

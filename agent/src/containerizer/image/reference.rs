@@ -53,6 +53,12 @@ impl ImageName {
         })
     }
 
+    /// Returns the digest of another name, if that is a build of the same repository.
+    pub(crate) fn digest_in(&self, other: &str) -> Option<Digest> {
+        let other = Self::parse(other).ok()?;
+        other.digest.filter(|_| other.registry == self.registry && other.repository == self.repository)
+    }
+
     /// Returns the digest, or else the tag.
     pub(crate) fn version(&self) -> String {
         self.digest.as_ref().map_or_else(|| self.tag.clone(), Digest::to_string)

@@ -11,16 +11,21 @@ use super::ImageSettings;
 use super::digest::{Digest, Hashing};
 use super::login::{self, Logins};
 use super::manifest::{self, Descriptor};
-use super::pull::{PullProgress, copy};
+use super::pull::{PullProgress, Puller};
 use super::reference::ImageName;
 use crate::containerizer::http::{Reply, WebClient, escape, read_document};
+use crate::retry::{RETRY_TIME, Retries, Trouble};
 
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json";
-/// Number of attempts to download a layer. Source: Docker.
-const MAX_ATTEMPTS: u32 = 5;
-/// Pause after the first failed attempt. Doubled each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+
+/// An image as its registry describes it.
+pub(super) struct Resolution {
+    /// Digest of the first document: the index if the image has one, so that it is valid for all architectures.
+    pub(super) digest: Digest,
+    pub(super) config: Vec<u8>,
+    pub(super) layers: Vec<Descriptor>,
+}
 
 pub(super) struct Repository {
     client: WebClient,
@@ -62,16 +67,26 @@ impl Repository {
         Ok(Self { client, origin, name, basic: logins.basic(registry)?, authorization: Mutex::default() })
     }
 
-    /// Returns the configuration and the layers of an image.
-    pub(super) fn resolve(&self, image: &ImageName) -> io::Result<(Vec<u8>, Vec<Descriptor>)> {
-        let document =
-            |path: String| read_document(self.get(&path, ("accept", MANIFEST_TYPES))?.into_reader());
+    /// Reads the documents of an image. Each one is requested again after passing errors, for up to `retry_time`.
+    pub(super) fn resolve(
+        &self,
+        image: &ImageName,
+        progress: &PullProgress,
+        retry_time: Duration,
+    ) -> io::Result<Resolution> {
+        let document = |path: String| {
+            progress.retry(retry_time, || {
+                read_document(self.get(&path, ("accept", MANIFEST_TYPES))?.into_reader())
+            })
+        };
         let first = document(format!("manifests/{}", image.version()))?;
-        image.digest.iter().try_for_each(|digest| digest.verify(&Digest::of(&first)))?;
-        let (digest, layers) = manifest::select(first, |digest| document(format!("manifests/{digest}")))?;
-        let config = document(format!("blobs/{digest}"))?;
-        digest.verify(&Digest::of(&config))?;
-        Ok((config, layers))
+        let digest = Digest::of(&first);
+        image.digest.iter().try_for_each(|requested| requested.verify(&digest))?;
+        let (config_digest, layers) =
+            manifest::select(first, |digest| document(format!("manifests/{digest}")))?;
+        let config = document(format!("blobs/{config_digest}"))?;
+        config_digest.verify(&Digest::of(&config))?;
+        Ok(Resolution { digest, config, layers })
     }
 
     /// Sends a request, and logs in if the registry demands it. Tokens may expire during a pull.
@@ -81,7 +96,7 @@ impl Repository {
         let send = || {
             let authorization = latest().clone();
             let authorization = authorization.as_deref().map(|value| ("authorization", value));
-            self.client.get(&url, &Vec::from_iter(authorization.into_iter().chain([header])))
+            self.client.get(&url, &Vec::from_iter(authorization.into_iter().chain([header])))?.unless_busy()
         };
         let reply = send()?;
         let Some(challenge) =
@@ -114,43 +129,23 @@ impl Repository {
         let url =
             format!("{realm}{}service={service}&scope={scope}", if realm.contains('?') { '&' } else { '?' });
         let login = self.basic.as_deref().map(|value| ("authorization", value));
-        let reply = self.client.get(&url, login.as_slice())?.success()?.json()?;
+        let reply = self.client.get(&url, login.as_slice())?.unless_busy()?.success()?.json()?;
         Ok(reply["token"].as_str().or(reply["access_token"].as_str()).map(|token| format!("Bearer {token}")))
     }
 
     /// Downloads a layer, or its rest if the file exists, and checks its digest.
-    pub(super) fn download(
-        &self,
-        layer: &Descriptor,
-        path: &Path,
-        progress: &PullProgress,
-    ) -> io::Result<()> {
+    pub(super) fn download(&self, layer: &Descriptor, path: &Path, puller: &Puller<'_>) -> io::Result<()> {
         let file = File::options().append(true).create(true).open(path)?;
-        progress.add(file.metadata()?.len());
-        let mut attempt = 0;
-        loop {
-            let Err(error) = self.resume(layer, &file, path, progress) else { return Ok(()) };
-            attempt += 1;
-            let is_final = matches!(
-                error.kind(),
-                io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied | io::ErrorKind::StorageFull
-            );
-            if is_final || attempt == MAX_ATTEMPTS {
-                return Err(error);
-            }
-            progress.check()?;
-            tracing::info!(layer = %layer.digest, %error, "download of a layer failed; retrying");
-            std::thread::park_timeout(FIRST_PAUSE * (1 << (attempt - 1)));
+        puller.progress.add(file.metadata()?.len());
+        let mut retries = Retries::new(RETRY_TIME);
+        while let Err(error) = self.resume(layer, &file, path, puller) {
+            retries.advance_to(file.metadata()?.len());
+            puller.progress.wait(&mut retries, error)?;
         }
+        Ok(())
     }
 
-    fn resume(
-        &self,
-        layer: &Descriptor,
-        file: &File,
-        path: &Path,
-        progress: &PullProgress,
-    ) -> io::Result<()> {
+    fn resume(&self, layer: &Descriptor, file: &File, path: &Path, puller: &Puller<'_>) -> io::Result<()> {
         let present = || file.metadata().map(|metadata| metadata.len());
         if present()? < layer.size {
             let range = format!("bytes={}-", present()?);
@@ -159,15 +154,21 @@ impl Repository {
             if reply.status() != 206 {
                 file.set_len(0)?;
             }
-            copy(reply.into_reader().take(layer.size - present()?), file, |count| {
-                progress.add(count);
-                progress.check()
-            })?;
+            let rest = reply.into_reader().take(layer.size - present()?);
+            puller.copy(rest, file, |count| puller.progress.add(count))?;
         }
         if present()? < layer.size {
-            return Err(io::Error::other(format!("received {} of {} bytes", present()?, layer.size)));
+            return Err(Trouble::Interrupted.error(format!(
+                "received {} of {} bytes",
+                present()?,
+                layer.size
+            )));
         }
         let actual = Hashing::new(File::open(path)?).finish()?;
-        layer.digest.verify(&actual).or_else(|error| file.set_len(0).and(Err(error)))
+        if let Err(error) = layer.digest.verify(&actual) {
+            file.set_len(0)?;
+            return Err(Trouble::Damaged.error(error));
+        }
+        Ok(())
     }
 }

@@ -69,6 +69,7 @@ impl TopLayers {
         let lease = store.lease(StoredImage {
             name: PREFIX.into(),
             id,
+            digest: None,
             layers: vec![name],
             defaults: Default::default(),
         });

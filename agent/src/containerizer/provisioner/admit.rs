@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use protocol::container::image_name;
+use protocol::container::{UNPRIVILEGED_ACCOUNT, image_name};
 use protocol::wire::v1::container_info::Type;
 use protocol::wire::v1::volume::source;
 use protocol::wire::v1::{ContainerInfo, Volume};
@@ -142,7 +142,7 @@ impl Provisioner {
             provision.first_id = self.settings().first_id;
             // A user that only the image knows has no rights on the host.
             if let Some(Err(AccountError::Unknown { .. })) = spec.user.as_deref().map(Account::find) {
-                spec.user = Some("nobody".to_owned());
+                spec.user = Some(UNPRIVILEGED_ACCOUNT.to_owned());
             }
         }
         Ok(())

@@ -41,6 +41,7 @@ use super::plugins::VolumePlugins;
 use super::{ProcessConfig, Usage, files, nofollow, usage};
 use crate::core::ContainerSpec;
 pub(super) use admit::Provision;
+pub(super) use provide::PullReport;
 pub(super) use release::RunningContainers;
 use threads::on_thread;
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::ContainerId;
-use protocol::container::image_name;
+use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::{Mode, source};
 use tokio::sync::watch;
@@ -14,8 +14,10 @@ use super::{DOCKER_FILE, HOST_ID_FILE, Holdings, Provision, Provisioner, directo
 use crate::containerizer::context::During;
 use crate::containerizer::docker::{DockerDaemon, container_name};
 use crate::containerizer::files;
+use crate::containerizer::image::Digest;
 use crate::containerizer::image::manifest::RuntimeDefaults;
 use crate::containerizer::image::overlay::Overlay;
+use crate::containerizer::image::pull::PullProgress;
 use crate::containerizer::image::store::{EMPTY_LAYER, ImageLease};
 use crate::containerizer::image::users;
 use crate::containerizer::isolation::NewContainer;
@@ -24,17 +26,37 @@ use crate::containerizer::isolation::plan::{Mount, RootFilesystem, UserIds};
 use crate::containerizer::network::{self, ContainerNetwork, NAME_FILES};
 use crate::core::ContainerSpec;
 
+/// The state of the pulls of a container.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PullReport {
+    /// The progress, for users.
+    pub(crate) message: String,
+    /// The build of the container's own image, as soon as that is known.
+    pub(crate) image: Option<ResolvedImage>,
+}
+
 impl Provisioner {
     /// Pulls the images of the volumes, and then that of the container. Cancel safe.
     pub(crate) async fn pull(
         &self,
         provision: &mut Provision,
         spec: &ContainerSpec,
-        progress: watch::Sender<String>,
+        progress: watch::Sender<PullReport>,
     ) -> Result<(), String> {
         let reporter = |name: &str| {
             let (name, progress) = (name.to_owned(), progress.clone());
-            move |state: String| progress.send(format!("Pulling image '{name}': {state}")).is_ok()
+            move |state: String| {
+                progress.send_modify(|report| report.message = format!("Pulling image '{name}': {state}"));
+                !progress.is_closed()
+            }
+        };
+        let root_name = image_name(&provision.info).map(str::to_owned);
+        let resolve = |name: &str, digest: Option<Digest>| {
+            if root_name.as_deref() == Some(name) && has_movable_tag(name) {
+                let image =
+                    digest.map(|digest| ResolvedImage { name: name.to_owned(), digest: digest.to_string() });
+                progress.send_modify(|report| report.image = image);
+            }
         };
         let mut root = provision.info.mesos.as_ref().and_then(|mesos| mesos.image.clone());
         let login = if provision.docker_type { self.fetched_login(spec)? } else { None };
@@ -42,13 +64,16 @@ impl Provisioner {
             (self.daemon.clone(), provision.info.docker.clone(), provision.docker_type)
         {
             let logins = self.settings().images.logins.with(login.as_ref().map(String::as_bytes))?;
-            let report = reporter(&docker.image);
+            let name = docker.image.clone();
+            let report = reporter(&name);
             let pull = move || {
                 daemon
                     .pull(&docker.image, docker.force_pull_image(), &logins, report)
                     .during(format_args!("Docker cannot pull the image '{}'", docker.image))
             };
-            provision.defaults = on_thread(pull).await?;
+            let image = on_thread(pull).await?;
+            resolve(&name, image.digest);
+            provision.defaults = image.defaults;
             root = None;
         }
         if let (Some(login), Some(docker)) = (login, root.as_mut().and_then(|image| image.docker.as_mut())) {
@@ -62,8 +87,14 @@ impl Provisioner {
             }
             let name = image.docker.as_ref().map_or("", |docker| &docker.name);
             let report = reporter(name);
-            let lease = self.store.get(&image, provision.first_id, |state| _ = report(state)).await;
-            provision.images.push(lease.during(format_args!("cannot pull the image '{name}'"))?);
+            let follow = |pull: &PullProgress| {
+                report(pull.describe());
+                resolve(name, pull.digest());
+            };
+            let lease = self.store.get(&image, provision.first_id, follow).await;
+            let lease = lease.during(format_args!("cannot pull the image '{name}'"))?;
+            resolve(name, lease.image.digest.clone());
+            provision.images.push(lease);
         }
         Ok(())
     }
@@ -291,14 +322,17 @@ fn find_user(
 ) -> Result<(UserIds, Option<String>), String> {
     let on_host = host_user(spec.user.as_deref())?.map(|account| (account.numbers(), None));
     // Without a user namespace, an image must not choose who it is on the host.
+    let of_command = spec.executor.command.user.as_deref();
     if let (Some(user), 0) = (&on_host, overlay.first_id) {
+        if of_command.is_some() && of_command != spec.user.as_deref() {
+            return Err("without a user namespace, only tasks of root can have the Docker parameter 'user'; remove it".into());
+        }
         return Ok(user.clone());
     }
     let read = |path| {
         users::read_file(&overlay.store, &overlay.layers, path)
             .during(format_args!("cannot read /{path} of the image"))
     };
-    let of_command = spec.executor.command.user.as_deref();
     let name = of_command.or(defaults.user.as_deref()).unwrap_or_default();
     let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?)
         .or(on_host.filter(|_| of_command == spec.user.as_deref()));

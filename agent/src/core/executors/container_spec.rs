@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use protocol::container::ResolvedImage;
 use protocol::notation::Span;
 use protocol::resources::Scalar;
 use protocol::{
@@ -130,7 +131,7 @@ impl Agent {
     }
 }
 
-/// Adds the container's id and address to a status update of an executor; tools find tasks by this address. Values that
+/// Adds the container's id, address and images to a status update of an executor; tools find tasks by this address. Values that
 /// the executor has set itself are kept. Source: Mesos, `Slave::_statusUpdate`.
 pub(in crate::core) fn add_container_status(status: &mut TaskStatus, executor: &Executor, agent: IpAddr) {
     let mut carried = status.unread.as_ref().map(Carried::read).unwrap_or_default();
@@ -154,6 +155,7 @@ pub(in crate::core) fn add_container_status(status: &mut TaskStatus, executor: &
     }
     container.executor_pid = container.executor_pid.or(executor.os_pid);
     status.unread = Carried::new(&carried);
+    status.labels.extend(executor.images.iter().map(ResolvedImage::to_label));
 }
 
 /// Adds the exceeded limit to a terminal update. Source: Mesos, `TaskStatus.limitation`.
@@ -256,6 +258,7 @@ mod tests {
             state: ExecutorState::Registering,
             os_pid: Some(7),
             networks: Vec::new(),
+            images: Vec::new(),
             queued: Default::default(),
             completed_tasks: Default::default(),
             termination_reason: None,

@@ -74,6 +74,7 @@ impl Agent {
             state: if record.subscribed { ExecutorState::Disconnected } else { ExecutorState::Registering },
             os_pid: None,
             networks: Vec::new(),
+            images: Vec::new(),
             queued: Default::default(),
             completed_tasks: Default::default(),
             termination_reason: None,

@@ -4,6 +4,7 @@
 mod stream;
 
 use libactor::Time;
+use protocol::container::ResolvedImage;
 use protocol::messages::{AgentCall, ExecutorEvent};
 use protocol::{
     AgentId, ContainerId, FrameworkId, FrameworkInfo, Reason, Source, StatusUpdate, Task, TaskId, TaskState,
@@ -14,7 +15,7 @@ use crate::core::Output;
 use crate::core::checkpoint::RecordKey;
 use crate::core::executors::{add_container_status, add_limitation};
 use crate::core::input::{ContainerReport, Limitation};
-use crate::core::limits::{MAX_UPDATE_RETRY, MIN_UPDATE_RETRY};
+use crate::core::limits::{MAX_REPORTED_IMAGES, MAX_UPDATE_RETRY, MIN_UPDATE_RETRY};
 use crate::core::registration::RegistrationPhase;
 use crate::core::state::{Agent, Timer};
 use crate::core::tasks::dropped_state_for;
@@ -108,7 +109,7 @@ impl Agent {
         }
     }
 
-    /// Stores the networks of a container, or reports the progress of its launch for the tasks that wait for it.
+    /// Stores the networks or the image of a container, or reports the progress of its launch for the tasks that wait for it.
     pub(in crate::core) fn container_reported(
         &mut self,
         now: Time,
@@ -119,8 +120,14 @@ impl Agent {
         let Some(executor) = self.executor_mut(container_id) else { return };
         let message = match report {
             ContainerReport::Networks(networks) => return executor.networks = networks,
+            ContainerReport::Image(image) => {
+                executor.images.retain(|other| other.name != image.name);
+                executor.images.insert(0, image);
+                return executor.images.truncate(MAX_REPORTED_IMAGES);
+            }
             ContainerReport::Progress(message) => message,
         };
+        let labels: Vec<_> = executor.images.iter().map(ResolvedImage::to_label).collect();
         let waiting: Vec<_> =
             executor.queued.iter().flat_map(|work| work.tasks()).map(|task| task.task_id.clone()).collect();
         let (framework_id, executor_id) = self.containers[container_id].clone();
@@ -133,6 +140,7 @@ impl Agent {
             {
                 let mut status = TaskStatus::new(task_id, TaskState::Staging, Source::Agent);
                 (status.message, status.executor_id) = (Some(message.clone()), Some(executor_id.clone()));
+                status.labels.clone_from(&labels);
                 status.uuid = Some(Uuid::from_random(self.random.next_u128()));
                 self.report_status(now, &framework_id, status, out);
             }

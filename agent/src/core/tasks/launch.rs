@@ -285,6 +285,7 @@ impl Agent {
             state: ExecutorState::Registering,
             os_pid: None,
             networks: Vec::new(),
+            images: Vec::new(),
             queued,
             completed_tasks: VecDeque::new(),
             termination_reason: None,

@@ -3,7 +3,7 @@
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::{LaunchContainer, Type, attach_container_input};
 use protocol::wire::{convert, v1};
-use protocol::{Command, CommandInfo, ContainerId, ResourceLimits, Scalar, validate};
+use protocol::{CommandInfo, ContainerId, ResourceLimits, Scalar, validate};
 
 use crate::containerizer::{ContainerKind, ContainerRequest};
 use crate::edge::error_response::ErrorResponse;
@@ -117,12 +117,8 @@ fn check(request: &ContainerRequest) -> Result<(), String> {
     let ContainerRequest { kind, command, resources, limits, .. } = request;
     let info = request.info.clone().unwrap_or_default();
     let has_image = info.mesos.as_ref().is_some_and(|mesos| mesos.image.is_some());
-    let mut checked = command.clone();
-    if let (true, Command::Argv { path, .. }) = (has_image, &mut checked.command) {
-        // The image names the program if the command does not.
-        path.insert(0, '/');
-    }
-    validate::command(&checked).and_then(|()| validate::resources(resources)).map_err(|error| error.0)?;
+    let checked = if has_image { validate::command_in_image(command) } else { validate::command(command) };
+    checked.and_then(|()| validate::resources(resources)).map_err(|error| error.0)?;
     let is_plain = !has_image
         && info.volumes.is_empty()
         && info.rlimit_info.is_none()

@@ -73,6 +73,19 @@ impl<K: Ord + Clone> Index<K> {
         Some(evicted)
     }
 
+    /// Removes all unused files, and returns their numbers.
+    pub(super) fn evict_unused(&mut self) -> Vec<u64> {
+        let mut evicted = Vec::new();
+        self.entries.retain(|_, entry| {
+            if entry.users == 0 {
+                self.used -= entry.bytes;
+                evicted.push(entry.number);
+            }
+            entry.users > 0
+        });
+        evicted
+    }
+
     /// Removes a key whose file no longer exists.
     pub(super) fn remove(&mut self, key: &K) {
         if let Some(entry) = self.entries.remove(key) {

@@ -169,13 +169,24 @@ impl Cache {
         let evicted =
             lock(&self.inner.index).insert(key.clone(), number, bytes).ok_or(JobError::CacheFull)?;
         new_file.keep();
-        for number in evicted {
-            let path = self.path(number);
+        self.delete(&evicted);
+        Ok(())
+    }
+
+    /// Deletes all files that no fetch uses. Returns whether there were any.
+    pub(super) fn evict_unused(&self) -> bool {
+        let evicted = lock(&self.inner.index).evict_unused();
+        self.delete(&evicted);
+        !evicted.is_empty()
+    }
+
+    fn delete(&self, numbers: &[u64]) {
+        for number in numbers {
+            let path = self.path(*number);
             if let Err(error) = fs::remove_file(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot delete a file of the fetcher cache");
             }
         }
-        Ok(())
     }
 
     fn path(&self, number: u64) -> PathBuf {

@@ -35,7 +35,7 @@ use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::stat::{Mode, umask};
 use ring::digest;
 
-use super::job::{CACHE_FULL, JOB_VARIABLE, Job, Target};
+use super::job::{CACHE_FULL, DISK_FULL, JOB_VARIABLE, Job, Target};
 use super::uri::{Handling, Source};
 use crate::account::{Account, AccountError};
 use budget::{Budget, Exceeded};
@@ -85,6 +85,21 @@ pub(super) enum ProcessError {
     Archive(#[from] unpack::ArchiveError),
 }
 
+impl ProcessError {
+    /// Returns whether the job could succeed with more free space or inodes on the disk.
+    fn lacks_room(&self) -> bool {
+        match self {
+            Self::Exceeded(reason) | Self::Archive(unpack::ArchiveError::Exceeded { reason, .. }) => {
+                matches!(reason, Exceeded::Disk { .. } | Exceeded::Inodes)
+            }
+            Self::Create { source, .. } | Self::Archive(unpack::ArchiveError::Create { source, .. }) => {
+                source.kind() == io::ErrorKind::StorageFull
+            }
+            _ => false,
+        }
+    }
+}
+
 /// Body of `main`.
 #[allow(clippy::print_stderr, clippy::print_stdout, reason = "the agent reads them")]
 pub fn main() -> ExitCode {
@@ -97,7 +112,7 @@ pub fn main() -> ExitCode {
         Err(ProcessError::CacheFull) => ExitCode::from(CACHE_FULL),
         Err(error) => {
             eprintln!("{error}");
-            ExitCode::FAILURE
+            if error.lacks_room() { ExitCode::from(DISK_FULL) } else { ExitCode::FAILURE }
         }
     }
 }
@@ -115,6 +130,7 @@ fn run() -> Result<Option<u64>, ProcessError> {
             let mut budget = Budget::new(job.limits.max_bytes, output.as_fd());
             match copy(&job, open(&job)?, &output, &mut budget) {
                 Err(ProcessError::Exceeded(Exceeded::Bytes(_))) => Err(ProcessError::CacheFull),
+                Err(error) if error.lacks_room() => Err(ProcessError::CacheFull),
                 other => other.map(|()| None),
             }
         }
@@ -178,7 +194,7 @@ fn clone_descriptor(descriptor: std::os::fd::BorrowedFd<'_>) -> Result<File, Pro
 fn open(job: &Job) -> Result<Box<dyn Read>, ProcessError> {
     match &job.source {
         None => Ok(Box::new(clone_descriptor(io::stdin().as_fd())?)),
-        Some(Source::Http(url)) => download::open(url, job.limits.stall_timeout),
+        Some(Source::Http(url)) => download::open(url, job.limits),
         Some(Source::Inline(text)) => {
             Ok(Box::new(DecoderReader::new(io::Cursor::new(text.clone()), &BASE64_STANDARD)))
         }

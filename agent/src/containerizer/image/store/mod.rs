@@ -4,19 +4,22 @@
 //! |---|---|
 //! | `layers`, `sizes` | unpacked layers, which images share, and their sizes |
 //! | `records` | one file for each image, written when all its layers are durable |
-//! | `downloads` | layers that are being downloaded; a later pull continues them |
+//! | `downloads` | layers that are being downloaded; a later pull continues those of a cancelled one |
 //! | `staging`, `trash` | layers that are being unpacked or removed |
 //!
 //! A layer stays as long as a record or a lease names it.
 
+mod garbage;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use protocol::wire::v1;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -24,18 +27,17 @@ use tokio::sync::{Semaphore, watch};
 use super::digest::Digest;
 use super::manifest::RuntimeDefaults;
 use super::pull::{PullProgress, Puller};
-use super::reference::normalize;
-use super::{ImageSettings, Logins, top_layer};
+use super::reference::{ImageName, normalize};
+use super::room::RoomMaker;
+use super::{ImageSettings, Logins};
 use crate::containerizer::context::During;
 use crate::containerizer::files;
-use crate::os;
+use crate::disk_space::OtherCache;
 
 /// A layer without files, because an overlay needs at least one.
 pub(crate) const EMPTY_LAYER: &str = "_empty";
 /// Maximum number of images that are pulled at once. Not in Mesos.
 const MAX_PULLS: usize = 8;
-/// Time for which an interrupted download can be continued. Not in Mesos.
-const DOWNLOAD_LIFETIME: Duration = Duration::from_secs(3600);
 /// Time between two updates of the progress of a pull.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -44,6 +46,9 @@ pub(crate) struct StoredImage {
     pub(crate) name: String,
     /// Digest of its configuration.
     pub(crate) id: Digest,
+    /// Digest by which its registry serves it. Absent for archives, and in records of older agents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) digest: Option<Digest>,
     /// Names in the directory `layers`, the lowest first.
     pub(crate) layers: Vec<String>,
     pub(crate) defaults: RuntimeDefaults,
@@ -55,6 +60,7 @@ impl StoredImage {
         Self {
             name: name.clone(),
             id: id.clone(),
+            digest: None,
             layers: layers.clone(),
             defaults: RuntimeDefaults::default(),
         }
@@ -90,6 +96,23 @@ impl Drop for SharedPull {
     }
 }
 
+/// An image as one task requests it.
+struct ImageRequest {
+    /// Normalized name.
+    name: String,
+    /// ID on the host of the image's user 0.
+    first_id: u32,
+    login: Option<Bytes>,
+}
+
+impl ImageRequest {
+    /// Returns the name of the record for a name. A task without the login must not get a private image from the store.
+    fn key(&self, name: &str) -> String {
+        let login = self.login.as_deref().unwrap_or_default();
+        Digest::of([format!("{} {name} ", self.first_id).as_bytes(), login].concat()).hex().to_owned()
+    }
+}
+
 #[derive(Default)]
 struct Catalog {
     /// Images by the name of their record, with the number of their last use.
@@ -115,6 +138,36 @@ impl Catalog {
         ImageLease { image }
     }
 
+    /// Returns a stored image, and counts its use. With a digest, only that build is accepted.
+    fn find(&mut self, key: &str, digest: Option<&Digest>) -> Option<ImageLease> {
+        let (stored, last_use) = self.images.get_mut(key)?;
+        if digest.is_some() && stored.digest.as_ref() != digest {
+            return None;
+        }
+        *last_use = self.uses;
+        let stored = stored.clone();
+        Some(self.lease(stored))
+    }
+
+    /// Adds a pulled image. If its tag has moved, the earlier build stays under its digest, for the jobs that are pinned to it.
+    /// Returns the keys that have changed.
+    fn insert(&mut self, request: &ImageRequest, image: &StoredImage) -> Vec<String> {
+        let key = request.key(&request.name);
+        let replaced = self.images.insert(key.clone(), (image.clone(), self.uses));
+        let mut changed = vec![key];
+        if let Some((earlier, last_use)) = replaced
+            && earlier.digest.is_some()
+            && earlier.digest != image.digest
+            && let Ok(tagged) = ImageName::parse(&request.name)
+        {
+            let name = ImageName { digest: earlier.digest.clone(), ..tagged }.to_string();
+            let key = request.key(&name);
+            self.images.insert(key.clone(), (StoredImage { name, ..earlier }, last_use));
+            changed.insert(0, key);
+        }
+        changed
+    }
+
     fn leased(&self) -> impl Iterator<Item = Arc<StoredImage>> {
         self.leases.iter().filter_map(Weak::upgrade)
     }
@@ -135,6 +188,7 @@ pub struct ImageStore {
     changing: Mutex<()>,
     /// Whether recovered containers have their leases.
     recovered: AtomicBool,
+    other_cache: OnceLock<OtherCache>,
 }
 
 /// The exclusive right to download and unpack some layers.
@@ -158,6 +212,7 @@ impl ImageStore {
             pulling: Arc::new(Semaphore::new(MAX_PULLS)),
             changing: Mutex::default(),
             recovered: AtomicBool::new(false),
+            other_cache: OnceLock::new(),
         };
         if !store.path("records").exists() {
             return Ok(store);
@@ -230,23 +285,26 @@ impl ImageStore {
         self: &Arc<Self>,
         image: &v1::Image,
         first_id: u32,
-        report: impl Fn(String),
+        report: impl Fn(&PullProgress),
     ) -> Result<ImageLease, String> {
         let docker = image.docker.as_ref().ok_or("it has no name")?;
-        let name = normalize(&docker.name)?;
-        let login =
-            docker.config.as_ref().and_then(|secret| secret.value.as_ref()).map(|value| &value.data[..]);
-        // A task without the login must not get a private image from the store.
-        let key = Digest::of([format!("{first_id} {name} ").as_bytes(), login.unwrap_or_default()].concat())
-            .hex()
-            .to_owned();
+        let login = docker.config.as_ref().and_then(|secret| Some(secret.value.as_ref()?.data.clone()));
+        let request = ImageRequest { name: normalize(&docker.name)?, first_id, login };
+        let key = request.key(&request.name);
         let pull = {
             let catalog = &mut *self.catalog();
             catalog.uses += 1;
-            if let Some((stored, last_use)) = catalog.images.get_mut(&key).filter(|_| image.cached()) {
-                *last_use = catalog.uses;
-                let stored = stored.clone();
-                return Ok(catalog.lease(stored));
+            if image.cached() {
+                // `NAME:TAG@DIGEST` may have been pulled by its tag.
+                let by_tag = |catalog: &mut Catalog| {
+                    let pinned = ImageName::parse(&docker.name).ok()?;
+                    let digest = pinned.digest.clone()?;
+                    let tagged = ImageName { digest: None, ..pinned };
+                    catalog.find(&request.key(&tagged.to_string()), Some(&digest))
+                };
+                if let Some(lease) = catalog.find(&key, None).or_else(|| by_tag(catalog)) {
+                    return Ok(lease);
+                }
             }
             catalog
                 .pulls
@@ -254,8 +312,9 @@ impl ImageStore {
             match catalog.pulls.get(&key).and_then(Weak::upgrade) {
                 Some(pull) => pull,
                 None => {
-                    let logins = self.settings.logins.with(login).during("its login is invalid")?;
-                    let pull = self.start_pull(key.clone(), name, logins, first_id);
+                    let logins =
+                        self.settings.logins.with(request.login.as_deref()).during("its login is invalid")?;
+                    let pull = self.start_pull(request, logins);
                     catalog.pulls.insert(key, Arc::downgrade(&pull));
                     pull
                 }
@@ -267,18 +326,12 @@ impl ImageStore {
                 return outcome;
             }
             if tokio::time::timeout(PROGRESS_INTERVAL, outcome.changed()).await.is_err() {
-                report(pull.progress.describe());
+                report(&pull.progress);
             }
         }
     }
 
-    fn start_pull(
-        self: &Arc<Self>,
-        key: String,
-        name: String,
-        logins: Logins,
-        first_id: u32,
-    ) -> Arc<SharedPull> {
+    fn start_pull(self: &Arc<Self>, request: ImageRequest, logins: Logins) -> Arc<SharedPull> {
         let pull = Arc::new(SharedPull { progress: Arc::default(), outcome: watch::Sender::new(None) });
         let (store, progress, waiting) = (self.clone(), pull.progress.clone(), Arc::downgrade(&pull));
         let finish =
@@ -287,21 +340,37 @@ impl ImageStore {
             let permit = store.pulling.clone().acquire_owned().await;
             let fail = finish.clone();
             let work = move || {
-                let puller =
-                    Puller { store: &store, name: &name, logins: &logins, first_id, progress: &progress };
+                let pull = |room: &RoomMaker| {
+                    let ImageRequest { name, first_id, .. } = &request;
+                    Puller {
+                        store: &store,
+                        name,
+                        logins: &logins,
+                        first_id: *first_id,
+                        progress: &progress,
+                        room,
+                    }
+                    .pull()
+                };
                 let outcome = progress
                     .check()
                     .and_then(|()| store.create())
                     .during("cannot create the store")
-                    .and_then(|()| puller.pull());
-                let Ok(ImageLease { image }) = &outcome else { return finish(outcome) };
+                    .and_then(|()| RoomMaker::with(&store, pull).during("cannot start a thread")?);
+                let Ok(ImageLease { image }) = &outcome else {
+                    // The layers of a cancelled pull stay until the next collection, because its task is often launched again.
+                    if progress.check().is_ok()
+                        && let Err(error) = store.remove_remains()
+                    {
+                        tracing::warn!(%error, "cannot remove the layers of a failed pull");
+                    }
+                    return finish(outcome);
+                };
                 tracing::info!(image = image.name, id = %image.id, "image pulled");
-                let mut catalog = store.catalog();
-                let entry = (StoredImage::clone(image), catalog.uses);
-                catalog.images.insert(key.clone(), entry);
-                drop((catalog, permit));
+                let changed = store.catalog().insert(&request, image);
+                drop(permit);
                 finish(outcome);
-                if let Err(error) = store.persist(&key) {
+                if let Err(error) = changed.iter().try_for_each(|key| store.persist(key)) {
                     tracing::warn!(%error, "cannot record an image; it will be pulled again after a restart");
                 }
             };
@@ -347,95 +416,5 @@ impl ImageStore {
                 in_use,
             })
             .collect()
-    }
-
-    /// Removes the remains of interrupted pulls, whose layers a power failure may have damaged. Must be called before the
-    /// first pull, when the recovered containers have their leases.
-    pub(crate) fn finish_recovery(&self) -> io::Result<()> {
-        self.recovered.store(true, Ordering::Release);
-        if self.catalog().lock.is_some() {
-            crate::sandbox_gc::empty(&self.path("staging"))?;
-        }
-        self.remove_unused(&[], DOWNLOAD_LIFETIME, || Ok(false))
-    }
-
-    /// Removes all images that no container uses, except the excluded ones. May block.
-    ///
-    /// # Errors
-    /// A file cannot be removed, or the agent is still recovering.
-    pub fn prune(&self, excluded: &[String]) -> io::Result<()> {
-        self.remove_unused(excluded, Duration::ZERO, || Ok(true))
-    }
-
-    /// Removes unused images while the disk has too little room.
-    pub(crate) fn collect(&self) -> io::Result<()> {
-        self.remove_unused(&[], DOWNLOAD_LIFETIME, || {
-            let used = os::DiskSpace::at(&self.directory)?.used_millionths() as f64 / 1e6;
-            Ok(1.0 - used < self.settings.disk_headroom)
-        })
-    }
-
-    /// Removes the least recently used images, as long as `needs_room`.
-    fn remove_unused(
-        &self,
-        excluded: &[String],
-        download_lifetime: Duration,
-        needs_room: impl Fn() -> io::Result<bool>,
-    ) -> io::Result<()> {
-        if self.catalog().lock.is_none() {
-            return Ok(());
-        }
-        if !self.recovered.load(Ordering::Acquire) {
-            return Err(io::Error::other("the agent is still recovering its containers"));
-        }
-        let _changing = self.changing.lock();
-        let excluded: Vec<String> =
-            excluded.iter().chain(&self.settings.excluded_images).flat_map(|name| normalize(name)).collect();
-        loop {
-            self.sweep(download_lifetime)?;
-            if !needs_room()? {
-                return Ok(());
-            }
-            let mut catalog = self.catalog();
-            let unused = catalog
-                .images
-                .iter()
-                .filter(|(_, (image, _))| !catalog.is_used(image) && !excluded.contains(&image.name));
-            let Some((key, (image, _))) = unused.min_by_key(|(_, (_, last_use))| last_use) else {
-                return Ok(());
-            };
-            tracing::info!(image = image.name, "removing an unused image");
-            let key = key.clone();
-            catalog.images.remove(&key);
-            drop(catalog);
-            files::remove(&self.path("records").join(key))?;
-        }
-    }
-
-    /// Removes the layers that no image and no lease names, and old downloads.
-    fn sweep(&self, download_lifetime: Duration) -> io::Result<()> {
-        crate::sandbox_gc::empty(&self.path("trash"))?;
-        let catalog = self.catalog();
-        let leased: Vec<_> = catalog.leased().collect();
-        let images =
-            catalog.images.values().map(|(image, _)| image).chain(leased.iter().map(|image| &**image));
-        let needed: BTreeSet<&String> = images.flat_map(|image| &image.layers).collect();
-        // Containers of older agents use a top layer without a lease.
-        let is_permanent = |name: &str| name.starts_with('_') && !name.starts_with(top_layer::PREFIX);
-        for kind in ["layers", "sizes", "downloads"] {
-            for name in files::names(&self.path(kind))?
-                .iter()
-                .filter(|name| !is_permanent(name) && !needed.contains(name))
-            {
-                let path = self.path(kind).join(name);
-                if kind != "downloads"
-                    || path.metadata()?.modified()?.elapsed().unwrap_or_default() >= download_lifetime
-                {
-                    fs::rename(path, self.path("trash").join(format!("{kind}-{name}")))?;
-                }
-            }
-        }
-        drop((leased, catalog));
-        crate::sandbox_gc::empty(&self.path("trash"))
     }
 }
