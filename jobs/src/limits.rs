@@ -55,6 +55,8 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Time that a new instance waits for resources before an old one is stopped to make room.
 pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
+/// Time that tasks wait for the first task of their version to report the digests of its images. That task may hang.
+pub(crate) const DIGEST_WAIT: Duration = Duration::from_secs(60);
 /// Delay after which a scheduled time counts as missed. A failover takes much less.
 pub(crate) const MISSED_AFTER: Duration = Duration::from_secs(60);
 /// Maximum number of HTTP requests that wait for the scheduler, and of event streams.

@@ -63,6 +63,9 @@ pub struct JobDetails {
     /// The job file without its defaults.
     pub spec: serde_json::Value,
     pub service_ports: Vec<u16>,
+    /// The builds that the current version runs, as `NAME@DIGEST`.
+    #[serde(default)]
+    pub images: Vec<String>,
     /// The active tasks, and then the ended ones with the newest first.
     pub tasks: Vec<TaskReport>,
     pub runs: Vec<JobSummary>,
@@ -100,6 +103,9 @@ pub struct VersionReport {
     pub version: u64,
     pub submitted_at: f64,
     pub note: String,
+    /// The builds that it runs, as `NAME@DIGEST`.
+    #[serde(default)]
+    pub images: Vec<String>,
     /// The differences from the previous version.
     pub changes: Vec<String>,
 }

@@ -98,6 +98,7 @@ function details(job) {
     Pending: job.pending,
     Failed: job.failed,
     User: job.user,
+    Image: job.images.join(', '),
     'Service ports': job.service_ports.join(', '),
     Versions: job.versions
       .slice(-5)

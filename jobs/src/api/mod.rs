@@ -22,6 +22,7 @@ use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use protocol::Operation;
 use protocol::access::launch::{authorize_task, user_of};
 use protocol::access::{Acls, Action, ActionKind, Level, Subject, decide};
+use protocol::container::has_group;
 
 pub(crate) use marathon::EventBus;
 
@@ -215,14 +216,32 @@ impl<'a> ApiCall<'a> {
     }
 
     /// Completes and checks a job. Without a user, it keeps that of the running job, or else runs as its submitter.
-    fn submission(&self, mut spec: JobSpec, origin: JobOrigin) -> Result<Submission, Refusal> {
-        if spec.user.is_empty() {
-            spec.user = match self.jobs.tables().jobs.get(&spec.name) {
-                Some(job) if job.result.is_none() => self.jobs.current(&spec.name).spec.user.clone(),
-                _ => self.principal().filter(|name| name != ANONYMOUS).unwrap_or_default(),
-            };
+    fn submission(&self, spec: JobSpec, origin: JobOrigin) -> Result<Submission, Refusal> {
+        self.submission_of(None, spec, origin)
+    }
+
+    /// Completes and checks a job whose client may have named its own account, as the default for the user.
+    fn submission_of(
+        &self,
+        submitter: Option<&str>,
+        mut spec: JobSpec,
+        origin: JobOrigin,
+    ) -> Result<Submission, Refusal> {
+        let mut is_named = !spec.user.is_empty();
+        if !is_named {
+            let is_active = self.jobs.tables().jobs.get(&spec.name).is_some_and(|job| job.result.is_none());
+            if let Some(submitter) = submitter {
+                spec.user = submitter.to_owned();
+            } else if is_active {
+                let running = self.jobs.current(&spec.name);
+                spec.user.clone_from(&running.spec.user);
+                is_named = running.sets_image_user;
+            } else {
+                spec.user = self.principal().filter(|name| name != ANONYMOUS).unwrap_or_default();
+            }
         }
-        self.authorize(spec, origin)
+        let sets_image_user = (is_named || has_group(&spec.user)) && spec.images().next().is_some();
+        Ok(Submission { sets_image_user, ..self.authorize(spec, origin)? })
     }
 
     /// Checks that the client could launch a job with a framework of its own. The master cannot, because it trusts the scheduler.
@@ -251,6 +270,6 @@ impl<'a> ApiCall<'a> {
                 return Err(Refusal::Conflict(format!("a job of another kind has the name '{}'", spec.name)));
             }
         }
-        Ok(Submission { spec, origin, principal: self.principal() })
+        Ok(Submission { spec, origin, principal: self.principal(), sets_image_user: false })
     }
 }

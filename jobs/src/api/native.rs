@@ -22,6 +22,8 @@ struct ChangeBody {
     name: String,
     /// The text of a job file.
     file: Option<String>,
+    /// The account of the client, for a file without a user. Unlike that field, it does not replace the user of an image.
+    default_user: Option<String>,
     instances: Option<u32>,
     version: Option<u64>,
     /// Confirms that a removal destroys volumes.
@@ -97,10 +99,13 @@ impl ApiCall<'_> {
         HttpResponse::json(&found.collect::<std::collections::BTreeMap<_, _>>())
     }
 
-    fn read_file(&self, file: Option<&str>) -> Result<Submission, Refusal> {
-        let file =
-            file.ok_or_else(|| Refusal::Invalid("the body needs 'file', the text of a job file".to_owned()))?;
-        self.submission(JobSpec::parse(file).map_err(Refusal::Invalid)?, JobOrigin::Native)
+    fn read_file(&self, body: &ChangeBody) -> Result<Submission, Refusal> {
+        let file = body
+            .file
+            .as_deref()
+            .ok_or_else(|| Refusal::Invalid("the body needs 'file', the text of a job file".to_owned()))?;
+        let spec = JobSpec::parse(file).map_err(Refusal::Invalid)?;
+        self.submission_of(body.default_user.as_deref(), spec, JobOrigin::Native)
     }
 
     fn change(&mut self, verb: &str, body: ChangeBody) -> Result<HttpResponse, Refusal> {
@@ -108,10 +113,10 @@ impl ApiCall<'_> {
             return Err(Refusal::Invalid(format!("'token' can have at most {MAX_NAME_BYTES} bytes")));
         }
         let (name, submission) = match verb {
-            "plan" => return Ok(HttpResponse::json(&self.jobs.plan(self.read_file(body.file.as_deref())?)?)),
-            "submit" => self
-                .read_file(body.file.as_deref())
-                .map(|submission| (submission.spec.name.clone(), Some(submission)))?,
+            "plan" => return Ok(HttpResponse::json(&self.jobs.plan(self.read_file(&body)?)?)),
+            "submit" => {
+                self.read_file(&body).map(|submission| (submission.spec.name.clone(), Some(submission)))?
+            }
             _ => (self.known(&body.name)?.to_owned(), None),
         };
         self.may_change(&name)?;

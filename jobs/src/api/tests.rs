@@ -405,3 +405,65 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
     }
     assert!(client.cluster.launched.len() > 300, "{}", client.cluster.launched.len());
 }
+
+/// Submits a job, and returns the command of its first task.
+fn first_command(line: &str, body: Value) -> protocol::CommandInfo {
+    let mut client = ApiClient::new();
+    client.identity = Identity::verified("framework", Some("alice".into()));
+    let (status, text) = client.send(line, body);
+    assert!(status < 300, "{text}");
+    client.cluster.run(2);
+    client.cluster.launched[0].command.clone().unwrap()
+}
+
+#[test]
+fn named_user_replaces_that_of_the_image_and_the_submitter_does_not() {
+    for (fields, expected) in [
+        ("user = 'nobody'", Some("nobody")),
+        ("user = '1000:1000'", Some("1000:1000")),
+        ("user = 'root'\ndocker = {}", Some("root")),
+        ("user = 'nobody'\nsidecars = [{ name = 's', command = 'x' }]", Some("nobody")),
+        ("", None),
+    ] {
+        let file = format!("name = 'a'\ntype = 'service'\nimage = 'app'\n{fields}");
+        let command = first_command("POST /jobs/submit", json!({ "file": file, "default_user": "bob" }));
+        assert_eq!(command.user.as_deref(), expected, "{fields}");
+    }
+    for kind in ["MESOS", "DOCKER"] {
+        for user in [Some("nobody"), None] {
+            let app = json!({ "id": "a", "user": user, "container": { "type": kind, "docker": { "image": "app" } } });
+            assert_eq!(first_command("POST /v2/apps", app).user.as_deref(), user);
+        }
+    }
+}
+
+#[test]
+fn program_in_docker_does_not_get_its_own_name_as_an_argument() {
+    for (fields, program, first_argument) in [("", "echo", "hi"), ("cwd = '/srv'", "/bin/sh", "-c")] {
+        let file = format!(
+            "name = 'a'\ntype = 'batch'\nimage = 'app'\ndocker = {{}}\ncommand = ['echo', 'hi']\n{fields}"
+        );
+        let protocol::Command::Argv { path, arguments } =
+            first_command("POST /jobs/submit", json!({ "file": file })).command
+        else {
+            panic!("a list needs no shell");
+        };
+        assert_eq!(path, program);
+        assert_eq!(arguments[0], first_argument);
+    }
+}
+
+#[test]
+fn status_names_the_build_of_a_version() {
+    let mut client = ApiClient::new();
+    client.cluster.build = Some('a');
+    client.expect(
+        200,
+        "POST /jobs/submit",
+        json!({ "file": "name = 'a'\ntype = 'service'\nimage = 'app:1'" }),
+    );
+    client.cluster.run(2);
+    let job = client.get("/jobs/status?name=a");
+    assert_eq!(job["images"], json!([format!("app:1@sha256:{}", "a".repeat(64))]));
+    assert_eq!(job["versions"][0]["images"], job["images"]);
+}

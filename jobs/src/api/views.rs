@@ -101,6 +101,7 @@ pub(super) fn details(jobs: &Jobs, name: &str) -> JobDetails {
         version: version.number,
         submitted_at: seconds(version.at),
         note: version.note.clone(),
+        images: version.digests.pinned_names(),
         changes: previous
             .replace(&version.spec)
             .map(|old| version.spec.changes_since(old))
@@ -110,6 +111,7 @@ pub(super) fn details(jobs: &Jobs, name: &str) -> JobDetails {
         summary: summary(jobs, name, true),
         spec: version.spec.to_json(),
         service_ports: version.service_ports.clone(),
+        images: version.digests.pinned_names(),
         tasks: tables
             .tasks
             .of(owner)

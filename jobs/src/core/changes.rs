@@ -9,8 +9,8 @@ use protocol::{TaskId, Uuid};
 
 use super::records::{Rollout, Tally};
 use super::{
-    AppGroup, Deployment, JobEvent, JobOrigin, JobRecord, JobResult, JobVersion, Jobs, Output, job_of, key,
-    parent_of,
+    AppGroup, Deployment, ImageDigests, JobEvent, JobOrigin, JobRecord, JobResult, JobVersion, Jobs, Output,
+    job_of, key, parent_of,
 };
 use crate::limits::{MAX_JOBS, MAX_SPEC_BYTES, MAX_STORED_BYTES, SERVICE_PORTS};
 use crate::spec::{JobKind, JobSpec, SpecError};
@@ -22,6 +22,8 @@ pub struct Submission {
     pub origin: JobOrigin,
     /// The principal whose rights the tasks get; absent for administrators.
     pub principal: Option<String>,
+    /// See [`JobVersion::sets_image_user`].
+    pub sets_image_user: bool,
 }
 
 impl From<&JobVersion> for Submission {
@@ -30,6 +32,7 @@ impl From<&JobVersion> for Submission {
             spec: version.spec.clone(),
             origin: version.origin.clone(),
             principal: version.principal.clone(),
+            sets_image_user: version.sets_image_user,
         }
     }
 }
@@ -169,7 +172,8 @@ impl Jobs {
         Time::from_nanos(self.now.as_nanos() / 1_000_000 * 1_000_000)
     }
 
-    pub(super) fn next_version(&self, Submission { spec, origin, principal }: Submission) -> JobVersion {
+    pub(super) fn next_version(&self, submission: Submission) -> JobVersion {
+        let Submission { spec, origin, principal, sets_image_user } = submission;
         let job = self.tables.jobs.get(&spec.name);
         let old = job.map(|_| self.current(&spec.name));
         let number = old.map_or(1, |old| old.number + 1);
@@ -177,14 +181,22 @@ impl Jobs {
         let at = old.map_or(now, |old| now.max(old.at + Duration::from_millis(1)));
         let fields = spec.task_fields();
         let is_active = job.is_some_and(|job| job.result.is_none());
+        let scaled = old
+            .filter(|old| is_active && old.spec == JobSpec { instances: old.spec.instances, ..spec.clone() });
+        let is_resized = scaled.is_some_and(|old| old.spec.size() != spec.size());
         let mut earlier = self.tables.versions.of(&spec.name).rev().map(|(_, version)| version);
         let same = earlier.find(|version| {
             is_active
                 && version.spec.task_fields() == fields
                 && version.origin.framework() == origin.framework()
+                && version.sets_image_user == sets_image_user
+                && (!spec.force_pull || is_resized || self.is_in_service(version))
         });
-        let scaled = old
-            .filter(|old| is_active && old.spec == JobSpec { instances: old.spec.instances, ..spec.clone() });
+        let digests = match (same, old) {
+            (Some(same), _) => same.digests.clone(),
+            (None, Some(old)) if is_active => old.digests.inherited_by(&spec),
+            (None, _) => ImageDigests::default(),
+        };
         JobVersion {
             number,
             template: same.map_or(number, |same| same.template),
@@ -199,7 +211,22 @@ impl Jobs {
             spec,
             origin,
             principal,
+            sets_image_user,
+            digests,
         }
+    }
+
+    /// Reports whether the tasks of a version are the stable ones, or those of an update that has not failed. With `force_pull`,
+    /// a submission continues no other tasks: their tag may name a repaired build by now.
+    fn is_in_service(&self, version: &JobVersion) -> bool {
+        let name = &version.spec.name;
+        let job = &self.tables.jobs[name];
+        let has_failed = job.rollout.as_ref().is_some_and(|rollout| rollout.failure.is_some());
+        let current = (!has_failed).then_some(job.version);
+        current
+            .into_iter()
+            .chain(job.stable)
+            .any(|number| self.version(name, number).template == version.template)
     }
 
     /// Gives each port of a service a unique number at load balancers. Assigned numbers stay the same over updates.
@@ -256,6 +283,7 @@ impl Jobs {
         self.tables.jobs.get(name).is_some_and(|job| {
             job.result.is_none() && job.rollout.as_ref().is_none_or(|rollout| rollout.failure.is_none())
         }) && (&self.current(name).spec, &self.current(name).origin) == (&version.spec, &version.origin)
+            && self.current(name).sets_image_user == version.sets_image_user
     }
 
     /// Makes a version the current one, and starts its job again if that has ended.
@@ -333,6 +361,7 @@ impl Jobs {
             template: version.number,
             configured_at: version.at,
             note: "restarted".to_owned(),
+            digests: version.digests.inherited_by(&version.spec),
             ..version
         });
         Ok(())
@@ -347,6 +376,7 @@ impl Jobs {
             None => self.fallback(name).or_else(|| {
                 versions.find(|version| {
                     JobSpec { instances: current.spec.instances, ..version.spec.clone() } != current.spec
+                        || version.digests.contradict(&current.digests)
                 })
             }),
         };
@@ -363,6 +393,7 @@ impl Jobs {
         self.install_without_canaries(JobVersion {
             template,
             note: format!("rolled back to version {}", target.number),
+            digests: target.digests.clone(),
             ..version
         });
         Ok(())

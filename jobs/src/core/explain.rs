@@ -66,6 +66,12 @@ impl Jobs {
         if let Some(reason) = self.explain_demand(name) {
             return reason;
         }
+        if version.spec.size() > 1
+            && version.spec.nodes.is_none()
+            && self.digest_deadline(version).is_some_and(|deadline| deadline > self.now)
+        {
+            return "waits until its first task reports the digest of the image, so that all tasks run the same build".to_owned();
+        }
         if let (Some(at), Some(task)) = (self.next_retry(name), self.last_failure(name)) {
             return format!(
                 "starts again in {} s; {} failed: {}",

@@ -19,12 +19,14 @@
 //! | `backoff` | delays after failures |
 //! | `frameworks`, `updates` | subscriptions, reconciliation and status updates |
 //! | `offers`, `placement`, `gangs`, `volumes` | the choice of agents, and launches |
+//! | `digests` | the builds of images that versions record |
 //! | `explain` | reasons for waiting, and plans |
 //! | `history` | removal of old records |
 
 mod backoff;
 mod batch;
 mod changes;
+mod digests;
 mod explain;
 mod frameworks;
 mod gangs;
@@ -51,6 +53,7 @@ use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Resources, TaskId
 use scheduler_driver::core::Callback;
 
 pub use changes::{Refusal, Submission};
+pub use digests::ImageDigests;
 pub(crate) use placement::Obstacle;
 pub use records::{
     AppGroup, Deployment, Instance, JobOrigin, JobRecord, JobResult, JobVersion, StoredRecord, Tables,

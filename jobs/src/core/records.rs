@@ -8,6 +8,7 @@ use libactor::Time;
 use protocol::{AgentId, FrameworkId, Ranges, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
+use super::ImageDigests;
 use super::table::{Table, job_of, key};
 use crate::spec::JobSpec;
 
@@ -133,7 +134,7 @@ impl JobOrigin {
     }
 }
 
-/// A description of a job. It never changes.
+/// A description of a job. Only its digests are added later.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct JobVersion {
     /// Counts from 1.
@@ -152,6 +153,11 @@ pub struct JobVersion {
     pub service_ports: Vec<u16>,
     /// The kind of the change, such as "scaled to 3".
     pub note: String,
+    /// Whether `spec.user` replaces the user of the job's images. The default, which is the submitter, does not.
+    #[serde(default)]
+    pub sets_image_user: bool,
+    #[serde(default)]
+    pub digests: ImageDigests,
 }
 
 impl JobVersion {
@@ -160,7 +166,7 @@ impl JobVersion {
         Tenant {
             name,
             principal,
-            user: self.spec.user.clone(),
+            user: protocol::container::host_account(&self.spec.user).to_owned(),
             role: self.spec.role(),
             gangs: self.spec.nodes.is_some(),
         }

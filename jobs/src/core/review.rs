@@ -56,7 +56,7 @@ impl Jobs {
     pub(super) fn review_stale(&mut self) {
         while let Some(name) = self.stale.pop_first() {
             if self.tables.jobs.contains_key(&name) {
-                let wanted = self.review(&name);
+                let wanted = self.review(&name).map(|wanted| self.limit_until_resolved(wanted));
                 self.set_demand(&name, wanted.filter(|wanted| wanted.count > 0));
                 self.send_kills(&name);
                 self.set_alarm(&name);
@@ -97,7 +97,9 @@ impl Jobs {
         });
         let of_job =
             [job.timetable.next, job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0)];
-        let times = of_tasks.chain(of_job).flatten().chain(job.retry_times());
+        let launching = [self.current(name)].into_iter().chain(self.fallback(name));
+        let of_digests = launching.map(|version| self.digest_deadline(version));
+        let times = of_tasks.chain(of_job).chain(of_digests).flatten().chain(job.retry_times());
         match times.filter(|time| *time > self.now).min() {
             Some(time) => self.timers.set(Alarm::Review(name.to_owned()), time),
             None => drop(self.timers.cancel(&Alarm::Review(name.to_owned()))),

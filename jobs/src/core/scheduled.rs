@@ -106,7 +106,7 @@ impl Jobs {
 
     /// Starts a run, also outside of the schedule. `arguments` are appended to the command. Returns the name of the run.
     pub fn start_run(&mut self, name: &str, due: Time, arguments: &str) -> Result<String, Refusal> {
-        let Submission { spec, origin, principal } = Submission::from(&**self.current(name));
+        let Submission { spec, origin, principal, sets_image_user } = Submission::from(&**self.current(name));
         if spec.schedule.is_none() || self.tables.jobs[name].result.is_some() {
             return Err(Refusal::Invalid(format!("'{name}' is not an active scheduled job")));
         }
@@ -129,7 +129,9 @@ impl Jobs {
             Some(CommandLine::Words(words)) => words.extend(arguments.split_whitespace().map(Into::into)),
             None => spec.args.extend(arguments.split_whitespace().map(Into::into)),
         }
-        self.install(self.next_version(Submission { spec, origin, principal }));
+        let digests = self.current(name).digests.inherited_by(&spec);
+        let version = self.next_version(Submission { spec, origin, principal, sets_image_user });
+        self.install(JobVersion { digests, ..version });
         self.tables.jobs.edit(&run).owner = owner;
         let runs = self.runs(name);
         let ended =

@@ -60,7 +60,9 @@ impl Jobs {
         let (main, sidecar) =
             status.task_id.as_str().split_once(SIDECAR_SEPARATOR).unwrap_or((status.task_id.as_str(), ""));
         let has_ended = has_ended(status.state);
-        match self.task_keys.get(&main.into()).cloned() {
+        let task_key = self.task_keys.get(&main.into()).cloned();
+        let has_new_digests = task_key.as_ref().is_some_and(|key| self.record_digests(key, &status));
+        match task_key {
             Some(key) if sidecar.is_empty() => self.update_task(&key, &status),
             // The failure of a sidecar ends the main task, whose message names it.
             Some(_) => {}
@@ -78,8 +80,8 @@ impl Jobs {
             }
         }
         if let (Some(uuid), Some(agent_id)) = (status.uuid, status.agent_id) {
-            // Reconciliation recovers every state but the last one.
-            let list = if has_ended { &mut self.held } else { out };
+            // Reconciliation recovers every state but the last one. It may lack the digests.
+            let list = if has_ended || has_new_digests { &mut self.held } else { out };
             list.push(Output::Call(
                 id.clone(),
                 Call::Acknowledge { agent_id, task_id: status.task_id, uuid },

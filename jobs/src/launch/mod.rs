@@ -84,7 +84,8 @@ pub(crate) fn operation(context: &TaskContext<'_>, parts: Vec<Resources>) -> Res
 
 /// Returns a launch with made-up IDs and ports, for validation and for decisions about permissions.
 pub(crate) fn example(spec: &JobSpec) -> Result<Operation, String> {
-    let version = JobVersion { spec: spec.clone(), ..JobVersion::default() };
+    let version =
+        JobVersion { spec: spec.clone(), sets_image_user: !spec.user.is_empty(), ..JobVersion::default() };
     let ports: Vec<u16> = (1..).take(spec.ports.len()).collect();
     let mut parts = sizes(spec);
     parts[0] += port_resources(&ports);
@@ -201,14 +202,16 @@ impl TaskContext<'_> {
                 steps += "cd \"$MESOS_SANDBOX\" || exit 126\n";
             }
         }
+        // Unlike the arguments of other containers, those of Docker do not start with the name of the program.
+        let name_words = usize::from(spec.docker.is_some());
         let program = match &container.command {
             Some(CommandLine::Shell(text)) => json!({ "value": steps + text }),
             Some(CommandLine::Words(words)) if steps.is_empty() => {
-                json!({ "shell": false, "value": words.first(), "arguments": words })
+                json!({ "shell": false, "value": words.first(), "arguments": words.get(name_words..) })
             }
             Some(CommandLine::Words(words)) => {
                 let shell = ["sh", "-c", &(steps + "exec \"$@\""), "sh"].map(str::to_owned);
-                json!({ "shell": false, "value": "/bin/sh", "arguments": ([&shell[..], words].concat()) })
+                json!({ "shell": false, "value": "/bin/sh", "arguments": ([&shell[name_words..], words].concat()) })
             }
             None => json!({ "shell": false, "arguments": container.name.is_empty().then_some(&spec.args) }),
         };
@@ -220,9 +223,11 @@ impl TaskContext<'_> {
         let uris = container.fetch.iter().map(|file| {
             json!({ "value": file.uri, "executable": file.executable, "extract": file.extract, "cache": file.cache, "output_file": file.output_file })
         });
+        // A container without an image has the user of its framework.
+        let user = (self.version.sets_image_user && container.image.is_some()).then_some(&spec.user);
         merged(
             program,
-            json!({ "environment": { "variables": plain.chain(secrets).collect::<Value>() }, "uris": uris.collect::<Value>() }),
+            json!({ "user": user, "environment": { "variables": plain.chain(secrets).collect::<Value>() }, "uris": uris.collect::<Value>() }),
         )
     }
 
@@ -254,6 +259,10 @@ impl TaskContext<'_> {
     fn container(&self, container: &Sidecar) -> Option<Value> {
         let (spec, is_pod) = (&self.version.spec, !self.version.spec.sidecars.is_empty());
         let volumes = volumes(&container.volumes, is_pod);
+        let pinned = container.image.as_ref().and_then(|name| self.version.digests.pinned_name(name));
+        // A digest names one build forever, so the registry need not be reachable if the agent has that build.
+        let force_pull = spec.force_pull && pinned.is_none();
+        let image = pinned.or_else(|| container.image.clone());
         if let Some(docker) = &spec.docker {
             let mode = match spec.network.as_deref() {
                 None => "HOST",
@@ -267,19 +276,19 @@ impl TaskContext<'_> {
                 "volumes": volumes,
                 "network_infos": (mode == "USER").then(|| json!([{ "name": spec.network }])),
                 "docker": {
-                    "image": container.image,
+                    "image": image,
                     "network": mode,
                     "port_mappings": spec.network.as_ref().map(|_| self.port_mappings()),
                     "privileged": docker.privileged,
                     "parameters": parameters.map(|(key, value)| json!({ "key": key, "value": value })).collect::<Value>(),
-                    "force_pull_image": spec.force_pull,
+                    "force_pull_image": force_pull,
                 },
             }));
         }
-        let image = container.image.as_ref().map(|name| {
+        let image = image.map(|name| {
             let docker = json!({ "name": name, "config": spec.pull_secret.as_deref().map(secret) });
             json!({
-                "image": { "type": "DOCKER", "docker": docker, "cached": !spec.force_pull },
+                "image": { "type": "DOCKER", "docker": docker, "cached": !force_pull },
                 "read_only": spec.read_only.then_some(true),
                 "working_dir": spec.cwd.as_ref().filter(|_| container.name.is_empty()),
             })

@@ -2,6 +2,7 @@
 
 mod calendar;
 mod constraint;
+mod effects;
 mod parse;
 mod policies;
 #[cfg(test)]
@@ -45,7 +46,7 @@ pub struct JobSpec {
     pub cwd: Option<String>,
     /// A container image, such as "nginx:1.27".
     pub image: Option<String>,
-    /// Pull the image even if the agent has it.
+    /// Check the tag for a newer build at each update and restart, even if the agent has the image.
     pub force_pull: bool,
     /// A secret with the login for the registry, in the format of Docker's config.json.
     pub pull_secret: Option<String>,
@@ -55,7 +56,7 @@ pub struct JobSpec {
     pub docker: Option<DockerSpec>,
     /// A network such as "bridge". Default: the network of the host.
     pub network: Option<String>,
-    /// The account that runs the tasks. 'meseta submit' sets the submitting user.
+    /// The user of the tasks; in an image also "UID:GID". Default: the user of the image, or else the submitter.
     pub user: String,
     /// The role whose resources the job uses. Default: "*", or "jobs" with persistent volumes.
     pub role: Option<String>,
@@ -280,6 +281,16 @@ impl JobSpec {
     /// Returns the index that users see for the task at a position.
     pub fn index(&self, position: u32) -> u32 {
         self.array.as_ref().map_or(position, |array| array.index(position))
+    }
+
+    /// Returns the images of the main container and of the sidecars.
+    pub fn images(&self) -> impl Iterator<Item = &str> {
+        self.image.iter().chain(self.sidecars.iter().flat_map(|sidecar| &sidecar.image)).map(String::as_str)
+    }
+
+    /// Returns the images whose tags can move.
+    pub(crate) fn tagged_images(&self) -> impl Iterator<Item = &str> {
+        self.images().filter(|name| protocol::container::has_movable_tag(name))
     }
 
     /// Returns the role of the job's tasks.

@@ -28,7 +28,9 @@ impl JobSpec {
                 located(text, line, error.message())
             })?
         };
-        spec.validate().map_err(|error| located(text, line_of(text, &error.field), &error.to_string()))?;
+        spec.validate()
+            .and_then(|()| spec.validate_effects())
+            .map_err(|error| located(text, line_of(text, &error.field), &error.to_string()))?;
         Ok(spec)
     }
 

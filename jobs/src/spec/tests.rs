@@ -68,6 +68,29 @@ fn errors_name_line_field_and_remedy() {
     assert!(error.starts_with("line 3 (\"instances\": \"two\"): invalid type"), "{error}");
 }
 
+#[test]
+fn fields_without_an_effect_are_refused() {
+    for (rest, field) in [
+        ("type = 'batch'\nuser = '1000:1000'", "user"),
+        ("type = 'batch'\nenv.A = 'a'\nsecrets.A = 's'", "env"),
+        (
+            "type = 'batch'\nsidecars = [{ name = 's', command = 'x', env.A = 'a', secrets.A = 's' }]",
+            "sidecars.env",
+        ),
+        ("type = 'batch'\nfetch = [{ uri = '/a.tgz', executable = true, extract = true }]", "fetch.extract"),
+        ("type = 'batch'\nrestart.delay = '1m'", "restart"),
+        ("type = 'batch'\nimage = 'i'\ndocker.parameters = ['entrypoint=y']", "command"),
+        ("type = 'batch'\nimage = 'i'\nuser = 'app'\ndocker.parameters = ['user=0']", "user"),
+        ("type = 'service'\nhealth = { command = 'x', port = 80 }", "health.port"),
+        ("type = 'service'\nreadiness = { port = 80, statuses = [200] }", "readiness.statuses"),
+        ("type = 'service'\nsingle = true\nupdate.max_surge = 1", "update.max_surge"),
+        ("type = 'scheduled'\nschedule = { parents = ['b'], time_zone = 'UTC' }", "schedule.time_zone"),
+    ] {
+        let error = JobSpec::parse(&format!("name = 'a'\ncommand = 'x'\n{rest}")).unwrap_err();
+        assert!(error.contains(&format!("'{field}' ")), "{error}");
+    }
+}
+
 fn series(start: &str, next: impl Fn(Time) -> Option<Time>) -> String {
     let times = std::iter::successors(parse_time(start), |time| next(*time)).skip(1).take(3);
     times.map(|time| format_time(time)[5..16].to_owned()).collect::<Vec<_>>().join(" ")

@@ -20,9 +20,9 @@ pub struct SpecError {
     pub problem: String,
 }
 
-type Validity = Result<(), SpecError>;
+pub(super) type Validity = Result<(), SpecError>;
 
-fn require(holds: bool, field: &str, problem: &str) -> Validity {
+pub(super) fn require(holds: bool, field: &str, problem: &str) -> Validity {
     if holds { Ok(()) } else { Err(SpecError { field: field.to_owned(), problem: problem.to_owned() }) }
 }
 
@@ -55,11 +55,7 @@ impl JobSpec {
             "type",
             "is missing: set it to \"service\", \"batch\" or \"scheduled\"",
         )?;
-        require(
-            self.user.is_empty() || protocol::validate::user(&self.user).is_ok(),
-            "user",
-            "must be the name of a user, without ':' and '/'",
-        )?;
+        self.validate_user()?;
         let lists = [
             ("ports", self.ports.len()),
             ("volumes", self.volumes.len()),
@@ -87,6 +83,19 @@ impl JobSpec {
         self.validate_ports()?;
         crate::launch::validate(self)
             .or_else(|reason| require(false, &self.name, &format!("would launch invalid tasks: {reason}")))
+    }
+
+    fn validate_user(&self) -> Validity {
+        require(
+            self.user.is_empty() || protocol::validate::user_in_image(&self.user).is_ok(),
+            "user",
+            "must be the name of a user, or USER:GROUP for an image",
+        )?;
+        require(
+            !protocol::container::has_group(&self.user) || (self.image.is_some() && self.sidecars.is_empty()),
+            "user",
+            "can name a group only in a job with an image and without sidecars: name a user of the agents",
+        )
     }
 
     fn validate_kind(&self) -> Validity {
@@ -207,7 +216,7 @@ impl JobSpec {
             "docker",
             "cannot run sidecars: remove it to run the image without Docker",
         )?;
-        let has_image = self.image.is_some() || self.sidecars.iter().any(|sidecar| sidecar.image.is_some());
+        let has_image = self.images().next().is_some();
         require(!self.force_pull || has_image, "force_pull", "needs an image")?;
         for (field, is_set) in [("pull_secret", self.pull_secret.is_some()), ("read_only", self.read_only)] {
             require(

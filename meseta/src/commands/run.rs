@@ -71,7 +71,7 @@ const FLAGS: &[FlagGroup] = &[
             Flag::new(
                 "user",
                 FlagKind::Text("USER"),
-                "User of the agent's host that runs the command (default: your user name)",
+                "User that runs the command; in an image also UID:GID (default: that of the image, or your user name)",
             ),
             Flag::new(
                 "kill_grace_period",
@@ -246,6 +246,9 @@ fn job_spec(flags: &Flags) -> Result<JobSpec, CommandError> {
         .fold(command, |command, (name, secret)| command.secret_env(name, secret));
     run_options::refine(flags, &mut command)?;
     command.user = flags.text("user").map(Into::into);
+    if command.user.as_deref().is_some_and(protocol::container::has_group) && !flags.is_set("image") {
+        return Err(flags.invalid("user", "a group needs --image; name a user of the agents' hosts").into());
+    }
     let grace_period = flags.duration("kill_grace_period").unwrap_or(Duration::from_secs(3));
     let role = Role::from(flags.text("role").unwrap_or(Role::DEFAULT));
     protocol::validate::role(&role).map_err(|invalid| flags.invalid("role", invalid.to_string()))?;
@@ -283,7 +286,7 @@ pub(super) fn framework_name(task: &str) -> String {
 fn framework_info(flags: &Flags, spec: &JobSpec) -> Result<FrameworkInfo, CommandError> {
     let mut framework = FrameworkInfo::new(framework_name(&spec.name));
     framework.user = match flags.text("user") {
-        Some(user) => user.to_owned(),
+        Some(user) => protocol::container::host_account(user).to_owned(),
         None => own_user()?,
     };
     // The task continues while its agent restarts, while it is unreachable, and while this command is disconnected.

@@ -73,6 +73,7 @@ impl PodSpec {
             task.kill_policy.get_or_insert(job.kill_policy);
             task.max_completion_time = task.max_completion_time.or(job.timeout);
             if let Some(command) = &mut task.command {
+                command.user = command.user.take().or_else(|| job.command.user.clone());
                 command.environment.0.splice(..0, job.command.environment.0.iter().cloned());
                 command.secrets.splice(..0, job.command.secrets.iter().cloned());
                 command.uris.splice(..0, job.command.uris.iter().cloned());

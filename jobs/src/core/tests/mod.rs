@@ -4,6 +4,7 @@
 
 mod backoff;
 mod batch;
+mod digests;
 mod scheduled;
 mod services;
 
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use libactor::{Machine, Time};
+use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::messages::{Call, MasterInfo};
 use protocol::store::StoreEntry;
 use protocol::{
@@ -33,6 +35,10 @@ pub(crate) struct ModelCluster {
     agents: BTreeMap<AgentId, AgentInfo>,
     running: BTreeMap<TaskId, (FrameworkId, TaskInfo)>,
     pub(crate) launched: Vec<TaskInfo>,
+    /// The build to which agents resolve every tag. They report none for `None`.
+    pub(crate) build: Option<char>,
+    /// Whether launched tasks stay in TASK_STAGING.
+    pulls_hang: bool,
     inputs: VecDeque<Input>,
     /// Whether each framework wants offers.
     revived: BTreeMap<FrameworkId, bool>,
@@ -52,6 +58,14 @@ struct LaunchFailure {
 
 fn command(task: &TaskInfo) -> &str {
     if let Some(Command::Shell(text)) = task.command.as_ref().map(|info| &info.command) { text } else { "" }
+}
+
+fn image(task: &TaskInfo) -> Option<String> {
+    image_name(&task.read_unread().container?).map(str::to_owned)
+}
+
+fn digest(build: char) -> String {
+    format!("sha256:{}", build.to_string().repeat(64))
 }
 
 pub(crate) fn variable<'a>(task: &'a TaskInfo, name: &str) -> &'a str {
@@ -79,6 +93,8 @@ impl ModelCluster {
             agents: (0..agents).map(agent).collect(),
             running: BTreeMap::new(),
             launched: Vec::new(),
+            build: None,
+            pulls_hang: false,
             inputs: VecDeque::new(),
             revived: BTreeMap::new(),
             extremes: (0, 0),
@@ -261,7 +277,9 @@ impl ModelCluster {
                         );
                         self.launched.push(task.clone());
                         self.running.insert(task.task_id.clone(), (id.clone(), task.clone()));
-                        self.start(task);
+                        if !self.pulls_hang {
+                            self.start(task);
+                        }
                     }
                 }
             }
@@ -272,13 +290,23 @@ impl ModelCluster {
     fn start(&mut self, task: &TaskInfo) {
         let failure = self.launch_failure.filter(|_| task.agent_id.as_str() == "a0");
         if failure.is_none_or(|failure| failure.starts) {
-            self.report(&task.task_id, TaskState::Running, |_| {});
+            self.report_start(&task.task_id);
         }
         if let Some(failure) = failure {
             self.report(&task.task_id, failure.state, |status| status.reason = failure.reason);
             self.running.remove(&task.task_id);
             assert!(self.launched.len() < 1000, "launches must not be repeated without a delay");
         }
+    }
+
+    /// Reports that a task runs, with the present build if its image has only a tag.
+    fn report_start(&mut self, id: &TaskId) {
+        let name = image(&self.running[id].1).filter(|name| has_movable_tag(name));
+        let resolved =
+            name.zip(self.build).map(|(name, build)| ResolvedImage { name, digest: digest(build) });
+        self.report(id, TaskState::Running, |status| {
+            status.labels.extend(resolved.map(|image| image.to_label()))
+        });
     }
 
     /// Returns the sorted values of a property of the running tasks.

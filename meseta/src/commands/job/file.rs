@@ -12,7 +12,6 @@ use protocol::resources::Value;
 use protocol::wire::v1::volume::Mode;
 
 use crate::commands::environment::parse_variables;
-use crate::commands::run::own_user;
 use crate::commands::{CommandError, random_seed, run_container, run_options};
 use crate::exit::usage;
 use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
@@ -30,7 +29,7 @@ pub(super) const TASK: FlagGroup = FlagGroup {
         flag("name", "NAME", "Name of the job (default: the name of the program and a random suffix)"),
         flag("command", "TEXT", "Shell command, instead of a program after --"),
         flag("image", "IMAGE", "Container image"),
-        Flag::new("pull", FlagKind::Switch, "Check for a newer image even if the agent has one"),
+        Flag::new("pull", FlagKind::Switch, "Check the tag for a newer build at each update and restart"),
         flag("pull_secret", "SECRET", "Secret with a login for the registry, as Docker's config.json"),
         Flag::new("read_only", FlagKind::Switch, "Make the image read-only, except /tmp and its volumes"),
         flag("volume", "SOURCE:PATH[:ro],...", "Mount a path of the agent's host, or 'tmpfs'").repeatable(),
@@ -51,7 +50,11 @@ pub(super) const TASK: FlagGroup = FlagGroup {
         flag("after", "[ok:|failed:|any:]JOB,...", "Jobs to wait for").aliases(&["dependency"]).repeatable(),
         flag("priority", "N", "Your jobs with a higher priority start first"),
         flag("role", "ROLE", "Role whose resources the job uses"),
-        flag("user", "USER", "User of the agents' hosts that runs the tasks (default: your user name)"),
+        flag(
+            "user",
+            "USER",
+            "User that runs the tasks; in an image also UID:GID (default: that of the image, or your user name)",
+        ),
     ],
 };
 
@@ -212,9 +215,6 @@ fn complete(mut spec: JobSpec, flags: &Flags, program: &[String]) -> Result<JobS
     set_optional(flags, "role", &mut spec.role)?;
     set(flags, "name", &mut spec.name)?;
     set(flags, "user", &mut spec.user)?;
-    if spec.user.is_empty() {
-        spec.user = own_user()?;
-    }
     set_resources(&mut spec, flags)?;
     spec.env.extend(parse_variables(flags, "env")?);
     spec.secrets.extend(parse_variables(flags, "secret_env")?);
@@ -251,7 +251,7 @@ fn complete(mut spec: JobSpec, flags: &Flags, program: &[String]) -> Result<JobS
             .unwrap_or("job");
         spec.name = format!("{stem:.40}-{:08x}", random_seed()? as u32);
     }
-    spec.validate().map_err(usage)?;
+    spec.validate().and_then(|()| spec.validate_effects()).map_err(usage)?;
     Ok(spec)
 }
 

@@ -144,6 +144,7 @@ pub(super) async fn status(
         );
         table.notes.push(String::new());
         table.notes.extend(job.service_ports.iter().map(|port| format!("service port: {port}")));
+        table.notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
         table.notes.push(headline(&job.summary));
         Ok(table.within(json!(job), "tasks"))
     };
@@ -151,11 +152,17 @@ pub(super) async fn status(
 }
 
 pub(super) async fn history(client: &mut JobsClient, name: &str) -> Result<Listing, CommandError> {
-    let mut listing = Listing::new(&["VERSION", "TIME", "ACTION", "CHANGES"], &[]);
+    let mut listing = Listing::new(&["VERSION", "TIME", "ACTION", "CHANGES"], &["IMAGES"]);
     for version in client.get::<JobDetails>("/jobs/status", name).await?.versions {
         let changes = format!("{:.200}", version.changes.join("; "));
         listing.push(
-            [word(version.version), date(Some(version.submitted_at)), version.note.clone(), changes],
+            [
+                word(version.version),
+                date(Some(version.submitted_at)),
+                version.note.clone(),
+                changes,
+                version.images.join(" "),
+            ],
             json!(version),
         );
     }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{JobsClient, SCHEDULER_FLAGS, WAIT_FLAG, file, show, wait};
 use crate::commands::leader::load_flags;
+use crate::commands::run::own_user;
 use crate::commands::{Command, CommandError, master_addresses, print, print_progress};
 use crate::exit::{self, usage};
 use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
@@ -51,7 +52,7 @@ pub const PLAN: Command = Command {
     hidden: false,
     run: |arguments| {
         let (flags, spec) = read(&PLAN, arguments)?;
-        let plan: Plan = runtime::block_on(JobsClient::new(&flags)?.post("/jobs/plan", body(&spec)))?;
+        let plan: Plan = runtime::block_on(JobsClient::new(&flags)?.post("/jobs/plan", body(&spec)?))?;
         print(&output::structured(&flags, &json!(plan)).unwrap_or_else(|| show::plan(&plan)));
         Ok(if plan.fits { ExitCode::SUCCESS } else { exit::FAILED.into() })
     },
@@ -70,8 +71,12 @@ fn read(command: &Command, arguments: &[String]) -> Result<(Flags, JobSpec), Com
     Ok((flags, spec))
 }
 
-fn body(spec: &JobSpec) -> Value {
-    json!({ "file": spec.to_json().to_string() })
+fn body(spec: &JobSpec) -> Result<Value, CommandError> {
+    let mut body = json!({ "file": spec.to_json().to_string() });
+    if spec.user.is_empty() {
+        body["default_user"] = own_user()?.into();
+    }
+    Ok(body)
 }
 
 /// Submits the task of `meseta run --detach` as a batch job.
@@ -86,7 +91,7 @@ pub fn detach(flags: &Flags) -> Result<ExitCode, CommandError> {
 }
 
 async fn submit(flags: &Flags, client: &mut JobsClient, spec: &JobSpec) -> Result<ExitCode, CommandError> {
-    let response: Value = client.post("/jobs/submit", body(spec)).await?;
+    let response: Value = client.post("/jobs/submit", body(spec)?).await?;
     match output::structured(flags, &response) {
         Some(_) if flags.switch("wait") => {}
         Some(text) => print(&text),

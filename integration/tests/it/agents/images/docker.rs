@@ -40,6 +40,8 @@ fn check_basics(test: &ImageCluster) {
         &[TarLayer::busybox()],
     );
     let plain = || in_docker(test, "").with("command", json!({"shell": false}));
+    let busy = registry::RegistryFault { path: "/manifests/".to_owned(), status: Some(503) };
+    test.registry.contents().faults.extend([busy.clone(), busy]);
     assert_eq!(test.run("default", plain()), "default");
     assert_eq!(test.run("arguments", plain().with("command.arguments", ["own"])), "own");
     test.fails(
@@ -73,6 +75,12 @@ fn docker_runs_tasks_with_their_limits_volumes_and_parameters() {
     test.fails("down", in_docker(&test, "true"), "cannot connect to /var/run/docker.sock");
     let _dockerd = start_dockerd();
     check_basics(&test);
+    let labels = test.ended("default", TaskState::Finished).labels;
+    let build = labels.iter().find_map(protocol::container::ResolvedImage::from_label).unwrap().pinned_name();
+    test.run(
+        "pinned",
+        in_docker(&test, "true").with("container.docker.image", build.replace('@', ":latest@")),
+    );
     write("/run/file", "host");
     let volumes = json!([
         {"mode": "RO", "container_path": "file", "host_path": "/run/file"},

@@ -3,12 +3,14 @@
 mod boundary;
 mod bridge;
 mod docker;
+mod jobs;
 mod layers;
 mod neighbors;
 mod networks;
 mod pods;
 mod pulls;
 mod registry;
+mod room;
 mod volumes;
 
 use std::fs;

@@ -2,6 +2,7 @@
 
 use agent::containerizer::image::Digest;
 
+use super::registry::RegistryFault;
 use super::*;
 
 /// Returns a Docker configuration with the user `a` and the password `b`.
@@ -141,6 +142,30 @@ fn private_images_need_a_login_even_if_they_are_stored() {
         "fetched",
         task().with("container", docker).with("command.uris", json!([{"value": "/run/.dockercfg"}])),
     );
+}
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn passing_errors_of_registries_and_token_servers_fail_no_task() {
+    let mut test = ImageCluster::without_agent("");
+    // The first source has the image, and the second one does not.
+    let sources = format!("--docker_registry=http://{},/run/archives", test.registry.address);
+    test.start_agent(&[&sources, &format!("--docker_config={}", login(test.registry.address))]);
+    test.registry.push("private", &json!({}), &[TarLayer::busybox()]);
+    let layer = Digest::of(TarLayer::busybox()).to_string();
+    let fault = |path: &str, status| RegistryFault { path: path.to_owned(), status };
+    test.registry.contents().faults = vec![
+        fault("/manifests/latest", Some(429)),
+        fault("/token", Some(503)),
+        fault("/manifests/sha256", None),
+        fault("/blobs/", Some(502)),
+        fault(&layer, None),
+        fault(&layer, Some(500)),
+        fault(&layer, None),
+    ];
+    test.run("patient", in_image("private", "true"));
+    assert_eq!(test.registry.contents().faults.len(), 0);
+    assert_eq!(test.registry.requests("range: bytes="), 3);
 }
 
 #[test]

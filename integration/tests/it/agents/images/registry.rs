@@ -80,6 +80,16 @@ pub(super) struct Contents {
     pub(super) requests: Vec<String>,
     /// While set, downloads of large layers stop halfway. They break off afterwards.
     pub(super) stalls: bool,
+    /// Failures that each affect the next request with a matching path.
+    pub(super) faults: Vec<RegistryFault>,
+}
+
+#[derive(Clone)]
+pub(super) struct RegistryFault {
+    /// A part of the path.
+    pub(super) path: String,
+    /// The status of the response. Without one, the connection ends in the middle of the body.
+    pub(super) status: Option<u16>,
 }
 
 /// A registry whose image `private` needs a token, for the user `a` with the password `b`.
@@ -158,6 +168,10 @@ impl FakeRegistry {
             return self.serve(stream);
         }
         let path = head.split(' ').nth(1).unwrap();
+        let fault = self.contents().faults.extract_if(.., |fault| path.contains(&fault.path)).next();
+        if let Some(status) = fault.as_ref().and_then(|fault| fault.status) {
+            return write!(stream, "HTTP/1.1 {status} -\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n");
+        }
         let key = path.trim_end_matches("/manifests/latest").rsplit('/').next().unwrap();
         let offset: Option<usize> =
             head.lines().find_map(|line| line.strip_prefix("range: bytes=")?.strip_suffix('-')?.parse().ok());
@@ -189,7 +203,7 @@ impl FakeRegistry {
         stream.write_all(
             &body[..if head.starts_with("head ") {
                 0
-            } else if stalls {
+            } else if stalls || fault.is_some() {
                 length / 2
             } else {
                 length

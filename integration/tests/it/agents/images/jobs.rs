@@ -1,0 +1,65 @@
+//! Jobs with images: their users, and the builds of their versions.
+
+use protocol::container::ResolvedImage;
+
+use super::*;
+
+/// Runs a batch job, and returns its output.
+fn run_job(test: &ImageCluster, name: &str, fields: &str) -> String {
+    write("/run/job.toml", format!("name = '{name}'\ntype = 'batch'\n{fields}"));
+    test.meseta("submit", "--wait /run/job.toml");
+    test.meseta("logs", &format!("--stdout {name}"))
+}
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn jobs_and_pods_run_as_the_user_that_they_name() {
+    let test = ImageCluster::start("", &[]);
+    test.registry.push("app", &json!({"User": "app"}), &[TarLayer::busybox()]);
+    for (name, user, expected) in [
+        ("default", "", "1000:1001"),
+        ("root", "user = 'root'", "0:0"),
+        ("host", "user = 'nobody'", "65534:65534"),
+        ("numbers", "user = '7:8'", "7:8"),
+    ] {
+        let output =
+            run_job(&test, name, &format!("image = 'app'\ncommand = 'echo $(id -u):$(id -g)'\n{user}"));
+        assert_eq!(output, expected, "{name}");
+    }
+    let pod = "image = 'app'\nuser = 'nobody'\ncommand = 'test $(id -u) = 65534'\n\
+        sidecars = [{ name = 's', init = true, image = 'busybox', command = 'test $(id -u) = 65534' }]";
+    run_job(&test, "pod", pod);
+    let status = test.meseta("status", "pod");
+    assert!(status.contains("image: app@sha256:") && status.contains("image: busybox@sha256:"), "{status}");
+    assert_eq!(test.meseta("run", "--image=app --user=7:8 -- id -g"), "8");
+    write("/run/pod.toml", "[[task]]\nname = 'a'\nimage = 'app'\ncommand = 'test $(id -u) = 65534'");
+    test.meseta("run", "--user=nobody --task_group=/run/pod.toml");
+}
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn agent_reports_the_digest_of_a_tag_and_retains_that_build_after_the_tag_has_moved() {
+    let test = ImageCluster::start("", &[]);
+    let push = |text| {
+        test.registry.push(
+            "app",
+            &json!({}),
+            &[TarLayer::busybox(), TarLayer::new().file("build", text).finish()],
+        )
+    };
+    let first = push("1");
+    test.launch("first", in_image("app", "true"));
+    let labels = test.ended("first", TaskState::Finished).labels;
+    let reported = labels.iter().find_map(ResolvedImage::from_label).unwrap();
+    assert_eq!(reported.pinned_name(), format!("app@{first}"), "the digest is that of the index");
+
+    let pinned = || in_image(&reported.pinned_name(), "cat /build");
+    test.registry.contents().blobs.remove(&first.to_string());
+    assert_eq!(test.run("pinned", pinned()), "1");
+    push("2");
+    assert_eq!(
+        test.run("moved", in_image("app", "cat /build").with("container.mesos.image.cached", false)),
+        "2"
+    );
+    assert_eq!(test.run("earlier", pinned()), "1");
+}

@@ -1,0 +1,88 @@
+//! Rejects fields that would have no effect beside the other fields of a job.
+//!
+//! These rules apply to new job files only. Stored jobs that break them can still be scaled and rolled back.
+
+use std::collections::BTreeMap;
+
+use super::validate::{Validity, require};
+use super::{CheckSpec, FetchSpec, JobKind, JobSpec, Missed, RestartPolicy, UpdatePolicy};
+
+impl JobSpec {
+    /// Checks that each field of a valid job is applied.
+    ///
+    /// # Errors
+    /// The first field without an effect.
+    pub fn validate_effects(&self) -> Validity {
+        check_container("", &self.env, &self.secrets, &self.fetch)?;
+        check_probe("health", self.health.as_ref())?;
+        check_probe("readiness", self.readiness.as_ref())?;
+        for sidecar in &self.sidecars {
+            check_container("sidecars.", &sidecar.env, &sidecar.secrets, &sidecar.fetch)?;
+            check_probe("sidecars.health", sidecar.health.as_ref())?;
+        }
+        require(
+            self.restart == RestartPolicy::default() || self.kind() == JobKind::Service || self.retries > 0,
+            "restart",
+            "has no effect without retries: remove it, or set 'retries'",
+        )?;
+        require(
+            self.update.max_surge == UpdatePolicy::default().max_surge
+                || self.update.max_surge.at_most(self.size() as usize) == 0
+                || !self.is_exclusive(),
+            "update.max_surge",
+            "needs a second copy of a task, which 'single' and persistent volumes exclude: remove it",
+        )?;
+        if let Some(schedule) = self.schedule.as_ref().filter(|schedule| !schedule.parents.is_empty()) {
+            let problem = "has no effect with parents, which have times of their own: remove it";
+            require(schedule.time_zone.is_none(), "schedule.time_zone", problem)?;
+            require(schedule.missed == Missed::default(), "schedule.missed", problem)?;
+        }
+        for parameter in self.docker.iter().flat_map(|docker| &docker.parameters) {
+            let (key, _) = parameter.split_once('=').unwrap_or((parameter, ""));
+            let (field, is_set) = match key {
+                "entrypoint" => ("command", self.command.is_some()),
+                "net" | "network" => ("network", self.network.is_some()),
+                "user" => ("user", !["", "root"].contains(&self.user.as_str())),
+                "workdir" => ("cwd", self.cwd.is_some()),
+                _ => continue,
+            };
+            require(
+                !is_set,
+                field,
+                &format!("and the Docker parameter '{key}' replace each other: remove one"),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+fn check_container(
+    prefix: &str,
+    env: &BTreeMap<String, String>,
+    secrets: &BTreeMap<String, String>,
+    fetch: &[FetchSpec],
+) -> Validity {
+    for name in env.keys() {
+        let problem = format!("sets '{name}', which 'secrets' replaces: remove one of them");
+        require(!secrets.contains_key(name), &format!("{prefix}env"), &problem)?;
+    }
+    require(
+        fetch.iter().all(|file| !file.executable || file.extract != Some(true)),
+        &format!("{prefix}fetch.extract"),
+        "has no effect on an executable file: remove one of the two",
+    )
+}
+
+fn check_probe(field: &str, check: Option<&CheckSpec>) -> Validity {
+    let Some(check) = check else { return Ok(()) };
+    require(
+        check.command.is_none() || check.port.is_none(),
+        &format!("{field}.port"),
+        "has no effect on a command: remove it, and use $PORT in the command",
+    )?;
+    require(
+        check.statuses.is_empty() || check.http.is_some(),
+        &format!("{field}.statuses"),
+        "has no effect without 'http': remove it",
+    )
+}
