@@ -127,6 +127,27 @@ pub(crate) fn release_reserve(work_dir: &Path) -> bool {
     had_bytes || had_inodes
 }
 
+/// A cache on the agent's disk, as a part of the agent sees it that may need its space.
+#[derive(Clone)]
+pub(crate) struct OtherCache(std::sync::Arc<dyn Fn() -> bool + Send + Sync>);
+
+impl OtherCache {
+    pub(crate) fn new(evict_unused: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self(std::sync::Arc::new(evict_unused))
+    }
+
+    /// Removes everything that no container uses. Returns whether there was anything. May block.
+    pub(crate) fn evict_unused(&self) -> bool {
+        (self.0)()
+    }
+}
+
+impl std::fmt::Debug for OtherCache {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("OtherCache")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -146,26 +167,5 @@ mod tests {
             assert_eq!(space.used_millionths(), used, "{space:?}");
             assert_eq!(is_low(space), low, "{space:?}");
         }
-    }
-}
-
-/// A cache on the agent's disk, as a part of the agent sees it that may need its space.
-#[derive(Clone)]
-pub(crate) struct OtherCache(std::sync::Arc<dyn Fn() -> bool + Send + Sync>);
-
-impl OtherCache {
-    pub(crate) fn new(evict_unused: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self(std::sync::Arc::new(evict_unused))
-    }
-
-    /// Removes everything that no container uses. Returns whether there was anything. May block.
-    pub(crate) fn evict_unused(&self) -> bool {
-        (self.0)()
-    }
-}
-
-impl std::fmt::Debug for OtherCache {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("OtherCache")
     }
 }

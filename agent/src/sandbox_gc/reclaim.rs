@@ -1,5 +1,7 @@
 //! Removes sandboxes at once, on the thread of the work that needs their space.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -20,6 +22,12 @@ impl Reclaimer {
 
     fn collector(&self) -> Option<Arc<Inner>> {
         self.0.get()?.upgrade()
+    }
+
+    /// Whether the sandboxes are on the file system of an existing path, so that their removal makes room there.
+    pub(crate) fn shares_disk_with(&self, path: &Path) -> bool {
+        let device = |path: &Path| path.metadata().map(|about| about.dev()).ok();
+        self.collector().is_some_and(|inner| device(&inner.work_dir) == device(path))
     }
 
     /// Removes sandboxes of any age, the oldest first, until `is_enough` holds or none is left. Returns whether it holds then.

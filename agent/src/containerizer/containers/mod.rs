@@ -242,7 +242,8 @@ impl ProcessContainerizer {
         let fetcher = Fetcher::new(config.fetcher.clone(), &config.work_dir)
             .map_err(ContainerizerError::FetcherCache)?;
         let provisioner = Provisioner::new(&config, owner).map_err(ContainerizerError::Provisioner)?;
-        provisioner.store.reclaim_from(fetcher.as_other_cache());
+        let reclaimer = Reclaimer::default();
+        provisioner.store.reclaim_from(fetcher.as_other_cache(), reclaimer.clone());
         fetcher.reclaim_from(provisioner.store.as_other_cache());
         let inner = Inner {
             provisioner,
@@ -251,7 +252,7 @@ impl ProcessContainerizer {
             tree,
             isolators,
             records,
-            reclaimer: Reclaimer::default(),
+            reclaimer,
             family: Family::default(),
             zygote,
             fetcher,

@@ -26,7 +26,7 @@ use crate::work_dir::{WorkDir, WorkDirError};
 const FILE_NAME: &str = "identity";
 /// Name of the file with the process ID of the agent that was last started in the work directory.
 const PROCESS_FILE_NAME: &str = "agent.pid";
-/// Name of the file that an agent locks in each of its directories.
+/// Name of the file that [`WorkDir::lock`] locks for an agent.
 const LOCK_FILE_NAME: &str = "agent.lock";
 
 /// Content of the file: the ID in the first line, then the directory.
@@ -203,7 +203,8 @@ fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>, Comman
 pub(super) fn lock_directory(flag: &str, path: &Path) -> Result<File, CommandError> {
     let failed = |error: io::Error| format!("cannot use --{flag} {}: {error}", path.display());
     fs::create_dir_all(path).map_err(failed)?;
-    let lock = File::options().create(true).truncate(false).write(true).open(path.join(LOCK_FILE_NAME));
+    let lock =
+        File::options().create(true).truncate(false).write(true).open(path.join(format!(".{flag}.lock")));
     let lock = lock.map_err(failed)?;
     match journal::lock(&lock) {
         Ok(()) => Ok(lock),

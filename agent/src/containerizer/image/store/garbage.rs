@@ -12,6 +12,7 @@ use crate::containerizer::image::reference::normalize;
 use crate::containerizer::image::{room, top_layer};
 use crate::disk_space::OtherCache;
 use crate::os::DiskSpace;
+use crate::sandbox_gc::Reclaimer;
 
 /// Time for which the download of a cancelled pull can be continued, unless its space is needed. Not in Mesos.
 const DOWNLOAD_LIFETIME: Duration = Duration::from_secs(3600);
@@ -48,8 +49,8 @@ impl ImageStore {
         })
     }
 
-    /// Makes room for a pull to continue, or on a full disk: removes abandoned downloads, then unused images, and then the
-    /// unused files of the other cache. May block.
+    /// Makes room for a pull to continue, or on a full disk: removes abandoned downloads, then unused images, then the
+    /// unused files of the other cache, and last the oldest sandboxes, whose files cannot be fetched again. May block.
     ///
     /// # Errors
     /// The disk is still full, or a file cannot be removed.
@@ -63,20 +64,25 @@ impl ImageStore {
         {
             cache.evict_unused();
         }
+        if let Some(sandboxes) = self.sandboxes.get().filter(|sandboxes| sandboxes.shares_disk_with(existing))
+        {
+            sandboxes.make_room(|| !shortage().is_ok_and(|shortage| shortage.is_some()));
+        }
         match shortage()? {
             None => Ok(()),
             Some(resource) => Err(io::Error::new(
                 io::ErrorKind::StorageFull,
                 format!(
-                    "the disk of the agent is full: it lacks free {resource}, and no unused image is left to remove"
+                    "the disk of the agent is full: it lacks free {resource}, and no unused image or sandbox is left to remove"
                 ),
             )),
         }
     }
 
-    /// Names a cache that is emptied if the unused images do not make enough room. The first call counts.
-    pub(crate) fn reclaim_from(&self, cache: OtherCache) {
+    /// Names what is removed if the unused images do not make enough room. The first call counts.
+    pub(crate) fn reclaim_from(&self, cache: OtherCache, sandboxes: Reclaimer) {
         self.other_cache.get_or_init(|| cache);
+        self.sandboxes.get_or_init(|| sandboxes);
     }
 
     /// Returns the unused images for another part of the agent that needs space.

@@ -33,6 +33,7 @@ use super::{ImageSettings, Logins};
 use crate::containerizer::context::During;
 use crate::containerizer::files;
 use crate::disk_space::OtherCache;
+use crate::sandbox_gc::Reclaimer;
 
 /// A layer without files, because an overlay needs at least one.
 pub(crate) const EMPTY_LAYER: &str = "_empty";
@@ -189,6 +190,7 @@ pub struct ImageStore {
     /// Whether recovered containers have their leases.
     recovered: AtomicBool,
     other_cache: OnceLock<OtherCache>,
+    sandboxes: OnceLock<Reclaimer>,
 }
 
 /// The exclusive right to download and unpack some layers.
@@ -213,6 +215,7 @@ impl ImageStore {
             changing: Mutex::default(),
             recovered: AtomicBool::new(false),
             other_cache: OnceLock::new(),
+            sandboxes: OnceLock::new(),
         };
         if !store.path("records").exists() {
             return Ok(store);

@@ -84,3 +84,20 @@ fn downloads_take_the_space_of_the_fetcher_cache_and_of_unused_images() {
     assert_eq!(test.entries("images/layers"), [""; 0]);
     shell(&format!("umount --lazy {}", work_dir.display()));
 }
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn pulls_take_the_space_of_the_oldest_sandboxes() {
+    let mut test = ImageCluster::without_agent("");
+    let work_dir = test.cluster.work_dir();
+    shell(&format!("mkdir -p {0}; mount -t tmpfs -o size=64m,mode=755 disk {0}", work_dir.display()));
+    test.start_agent(&[]);
+    for (name, megabytes) in [("older", 45), ("newer", 1)] {
+        test.run(name, json!({"command": {"value": format!("head -c {megabytes}M /dev/zero >data")}}));
+        poll("the container has ended", || test.cluster.processes().is_empty().then_some(()));
+    }
+    push_large(&test, "app", 15);
+    test.run("app", in_image("app", "true"));
+    assert!(!test.sandbox("older").exists() && test.sandbox("newer").join("data").exists());
+    shell(&format!("umount --lazy {}", work_dir.display()));
+}
