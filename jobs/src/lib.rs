@@ -30,4 +30,6 @@ pub mod shell;
 pub mod spec;
 pub mod storage;
 
+#[doc(hidden)]
+pub use api::respond_without_shell;
 pub use launch::JOB_LABEL;

@@ -21,6 +21,8 @@ pub use edge::undelivered;
 
 pub use edge::hooks::Hook;
 pub use edge::mirror::SharedMap;
+#[doc(hidden)]
+pub use edge::operator::fuzzing::operator_request;
 pub use edge::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot, TaskView};
 pub use edge::web::{BrowserSessions, WebFile, WebSettings};
 pub use group::{GroupHandle, MasterStart, Start, TerminationReason, start};

@@ -150,7 +150,7 @@ fn file_name(value: &str) -> Result<&str, String> {
     }
 }
 
-fn archive(name: &str) -> Option<Archive> {
+pub(super) fn archive(name: &str) -> Option<Archive> {
     let name = name.to_ascii_lowercase();
     let is = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
     Some(match () {

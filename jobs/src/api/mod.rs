@@ -60,6 +60,11 @@ pub(crate) struct ApiCall<'a> {
     ignored: Vec<String>,
 }
 
+/// Handles a request with the default ACLs and without subscribers of events. The entry point of the fuzz targets.
+pub fn respond_without_shell(jobs: &mut Jobs, request: &HttpRequest) -> HttpResponse {
+    ApiCall::new(jobs, request, &Acls::default(), request.peer).respond(&mut EventBus::default())
+}
+
 impl Refusal {
     fn status(&self) -> StatusCode {
         match self {

@@ -107,7 +107,7 @@ fn machine(id: &v1::MachineId) -> MachineId {
     MachineId { hostname: text(&id.hostname).to_ascii_lowercase(), ip }
 }
 
-fn windows(schedule: Schedule) -> Result<Vec<MaintenanceWindow>, String> {
+pub(super) fn windows(schedule: Schedule) -> Result<Vec<MaintenanceWindow>, String> {
     let window = |window: v1::maintenance::Window| {
         let v1::Unavailability { start, duration } = window.unavailability;
         let negative = |what| format!("Unavailability '{what}' is negative");

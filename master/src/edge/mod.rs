@@ -42,7 +42,7 @@ pub(crate) mod measured_allocator;
 mod messages;
 pub(crate) mod metrics;
 pub(crate) mod mirror;
-mod operator;
+pub(crate) mod operator;
 pub(crate) mod pages;
 pub(crate) mod process_info;
 mod quotas;

@@ -13,6 +13,8 @@
 
 mod archive;
 pub(super) mod digest;
+#[doc(hidden)]
+pub mod fuzzing;
 mod layer;
 pub(super) mod login;
 pub(super) mod manifest;

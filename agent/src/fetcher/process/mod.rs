@@ -185,6 +185,16 @@ fn fetch_into_sandbox(
     Ok(unpack::unpack(archive, archive_file, &path, sandbox, budget)?)
 }
 
+/// Extracts a file with this name into a sandbox, within the calling process. The entry point of the fuzz target `archives`.
+#[doc(hidden)]
+pub fn extract(name: &str, file: File, sandbox: &Path, max_bytes: u64) -> io::Result<()> {
+    let archive = super::uri::archive(name).ok_or(io::ErrorKind::Unsupported)?;
+    let path = SandboxPath::parse(name.as_bytes()).map_err(io::Error::other)?;
+    let sandbox = Sandbox::open(sandbox)?;
+    let mut budget = Budget::new(max_bytes, sandbox.as_fd());
+    unpack::unpack(archive, file, &path, &sandbox, &mut budget).map_err(io::Error::other)
+}
+
 fn clone_descriptor(descriptor: std::os::fd::BorrowedFd<'_>) -> Result<File, ProcessError> {
     let owned: OwnedFd = descriptor.try_clone_to_owned().map_err(ProcessError::Interrupted)?;
     Ok(File::from(owned))

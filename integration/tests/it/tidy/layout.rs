@@ -116,6 +116,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
             "agent/src/os.rs",
             "executor/src/command",
             "executor/src/process.rs",
+            "fuzz/harness/src/jail.rs",
             "libactor/journal/src",
             "libactor/src/files",
             "libactor/src/net/claims.rs",

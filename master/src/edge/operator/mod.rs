@@ -9,6 +9,7 @@
 //! | [`missing`] | unsupported calls |
 
 mod call;
+pub(crate) mod fuzzing;
 mod lists;
 mod reads;
 pub(crate) mod resources;

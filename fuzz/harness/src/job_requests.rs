@@ -1,0 +1,79 @@
+//! Job files, and requests for the APIs of Marathon and Chronos.
+
+use jobs::spec::JobSpec;
+use libactor::http::Method;
+use libactor::{HttpRequest, Identity};
+use serde_json::json;
+
+use crate::model_scheduler::ModelScheduler;
+use crate::{TitledRecord, Verdict, records};
+
+/// Requests that render whatever an input has stored.
+const READS: [&str; 8] = [
+    "GET /jobs/list",
+    "GET /jobs/endpoints",
+    "GET /v2/apps?embed=apps.tasks",
+    "GET /v2/pods/::status",
+    "GET /v2/queue",
+    "GET /v2/deployments",
+    "GET /v1/scheduler/jobs",
+    "GET /v1/scheduler/jobs/summary",
+];
+
+/// Plans and submits each record as a job file in TOML or JSON.
+pub fn job_files(input: &[u8]) -> Verdict {
+    let mut requests = Vec::new();
+    for record in records(input) {
+        let Ok(file) = str::from_utf8(record) else { return Verdict::Rejected };
+        let Ok(spec) = JobSpec::parse(file) else { return Verdict::Rejected };
+        let printed = spec.to_json();
+        let again = JobSpec::parse(&printed.to_string()).expect("a printed job must be valid");
+        assert_eq!(again.to_json(), printed);
+        let body = json!({ "file": file }).to_string();
+        requests.extend(request("POST /jobs/plan", body.as_bytes()));
+        requests.extend(request("POST /jobs/submit", body.as_bytes()));
+        requests.extend(request(&format!("GET /jobs/status?name={}", spec.name), b""));
+    }
+    run(&requests)
+}
+
+/// Handles each record as a request for Marathon's or Chronos's API. Its first line has the method and the path.
+pub fn marathon_json(input: &[u8]) -> Verdict {
+    let parse = |record| TitledRecord::parse(record).and_then(|record| request(record.title, record.body));
+    let requests: Option<Vec<_>> = records(input).into_iter().map(parse).collect();
+    requests.map_or(Verdict::Rejected, |requests| run(&requests))
+}
+
+/// Creates a request from a line such as `PUT /v2/apps/web?force=true`.
+fn request(line: &str, body: &[u8]) -> Option<HttpRequest> {
+    let (method, target) = line.split_once(' ')?;
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let (actor, path) = path.strip_prefix('/')?.split_once('/')?;
+    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    Some(HttpRequest {
+        actor: actor.to_owned(),
+        path: format!("/{path}"),
+        query: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        body: body.to_vec().into(),
+        identity: Identity::Trusted,
+        ..HttpRequest::for_test(method.parse().ok()?, target)
+    })
+}
+
+fn run(requests: &[HttpRequest]) -> Verdict {
+    let mut scheduler = ModelScheduler::new();
+    for request in requests {
+        if !scheduler.respond(request).is_success() {
+            return Verdict::Rejected;
+        }
+        if request.method != Method::GET {
+            scheduler.offer();
+        }
+    }
+    for line in READS {
+        let status = scheduler.respond(&request(line, b"").expect("the request must be valid"));
+        assert!(status.is_success(), "{line}: {status}");
+    }
+    scheduler.fail_over();
+    Verdict::Accepted
+}

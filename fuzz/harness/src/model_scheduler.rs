@@ -1,0 +1,155 @@
+//! The machine of the jobs with one agent, on which every task runs until it is killed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use jobs::core::{Capacity, Input, Jobs, Output, StoredRecord, Tables};
+use jobs::storage::RecordStorage;
+use libactor::http::StatusCode;
+use libactor::{HttpRequest, Machine, Time};
+use protocol::messages::{Call, MasterInfo};
+use protocol::store::StoreEntry;
+use protocol::{AgentInfo, FrameworkId, Offer, Source, TaskId, TaskState, TaskStatus, validate};
+use scheduler_driver::core::Callback;
+
+const HISTORY: Duration = Duration::from_secs(3600);
+/// Time between two requests.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(40);
+
+pub(crate) struct ModelScheduler {
+    jobs: Jobs,
+    now: Time,
+    agent: Arc<AgentInfo>,
+    storage: RecordStorage,
+    store: BTreeMap<String, StoreEntry>,
+    frameworks: BTreeSet<FrameworkId>,
+    inputs: VecDeque<Input>,
+}
+
+impl ModelScheduler {
+    pub(crate) fn new() -> Self {
+        let now = Time::from_nanos(1_800_000_000_000_000_000);
+        let resources = "cpus:4;mem:2048;disk:4096;gpus:1;ports:[31000-31099]";
+        let agent = AgentInfo {
+            id: None,
+            hostname: "host".to_owned(),
+            port: 5051,
+            resources: resources.parse().expect("the resources must be valid"),
+            attributes: "rack:r1".parse().expect("the attributes must be valid"),
+            domain: None,
+        };
+        let mut model = Self {
+            jobs: Jobs::recover(Tables::default(), HISTORY, 1, now),
+            now,
+            agent: Arc::new(agent),
+            storage: RecordStorage::default(),
+            store: BTreeMap::new(),
+            frameworks: BTreeSet::new(),
+            inputs: VecDeque::new(),
+        };
+        let free = model.agent.resources.clone();
+        let capacity = Capacity { info: model.agent.clone(), free, connected: true, deactivated: false };
+        model.inputs.push_back(Input::Agents([("agent".into(), capacity)].into()));
+        model.settle();
+        model
+    }
+
+    pub(crate) fn respond(&mut self, request: &HttpRequest) -> StatusCode {
+        let response = jobs::respond_without_shell(self.jobs.at(self.now), request);
+        self.settle();
+        response.status
+    }
+
+    /// Offers the whole agent to each framework, and lets time pass.
+    pub(crate) fn offer(&mut self) {
+        for framework_id in &self.frameworks {
+            let offer = Offer {
+                id: "offer".into(),
+                framework_id: framework_id.clone(),
+                agent_id: "agent".into(),
+                hostname: self.agent.hostname.clone(),
+                address: "10.0.0.2:5051".to_owned(),
+                role: "*".into(),
+                resources: self.agent.resources.clone(),
+                attributes: self.agent.attributes.clone(),
+                domain: None,
+                unavailability: None,
+                executor_ids: Vec::new(),
+            };
+            self.inputs.push_back(Input::Driver(framework_id.clone(), Callback::Offers(vec![offer])));
+        }
+        self.settle();
+        self.now = self.now + REQUEST_INTERVAL;
+        self.settle();
+    }
+
+    /// Starts a new machine from the stored records.
+    pub(crate) fn fail_over(&mut self) {
+        let entries = self.store.values().cloned().collect();
+        let (storage, tables) = RecordStorage::load(entries).expect("stored records must be readable");
+        self.storage = storage;
+        self.jobs = Jobs::recover(tables, HISTORY, 2, self.now);
+        self.settle();
+    }
+
+    fn settle(&mut self) {
+        while !self.inputs.is_empty() || self.jobs.deadline().is_some_and(|due| due <= self.now) {
+            let mut outputs = Vec::new();
+            for input in self.inputs.drain(..) {
+                self.jobs.handle(self.now, input, &mut outputs);
+            }
+            self.jobs.tick(self.now, &mut outputs);
+            self.jobs.check();
+            for output in outputs {
+                self.execute(output);
+            }
+        }
+    }
+
+    fn execute(&mut self, output: Output) {
+        match output {
+            Output::Persist(changes) => self.persist(changes),
+            Output::Subscribe(id, _) => {
+                let master = MasterInfo {
+                    id: "master".into(),
+                    pid: String::new(),
+                    hostname: String::new(),
+                    version: String::new(),
+                    domain: None,
+                };
+                self.frameworks.insert(id.clone());
+                self.inputs.push_back(Input::Driver(id, Callback::Reregistered { master }));
+            }
+            Output::Teardown(id) => drop(self.frameworks.remove(&id)),
+            Output::Call(id, Call::Accept { operations, .. }) => {
+                for task in operations.iter().flat_map(|operation| operation.tasks()) {
+                    validate::task_id(&task.task_id).expect("a master must accept the ID of a task");
+                    self.report(&id, task.task_id.clone(), TaskState::Running);
+                }
+            }
+            Output::Call(id, Call::Kill { task_id, .. }) => self.report(&id, task_id, TaskState::Killed),
+            Output::Call(..) | Output::Durable(_) | Output::Notify(_) => {}
+        }
+    }
+
+    fn persist(&mut self, changes: Vec<(String, Option<StoredRecord>)>) {
+        let mut next = Some(self.storage.write(changes));
+        while let Some(transaction) = next {
+            transaction.validate().expect("the store must accept the records of accepted requests");
+            for (key, value) in transaction.writes {
+                match value {
+                    Some(value) => self.store.insert(key.clone(), StoreEntry { key, value, version: 1 }),
+                    None => self.store.remove(&key),
+                };
+            }
+            next = self.storage.committed(1);
+        }
+        self.inputs.push_back(Input::Persisted { bytes: self.storage.bytes() });
+    }
+
+    fn report(&mut self, framework_id: &FrameworkId, task_id: TaskId, state: TaskState) {
+        let status = TaskStatus::new(task_id, state, Source::Executor);
+        self.inputs.push_back(Input::Driver(framework_id.clone(), Callback::Update(status)));
+    }
+}
