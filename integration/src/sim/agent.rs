@@ -122,7 +122,7 @@ impl AgentHost {
         &self.agent
     }
 
-    pub(super) fn disk(&self) -> &AgentDisk {
+    pub fn disk(&self) -> &AgentDisk {
         &self.setup.disk
     }
 
@@ -277,10 +277,11 @@ impl AgentHost {
         };
         if fails {
             let container = self.containers.remove(&container_id);
-            if let Some(spec) = container.and_then(|container| container.spec) {
+            // A launch that the agent has aborted is no fault: the agent needs another cause for it.
+            if let Some(spec) = container.and_then(|container| container.spec).filter(|_| !destroyed) {
                 let config = session_config(&spec, 0);
-                let mut history = self.setup.history.borrow_mut();
-                history.executor_failed(cx.me(), &config.framework_id, &config.executor_id);
+                let executor = (cx.me().clone(), config.framework_id, config.executor_id);
+                self.setup.history.borrow_mut().launch_failed(executor);
             }
             let result = Err("simulated launch failure".to_owned());
             return self.feed(now, Input::ContainerLaunched { container_id, result }, cx);

@@ -64,6 +64,11 @@ impl AgentDisk {
         self.0.borrow().records.clone()
     }
 
+    /// Changes the records behind the agent's back, to plant a fault that the invariants must notice.
+    pub fn tamper(&self, change: impl FnOnce(&mut Records)) {
+        change(&mut self.0.borrow_mut().records);
+    }
+
     /// Returns the number of running containers that restarted agents have recovered.
     pub fn recovered_containers(&self) -> u64 {
         self.0.borrow().recovered

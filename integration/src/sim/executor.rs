@@ -207,8 +207,8 @@ impl ExecutorHost {
             Timer::CallbackReturns => self.feed(now, DriverEvent::CallbackReturned.into(), cx),
             Timer::Crash => {
                 let config = self.session.config();
-                let mut history = self.history.borrow_mut();
-                history.executor_failed(&self.agent, &config.framework_id, &config.executor_id);
+                let executor = (self.agent.clone(), config.framework_id.clone(), config.executor_id.clone());
+                self.history.borrow_mut().executor_crashed(executor);
                 cx.exit(CRASHED);
             }
             Timer::Watchdog => cx.exit(137),

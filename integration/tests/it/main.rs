@@ -18,6 +18,7 @@ mod odd_requests;
 mod operations;
 mod scheduler_drill;
 mod sharing;
+mod sim_planted_faults;
 mod sim_scenarios;
 mod simulation;
 mod subscribers;

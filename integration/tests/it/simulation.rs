@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use integration::sim::SimulatedCluster;
+use integration::sim::history::ExcuseCounts;
 use protocol::TaskState;
 
 /// Seeds of an ordinary run. `MESETA_SIM_SEEDS` overrides them with their number, or with a range such as
@@ -65,6 +66,7 @@ fn invariants_hold_in_every_simulated_cluster() {
     let next = AtomicU64::new(seeds.start);
     let reported_states = std::sync::Mutex::new(BTreeMap::<TaskState, usize>::new());
     let counters = std::sync::Mutex::new(BTreeMap::<&str, u64>::new());
+    let excuses = std::sync::Mutex::new(ExcuseCounts::default());
     let failures = std::sync::Mutex::new(Vec::new());
     // A bug usually breaks many seeds, and the first ones are enough to find it.
     let max_failures = number("MESETA_SIM_FAILURES").unwrap_or(3) as usize;
@@ -84,6 +86,7 @@ fn invariants_hold_in_every_simulated_cluster() {
                     for (event, times) in cluster.counters() {
                         *counters.lock().unwrap().entry(event).or_default() += times;
                     }
+                    excuses.lock().unwrap().add(&cluster.excuses());
                     for store in cluster.stores() {
                         for task in store.borrow().tasks.values() {
                             for state in &task.reported_states {
@@ -95,6 +98,7 @@ fn invariants_hold_in_every_simulated_cluster() {
             });
         }
     });
+    println!("{}", excuses.into_inner().unwrap());
     let mut failures = failures.into_inner().unwrap();
     failures.sort();
     for (seed, why) in &failures {
@@ -149,6 +153,7 @@ fn sim_replay() {
 #[test]
 fn jobs_converge_to_their_files_after_faults() {
     let (mut failed, mut counters) = (Vec::new(), BTreeMap::<&str, u64>::new());
+    let mut excuses = ExcuseCounts::default();
     for seed in seeds(0..25) {
         let mut cluster = SimulatedCluster::with_jobs(seed, number("MESETA_SIM_LINES").unwrap_or(0) as usize);
         if catch_unwind(AssertUnwindSafe(|| cluster.run())).is_err() {
@@ -156,7 +161,8 @@ fn jobs_converge_to_their_files_after_faults() {
             failed.push(seed);
         }
         cluster.counters().into_iter().for_each(|(name, count)| *counters.entry(name).or_default() += count);
+        excuses.add(&cluster.excuses());
     }
-    println!("{counters:?}");
+    println!("{counters:?}\n{excuses}");
     assert_eq!(failed, [0; 0], "repeat a seed with MESETA_SIM_SEEDS=N..N+1 and MESETA_SIM_LINES=200");
 }

@@ -122,7 +122,7 @@ impl SimulatedCluster {
             Box::new(ResourceLimits),
             Box::new(OfferUse::default()),
             Box::new(TaskStates::new(followed_masters.clone())),
-            Box::new(StatusUpdates::new(followed_masters.clone())),
+            Box::new(StatusUpdates::new(history.clone(), followed_masters.clone())),
             Box::new(TaskOutcomes::new(followed_masters.clone())),
             Box::new(OneLeaderPerTerm::default()),
             Box::new(RegistryDurability::default()),

@@ -18,7 +18,7 @@ use super::agent::{AgentHost, TerminatedProcesses};
 use super::agent_disk::AgentDisk;
 use super::executor::ExecutorHost;
 use super::framework::{Behavior, FollowedMasters, FrameworkHost, FrameworkStore, SeenOffers};
-use super::history::SharedHistory;
+use super::history::{Excuse, ExcuseCounts, SharedHistory};
 use super::invariants::Invariant;
 use super::master::MasterHost;
 use super::master_group::MasterGroup;
@@ -200,6 +200,16 @@ impl SimulatedCluster {
         counters.insert("recovered containers", self.disks.iter().map(AgentDisk::recovered_containers).sum());
         self.invariants.borrow().iter().for_each(|invariant| counters.extend(invariant.counters()));
         counters
+    }
+
+    /// Returns how often the invariants have tolerated a loss.
+    pub fn excuses(&self) -> ExcuseCounts {
+        self.history.borrow().excuses()
+    }
+
+    /// Counts a loss that an invariant tolerates.
+    pub(super) fn excuse(&self, excuse: Excuse) {
+        self.history.borrow().excuse(excuse);
     }
 
     /// Whether no membership change is in progress.

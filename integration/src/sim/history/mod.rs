@@ -1,6 +1,7 @@
 //! What has happened in a simulated cluster, as an outside observer sees it: faults, reported exits, subscriptions
 //! and registrations. Invariants use it to decide whether a loss had a cause and whether a call may have an effect.
 
+mod excuses;
 mod outages;
 
 use std::cell::RefCell;
@@ -16,10 +17,14 @@ use protocol::{AgentId, ExecutorId, FrameworkId, FrameworkInfo, Role};
 use super::Message;
 use super::message::GroupMessage;
 
+pub use excuses::{Excuse, ExcuseCounts};
 pub use outages::FaultLog;
 
 /// The history that a cluster shares with its hosts and invariants.
 pub type SharedHistory = Rc<RefCell<History>>;
+
+/// Identifies an executor by its agent, its framework and its ID.
+pub type ExecutorKey = (Pid, FrameworkId, ExecutorId);
 
 /// The description of a framework, and the roles that it suppresses.
 type SubscriptionRequest = (FrameworkInfo, BTreeSet<Role>);
@@ -44,8 +49,11 @@ pub struct History {
     /// The master that was elected last. Others may not know yet that they were deposed.
     leader: Option<Pid>,
     contacts: BTreeMap<FrameworkId, Contact>,
-    /// The most recent time at which an executor has crashed or could not be launched, by its agent.
-    executor_faults: BTreeMap<(Pid, FrameworkId, ExecutorId), Time>,
+    /// The most recent time at which each executor has crashed.
+    executor_crashes: BTreeMap<ExecutorKey, Time>,
+    /// The most recent time at which the containerizer has failed to launch each executor.
+    failed_launches: BTreeMap<ExecutorKey, Time>,
+    excuses: RefCell<ExcuseCounts>,
 }
 
 /// A subscription that a master has confirmed.
@@ -228,15 +236,32 @@ impl History {
         }
     }
 
-    /// Records that an executor has crashed or could not be launched.
-    pub fn executor_failed(&mut self, agent: &Pid, framework_id: &FrameworkId, executor_id: &ExecutorId) {
-        let key = (agent.clone(), framework_id.clone(), executor_id.clone());
-        self.executor_faults.insert(key, self.now);
+    pub fn executor_crashed(&mut self, executor: ExecutorKey) {
+        self.executor_crashes.insert(executor, self.now);
     }
 
-    /// Returns the time of the newest crash or failed launch of an executor.
-    pub fn executor_fault(&self, key: &(Pid, FrameworkId, ExecutorId)) -> Option<Time> {
-        self.executor_faults.get(key).copied()
+    /// Returns the time of the newest crash of an executor.
+    pub fn executor_crash(&self, executor: &ExecutorKey) -> Option<Time> {
+        self.executor_crashes.get(executor).copied()
+    }
+
+    /// Records that the containerizer has failed to launch an executor that its agent still wanted.
+    pub fn launch_failed(&mut self, executor: ExecutorKey) {
+        self.failed_launches.insert(executor, self.now);
+    }
+
+    /// Returns the time of the newest failed launch of an executor.
+    pub fn failed_launch(&self, executor: &ExecutorKey) -> Option<Time> {
+        self.failed_launches.get(executor).copied()
+    }
+
+    /// Counts that an invariant has tolerated a loss.
+    pub fn excuse(&self, excuse: Excuse) {
+        self.excuses.borrow_mut().record(excuse);
+    }
+
+    pub fn excuses(&self) -> ExcuseCounts {
+        self.excuses.borrow().clone()
     }
 
     /// Returns the call in a message if its sender is subscribed as the framework that it names. All others must

@@ -136,6 +136,13 @@ impl FaultLog {
         self.ends.get(&process).map_or(0, |ends| ends.iter().filter(|at| **at >= since).count())
     }
 
+    /// Returns how long a process was stopped or suspended within a period.
+    pub fn downtime(&self, process: SocketAddr, from: Time, until: Time) -> Duration {
+        let outages = self.outages.get(&Place::Process(process));
+        let overlapping = outages.into_iter().flat_map(|outages| outages.overlapping(from, until));
+        overlapping.map(|(start, end)| end.min(until).since(start.max(from))).sum()
+    }
+
     /// Whether a machine has lost power since a time.
     pub fn has_rebooted(&self, machine: IpAddr, since: Time) -> bool {
         self.reboots.get(&machine).is_some_and(|reboots| reboots.iter().any(|at| *at >= since))

@@ -1,14 +1,16 @@
 //! An agent becomes unreachable only if it was silent for the whole ping timeout, or has not returned in time after
 //! its process exited or its master changed. A fault must explain why it did not return.
+//!
+//! An agent gives up its ID only if a master has shut it down. Other invariants excuse what an agent with a new ID has lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
 use master::registry::Operation;
 use protocol::AgentId;
-use protocol::messages::AgentEvent;
+use protocol::messages::{AgentCall, AgentEvent};
 
 use super::Invariant;
 use crate::sim::Message;
@@ -28,11 +30,21 @@ pub struct AgentLosses {
     reregister_timeout: Duration,
     /// The agent that has most recently received each ID.
     agents: BTreeMap<AgentId, Pid>,
+    /// The agents that have used their ID, so that it is stored.
+    identified: BTreeSet<Pid>,
+    /// The agents that a master has shut down, until they ask for a new ID.
+    dismissed: BTreeSet<Pid>,
 }
 
 impl AgentLosses {
     pub fn new(history: SharedHistory, reregister_timeout: Duration) -> Self {
-        Self { history, reregister_timeout, agents: BTreeMap::new() }
+        Self {
+            history,
+            reregister_timeout,
+            agents: BTreeMap::new(),
+            identified: BTreeSet::new(),
+            dismissed: BTreeSet::new(),
+        }
     }
 
     fn unreachable(&self, now: Time, master: &Pid, id: &AgentId) {
@@ -72,8 +84,24 @@ impl AgentLosses {
 
 impl Invariant for AgentLosses {
     fn observe(&mut self, now: Time, event: &SimEvent<'_, Message>) {
+        if let SimEvent::Delivered { to, message: Message::AgentEvent(AgentEvent::Shutdown { .. }), .. } =
+            event
+        {
+            self.dismissed.insert((*to).clone());
+        }
         let SimEvent::Sent { from, to, message } = event else { return };
         match message {
+            Message::Agent(AgentCall::Reregister { .. } | AgentCall::Update(_)) => {
+                self.identified.insert((*from).clone());
+            }
+            Message::Agent(AgentCall::Register { .. }) => {
+                assert!(
+                    !self.identified.contains(*from) || self.dismissed.contains(*from),
+                    "{from} has lost its ID without a cause"
+                );
+                self.identified.remove(*from);
+                self.dismissed.remove(*from);
+            }
             Message::AgentEvent(
                 AgentEvent::Registered { agent_id, .. } | AgentEvent::Reregistered { agent_id, .. },
             ) => {

@@ -170,6 +170,9 @@ impl RegistryDurability {
             );
         }
         self.removed.extend(state.removed_frameworks.keys().cloned());
+        // A removal that was proposed, but is not in this registry, is lost and excuses nothing any more.
+        self.frameworks.extend(state.frameworks.keys().cloned());
+        self.agents.extend(state.admitted.keys().chain(state.unreachable.keys()).cloned());
         for (role, weight) in &mut self.weights {
             let set = state.weights.get(role).copied();
             let may = set == weight.acknowledged || set.is_some_and(|set| weight.proposed.contains(&set));

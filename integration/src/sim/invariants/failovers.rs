@@ -28,7 +28,7 @@ pub struct Failovers {
     membership_request: Time,
     replicas: BTreeSet<Pid>,
     has_led: bool,
-    /// Frameworks that asked for their removal, or that an operator removes.
+    /// Frameworks that asked for their removal, or that an operator removes, during the current term.
     torn_down: BTreeSet<FrameworkId>,
 }
 
@@ -92,6 +92,8 @@ impl Invariant for Failovers {
             }
             SimEvent::Sent { message: Message::Group(GroupMessage::Lead { term, .. }), .. } => {
                 self.leader_elected(now, *term);
+                // A request that the previous leader has not committed is lost.
+                self.torn_down.clear();
             }
             SimEvent::Sent { message: Message::MembershipRequest { .. }, .. } => {
                 self.membership_request = now;

@@ -14,6 +14,7 @@ use protocol::messages::{Call, Event, ExecutorCallKind};
 use protocol::{TaskId, TaskState};
 
 use super::{Invariant, ensure};
+use crate::sim::history::Excuse;
 use crate::sim::jobs_host::{self, JobsHost, JobsWorld};
 use crate::sim::{Message, SimulatedCluster};
 
@@ -157,11 +158,14 @@ impl Invariant for JobFiles {
             .and_then(JobsHost::machine)
             .ok_or("no scheduler runs")?;
         ensure!(self.world.borrow().files.is_empty(), "files are not acknowledged");
+        for id in cluster.executors().flat_map(|(_, executor)| executor.tasks()) {
+            ensure!(!self.gone.contains(id), "{id} still runs, though its agent was marked gone");
+        }
         let agents = cluster.master().ok_or("no master leads")?.agents();
         if agents.len() == cluster.agents().count()
             && self.world.borrow().agents.values().all(|agent| agent.deactivated)
         {
-            // The operator has left no agent for any job.
+            cluster.excuse(Excuse::NoAgentForJobs);
             return Ok(());
         }
         for (name, spec) in &self.wanted {

@@ -13,7 +13,7 @@
 //! | `durability.rs` | acknowledged changes are in the registry of every later leader |
 //! | `draining.rs` | a drained agent receives no tasks, and has none in the end |
 //! | `masters.rs` | in a quiet cluster, one master leads and all members have its registry |
-//! | `task_losses.rs` | a task ends only for a reason: a report, a kill or a fault |
+//! | `task_losses.rs` | a task ends only for one of the causes in `loss_causes.rs` |
 //! | `agent_losses.rs` | an agent becomes unreachable only if it was silent for long enough, or has not returned in time |
 //! | `failovers.rs` | the leader changes, and frameworks are removed, only for a reason |
 //! | `demand.rs` | offers go to frameworks that want them, and free resources are offered |
@@ -25,6 +25,10 @@
 //! Deposed masters must be ignored: the hosts of agents and frameworks check this, and so does `offers.rs`.
 //! Where possible, the invariants are checked against sent and delivered messages, so that they do not repeat
 //! the errors of a machine.
+//!
+//! An invariant that tolerates a loss names an [`Excuse`](super::history::Excuse), and the tests print how often each
+//! was used. An excuse must end with its cause, and must rest on a fault that the simulation has injected, never on
+//! the reason that a machine reports.
 
 mod agent_losses;
 mod demand;
@@ -34,6 +38,7 @@ mod failovers;
 mod job_files;
 mod kills;
 mod leadership;
+mod loss_causes;
 mod masters;
 mod offers;
 mod outcomes;

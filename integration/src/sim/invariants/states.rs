@@ -84,8 +84,9 @@ impl ReportedTask {
             let may = state.is_terminal() || state == TaskState::Unknown;
             assert!(may, "{id} changes from {previous} to {state}, which a master reports");
         }
-        // Frameworks without PARTITION_AWARE receive TASK_LOST for an unreachable task, which may come back.
-        if state.is_terminal() && state != TaskState::Lost {
+        // Frameworks without PARTITION_AWARE receive TASK_LOST for an unreachable or unknown task, which may come back.
+        let is_uncertain = status.unreachable_time.is_some() || status.reason == Some(Reason::Reconciliation);
+        if state.is_terminal() && !(state == TaskState::Lost && is_uncertain) {
             self.ended_by_master = Some(state);
         }
     }

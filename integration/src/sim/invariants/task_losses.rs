@@ -1,71 +1,64 @@
-//! A running task ends only for a reason: its executor reports it, a framework or an operator ends it, or a fault hits
-//! it. Short faults are no reason if the framework checkpoints.
+//! A task ends only for a cause: it completes, a framework or an operator ends it, or a fault hits it. Short faults are no
+//! cause if the framework checkpoints.
+//!
+//! A running task is checked at the moment at which its process stops, so no report of an agent can excuse that. Until then,
+//! nobody may report its end, except for a master that has lost its agent. `loss_causes.rs` has the causes.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
-use master::registry::Operation;
+use master::registry::{Operation, State};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, ExecutorCall, ExecutorCallKind};
-use protocol::{
-    AgentId, ExecutorId, FrameworkId, FrameworkInfo, Reason, Source, TaskId, TaskInfo, TaskState, TaskStatus,
-};
+use protocol::{AgentId, Source, TaskId, TaskInfo, TaskState, TaskStatus};
 
 use super::Invariant;
+use super::loss_causes::{LAUNCH_TIME, LaunchedTask, LossCauses, TaskPhase};
 use crate::sim::Message;
-use crate::sim::agent_disk::STALL;
-use crate::sim::history::SharedHistory;
+use crate::sim::history::{Excuse, ExecutorKey, SharedHistory};
 use crate::sim::message::GroupMessage;
-
-/// How long an executor may take to terminate. Tasks that arrive meanwhile are dropped.
-const TERMINATION_TIME: Duration = Duration::from_secs(20);
-/// Messages to a silent peer are lost after this time.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long executors of checkpointing frameworks wait for their agent: a bit less than the recovery timeout of the
-/// simulated agents.
-const RECOVERY_TIME: Duration = Duration::from_secs(50);
-/// How long it may take to store a task, or to launch its executor.
-const LAUNCH_TIME: Duration = Duration::from_secs(5);
-
-type ExecutorKey = (Pid, FrameworkId, ExecutorId);
 
 /// Checks that every terminated task has a cause.
 #[derive(Debug)]
 pub struct TaskLosses {
     history: SharedHistory,
     tasks: BTreeMap<TaskId, LaunchedTask>,
+    causes: LossCauses,
     /// The number of task groups so far.
     groups: u64,
     /// Executors that use HTTP, by their processes.
     http_executors: BTreeMap<Pid, ExecutorKey>,
-    /// When a framework has shut an executor down, or the executor has lost its stream for good.
-    executor_ends: BTreeMap<ExecutorKey, Time>,
-    /// When an agent was last drained, removed or declared unreachable. `AgentLosses` checks the latter.
-    agent_ends: BTreeMap<AgentId, Time>,
-    /// Executors without another task when a framework has killed one before its delivery. They terminate.
-    killed_executors: BTreeMap<ExecutorKey, Time>,
+    /// When a master last received a framework's call to shut an executor down.
+    shutdown_calls: BTreeMap<ExecutorKey, Time>,
     /// The master with which each agent has registered last. It ignores all others.
     followed: BTreeMap<Pid, Pid>,
-    /// When an agent last dropped an operation on used resources. The master releases those of a removed framework at once.
-    conflicts: BTreeMap<Pid, Time>,
+    /// The agents that each master knows to be unreachable. `AgentLosses` checks the causes.
+    unreachable: BTreeMap<Pid, BTreeSet<AgentId>>,
+    /// The agents that each master must drain.
+    drained: BTreeMap<Pid, BTreeSet<AgentId>>,
+    /// The tasks that were reported during the current absence of their agent, so that each counts once.
+    unreachable_tasks: BTreeSet<TaskId>,
 }
 
-#[derive(Debug)]
-struct LaunchedTask {
-    executor: ExecutorKey,
-    agent_id: AgentId,
-    checkpoint: bool,
-    /// Number of the task's group.
-    group: Option<u64>,
-    launched: Time,
-    received: Option<Time>,
-    /// Whether its agent followed another master already.
-    ignored: bool,
-    /// Whether the launch of its executor was never sent, because the queue to the agent was full.
-    lacks_executor: bool,
-    /// Why the task may end.
-    cause: Option<&'static str>,
+/// The tasks of a message to an agent.
+struct TaskLaunch<'a> {
+    tasks: &'a [TaskInfo],
+    launches_executor: bool,
+}
+
+impl<'a> TaskLaunch<'a> {
+    fn of(event: &'a AgentEvent) -> Option<Self> {
+        match event {
+            AgentEvent::RunTask { task, launch_executor, .. } => {
+                Some(Self { tasks: std::slice::from_ref(&**task), launches_executor: *launch_executor })
+            }
+            AgentEvent::RunTaskGroup { tasks, launch_executor, .. } => {
+                Some(Self { tasks, launches_executor: *launch_executor })
+            }
+            _ => None,
+        }
+    }
 }
 
 impl TaskLosses {
@@ -73,95 +66,229 @@ impl TaskLosses {
         Self {
             history,
             tasks: BTreeMap::new(),
+            causes: LossCauses::default(),
             groups: 0,
             http_executors: BTreeMap::new(),
-            executor_ends: BTreeMap::new(),
-            agent_ends: BTreeMap::new(),
-            killed_executors: BTreeMap::new(),
+            shutdown_calls: BTreeMap::new(),
             followed: BTreeMap::new(),
-            conflicts: BTreeMap::new(),
+            unreachable: BTreeMap::new(),
+            drained: BTreeMap::new(),
+            unreachable_tasks: BTreeSet::new(),
         }
     }
 
-    fn launched(
-        &mut self,
-        now: Time,
-        agent: &Pid,
-        framework: &FrameworkInfo,
-        task: &TaskInfo,
-        group: Option<u64>,
-    ) {
-        let Some(framework_id) = framework.id.clone() else { return };
-        let launched = LaunchedTask {
-            executor: (agent.clone(), framework_id, task.executor_id()),
-            agent_id: task.agent_id.clone(),
-            checkpoint: framework.checkpoint,
-            group,
-            launched: now,
-            received: None,
-            ignored: false,
-            lacks_executor: false,
-            cause: None,
+    fn launch_sent(&mut self, now: Time, master: &Pid, agent: &Pid, event: &AgentEvent) {
+        let Some(launch) = TaskLaunch::of(event) else { return };
+        let (framework, group_executor) = match event {
+            AgentEvent::RunTask { framework, .. } => (framework, None),
+            AgentEvent::RunTaskGroup { framework, executor, .. } => (framework, Some(&executor.executor_id)),
+            _ => return,
         };
-        self.tasks.insert(task.task_id.clone(), launched);
+        let framework_id = framework.id.as_ref().expect("a framework with tasks must have an ID");
+        self.groups += u64::from(group_executor.is_some());
+        let follows_unsent = self.history.borrow().last_unsent.get(agent) == Some(&now);
+        for task in launch.tasks {
+            let executor_id = group_executor.cloned().unwrap_or_else(|| task.executor_id());
+            let launched = LaunchedTask {
+                phase: TaskPhase::Sent,
+                master: master.clone(),
+                executor: (agent.clone(), framework_id.clone(), executor_id),
+                agent_id: task.agent_id.clone(),
+                checkpoint: framework.checkpoint,
+                group: group_executor.map(|_| self.groups),
+                launched: now,
+                received: None,
+                ignored: false,
+                lacks_executor: follows_unsent && !launch.launches_executor,
+                group_killed: false,
+                requested_end: None,
+                ordered_to_end: None,
+            };
+            self.tasks.insert(task.task_id.clone(), launched);
+        }
+    }
+
+    fn agent_event_sent(&mut self, now: Time, master: &Pid, agent: &Pid, event: &AgentEvent) {
+        match event {
+            AgentEvent::Reregistered { agent_id, .. } => {
+                self.unreachable.entry(master.clone()).or_default().remove(agent_id);
+                self.unreachable_tasks.retain(|id| self.tasks[id].agent_id != *agent_id);
+            }
+            AgentEvent::ShutdownExecutor { framework_id, executor_id } => {
+                let key = (agent.clone(), framework_id.clone(), executor_id.clone());
+                let history = self.history.borrow();
+                // A master also ends the executor of a task that it has declared lost.
+                let mut tasks = self.tasks.values().filter(|task| task.executor == key);
+                let has_cause = self.shutdown_calls.get(&key) == Some(&now)
+                    || tasks.any(|task| self.causes.final_cause(&history, task).is_some());
+                assert!(has_cause, "{key:?} is shut down without a cause");
+            }
+            AgentEvent::Drain { .. } => {
+                let drained = self.drained.entry(master.clone()).or_default();
+                for task in self.tasks.values_mut().filter(|task| task.agent() == agent) {
+                    if drained.contains(&task.agent_id) {
+                        task.requested_end = Some(Excuse::AgentDrained);
+                    }
+                }
+            }
+            _ => self.launch_sent(now, master, agent, event),
+        }
+    }
+
+    fn agent_event_delivered(&mut self, now: Time, master: &Pid, agent: &Pid, event: &AgentEvent) {
+        match event {
+            AgentEvent::ShutdownExecutor { framework_id, executor_id } => {
+                let key = (agent.clone(), framework_id.clone(), executor_id.clone());
+                self.causes.executor_shutdowns.insert(key, now);
+            }
+            AgentEvent::KillTask { task_id, .. } => {
+                if let Some(task) = self.tasks.get_mut(task_id).filter(|task| task.requested_end.is_some()) {
+                    task.ordered_to_end = Some(now);
+                    if matches!(task.phase, TaskPhase::Sent | TaskPhase::Stored) {
+                        self.causes.early_kills.insert(task.executor.clone(), now);
+                    }
+                }
+            }
+            AgentEvent::Drain { .. } => {
+                for task in self.tasks.values_mut().filter(|task| task.agent() == agent) {
+                    if task.requested_end == Some(Excuse::AgentDrained) {
+                        task.ordered_to_end = Some(now);
+                    }
+                }
+            }
+            _ => {}
+        }
+        let Some(launch) = TaskLaunch::of(event) else { return };
+        let ignored = self.followed.get(agent) != Some(master) || !self.history.borrow().leads(master);
+        for info in launch.tasks {
+            let task = self.tasks.get_mut(&info.task_id).expect("a delivered task must have been sent");
+            task.received = Some(now);
+            task.ignored = ignored;
+            if launch.launches_executor {
+                self.causes.executor_launches.insert(task.executor.clone(), now);
+            }
+        }
+    }
+
+    fn agent_called(&mut self, now: Time, agent: &Pid, master: &Pid, call: &AgentCall) {
+        match call {
+            AgentCall::Register { .. } => self.registration_sent(now, agent, master),
+            AgentCall::Reregister { tasks, .. } => {
+                self.registration_sent(now, agent, master);
+                for task in tasks {
+                    self.stored(&task.task_id);
+                    if let Some(status) = task.statuses.last() {
+                        self.reported(agent, status);
+                    }
+                }
+            }
+            AgentCall::OperationStatus { result, .. }
+                if result.message.starts_with("the resources are in use") =>
+            {
+                self.causes.conflicts.insert(agent.clone(), now);
+            }
+            AgentCall::Update(update) => self.reported(agent, &update.status),
+            _ => {}
+        }
     }
 
     /// An agent registers. If it turns to another master, it may have ignored the last tasks of the previous one.
     fn registration_sent(&mut self, now: Time, agent: &Pid, master: &Pid) {
         let previous = self.followed.insert(agent.clone(), master.clone());
         if previous.is_some_and(|previous| previous != *master) {
-            let recent = |task: &&mut LaunchedTask| {
-                task.executor.0 == *agent && task.received.is_some_and(|at| at + LAUNCH_TIME >= now)
-            };
-            self.tasks.values_mut().filter(recent).for_each(|task| task.ignored = true);
-        }
-    }
-
-    fn agent_event_sent(&mut self, now: Time, to: &Pid, event: &AgentEvent) {
-        match event {
-            AgentEvent::RunTask { framework, task, .. } => self.launched(now, to, framework, task, None),
-            AgentEvent::RunTaskGroup { framework, executor, tasks, .. } => {
-                self.groups += 1;
-                for task in tasks {
-                    let task = TaskInfo { executor: Some((**executor).clone()), ..task.clone() };
-                    self.launched(now, to, framework, &task, Some(self.groups));
-                }
-            }
-            _ => {}
-        }
-        let tasks = match event {
-            AgentEvent::RunTask { task, launch_executor: false, .. } => std::slice::from_ref(&**task),
-            AgentEvent::RunTaskGroup { tasks, launch_executor: false, .. } => tasks,
-            _ => return,
-        };
-        if self.history.borrow().last_unsent.get(to) == Some(&now) {
-            for task in tasks {
-                self.tasks.entry(task.task_id.clone()).and_modify(|task| task.lacks_executor = true);
+            for task in self.tasks.values_mut().filter(|task| task.agent() == agent) {
+                task.ignored |= task.received.is_some_and(|at| at + LAUNCH_TIME >= now);
             }
         }
     }
 
-    fn executor_called(&mut self, from: &Pid, to: &Pid, call: &ExecutorCall, http: bool) {
-        if http {
-            let key = (to.clone(), call.framework_id.clone(), call.executor_id.clone());
-            self.http_executors.insert(from.clone(), key);
+    fn stored(&mut self, task_id: &TaskId) {
+        if let Some(task) = self.tasks.get_mut(task_id).filter(|task| task.phase == TaskPhase::Sent) {
+            task.phase = TaskPhase::Stored;
         }
+    }
+
+    fn executor_called(&mut self, executor: &Pid, call: &ExecutorCall) {
         match &call.call {
-            ExecutorCallKind::Update(status) => self.reported(status),
+            ExecutorCallKind::Update(status) => self.executor_reported(executor, status),
             ExecutorCallKind::Subscribe { updates, .. } => {
-                updates.iter().for_each(|update| self.reported(&update.status));
+                for update in updates {
+                    self.executor_reported(executor, &update.status);
+                }
             }
             ExecutorCallKind::Message(_) | ExecutorCallKind::Heartbeat => {}
         }
     }
 
     /// Handles a report of an executor. An executor kills a task only when it is told to, which needs a cause.
-    fn reported(&mut self, status: &TaskStatus) {
-        if let Some(task) = self.tasks.get_mut(&status.task_id)
-            && matches!(status.state, TaskState::Finished | TaskState::Failed)
-        {
-            task.cause = Some("its executor has reported it");
+    fn executor_reported(&mut self, executor: &Pid, status: &TaskStatus) {
+        let id = &status.task_id;
+        let Some(task) = self.tasks.get_mut(id).filter(|task| task.phase != TaskPhase::Ended) else { return };
+        task.phase = TaskPhase::Running(executor.address());
+        match status.state {
+            TaskState::Finished | TaskState::Failed => self.end(id, Excuse::TaskCompleted),
+            state if state.is_terminal() => self.stopped(id),
+            _ => {}
         }
+    }
+
+    fn stream_broken(&mut self, now: Time, process: &Pid) {
+        // Only executors of checkpointing frameworks subscribe again.
+        if let Some(executor) = self.http_executors.get(process)
+            && self.tasks.values().any(|task| task.executor == *executor && !task.checkpoint)
+        {
+            self.causes.executor_shutdowns.insert(executor.clone(), now);
+        }
+    }
+
+    fn process_ended(&mut self, process: SocketAddr) {
+        let running = self.tasks.iter().filter(|(_, task)| task.phase == TaskPhase::Running(process));
+        for id in running.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.stopped(&id);
+        }
+    }
+
+    /// Checks a running task whose process stops.
+    fn stopped(&mut self, id: &TaskId) {
+        let task = &self.tasks[id];
+        let cause = self.causes.cause_of_stop(&self.history.borrow(), task);
+        let Some(cause) = cause else { panic!("{id} is stopped without a cause: {task:?}") };
+        self.end(id, cause);
+    }
+
+    fn end(&mut self, id: &TaskId, cause: Excuse) {
+        self.tasks.get_mut(id).expect("a task that ends must have been launched").phase = TaskPhase::Ended;
+        self.history.borrow().excuse(cause);
+    }
+
+    /// Checks a status that an agent or a master sends.
+    fn reported(&mut self, sender: &Pid, status: &TaskStatus) {
+        let id = &status.task_id;
+        let Some(task) = self.tasks.get(id).filter(|task| task.phase != TaskPhase::Ended) else { return };
+        let is_loss = status.state.is_terminal() || status.state == TaskState::Unreachable;
+        // A framework that names a wrong agent is told about that agent.
+        if !is_loss || status.agent_id.as_ref().is_some_and(|named| *named != task.agent_id) {
+            return;
+        }
+        let history = self.history.borrow();
+        // The task may return with its agent, so it stays under observation.
+        if status.source == Source::Master
+            && self.unreachable.get(sender).is_some_and(|agents| agents.contains(&task.agent_id))
+        {
+            if self.unreachable_tasks.insert(id.clone()) {
+                history.excuse(Excuse::AgentUnreachable);
+            }
+            return;
+        }
+        let cause = match task.phase {
+            TaskPhase::Sent | TaskPhase::Stored => self.causes.cause_before_start(&history, task, status),
+            TaskPhase::Running(_) | TaskPhase::Ended => self.causes.final_cause(&history, task),
+        };
+        let Some(cause) = cause else {
+            panic!("{id} is reported as ended without a cause: {status:?}, {task:?}")
+        };
+        drop(history);
+        self.end(id, cause);
     }
 
     fn framework_called(&mut self, now: Time, from: &Pid, to: &Pid, message: &Message) {
@@ -169,159 +296,99 @@ impl TaskLosses {
         let Some(session) = history.session(to, from) else { return };
         match history.valid_call(from, to, message) {
             Some(Call::Kill { task_id, agent_id, .. }) => {
-                let Some(task) = self.tasks.get(task_id) else { return };
-                let valid = task.executor.1 == session.framework_id
-                    && agent_id.as_ref().is_none_or(|id| *id == task.agent_id);
-                let group = task.group;
-                let killed = |id: &TaskId, task: &LaunchedTask| {
-                    id == task_id || (group.is_some() && task.group == group)
-                };
-                for (_, task) in self.tasks.iter_mut().filter(|(id, task)| valid && killed(id, task)) {
-                    task.cause = Some("its framework has killed it");
-                    self.killed_executors.insert(task.executor.clone(), now);
+                let Some(task) = self.tasks.get_mut(task_id) else { return };
+                if task.executor.1 != session.framework_id
+                    || agent_id.as_ref().is_some_and(|id| *id != task.agent_id)
+                {
+                    return;
+                }
+                task.requested_end.get_or_insert(Excuse::TaskKilled);
+                let Some(group) = task.group else { return };
+                for member in self.tasks.values_mut().filter(|task| task.group == Some(group)) {
+                    member.group_killed = true;
                 }
             }
             Some(Call::Shutdown { executor_id, agent_id }) => {
                 if let Some((agent, _)) = history.registered(to, agent_id) {
                     let key = (agent.clone(), session.framework_id.clone(), executor_id.clone());
-                    self.executor_ends.insert(key, now);
+                    self.shutdown_calls.insert(key, now);
                 }
             }
             _ => {}
         }
     }
 
-    fn proposed(&mut self, now: Time, operation: &Operation) {
-        if let Operation::DrainAgent { agent_id, .. }
-        | Operation::MarkAgentGone { agent_id, .. }
-        | Operation::RemoveAgent { agent_id }
-        | Operation::MarkAgentUnreachable { agent_id, .. } = operation
-        {
-            self.agent_ends.insert(agent_id.clone(), now);
+    /// Only committed operations count: a proposal may be lost with its master.
+    fn committed(&mut self, master: &Pid, operation: &Operation) {
+        match operation {
+            Operation::MarkAgentUnreachable { agent_id, .. } => {
+                self.unreachable.entry(master.clone()).or_default().insert(agent_id.clone());
+            }
+            Operation::MarkAgentGone { agent_id, .. } | Operation::RemoveAgent { agent_id } => {
+                self.causes.removed_agents.insert(agent_id.clone());
+            }
+            Operation::RemoveFramework { framework_id, .. } => {
+                self.causes.removed_frameworks.insert(framework_id.clone());
+            }
+            Operation::DrainAgent { agent_id, .. } => {
+                self.drained.entry(master.clone()).or_default().insert(agent_id.clone());
+            }
+            Operation::ReactivateAgent { agent_id } => {
+                self.drained.entry(master.clone()).or_default().remove(agent_id);
+            }
+            _ => {}
         }
     }
 
-    /// Checks an update that a master sends to a framework.
-    fn framework_informed(&mut self, now: Time, status: &TaskStatus) {
-        let ended = status.state.is_terminal() || status.state == TaskState::Unreachable;
-        let concerned = |task: &&LaunchedTask| {
-            // A framework that names a wrong agent is told about that agent.
-            ended && task.cause.is_none() && status.agent_id.as_ref().is_none_or(|id| *id == task.agent_id)
-        };
-        let Some(task) = self.tasks.get(&status.task_id).filter(concerned) else {
-            return;
-        };
-        let cause = self.cause(now, task, status);
-        assert!(cause.is_some(), "{} ends without a cause: {status:?}, {task:?}", status.task_id);
-        self.tasks.get_mut(&status.task_id).expect("the task was found above").cause = cause;
+    /// A new leader also has the operations whose commit the previous one has not seen.
+    fn term_started(&mut self, master: &Pid, state: &State) {
+        self.unreachable.insert(master.clone(), state.unreachable.keys().cloned().collect());
+        self.causes.removed_frameworks.extend(state.removed_frameworks.keys().cloned());
+        for id in self.tasks.values().map(|task| &task.agent_id) {
+            if state.settings(id).is_none() {
+                self.causes.removed_agents.insert(id.clone());
+            }
+        }
+        let agents = state.admitted.keys().chain(state.unreachable.keys());
+        self.drained.insert(master.clone(), agents.filter(|id| state.drain(id).is_some()).cloned().collect());
     }
 
-    fn cause(&self, now: Time, task: &LaunchedTask, status: &TaskStatus) -> Option<&'static str> {
-        let history = self.history.borrow();
-        let agent = task.executor.0.address();
-        let recently = |at: Option<Time>| at.is_some_and(|at| at + TERMINATION_TIME >= task.launched);
-        let ends = history.faults.ends_since(agent, task.launched - LAUNCH_TIME);
-        // The executor may have given up during an earlier outage, while the agent still waits for it.
-        let since = match status.reason {
-            Some(Reason::ExecutorReregistrationTimeout) => task.launched - RECOVERY_TIME,
-            _ => task.launched,
-        };
-        let outage = history.faults.longest_outage(agent, agent, since, now);
-        let early_ends = match task.received {
-            Some(at) => ends - history.faults.ends_since(agent, at + LAUNCH_TIME + STALL),
-            None => ends,
-        };
-        let terminating = status.reason == Some(Reason::ExecutorTerminated)
-            && recently(self.killed_executors.get(&task.executor).copied());
-        // An agent that has lost its leader ignores it until it has registered again.
-        let unknown = status.reason == Some(Reason::Reconciliation) && status.source == Source::Agent;
-        let conflict = status.reason == Some(Reason::InvalidOffers)
-            && recently(self.conflicts.get(&task.executor.0).copied());
-        let causes = [
-            (conflict, "the operation before it was dropped"),
-            (unknown && self.was_cut_off(task.launched, task), "its agent had lost the leader"),
-            (task.ignored, "its master no longer led"),
-            (task.lacks_executor, "the launch of its executor was not sent"),
-            (terminating, "its executor had nothing left to do"),
-            (status.reason == Some(Reason::ContainerLaunchFailed), "its executor was not launched"),
-            (recently(history.executor_fault(&task.executor)), "its executor has crashed"),
-            (recently(self.executor_ends.get(&task.executor).copied()), "its executor was shut down"),
-            (recently(self.agent_ends.get(&task.agent_id).copied()), "its agent was removed or drained"),
-            (history.faults.has_rebooted(agent.ip(), task.launched), "its machine has rebooted"),
-            (!task.checkpoint && ends > 0, "its agent has exited"),
-            (outage >= RECOVERY_TIME, "its agent did not return"),
-            (ends > 1, "its agent has exited twice during the launch"),
-            (early_ends > 0, "its agent has exited before it had stored it"),
-            (task.received.is_none() && self.was_cut_off(now, task), "it did not reach its agent"),
-        ];
-        causes.into_iter().find(|(applies, _)| *applies).map(|(_, cause)| cause)
-    }
-
-    /// Whether the task's agent could not communicate with some master since shortly before the launch.
-    fn was_cut_off(&self, now: Time, task: &LaunchedTask) -> bool {
-        let history = self.history.borrow();
-        let agent = task.executor.0.address();
-        let mut masters = (1..=7).map(|host| ([10, 0, 0, host], 5050).into());
-        let since = task.launched - SILENCE_TIMEOUT;
-        masters.any(|master| history.faults.longest_outage(agent, master, since, now) > Duration::ZERO)
+    fn message_sent(&mut self, now: Time, from: &Pid, to: &Pid, message: &Message) {
+        match message {
+            Message::AgentEvent(event) => self.agent_event_sent(now, from, to, event),
+            Message::Agent(call) => self.agent_called(now, from, to, call),
+            Message::Executor(call) => self.executor_called(from, call),
+            Message::ExecutorHttpCall { call, .. } => {
+                let key = (to.clone(), call.framework_id.clone(), call.executor_id.clone());
+                self.http_executors.insert(from.clone(), key);
+                self.executor_called(from, call);
+            }
+            Message::ExecutorStreamBroken(_) => self.stream_broken(now, from),
+            Message::Group(GroupMessage::Lead { state, .. }) => self.term_started(to, state),
+            Message::Group(GroupMessage::Committed { operations, .. }) => {
+                for operation in operations {
+                    self.committed(to, operation);
+                }
+            }
+            message => {
+                if let Some(Event::Update(status)) = message.event() {
+                    self.reported(from, status);
+                }
+            }
+        }
     }
 }
 
 impl Invariant for TaskLosses {
     fn observe(&mut self, now: Time, event: &SimEvent<'_, Message>) {
         match event {
-            SimEvent::Sent { from, to, message } => match message {
-                Message::AgentEvent(event) => self.agent_event_sent(now, to, event),
-                Message::Agent(AgentCall::Register { .. } | AgentCall::Reregister { .. }) => {
-                    self.registration_sent(now, from, to);
-                }
-                Message::Agent(AgentCall::OperationStatus { result, .. })
-                    if result.message.starts_with("the resources are in use") =>
-                {
-                    self.conflicts.insert((*from).clone(), now);
-                }
-                // A later master may answer a reconciliation before the framework has this update.
-                Message::Agent(AgentCall::Update(update))
-                    if update.status.reason == Some(Reason::Reconciliation) =>
-                {
-                    self.framework_informed(now, &update.status);
-                }
-                Message::Executor(call) => self.executor_called(from, to, call, false),
-                Message::ExecutorHttpCall { call, .. } => self.executor_called(from, to, call, true),
-                Message::ExecutorStreamBroken(_) => {
-                    // Only executors of checkpointing frameworks subscribe again.
-                    if let Some(executor) = self.http_executors.get(*from) {
-                        let mut tasks = self.tasks.values();
-                        if tasks.any(|task| task.executor == *executor && !task.checkpoint) {
-                            self.executor_ends.insert(executor.clone(), now);
-                        }
-                    }
-                }
-                Message::Group(GroupMessage::Propose { operations, .. }) => {
-                    operations.iter().for_each(|operation| self.proposed(now, operation));
-                }
-                message => {
-                    if let Some(Event::Update(status)) = message.event() {
-                        self.framework_informed(now, status);
-                    }
-                }
-            },
+            SimEvent::Sent { from, to, message } => self.message_sent(now, from, to, message),
             SimEvent::Delivered { from, to, message: Message::AgentEvent(event) } => {
-                let tasks = match event {
-                    AgentEvent::RunTask { task, .. } => std::slice::from_ref(&**task),
-                    AgentEvent::RunTaskGroup { tasks, .. } => tasks.as_slice(),
-                    _ => return,
-                };
-                for task in tasks {
-                    if let Some(launched) = self.tasks.get_mut(&task.task_id) {
-                        launched.received = Some(now);
-                        launched.ignored =
-                            self.followed.get(*to) != Some(*from) || !self.history.borrow().leads(from);
-                    }
-                }
+                self.agent_event_delivered(now, from, to, event);
             }
             SimEvent::Delivered { from, to, message } => self.framework_called(now, from, to, message),
-            SimEvent::Started { .. } | SimEvent::Ended { .. } => {}
+            SimEvent::Ended { process } => self.process_ended(*process),
+            SimEvent::Started { .. } => {}
         }
     }
 }

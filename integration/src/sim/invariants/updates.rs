@@ -6,19 +6,25 @@ use std::net::SocketAddr;
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
-use protocol::{FrameworkId, TaskId, Uuid};
+use protocol::{FrameworkId, Task, TaskId, Uuid};
 
 use super::{Invariant, ensure};
 use crate::sim::framework::FollowedMasters;
-use crate::sim::{Message, SimulatedCluster};
+use crate::sim::history::{Excuse, SharedHistory};
+use crate::sim::{GroupMessage, Message, SimulatedCluster};
 
 /// Tracks updates on their way from agents to frameworks.
 #[derive(Debug)]
 pub struct StatusUpdates {
+    history: SharedHistory,
     followed_masters: FollowedMasters,
     streams: BTreeMap<TaskId, UpdateStream>,
     /// Tasks with an update that a master has acknowledged on behalf of the framework.
     undelivered: Vec<(FrameworkId, TaskId)>,
+    /// Number of the first entries of `undelivered` that stem from earlier leaders.
+    inherited: usize,
+    /// Tasks among these that an agent has presented to a later leader as active.
+    revived: BTreeSet<TaskId>,
     /// The updates that masters have acknowledged on behalf of a framework.
     acknowledged_by_master: BTreeSet<Uuid>,
     /// Frameworks that checkpoint: their updates survive a crash of the agent.
@@ -64,6 +70,12 @@ impl Invariant for StatusUpdates {
             SimEvent::Sent { from, message: Message::Agent(AgentCall::Register { .. }), .. } => {
                 self.agent_ended(from.address(), true);
             }
+            SimEvent::Sent { message: Message::Group(GroupMessage::Lead { .. }), .. } => {
+                self.inherited = self.undelivered.len();
+            }
+            SimEvent::Delivered { message: Message::Agent(AgentCall::Reregister { tasks, .. }), .. } => {
+                self.agent_reregistered(tasks);
+            }
             SimEvent::Sent { message, .. } => {
                 if let Message::AgentEvent(
                     AgentEvent::RunTask { framework, .. } | AgentEvent::RunTaskGroup { framework, .. },
@@ -101,9 +113,6 @@ impl Invariant for StatusUpdates {
                     self.delivered(&status.task_id, uuid);
                 }
             }
-            // A new leader does not know which tasks the previous one has reported as terminated: this is not
-            // in the registry.
-            SimEvent::Started { pid } if pid.name() == "master" => self.undelivered.clear(),
             SimEvent::Ended { process } => self.agent_ended(*process, false),
             _ => {}
         }
@@ -114,7 +123,8 @@ impl Invariant for StatusUpdates {
         for (framework_id, task_id) in &self.undelivered {
             let obsolete = !cluster.is_current(framework_id)
                 || cluster.is_trusting(framework_id)
-                || cluster.is_terminal_to_framework(task_id);
+                || cluster.is_terminal_to_framework(task_id)
+                || self.revived.contains(task_id);
             ensure!(obsolete, "an update of {task_id} was acknowledged, but not by its framework");
         }
         let must_be_delivered = |sent: &SentUpdate| {
@@ -133,13 +143,26 @@ impl Invariant for StatusUpdates {
 }
 
 impl StatusUpdates {
-    pub fn new(followed_masters: FollowedMasters) -> Self {
+    pub fn new(history: SharedHistory, followed_masters: FollowedMasters) -> Self {
         Self {
+            history,
             followed_masters,
             streams: BTreeMap::new(),
             undelivered: Vec::new(),
+            inherited: 0,
+            revived: BTreeSet::new(),
             acknowledged_by_master: BTreeSet::new(),
             checkpointing: BTreeSet::new(),
+        }
+    }
+
+    /// A new leader does not know which tasks the previous one has reported as terminated: this is not in the registry.
+    fn agent_reregistered(&mut self, tasks: &[Task]) {
+        for task in tasks.iter().filter(|task| !task.state.is_terminal()) {
+            let is_inherited = self.undelivered[..self.inherited].iter().any(|(_, id)| *id == task.task_id);
+            if is_inherited && self.revived.insert(task.task_id.clone()) {
+                self.history.borrow().excuse(Excuse::TaskRevived);
+            }
         }
     }
 
