@@ -1,5 +1,7 @@
 //! `cargo xtask nightly`: the tests that take hours.
 
+use std::process::Command;
+
 use crate::catalog::{Catalog, Level};
 use crate::process::{self, cargo, cargo_has};
 use crate::runner::{RunMode, set_default, test_command};
@@ -102,13 +104,20 @@ fn fuzz() -> Result<(), TaskError> {
     if !cargo_has("fuzz") {
         process::run(&mut cargo(&["install", "--locked", "cargo-fuzz"]))?;
     }
+    // Without this, the workspace of the targets would get the newest versions of the dependencies.
+    process::run(Command::new("cp").args(["Cargo.lock", "fuzz/"]).current_dir(process::workspace()))?;
     let seconds = std::env::var("MESETA_FUZZ_SECONDS").unwrap_or_else(|_| FUZZ_SECONDS.to_owned());
     let targets = process::read(&mut cargo(&["fuzz", "list"]))?;
     let mut result = if targets.is_empty() { Err(TaskError::NoTests) } else { Ok(()) };
     for target in targets.lines() {
         // Sanitizers need a nightly compiler.
-        let mut command = cargo(&["fuzz", "run", "--sanitizer=none", target, "--"]);
+        let mut command =
+            cargo(&["fuzz", "run", "--sanitizer=none", "--codegen-units=16", target, "--", "-timeout=60"]);
         command.arg(format!("-max_total_time={seconds}"));
+        let dictionary = process::workspace().join(format!("fuzz/dictionaries/{target}.dict"));
+        if dictionary.exists() {
+            command.arg(format!("-dict={}", dictionary.display()));
+        }
         // A finding in one target does not stop the others.
         result = result.and(process::run(&mut command));
     }

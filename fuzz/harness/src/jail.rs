@@ -8,8 +8,8 @@ use std::sync::LazyLock;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 
-/// Limits of the file system. A pull leaves 64 MiB free, so a layer can have 4 MiB.
-const OPTIONS: &str = "size=68m,nr_inodes=4096";
+/// Limits of the file system. They are small, so that the fuzzer also reaches a full disk.
+const OPTIONS: &str = "size=4m,nr_inodes=4096";
 /// The only part of `/proc` that the jail has: overlays are mounted through descriptors. `/proc/1/root` would be a way out.
 const DESCRIPTORS: &str = "proc/thread-self/fd";
 

@@ -1,49 +1,38 @@
 //! The entry point of the fuzz target `layers`.
 
-use std::fs;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use super::archive::ImageArchive;
-use super::digest::Digest;
-use super::overlay::Overlay;
-use super::pull::PullProgress;
-use super::{layer, manifest};
+use super::pull::{PullProgress, Puller};
+use super::room::RoomMaker;
+use super::{Digest, ImageSettings, ImageStore, Logins};
 
 /// ID on the host of the image's user 0.
 const FIRST_ID: u32 = 1 << 20;
 
-/// Unpacks the layers of an image archive into an empty directory. Other bytes are unpacked as a single layer.
+/// Loads the archive of an image into a new store in an empty directory. Other bytes are unpacked as a single layer.
 ///
 /// # Errors
 /// The image or a layer is invalid, or the process is not root.
-pub fn unpack(bytes: &[u8], store: &Path) -> io::Result<()> {
+pub fn unpack(bytes: &[u8], work_dir: &Path) -> io::Result<()> {
+    let store = Arc::new(ImageStore::open(ImageSettings::default(), work_dir)?);
+    store.create()?;
+    let logins = Logins::default();
     let progress = PullProgress::default();
-    let mut layers = vec!["0".to_owned()];
-    fs::create_dir(store.join("0"))?;
-    let mut add_layer = |content: &mut (dyn Read + Send), digest: &Digest| {
-        let name = layers.len().to_string();
-        let directory = store.join(format!("staging-{name}"));
-        let overlay = Overlay {
-            store: store.to_owned(),
-            layers: layers.clone(),
-            directory,
-            changes: None,
+    RoomMaker::with(&store, |room| {
+        let puller = Puller {
+            store: &store,
+            name: "image",
+            logins: &logins,
             first_id: FIRST_ID,
+            progress: &progress,
+            room,
         };
-        layer::unpack(content, digest, &overlay, &progress)?;
-        fs::rename(overlay.directory.join("upper"), store.join(&name))?;
-        layers.push(name);
-        Ok(())
-    };
-    let archive = ImageArchive::receive(bytes, store, &progress);
-    let resolved = archive.and_then(|archive| Ok((archive.resolve("image")?, archive)));
-    let Ok(((config, members), archive)) = resolved else {
-        return add_layer(&mut &bytes[..], &Digest::of(bytes));
-    };
-    let (_, digests) = manifest::parse_config(&config)?;
-    for (member, digest) in members.iter().zip(&digests) {
-        add_layer(&mut archive.member(member)?, digest)?;
-    }
-    Ok(())
+        match ImageArchive::receive(bytes, &puller) {
+            Ok(archive) if archive.resolve(puller.name).is_ok() => puller.load(archive).map(drop),
+            Ok(_) | Err(_) => puller.unpack(bytes, &Digest::of(bytes), &["layer".to_owned()]),
+        }
+    })?
 }

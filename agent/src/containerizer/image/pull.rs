@@ -181,7 +181,7 @@ impl Puller<'_> {
         self.load(self.progress.retry(RETRY_TIME, receive)?)
     }
 
-    fn load(&self, archive: ImageArchive) -> io::Result<ImageLease> {
+    pub(super) fn load(&self, archive: ImageArchive) -> io::Result<ImageLease> {
         let (config, layers) = archive.resolve(self.name)?;
         self.assemble(&config, None, layers.len(), &LayerSource::Archive(archive, layers))
     }
@@ -316,7 +316,12 @@ impl Puller<'_> {
     }
 
     /// Unpacks the last of these layers. It appears in the store only if it is complete.
-    fn unpack(&self, archive: impl Read + Send, content: &Digest, layers: &[String]) -> io::Result<()> {
+    pub(super) fn unpack(
+        &self,
+        archive: impl Read + Send,
+        content: &Digest,
+        layers: &[String],
+    ) -> io::Result<()> {
         let (name, below) = layers.split_last().expect("the layer is among the layers");
         let overlay = Overlay {
             changes: None,
