@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use super::files;
 use super::http::{MAX_DOCUMENT_BYTES, SocketClient, escape};
 use super::image::Logins;
+use super::image::digest::Digest;
 use super::image::manifest::RuntimeDefaults;
 use super::image::reference::{DOCKER_HUB, ImageName};
 use super::owner::Owner;
