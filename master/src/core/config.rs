@@ -21,7 +21,7 @@ pub struct MasterConfig {
     pub version: String,
     /// Name of the cluster (`--cluster`).
     pub cluster: Option<String>,
-    /// Time between two regular allocations (`--allocation_interval`). Some events cause one earlier.
+    /// Time between two regular allocations (`--allocation_interval`). Free resources and new demand cause one earlier.
     pub allocation_interval: Duration,
     /// Time after which an unanswered offer is rescinded (`--offer_timeout`). Absent: never.
     pub offer_timeout: Option<Duration>,
@@ -155,7 +155,6 @@ impl MasterConfig {
     /// Returns the settings of the allocator, with the values that follow from other settings.
     pub fn allocator(&self) -> AllocatorConfig {
         AllocatorConfig {
-            allocation_interval: self.allocation_interval,
             region: self.domain.as_ref().map(|domain| domain.region.clone()),
             ..self.allocator.clone()
         }

@@ -5,8 +5,18 @@ use std::time::Duration;
 
 use protocol::Scalar;
 
-/// Time between two allocations.
+/// Time between two regular allocations.
 pub const ALLOCATION_INTERVAL: Duration = Duration::from_secs(1);
+/// Allocations between the regular ones take at most one in so many parts of a busy master's time. Not in Mesos.
+pub const ALLOCATION_TIME_DIVISOR: u32 = 4;
+/// Time by which allocations may be ahead of their share, so that a master that is not busy never pauses. Not in Mesos.
+pub const ALLOCATION_BURST: Duration = Duration::from_millis(50);
+/// Estimated time in which the master records and sends an offer, and handles its answer. Not in Mesos.
+pub const OFFER_COST: Duration = Duration::from_micros(10);
+/// Estimated time of a visit of an agent or a task for the plan of a gang. Not in Mesos.
+pub const PLANNING_STEP_COST: Duration = Duration::from_nanos(200);
+/// Revives and requests for gangs that cause an allocation while a framework uses no offer, per allocation interval. Not in Mesos.
+pub const MAX_UNUSED_DEMANDS: u32 = 8;
 /// Time between two heartbeats on a stream.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Time between two pings of an agent.

@@ -176,9 +176,8 @@ impl Master {
         };
         allocator.set_weights(&config.weights);
         let mut timers = Timers::default();
-        timers.set(Timer::Batch, now + config.allocation_interval);
         timers.set(Timer::RegistryGc, now + config.registry_gc_interval);
-        Self {
+        let mut master = Self {
             info,
             started_at: now,
             registry: Arc::default(),
@@ -199,7 +198,9 @@ impl Master {
             uuid_prefix: random.next_u64(),
             last_operation: 0,
             config,
-        }
+        };
+        master.schedule_regular_allocation(now);
+        master
     }
 
     /// Takes over the state of the registry, before the first input. Its agents have the reregistration

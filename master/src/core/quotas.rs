@@ -39,6 +39,7 @@ impl Master {
     /// their guarantees need. Source: Mesos.
     pub(super) fn quotas_updated(&mut self, turn: &mut Turn<'_>, changed: &BTreeMap<Role, Quota>) {
         self.allocator.set_quotas(&self.registry.quotas);
+        self.allocate_released(turn.now);
         turn.changed(Change::Roles);
         let mut uses = self.quota_uses();
         // The offers that fit within the limits, with their roles and amounts.

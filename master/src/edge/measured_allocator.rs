@@ -43,11 +43,19 @@ pub(crate) struct MeasuredAllocator {
     /// Names of the gauges that are published.
     published: BTreeSet<String>,
     next_update: Time,
+    last_run: Duration,
 }
 
 impl MeasuredAllocator {
     pub(crate) fn new(allocator: Box<dyn Allocator>, clock: Clock, metrics: AllocationMetrics) -> Self {
-        Self { allocator, clock, metrics, published: BTreeSet::new(), next_update: Time::default() }
+        Self {
+            allocator,
+            clock,
+            metrics,
+            published: BTreeSet::new(),
+            next_update: Time::default(),
+            last_run: Duration::ZERO,
+        }
     }
 
     /// Replaces the published gauges.
@@ -78,7 +86,8 @@ impl Allocator for MeasuredAllocator {
     fn allocate(&mut self, now: Time, due: Time) -> Vec<Grant> {
         let start = self.clock.now();
         let grants = self.allocator.allocate(now, due);
-        self.metrics.duration.record(self.clock.now().since(start));
+        self.last_run = self.clock.now().since(start);
+        self.metrics.duration.record(self.last_run);
         self.metrics.latency.record(start.since(due));
         self.metrics.runs.increment();
         if now >= self.next_update {
@@ -86,6 +95,10 @@ impl Allocator for MeasuredAllocator {
             self.publish(self.gauges());
         }
         grants
+    }
+
+    fn last_run(&self) -> Duration {
+        self.last_run
     }
 
     fn convert(

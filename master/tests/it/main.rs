@@ -13,6 +13,7 @@ mod http_offers;
 mod limits;
 mod maintenance;
 mod output_lines;
+mod pace;
 mod random_gangs;
 mod random_offers;
 mod script;

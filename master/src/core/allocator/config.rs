@@ -17,8 +17,6 @@ pub const MAX_REFUSE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// Settings of the allocator. The defaults are those of Mesos.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AllocatorConfig {
-    /// Interval between regular allocations; also the minimum duration of a filter.
-    pub allocation_interval: Duration,
     /// Resources are offered only if they contain at least one of these; empty: everything is offered.
     pub min_allocatable: Vec<Quantities>,
     /// Whether agents with GPUs are offered only to frameworks with the GPU_RESOURCES capability.
@@ -101,7 +99,6 @@ impl PlacementPolicy {
 impl Default for AllocatorConfig {
     fn default() -> Self {
         Self {
-            allocation_interval: Duration::from_secs(1),
             min_allocatable: vec![
                 Quantities::from([("cpus", Scalar::from_millis(10))]),
                 Quantities::from([("mem", Scalar::from_units(32))]),

@@ -280,7 +280,7 @@ impl Allocator for Hierarchical {
             self.count_decline(agent, resources);
         }
         if let Some(refuse) = refuse.filter(|refuse| !refuse.is_zero() && !resources.is_empty()) {
-            let until = now + refuse.min(MAX_REFUSE).max(self.config.allocation_interval);
+            let until = now + refuse.min(MAX_REFUSE);
             self.add_filter(agent, framework, role, resources, until);
         }
         self.forget_framework(framework);

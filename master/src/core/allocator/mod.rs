@@ -156,7 +156,7 @@ pub trait Allocator: Send + std::fmt::Debug {
     fn set_agent_active(&mut self, agent_id: &AgentId, active: bool);
     fn remove_agent(&mut self, agent_id: &AgentId);
     /// Releases resources that were granted. `refuse` is present if the framework has declined them. Unless it is zero, it adds
-    /// a filter of this duration, at least the allocation interval.
+    /// a filter of this duration.
     fn recover(
         &mut self,
         now: Time,
@@ -179,6 +179,10 @@ pub trait Allocator: Send + std::fmt::Debug {
     /// Returns the resources to offer now. They count as allocated from now on. `due` is when they should have been
     /// offered, for measurements.
     fn allocate(&mut self, now: Time, due: Time) -> Vec<Grant>;
+    /// Returns the time that the last call of [`Allocator::allocate`] has taken. The master measures it for every allocator.
+    fn last_run(&self) -> Duration {
+        Duration::ZERO
+    }
     /// Explains why an agent's free resources are not offered to a framework in a role.
     fn withheld(&self, now: Time, framework_id: &FrameworkId, role: &Role, agent_id: &AgentId) -> Withheld;
     /// Works like [`Allocator::withheld`] for all these agents. An offer must contain the `needed` resources.

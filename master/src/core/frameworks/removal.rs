@@ -119,6 +119,7 @@ impl Master {
         }
         framework.unregistered_at = Some(turn.now);
         self.allocator.remove_framework(id);
+        self.allocate_released(turn.now);
         let affected = self.kill_all_tasks(turn, &mut framework);
         let mut changed = Vec::new();
         for agent in self.agents.registered_mut() {

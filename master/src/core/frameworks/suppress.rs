@@ -17,7 +17,7 @@ impl Master {
         };
         framework.suppressed.retain(|role| !roles.contains(role));
         self.allocator.revive(id, &roles);
-        self.allocate_soon(turn.now);
+        self.allocate_on_demand(turn.now, id);
         turn.changed(Change::FrameworkState(id.clone()));
     }
 

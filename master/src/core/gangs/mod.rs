@@ -5,8 +5,8 @@
 //!                 ▲            └──► preempt tasks with lower priorities                │
 //!                 └──────────────── held for too long: the offers are released ◄───────┘
 //! ```
-//! Each regular allocation plans all gangs again, in the order of the queue. A gang claims only resources that no earlier gang
-//! claims, and holds only those that it claims, so gangs never wait for each other in a circle.
+//! Each regular allocation, and each one after the end of a task, plans all gangs again, in the order of the queue. A gang claims
+//! only resources that no earlier gang claims, and holds only those that it claims, so gangs never wait for each other in a circle.
 //!
 //! | file | content |
 //! |---|---|
@@ -97,10 +97,10 @@ impl Gangs {
 }
 
 impl Master {
-    /// Plans all gangs if that is due, and passes their claims to the allocator.
-    pub(super) fn plan_gangs(&mut self, turn: &mut Turn<'_>) {
+    /// Plans all gangs if that is due, and passes their claims to the allocator. Returns the number of visits of agents and tasks.
+    pub(super) fn plan_gangs(&mut self, turn: &mut Turn<'_>) -> usize {
         if !std::mem::take(&mut self.gangs.needs_plan) {
-            return;
+            return 0;
         }
         self.rotate_gangs(turn.now);
         let (mut inventory, mut victims) = (Inventory::of(self), Victims::default());
@@ -115,6 +115,7 @@ impl Master {
             self.set_claims(turn, &id, claims, status);
         }
         self.preempt(turn, victims);
+        self.agents().len() + inventory.steps()
     }
 
     /// Rescinds offers and chooses victims with lower priorities, if that completes a gang.

@@ -152,6 +152,10 @@ impl Inventory {
         lacks
     }
 
+    pub(super) fn steps(&self) -> usize {
+        self.steps.get()
+    }
+
     fn count_steps(&self, steps: usize) {
         self.steps.set(self.steps.get() + steps);
     }

@@ -59,7 +59,7 @@ impl Master {
         self.gangs.waiting.insert(id.clone(), gang);
         self.enqueue_gang(id);
         self.gangs.plan_again();
-        self.allocate_soon(turn.now);
+        self.allocate_on_demand(turn.now, id);
         Response::Accepted
     }
 

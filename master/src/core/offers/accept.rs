@@ -5,6 +5,8 @@
 //! does not affect the others, and every task and operation gets a status. A disconnected agent has
 //! no outstanding offers: accepting one that it had is answered like any offer that is no longer valid.
 
+use std::time::Duration;
+
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Event;
 use protocol::{
@@ -12,7 +14,6 @@ use protocol::{
     Resources, Role, Source, TaskInfo, TaskState, TaskStatus,
 };
 
-use super::refuse_duration;
 use super::validate::truncated;
 use crate::core::Master;
 use crate::core::operations::Offered;
@@ -118,16 +119,27 @@ impl Master {
     }
 
     /// Returns the unused resources to the allocator. The filters do not apply to new reservations and volumes, which the
-    /// framework wants to use.
+    /// framework wants to use. A call that has used nothing counts as a decline.
     fn return_unused(&mut self, turn: &Turn<'_>, framework_id: &FrameworkId, pool: Pool, filters: Filters) {
         let Pool { agent_id, role, offered, resources } = pool;
+        let is_used = !resources.contains(&offered);
+        if is_used {
+            self.record_used_offer(framework_id);
+        }
+        // A framework that launches one task for each offer gets the rest again at once.
+        let refuse = if is_used && filters.refuse.is_zero() {
+            Duration::ZERO
+        } else {
+            self.decline_duration(turn.now, filters)
+        };
         let converted = resources.clone() - offered;
         let unused = resources - converted.clone();
-        for (resources, refuse) in [(converted, None), (unused, Some(refuse_duration(filters)))] {
+        for (resources, refuse) in [(converted, None), (unused, Some(refuse))] {
             if !resources.is_empty() {
                 self.allocator.recover(turn.now, framework_id, &role, &agent_id, &resources, refuse);
             }
         }
+        self.allocate_after_call(turn.now, framework_id);
     }
 
     fn drop_operation(
@@ -198,7 +210,7 @@ impl Master {
         tracing::info!(%framework_id, reason, "cannot accept offers");
         for offer_id in offer_ids {
             if self.offers.of_framework(offer_id, framework_id).is_some() {
-                self.return_offer(turn, offer_id, Some(refuse_duration(filters)));
+                self.return_offer(turn, offer_id, Some(filters));
             }
         }
         let message = format!("Task launched with invalid offers: {reason}");

@@ -4,6 +4,7 @@ mod accept;
 mod atomic;
 mod inverse;
 mod launch;
+mod pace;
 mod pause;
 mod shared;
 mod validate;
@@ -17,12 +18,13 @@ use protocol::messages::Event;
 use protocol::{AgentId, Filters, FrameworkId, MasterId, Offer, OfferId, Resources, Role};
 
 use super::allocator::Grant;
-use super::limits::{MAX_OFFERS_PER_EVENT, REVIEW_INTERVAL};
+use super::limits::{MAX_OFFERS_PER_EVENT, OFFER_COST, PLANNING_STEP_COST, REVIEW_INTERVAL};
 use super::turn::Turn;
 use super::{Change, Master, Timer};
 
 pub(super) use inverse::InverseOffers;
 pub use inverse::{InverseOfferAnswer, MaintenanceStatus};
+use pace::Pace;
 use pause::RecoveryPause;
 
 /// An outstanding offer. The description of the agent is not repeated here.
@@ -49,6 +51,7 @@ pub(super) struct Offers {
     outstanding: BTreeMap<OfferId, OfferRecord>,
     next_number: u64,
     next_review: Time,
+    pace: Pace,
     pause: Option<RecoveryPause>,
 }
 
@@ -84,17 +87,9 @@ impl Master {
         self.offers.all()
     }
 
-    /// Schedules an allocation at the end of this turn. Several events cause one.
-    pub(super) fn allocate_soon(&mut self, now: Time) {
-        if !self.timers.is_set(&Timer::Allocate) {
-            self.timers.set(Timer::Allocate, now);
-        }
-    }
-
     /// Runs the regular allocation.
     pub(super) fn batch_due(&mut self, turn: &mut Turn<'_>, due: Time) {
-        self.timers.set(Timer::Batch, turn.now + self.config.allocation_interval);
-        self.timers.cancel(&Timer::Allocate);
+        self.schedule_regular_allocation(turn.now);
         if turn.now >= self.offers.next_review {
             self.offers.next_review = turn.now + REVIEW_INTERVAL;
             self.rescind_contested_offers(turn);
@@ -122,9 +117,14 @@ impl Master {
             return;
         }
         self.offers.pause = None;
-        self.plan_gangs(turn);
+        let steps = self.plan_gangs(turn);
+        self.timers.cancel(&Timer::Allocate);
+        let grants = self.allocator.allocate(turn.now, due);
+        let times = |cost: Duration, count: usize| cost.saturating_mul(count.try_into().unwrap_or(u32::MAX));
+        let cost = times(OFFER_COST, grants.len()) + times(PLANNING_STEP_COST, steps);
+        self.charge_allocation(turn.now, cost + self.allocator.last_run());
         let (mut offers, mut for_gangs) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for grant in self.allocator.allocate(turn.now, due) {
+        for grant in grants {
             match self.gangs.waits_in(&grant.framework_id, &grant.role) {
                 true => for_gangs.entry(grant.framework_id.clone()).or_default().push(grant),
                 false => offers.extend(self.offer(turn, grant)),
@@ -244,17 +244,17 @@ impl Master {
         Some(offer)
     }
 
-    /// Returns the resources of an offer to the allocator. `refuse`: the framework does not want them for
-    /// this long.
-    fn return_offer(&mut self, turn: &mut Turn<'_>, id: &OfferId, refuse: Option<Duration>) {
-        if let Some(offer) = self.remove_offer(turn, id) {
-            let OfferRecord { framework_id, agent_id, role, resources, .. } = offer;
-            self.allocator.recover(turn.now, &framework_id, &role, &agent_id, &resources, refuse);
-        }
+    /// Returns the resources of an offer to the allocator, which offers them to others. `declined` has the filters of the
+    /// framework, unless the master has withdrawn the offer.
+    fn return_offer(&mut self, turn: &mut Turn<'_>, id: &OfferId, declined: Option<Filters>) {
+        let Some(offer) = self.remove_offer(turn, id) else { return };
+        let OfferRecord { framework_id, agent_id, role, resources, .. } = offer;
+        let refuse = declined.map(|filters| self.decline_duration(turn.now, filters));
+        self.allocator.recover(turn.now, &framework_id, &role, &agent_id, &resources, refuse);
+        self.allocate_after_call(turn.now, &framework_id);
     }
 
-    /// Handles offers that a framework declines. As in Mesos, this causes no allocation: the next regular one
-    /// offers the resources again.
+    /// Handles offers that a framework declines.
     pub(super) fn decline(
         &mut self,
         turn: &mut Turn<'_>,
@@ -269,7 +269,7 @@ impl Master {
                 if let Some(framework) = self.frameworks.get_mut(id) {
                     framework.counters.offer_declined();
                 }
-                self.return_offer(turn, offer_id, Some(refuse_duration(filters)));
+                self.return_offer(turn, offer_id, Some(filters));
             } else {
                 tracing::debug!(%offer_id, framework_id = %id, "ignoring a declined offer that is not outstanding");
             }

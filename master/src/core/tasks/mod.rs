@@ -162,6 +162,7 @@ impl Master {
         if let Some(agent) = self.agents.get_mut(agent_id) {
             agent.release(resources);
             self.allocator.recover(turn.now, framework_id, role, agent_id, resources, None);
+            self.allocate_released(turn.now);
         }
     }
 

@@ -13,9 +13,15 @@ use crate::exit::{self, usage};
 use crate::flags::Flags;
 use crate::output::{self, Progress};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without progress after which the reason is printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
+
+/// Returns the pause before the next request: a small part of the wait so far, so that the end of a short job is noticed soon.
+fn poll_interval(waited: Duration) -> Duration {
+    (waited / 32).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
+}
 
 /// Returns the exit status for a job that needs no further waiting.
 fn exit_status(job: &JobSummary) -> Option<u8> {
@@ -50,6 +56,7 @@ pub(super) async fn for_jobs(
 async fn for_job(client: &mut JobsClient, name: &str) -> Result<(JobSummary, u8), CommandError> {
     let (clock, mut progress) = (client.masters.clock.clone(), Progress::transient());
     let (mut has_answered, mut explain_at) = (false, Some(clock.now() + EXPLAIN_AFTER));
+    let start = clock.now();
     loop {
         match client.get::<JobSummary>("/jobs/summary", name).await {
             Ok(job) if job.kind == JobKind::Scheduled => {
@@ -79,16 +86,18 @@ async fn for_job(client: &mut JobsClient, name: &str) -> Result<(JobSummary, u8)
             }
             Err(error) => return Err(error),
         }
-        clock.sleep(POLL_INTERVAL).await;
+        clock.sleep(poll_interval(clock.now().since(start))).await;
     }
 }
 
 /// Waits until a stopped job has no task left.
 pub(super) async fn until_ended(client: &mut JobsClient, name: &str) -> Result<(), CommandError> {
     let mut progress = Progress::transient();
+    let clock = client.masters.clock.clone();
+    let start = clock.now();
     while let Some(job) = client.find(name).await?.filter(|job| job.state == JobState::Stopping) {
         progress.update(&headline(&job), 0, 0);
-        client.masters.clock.sleep(POLL_INTERVAL).await;
+        clock.sleep(poll_interval(clock.now().since(start))).await;
     }
     Ok(())
 }

@@ -99,7 +99,7 @@ const MEMBERSHIP: FlagGroup = FlagGroup {
 const ALLOCATION: FlagGroup = FlagGroup {
     title: "Offers",
     flags: &[
-        Flag::new("allocation_interval", FlagKind::Duration, "Interval between two rounds of offers")
+        Flag::new("allocation_interval", FlagKind::Duration, "Longest time for which a busy master delays offers; free resources are normally offered at once")
             .default_value("1secs"),
         Flag::new(
             "offer_timeout",
