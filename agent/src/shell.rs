@@ -1,5 +1,6 @@
 //! Runs the agent machine as an actor: feeds it with inputs, and executes its outputs.
 
+mod readiness;
 mod reports;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ use crate::edge::streams;
 use crate::edge::view::{Feeder, View};
 use crate::edge::volumes::Volumes;
 use crate::sandbox_gc::{Collector, SandboxGcSettings};
+use readiness::AgentReadiness;
 use reports::{report_checkpoints, report_masters};
 
 /// Virtual path of the log file. Source: Mesos.
@@ -183,6 +185,7 @@ pub fn start<C: Containerizer>(node: &Node, options: AgentOptions<C>) -> Result<
     sandbox_gc.register_metrics(node.metrics());
     options.containerizer.register_metrics(node.metrics());
     let edge = AgentEdge {
+        readiness: AgentReadiness::install(node, status.clone(), api.work_dir.clone()),
         wire: AgentWire::new(&api, &sandboxes, &machine),
         sandbox_gc,
         containerizer: options.containerizer,
@@ -234,6 +237,7 @@ struct AgentEdge<C> {
     store: Box<dyn Store>,
     sources: Option<Sources>,
     metrics: AgentMetrics,
+    readiness: AgentReadiness,
     destroy_errors: Counter,
     sandboxes: Arc<Sandboxes>,
     volumes: Volumes,
@@ -349,7 +353,10 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
                 self.containerizer.recover(containers, rebooted);
             }
             Output::ChangeVolumes(change) => self.volumes.change(change),
-            Output::Checkpoint(batch) => self.store.write(batch),
+            Output::Checkpoint(batch) => {
+                self.readiness.record_write(batch.number);
+                self.store.write(batch);
+            }
             Output::Terminate { message, failed } => {
                 self.exit.send_replace(Some(AgentExit { message, failed }));
                 me.stop();
@@ -366,6 +373,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
     }
 
     fn after(&mut self, machine: &Agent, now: Time) {
+        self.readiness.set_phase(machine.phase());
         self.metrics.update(machine, now);
         self.api.view.publish(|| Arc::new(Snapshot::take(machine, now)));
     }

@@ -59,5 +59,16 @@ pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
 pub(crate) const DIGEST_WAIT: Duration = Duration::from_secs(60);
 /// Delay after which a scheduled time counts as missed. A failover takes much less.
 pub(crate) const MISSED_AFTER: Duration = Duration::from_secs(60);
+/// Difference between the clocks of two leaders up to which a schedule waits instead of repeating runs. The new leader cannot know
+/// which clock is right.
+pub(crate) const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
+/// Time by which a stored time may be in the future without a correction.
+pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_secs(10);
+/// Time by which a single run may have started early without being repeated at its right time. Source: cron.
+pub(crate) const MAX_EARLY_RUN: Duration = Duration::from_secs(3 * 3600);
+/// Time after a failover or a change of the clock in which no history expires, so that NTP can correct the clock.
+pub(crate) const CLOCK_PROBATION: Duration = Duration::from_secs(3600);
+/// Longest time until the scheduler notices that the clock was set.
+pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of HTTP requests that wait for the scheduler, and of event streams.
 pub(crate) const MAX_REQUESTS: usize = 1024;

@@ -1,13 +1,13 @@
 //! The only access to the current time.
 //!
-//! [`Clock::real`] shows the wall clock time of its creation plus the time that the monotonic clock has
-//! measured since. [`Clock::manual`] stands still until a test advances or resumes it.
+//! [`Clock::real`] reads the monotonic clock and the time of day of the host, which [`Time`] both contains.
+//! [`Clock::manual`] stands still until a test advances or resumes it.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -15,6 +15,20 @@ use tokio::time::Instant;
 
 use crate::Time;
 use crate::sync::lock;
+
+/// Interval at which [`Clock::was_set`] reads the clock.
+const STEP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The origin of monotonic readings. All real clocks of a process share it, so that their times can be compared.
+#[allow(clippy::disallowed_methods, reason = "the only place that reads the monotonic clock of the host")]
+static ORIGIN: LazyLock<(Time, std::time::Instant)> =
+    LazyLock::new(|| (time_of_day(), std::time::Instant::now()));
+
+#[allow(clippy::disallowed_methods, reason = "the only place that reads the wall clock")]
+fn time_of_day() -> Time {
+    let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    Time::default() + since_epoch.unwrap_or_default()
+}
 
 /// Shows the time and wakes sleepers. Clones refer to the same clock.
 #[derive(Clone)]
@@ -56,12 +70,9 @@ impl Manual {
 
 impl Clock {
     /// Creates a clock that shows the real time.
-    #[allow(clippy::disallowed_methods, reason = "the only place that reads the wall clock")]
     pub fn real() -> Self {
-        let wall = std::time::SystemTime::now()
-            .duration_since(std::time::UNIX_EPOCH)
-            .map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX));
-        Self(Arc::new(Kind::Real { wall: Time::from_nanos(wall), start: Instant::now() }))
+        let (wall, start) = *ORIGIN;
+        Self(Arc::new(Kind::Real { wall, start: Instant::from_std(start) }))
     }
 
     /// Creates a clock that shows `start` and stands still until it is advanced or resumed.
@@ -77,7 +88,7 @@ impl Clock {
     /// Returns the current time.
     pub fn now(&self) -> Time {
         match &*self.0 {
-            Kind::Real { wall, start } => *wall + start.elapsed(),
+            Kind::Real { wall, start } => (*wall + start.elapsed()).with_time_of_day(time_of_day()),
             Kind::Manual(manual) => lock(manual).now(),
         }
     }
@@ -93,6 +104,25 @@ impl Clock {
     /// Sleeps for `duration`.
     pub fn sleep(&self, duration: Duration) -> Sleep {
         self.sleep_until(self.now() + duration)
+    }
+
+    /// Waits until the time of day was set forward or back since an earlier time of this clock. Whoever sleeps until a time of
+    /// day must also wait for this.
+    ///
+    /// # Cancel safety
+    /// The future can be dropped at any time.
+    pub async fn was_set(&self, since: Time) {
+        while !self.now().was_set_since(since) {
+            self.sleep(STEP_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Sets the time of day of a manual clock, as an operator or NTP would. Has no effect on sleepers, nor on a real clock.
+    pub fn set_time_of_day(&self, shown: Time) {
+        self.change(true, |manual| {
+            let running_for = manual.now().since(manual.shown);
+            manual.shown = manual.shown.with_time_of_day(shown - running_for);
+        });
     }
 
     /// Advances a manual clock and wakes the sleepers that are due, in the order of their deadlines. Has no
@@ -223,6 +253,30 @@ mod tests {
         assert!(stopped >= Time::default() + Duration::from_secs(10));
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(clock.now(), stopped);
+    }
+
+    #[tokio::test]
+    async fn change_of_the_time_of_day_is_noticed_and_wakes_no_sleeper() {
+        let clock = Clock::manual(Time::default());
+        let start = clock.now();
+        let mut sleep = std::pin::pin!(clock.sleep(Duration::from_secs(10)));
+        let mut was_set = std::pin::pin!(clock.was_set(start));
+        clock.advance(Duration::from_secs(2));
+        assert!(futures_util::poll!(&mut was_set).is_pending());
+        clock.set_time_of_day(start + Duration::from_secs(3600));
+        clock.advance(STEP_CHECK_INTERVAL);
+        assert!(futures_util::poll!(&mut was_set).is_ready());
+        assert!(futures_util::poll!(&mut sleep).is_pending());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn real_clock_shows_the_time_of_day_of_the_host() {
+        let clock = Clock::real();
+        // Only the monotonic clock advances, as if the host's clock was set back by a year.
+        clock.sleep(Duration::from_secs(365 * 86_400)).await;
+        let before = time_of_day();
+        let shown = clock.now().time_of_day();
+        assert!(before <= shown && shown <= time_of_day());
     }
 
     #[tokio::test(start_paused = true)]

@@ -84,7 +84,7 @@ impl Policy {
             return;
         }
         if !self.completed.contains_key(&container_id) {
-            let run = CompletedRun { ended_at: modified.min(now), known_since: now, sandbox };
+            let run = CompletedRun { ended_at: now.locate(modified).min(now), known_since: now, sandbox };
             self.add_completed(container_id, run);
         }
     }

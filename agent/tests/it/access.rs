@@ -43,10 +43,11 @@ async fn within_time(test: impl Future<Output = ()>) {
 #[tokio::test]
 async fn every_endpoint_rejects_clients_without_permission() {
     /// Endpoints without a login. The machine identifies executors.
-    const OPEN: [&str; 8] = [
+    const OPEN: [&str; 9] = [
         "/help",
         "/version",
         "/health",
+        "/ready",
         "/__processes__",
         "/system/stats.json",
         "/slave(1)/health",

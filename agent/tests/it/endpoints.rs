@@ -85,6 +85,7 @@ async fn endpoints_have_the_fields_of_mesos() {
         assert_eq!(completed["completed_tasks"][0]["state"], "TASK_FINISHED");
         let health = cluster.page("/slave(1)/health").await;
         assert_eq!((health.status, health.body.len()), (200, 0));
+        assert_eq!(cluster.page("/ready").await.status, 200);
         assert_eq!(cluster.page("/slave(1)/nothing").await.status, 404);
     };
     LocalSet::new().run_until(test).await;

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) struct GangRequest {
     version: Arc<JobVersion>,
     agents: Vec<AgentId>,
-    at: Time,
+    pub(super) at: Time,
 }
 
 impl Jobs {

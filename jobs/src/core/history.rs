@@ -53,7 +53,7 @@ impl Jobs {
 
     /// Returns the time before which history is removed. If space is short, that is the older half of it.
     fn horizon(&self) -> Time {
-        let expired = self.now - self.history;
+        let expired = if self.trusts_clock() { self.now - self.history } else { Time::default() };
         if self.stored_bytes <= HISTORY_BYTES && self.tables.jobs.len() <= MAX_JOBS / 2 {
             return expired;
         }

@@ -21,11 +21,13 @@
 //! | `offers`, `placement`, `gangs`, `volumes` | the choice of agents, and launches |
 //! | `digests` | the builds of images that versions record |
 //! | `explain` | reasons for waiting, and plans |
+//! | `clock` | clocks that were wrong, or are set |
 //! | `history` | removal of old records |
 
 mod backoff;
 mod batch;
 mod changes;
+mod clock;
 mod digests;
 mod explain;
 mod frameworks;
@@ -61,7 +63,7 @@ pub use records::{
 pub(crate) use scheduled::parent_of;
 pub(crate) use table::{job_of, key};
 
-use crate::limits::{MAX_EVENTS, MAX_MESSAGE_CHARS};
+use crate::limits::{MAX_CLOCK_SKEW, MAX_EVENTS, MAX_MESSAGE_CHARS};
 use frameworks::Subscription;
 use review::Demand;
 
@@ -133,7 +135,12 @@ pub struct Jobs {
     tables: Tables,
     /// Time for which ended jobs and tasks are retained.
     history: Duration,
+    /// The time of day. All times of records and alarms are on this scale.
     now: Time,
+    /// The time of the last input, with its monotonic reading.
+    reading: Time,
+    /// The time from which history expires.
+    clock_trusted_from: Time,
     random: Random,
     timers: Timers<Alarm>,
     agents: BTreeMap<AgentId, Capacity>,
@@ -159,7 +166,8 @@ pub struct Jobs {
 
 impl Jobs {
     /// Returns a scheduler that continues with stored records. `history` is the time for which ended jobs are retained.
-    pub fn recover(tables: Tables, history: Duration, seed: u64, now: Time) -> Self {
+    pub fn recover(tables: Tables, history: Duration, seed: u64, reading: Time) -> Self {
+        let now = reading.time_of_day();
         let mut timers = Timers::default();
         tables.frameworks.keys().for_each(|id| timers.set(Alarm::Subscribe(id.as_str().into()), now));
         let mut jobs = Self {
@@ -173,6 +181,8 @@ impl Jobs {
             tables,
             history,
             now,
+            reading,
+            clock_trusted_from: now,
             random: Random::new(seed),
             timers,
             agents: BTreeMap::new(),
@@ -184,6 +194,7 @@ impl Jobs {
             writing: None,
             must_write: false,
         };
+        jobs.check_stored_times(MAX_CLOCK_SKEW);
         jobs.extend_deadlines();
         jobs.schedule_sweep();
         jobs
@@ -191,12 +202,12 @@ impl Jobs {
 
     /// Sets the time for the following changes and questions.
     pub fn at(&mut self, now: Time) -> &mut Self {
-        self.now = self.now.max(now);
+        self.read_clock(now);
         self.is_due = true;
         self
     }
 
-    /// Returns the time of the last input.
+    /// Returns the time of day of the last input.
     pub fn now(&self) -> Time {
         self.now
     }
@@ -272,7 +283,11 @@ impl Machine for Jobs {
     }
 
     fn deadline(&self) -> Option<Time> {
-        if self.is_due { Some(Time::default()) } else { self.timers.next() }
+        if self.is_due {
+            Some(Time::default())
+        } else {
+            self.timers.next().map(|alarm| self.wake_time(alarm))
+        }
     }
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {

@@ -74,7 +74,10 @@ impl Jobs {
                 if is_missed {
                     self.record_event(
                         name,
-                        format!("missed the runs since {}: no scheduler was running", format_time(due)),
+                        format!(
+                            "missed the runs since {}: no scheduler was running, or the clock has jumped",
+                            format_time(due)
+                        ),
                     );
                 }
                 if !is_missed || schedule.missed == Missed::RunOnce {

@@ -79,6 +79,11 @@ impl<V: Clone> Table<V> {
         self.entries.get_mut(key).expect("an edited record must exist")
     }
 
+    /// Returns all records for changes that need not survive a failover.
+    pub(super) fn edit_all_in_memory(&mut self) -> btree_map::ValuesMut<'_, String, V> {
+        self.entries.values_mut()
+    }
+
     pub(super) fn restore(&mut self, key: String, value: V) {
         self.entries.insert(key, value);
     }

@@ -133,6 +133,7 @@ impl Jobs {
     }
 
     pub(super) fn forget_destroyed_volumes(&mut self) {
+        let trusts_clock = self.trusts_clock();
         self.tables.volumes.retain(|claim| {
             claim.released_at.is_none_or(|since| match self.agents.get(&claim.agent_id) {
                 // The creation may still be on its way.
@@ -140,7 +141,7 @@ impl Jobs {
                     self.now < since + KILL_INTERVAL
                         || agent.info.resources.iter().any(|resource| claim_of(resource) == Some(&claim.id))
                 }
-                None => self.now < since + self.history,
+                None => !trusts_clock || self.now < since + self.history,
             })
         });
     }

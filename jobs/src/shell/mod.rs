@@ -100,6 +100,11 @@ impl JobsService {
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
         });
+        let destination = service.destination.subscribe();
+        node.readiness().check("jobs", move || match &*destination.borrow() {
+            Destination::Nowhere(reason) => Some(format!("no scheduler is active: {reason}")),
+            Destination::Machine(_) | Destination::Elsewhere(_) => None,
+        });
         for (name, help) in ACTORS {
             let service = service.clone();
             let install = |install: &mut Install<RouteActor>| {

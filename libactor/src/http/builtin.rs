@@ -10,7 +10,7 @@ use crate::node::LogLevelError;
 use crate::{Node, system};
 
 /// Paths and their help texts.
-pub(super) const ROUTES: [(&str, &str); 11] = [
+pub(super) const ROUTES: [(&str, &str); 12] = [
     ("/help", "lists the endpoints; /help/{actor} lists those of one actor"),
     (
         "/__processes__",
@@ -20,6 +20,7 @@ pub(super) const ROUTES: [(&str, &str); 11] = [
     ("/metrics", "returns the metrics in Prometheus text format"),
     ("/version", "returns the version of this program"),
     ("/health", "returns 200 while the node runs"),
+    ("/ready", "returns 200 if the process can do its work, or 503 with the reasons why it cannot"),
     ("/system/stats.json", "returns load and memory of the host"),
     ("/logging/toggle", "sets the log level temporarily: ?level=1&duration=10secs"),
     ("/profiler/start", "starts a profile"),
@@ -44,6 +45,7 @@ pub(crate) fn find(segments: &[String]) -> Option<Endpoint> {
         },
         ["version"] => |node, _, _| HttpResponse::json(&node.config().version),
         ["health"] => |_, _, _| HttpResponse::empty(StatusCode::OK),
+        ["ready"] => |node, _, _| ready(node),
         ["system", "stats.json"] => |_, _, _| stats(),
         ["logging", "toggle"] => |node, _, request| toggle(node, request),
         ["profiler", "start"] => |node, _, _| profiler::start(node),
@@ -51,6 +53,15 @@ pub(crate) fn find(segments: &[String]) -> Option<Endpoint> {
         ["memory-profiler", "statistics"] => |_, _, _| profiler::memory(),
         _ => return None,
     })
+}
+
+fn ready(node: &Node) -> HttpResponse {
+    let problems = node.readiness().problems();
+    if problems.is_empty() {
+        HttpResponse::text(StatusCode::OK, "ready\n")
+    } else {
+        HttpResponse::text(StatusCode::SERVICE_UNAVAILABLE, problems.join("\n") + "\n")
+    }
 }
 
 fn help(node: &Node, actor: Option<&str>) -> HttpResponse {

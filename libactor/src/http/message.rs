@@ -143,6 +143,12 @@ impl HttpResponse {
         }
     }
 
+    /// Creates a response with the status 503, which asks the client to repeat its request in a second.
+    pub fn retry_soon(reason: impl std::fmt::Display) -> Self {
+        let status = StatusCode::SERVICE_UNAVAILABLE;
+        Self::text(status, format!("{status}: {reason}.\n")).with_header("retry-after", "1")
+    }
+
     /// Creates a response with plain text.
     pub fn text(status: StatusCode, text: impl Into<String>) -> Self {
         Self::new(status, "text/plain; charset=utf-8", text.into())

@@ -7,6 +7,7 @@
 //! | `/__processes__` | the actors, with the lengths of their mailboxes and the number of handled messages |
 //! | `/metrics/snapshot`, `/metrics` | the metrics, as JSON and in Prometheus text format |
 //! | `/version`, `/health` | version of the program; status 200 while it runs |
+//! | `/ready` | status 200, or 503 with the reasons why the process cannot work: see [`Readiness`](crate::Readiness) |
 //! | `/system/stats.json` | load and memory of the host |
 //! | `/logging/toggle?level=1&duration=10secs` | sets the log level temporarily; without a query, shows it |
 //! | `/profiler/start`, `/profiler/stop` | CPU time of the threads and messages of the actors between the two requests |

@@ -51,7 +51,15 @@ pub(crate) async fn serve_route(node: &Node, segments: &[String], mut request: H
         request.path = format!("/{}", segments.join("/"));
         return node.reject_http(&request).unwrap_or_else(|| endpoint(node, segments, &request));
     }
-    let Some((actor, handler)) = find(node, segments, &mut request) else { return HttpResponse::not_found() };
+    // Read first: the route may be installed in between.
+    let is_starting = node.readiness().is_starting();
+    let Some((actor, handler)) = find(node, segments, &mut request) else {
+        return if is_starting {
+            HttpResponse::retry_soon("the process is starting")
+        } else {
+            HttpResponse::not_found()
+        };
+    };
     match node.reject_http(&request) {
         Some(rejection) => rejection,
         None => handler(&actor, request).await,

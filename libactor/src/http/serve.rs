@@ -29,6 +29,7 @@ use super::{
 };
 use crate::incident::Incident;
 use crate::limits::{HTTP_LINGER, HTTP_STREAMS_BYTES, SLOW_CHECK_INTERVAL, SMALL_FRAME_BYTES, is_too_slow};
+use crate::login::LoginError;
 use crate::net::activity::{Activity, RequestGuard};
 use crate::net::{AcceptedConnection, Stream};
 use crate::security::{Exchange, HttpHead, RemoteClient};
@@ -294,6 +295,10 @@ async fn read(
 #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
 fn check_revocation(server: &HttpServer, identity: &Identity) -> Result<(), NotRead> {
     if server.node.security().rejects(identity) {
+        let accounts = server.node.security().policy().and_then(|policy| policy.accounts());
+        if accounts.is_some_and(|accounts| !accounts.are_tokens_complete()) {
+            return Err(NotRead::Unauthenticated(HttpResponse::retry_soon(LoginError::TokensIncomplete)));
+        }
         let text = "401 Unauthorized. The certificate or token is revoked or has expired: log in with another one.\n";
         return Err(NotRead::Unauthenticated(HttpResponse::text(StatusCode::UNAUTHORIZED, text)));
     }

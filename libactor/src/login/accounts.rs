@@ -49,6 +49,8 @@ pub struct Accounts {
 struct Inner {
     passwords: BTreeMap<String, StoredPassword>,
     tokens: BTreeMap<String, TokenAccount>,
+    /// Whether valid tokens may be missing from `tokens`.
+    tokens_are_incomplete: bool,
     failures: Failures,
 }
 
@@ -76,11 +78,16 @@ pub enum LoginError {
     #[error("unknown principal or token, or wrong secret")]
     Rejected,
     /// The token was valid, and its secret is right.
-    #[error("the token '{id}' has expired: ask an administrator for a new one")]
+    #[error(
+        "the token '{id}' has expired, according to the clock of this host: ask an administrator for a new one"
+    )]
     Expired {
         /// ID of the token.
         id: String,
     },
+    /// The token is unknown, but may be valid: see [`Accounts::set_tokens_complete`].
+    #[error("this process has not received the current tokens from a leading master yet: try again")]
+    TokensIncomplete,
     /// The source has failed often, so the secret was not checked.
     #[error("too many failed logins from this address: try again in {} seconds", retry_after.as_secs().saturating_add(1))]
     TooManyFailures {
@@ -120,6 +127,16 @@ impl Accounts {
         lock(&self.inner).tokens = tokens;
     }
 
+    /// Sets whether all valid tokens are known, which is the default. While they are not, an unknown token is no failure.
+    pub fn set_tokens_complete(&self, are_complete: bool) {
+        lock(&self.inner).tokens_are_incomplete = !are_complete;
+    }
+
+    /// Reports whether all valid tokens are known.
+    pub fn are_tokens_complete(&self) -> bool {
+        !lock(&self.inner).tokens_are_incomplete
+    }
+
     /// Reports whether nobody can log in.
     pub fn is_empty(&self) -> bool {
         let inner = lock(&self.inner);
@@ -141,6 +158,12 @@ impl Accounts {
             Some((principal, _)) => Attempt::Password(principal),
             None => Attempt::Token,
         };
+        if inner.tokens_are_incomplete
+            && login.may_be_token()
+            && !inner.is_right_password(&self.hasher, &login)
+        {
+            return Err(LoginError::TokensIncomplete);
+        }
         if let Some(retry_after) = inner.failures.delay(source, attempt, now) {
             return Err(LoginError::TooManyFailures { retry_after });
         }
@@ -198,7 +221,7 @@ impl Inner {
         let Some(account) = self.tokens.get(id).filter(|account| account.hash == given) else {
             return Ok(None);
         };
-        if account.expires.is_some_and(|expires| expires <= now) {
+        if account.expires.is_some_and(|expires| expires <= now.time_of_day()) {
             return Err(LoginError::Expired { id: id.clone() });
         }
         Ok(Some(Identity::Verified(Arc::new(VerifiedIdentity {
@@ -207,6 +230,13 @@ impl Inner {
             node: None,
             login: Some(id.clone()),
         }))))
+    }
+
+    /// Returns whether a login is a valid password, although it may look like a token. Such a password is too long to be guessed.
+    fn is_right_password(&self, hasher: &PasswordHasher, login: &Login) -> bool {
+        let check =
+            |(principal, password): &(String, String)| self.check_password(hasher, principal, password);
+        login.password.as_ref().and_then(check).is_some()
     }
 
     fn check_password(&self, hasher: &PasswordHasher, principal: &str, password: &str) -> Option<Identity> {
@@ -221,6 +251,12 @@ impl Inner {
 }
 
 impl Login {
+    /// Returns whether ID and secret have the form of a token.
+    fn may_be_token(&self) -> bool {
+        let (id, secret) = &self.token;
+        format!("{id}.{secret}").parse::<Token>().is_ok()
+    }
+
     fn parse(authorization: &str) -> Result<Self, LoginError> {
         // Clients of Marathon send `token=...`.
         let (scheme, value) = authorization.trim().split_once([' ', '=']).ok_or(LoginError::Scheme)?;

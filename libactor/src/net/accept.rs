@@ -107,7 +107,8 @@ async fn serve_tls(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
     let Secured { stream, protocol, peer } = match handshake {
         Ok(Ok(secured)) => secured,
         Ok(Err(error)) => {
-            return node.report_incident(Incident::Unauthenticated, &format_args!("{address}: TLS: {error}"));
+            let about = format_args!("{address}: TLS: {}", tls::describe(&error));
+            return node.report_incident(Incident::Unauthenticated, &about);
         }
         Err(_) => return node.report_incident(Incident::HandshakeTimeout, &address),
     };

@@ -13,7 +13,8 @@ use super::frame::{self, ACCEPT_MAGIC, ConnectionError, DIAL_MAGIC, LOGIN_MAGIC,
 use super::turns::Origin;
 use crate::Node;
 use crate::limits::HANDSHAKE_TIMEOUT;
-use crate::security::{local, tls::Tls};
+use crate::security::local;
+use crate::security::tls::{Tls, rough_duration, validity_problem};
 
 /// Connects to the node at an address.
 pub(super) async fn dial(node: &Node, address: SocketAddr) -> Result<Stream, ConnectionError> {
@@ -27,11 +28,17 @@ pub(super) async fn dial(node: &Node, address: SocketAddr) -> Result<Stream, Con
     let tls = security.tls();
     let now = node.clock().now();
     let mut certificate_fits = tls.as_ref().is_some_and(|tls| !tls.certificate.identity().has_expired(now));
+    // The reason why this node asks for another certificate.
+    let mut cause = tls.as_ref().filter(|_| !certificate_fits).map(|tls| {
+        let age = rough_duration(now.time_of_day().since(tls.certificate.identity().until));
+        format!("the certificate of this node expired {age} ago, according to the clock of this host")
+    });
     if let Some(tls) = tls.as_ref().filter(|_| certificate_fits) {
         match dial_tls(node, address, tls).await {
             // The peer belongs to another cluster than before.
             Err(ConnectionError::Tls(reason)) if security.can_join() => {
-                tracing::debug!(%address, reason, "the certificate of this node does not fit");
+                cause =
+                    Some(format!("the certificate of this node does not fit the peer's cluster ({reason})"));
                 certificate_fits = false;
             }
             // The peer is ending, or belongs to an open cluster.
@@ -54,7 +61,10 @@ pub(super) async fn dial(node: &Node, address: SocketAddr) -> Result<Stream, Con
         }
         Err(ConnectionError::TlsRequired) => {
             let joined = security.join(address, tls.as_ref()).await;
-            joined.map_err(|error| ConnectionError::Join(error.to_string()))?;
+            joined.map_err(|error| match cause {
+                Some(cause) => ConnectionError::Join(format!("{cause}, and it gets no new one: {error}")),
+                None => ConnectionError::Join(error.to_string()),
+            })?;
             let tls = security.tls().ok_or(ConnectionError::TlsRequired)?;
             dial_tls(node, address, &tls).await
         }
@@ -80,9 +90,10 @@ async fn dial_tls(node: &Node, address: SocketAddr, tls: &Tls) -> Result<Stream,
     let handshake = node.connections().handshakes.run(Origin::Own, tls.connect(stream, node.clock().now()));
     let secured = timeout(HANDSHAKE_TIMEOUT, Box::pin(handshake)).await;
     let secured = secured.map_err(|_| ConnectionError::Handshake)?;
-    let secured = secured.map_err(|error| match error.kind() {
-        ErrorKind::InvalidData => ConnectionError::Tls(error.to_string()),
-        _ => ConnectionError::Io(error),
+    let secured = secured.map_err(|error| match validity_problem(&error) {
+        Some(problem) => ConnectionError::Validity(problem),
+        None if error.kind() == ErrorKind::InvalidData => ConnectionError::Tls(error.to_string()),
+        None => ConnectionError::Io(error),
     })?;
     if secured.peer.is_none_or(|(_, peer)| node.security().is_revoked(&peer.node)) {
         return Err(ConnectionError::Revoked);

@@ -79,6 +79,8 @@ pub(crate) enum ConnectionError {
     TlsRequired,
     #[error("TLS handshake failed: {0}")]
     Tls(String),
+    #[error("{0}")]
+    Validity(String),
     #[error("no certificate: {0}")]
     Join(String),
     #[error(
@@ -88,7 +90,8 @@ pub(crate) enum ConnectionError {
     #[error("the certificate of the peer is revoked")]
     Revoked,
     #[error(
-        "the peer closed the connection after the TLS handshake; the certificate of this node may be revoked"
+        "the peer closed the connection after the TLS handshake; the certificate of this node may be revoked, or \
+         expired according to the clock of the peer"
     )]
     NotAccepted,
     #[error("the login of the peer is not valid")]

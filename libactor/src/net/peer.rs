@@ -78,8 +78,8 @@ impl Dialer {
                     tracing::debug!("cannot connect to {}: {error}", self.peer.address);
                     self.node.report_connection_error(self.peer.address, &error);
                     // Programs may hide incidents, but only their user can solve this one.
-                    if let ConnectionError::Join(reason) = &error
-                        && self.login_problem.replace(reason.clone()).as_ref() != Some(reason)
+                    if let ConnectionError::Join(reason) | ConnectionError::Validity(reason) = &error
+                        && self.is_new_login_problem(reason)
                     {
                         tracing::warn!("cannot log in at {}: {reason}", self.peer.address);
                     }
@@ -94,6 +94,12 @@ impl Dialer {
         self.lost(LinkEnd::Exited);
         self.node.forget_peer(&self.peer, || true);
         self.peer.ended.cancel();
+    }
+
+    /// Records a problem, and returns whether it differs from the last one in more than numbers, such as the age of a certificate.
+    fn is_new_login_problem(&mut self, reason: &str) -> bool {
+        let words = reason.replace(|letter: char| letter.is_ascii_digit(), "");
+        self.login_problem.replace(words.clone()) != Some(words)
     }
 
     /// Waits for frames. Returns `false` if the peer was forgotten.

@@ -129,6 +129,7 @@ struct Inner {
     runtime: Handle,
     thread: ThreadId,
     metrics: Metrics,
+    readiness: crate::Readiness,
     incidents: Incidents,
     frames_sent: Counter,
     bytes_sent: Counter,
@@ -194,6 +195,7 @@ impl Node {
             bound,
             runtime: Handle::current(),
             thread: std::thread::current().id(),
+            readiness: crate::Readiness::default(),
             incidents: Incidents::new(&metrics),
             frames_sent: metrics.counter("libactor/frames_sent"),
             bytes_sent: metrics.counter("libactor/bytes_sent"),
@@ -228,6 +230,11 @@ impl Node {
         node.spawn_task(net::accept(node.clone(), listener, http));
         crate::runtime::bound(&node);
         Ok(node)
+    }
+
+    /// Returns the checks that decide whether the process can do its work.
+    pub fn readiness(&self) -> &crate::Readiness {
+        &self.0.readiness
     }
 
     /// Also accepts connections at another address of this host, for peers that know the node by it. The
@@ -371,6 +378,7 @@ impl Node {
             ConnectionError::NoRoom => Incident::NoRoom,
             ConnectionError::Silent(_) | ConnectionError::Stuck => Incident::SilentPeer,
             ConnectionError::Tls(_)
+            | ConnectionError::Validity(_)
             | ConnectionError::Join(_)
             | ConnectionError::Unprotected
             | ConnectionError::Revoked

@@ -127,7 +127,8 @@ impl<T> Machine for Subscriber<T> {
 }
 
 /// Starts an actor called `name` that follows the values of the publishers called `publisher`, on the node of the current
-/// leader. Until the first value arrives, the receiver has the default. The actor stops when all receivers are dropped.
+/// leader. Until the first value arrives, the receiver has the default. The first value counts as a change, even if it
+/// equals the default. The actor stops when all receivers are dropped.
 ///
 /// # Errors
 /// As [`Node::spawn`].
@@ -143,7 +144,7 @@ where
     T: Message + Sync + Default + PartialEq,
 {
     let (sender, receiver) = watch::channel(Arc::<T>::default());
-    let edge = SubscriberEdge { request, sender };
+    let edge = SubscriberEdge { request, sender, has_value: false };
     let (_, shell) = shell::spawn(node, name, Subscriber::new(publisher), edge, |install| {
         install.message::<T>();
     })?;
@@ -162,6 +163,7 @@ where
 struct SubscriberEdge<R, T> {
     request: R,
     sender: watch::Sender<Arc<T>>,
+    has_value: bool,
 }
 
 impl<R, T> Edge<Subscriber<T>> for SubscriberEdge<R, T>
@@ -189,8 +191,9 @@ where
             SubscriberOutput::Link { pid } => me.link(&pid),
             SubscriberOutput::Unlink { pid } => me.unlink(&pid),
             SubscriberOutput::Changed(value) => {
+                let is_first = !std::mem::replace(&mut self.has_value, true);
                 self.sender.send_if_modified(|current| {
-                    let is_new = **current != value;
+                    let is_new = is_first || **current != value;
                     if is_new {
                         *current = Arc::new(value);
                     }

@@ -10,14 +10,16 @@ use rcgen::{
     date_time_ymd,
 };
 
-use super::certificate::{CLOCK_TOLERANCE, NodeKey, invalid, new_node_name};
+use super::certificate::{NodeKey, invalid, new_node_name};
 use super::tls::{AUTHORITY_NAME, NODE_NAME, RESERVED_DOMAIN};
 use super::{CertifiedIdentity, NodeCertificate, SecurityError};
 use crate::Time;
 use crate::login::KeyFingerprint;
 
-/// Lifetime of an authority: it is replaced together with its cluster.
+/// Minimum lifetime of an authority: it is replaced together with its cluster.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(30 * 365 * 86_400);
+/// Earliest start of that lifetime, 2030-01-01: the clock of a new host may show 1970.
+const MIN_AUTHORITY_START: Time = Time::from_nanos(1_893_456_000_000_000_000);
 /// Length of a public key of P-256 as an uncompressed point, in bytes.
 const PUBLIC_KEY_BYTES: usize = 65;
 
@@ -83,6 +85,7 @@ impl Authority {
             return Err(invalid("the public key is not a point of P-256"));
         }
         let node = subject.node.map_or_else(|| new_node_name(subject.login), |node| Ok(node.to_owned()))?;
+        let now = now.time_of_day();
         let identity = CertifiedIdentity {
             role: subject.role.to_owned(),
             node: node.clone(),
@@ -104,7 +107,7 @@ impl Authority {
         parameters.use_authority_key_identifier_extension = true;
         parameters.serial_number =
             crate::entropy().map(|serial| SerialNumber::from_slice(&serial.to_be_bytes()));
-        set_validity(&mut parameters, now - CLOCK_TOLERANCE, identity.until);
+        set_expiry(&mut parameters, identity.until);
         let certificate = parameters.signed_by(&PublicKey(public_key), &self.issuer).map_err(invalid)?;
         Ok(certificate.der().to_vec())
     }
@@ -157,13 +160,14 @@ fn parameters(now: Time) -> CertificateParams {
     parameters.distinguished_name.push(DnType::CommonName, "libactor cluster authority");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut parameters, now - CLOCK_TOLERANCE, now + AUTHORITY_LIFETIME);
+    set_expiry(&mut parameters, now.time_of_day().max(MIN_AUTHORITY_START) + AUTHORITY_LIFETIME);
     parameters
 }
 
-fn set_validity(parameters: &mut CertificateParams, from: Time, until: Time) {
+/// Makes a certificate valid until a time. Its validity has no start: that would protect against nothing, and would lock out hosts
+/// whose clocks are behind that of the authority.
+fn set_expiry(parameters: &mut CertificateParams, until: Time) {
     let epoch = date_time_ymd(1970, 1, 1);
-    let after = |time: Time| epoch + Duration::from_secs(time.as_nanos() / 1_000_000_000);
-    parameters.not_before = after(from);
-    parameters.not_after = after(until);
+    parameters.not_before = epoch;
+    parameters.not_after = epoch + Duration::from_secs(until.as_nanos() / 1_000_000_000);
 }

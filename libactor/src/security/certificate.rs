@@ -28,7 +28,7 @@ pub struct CertifiedIdentity {
     pub node: String,
     /// Name of the person or framework that uses the node.
     pub principal: Option<String>,
-    /// Time from which on the certificate is valid.
+    /// Time at which the certificate was issued.
     pub from: Time,
     /// Time at which the certificate expires.
     pub until: Time,
@@ -91,12 +91,13 @@ impl CertifiedIdentity {
 
     /// Whether the certificate has expired.
     pub fn has_expired(&self, now: Time) -> bool {
-        self.until <= now
+        self.until <= now.time_of_day()
     }
 
-    /// Whether two thirds of the certificate's lifetime have passed.
+    /// Whether two thirds of the certificate's lifetime have passed, or a clock that was ahead has issued it.
     pub fn is_due(&self, now: Time) -> bool {
-        now.since(self.from) >= self.until.since(self.from) * 2 / 3
+        let now = now.time_of_day();
+        self.from > now + CLOCK_TOLERANCE || now.since(self.from) >= self.until.since(self.from) * 2 / 3
     }
 }
 
@@ -215,5 +216,5 @@ pub(super) fn new_node_name(login: Option<&str>) -> Result<String, SecurityError
     Ok(login.map_or(name.clone(), |login| format!("{login}{LOGIN_SEPARATOR}{name}")))
 }
 
-/// Time before its issue from which on a certificate is valid, because the clocks of hosts differ.
-pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);
+/// Difference between the clocks of hosts that causes no renewal of a certificate.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);

@@ -59,6 +59,8 @@ pub enum Admitted {
     Elsewhere(String),
     /// The node is rejected, with a reason and a remedy.
     No(String),
+    /// No decision is possible yet, for this reason. The node tries again.
+    Later(String),
 }
 
 /// Names that a node wants to have in its certificate.
@@ -99,8 +101,8 @@ pub trait Admission: Send + Sync + 'static {
         client: RemoteClient,
     ) -> Pin<Box<dyn Future<Output = Admitted> + Send>>;
 
-    /// Returns those of the names that the node may not have, also when it renews its certificate. An error rejects the whole
-    /// request. By default, a node may have every name.
+    /// Returns those of the names that the node may not have, also when it renews its certificate. After an error, the node
+    /// tries again. By default, a node may have every name.
     fn check_names(&self, request: NameRequest) -> Pin<Box<dyn Future<Output = NameCheck> + Send>> {
         let _ = request;
         Box::pin(std::future::ready(Ok(Vec::new())))
@@ -121,6 +123,7 @@ enum JoinReply {
     },
     Elsewhere(String),
     Rejected(String),
+    Unavailable(String),
 }
 
 /// An authority that serves requests.
@@ -172,6 +175,7 @@ impl Office {
             Admitted::Yes { role, principal, login, is_authority } => (role, principal, login, is_authority),
             Admitted::Elsewhere(address) => return JoinReply::Elsewhere(address),
             Admitted::No(reason) => return JoinReply::Rejected(reason),
+            Admitted::Later(reason) => return JoinReply::Unavailable(reason),
         };
         let mut names =
             NameRequest { role: role.clone(), key: fingerprint_of(&public_key), source, names: requested };
@@ -186,7 +190,7 @@ impl Office {
         let checked = if is_authority { Ok(Vec::new()) } else { self.refuse_names(&mut names, own).await };
         let refused = match checked {
             Ok(refused) => refused,
-            Err(reason) => return JoinReply::Rejected(reason),
+            Err(reason) => return JoinReply::Unavailable(reason),
         };
         let subject = Subject {
             role: &role,
@@ -310,6 +314,7 @@ pub(super) async fn request_for(
                     .ok_or_else(|| connection(address, &format!("refers to {other}, which is unknown")))?;
             }
             JoinReply::Rejected(reason) => return Err(SecurityError::Rejected(reason)),
+            JoinReply::Unavailable(reason) => return Err(connection(address, &reason)),
         }
     }
     Err(connection(address, "too many referrals"))
@@ -331,7 +336,7 @@ fn log_refused(refused: &[RefusedName]) {
 /// # Errors
 /// The node cannot be reached, or its authority has another fingerprint.
 pub async fn authority_of(address: SocketAddr, fingerprint: &Fingerprint) -> Result<Vec<u8>, SecurityError> {
-    let failed = |error: std::io::Error| connection(address, &error.to_string());
+    let failed = |error: std::io::Error| connection(address, &tls::describe(&error));
     let handshake = async {
         let stream = TcpStream::connect(address).await?;
         tls::connect_to_join(stream, tls::NODE_NAME, Some(fingerprint.to_string()), None).await
@@ -353,7 +358,7 @@ async fn exchange(
     own: Option<&NodeCertificate>,
     request: &JoinRequest,
 ) -> Result<JoinReply, SecurityError> {
-    let failed = |error: std::io::Error| connection(address, &error.to_string());
+    let failed = |error: std::io::Error| connection(address, &tls::describe(&error));
     let known = own.map(|own| tls::fingerprint(own.authority()));
     let fingerprint = known.or_else(|| node.token.as_ref()?.fingerprint().map(ToString::to_string));
     let stream = TcpStream::connect(address).await.map_err(failed)?;

@@ -72,7 +72,8 @@ pub enum SecurityError {
     /// The authority has rejected a request for a certificate.
     #[error("{0}")]
     Rejected(String),
-    /// The other side does not follow the protocol, or the connection was lost.
+    /// The other side does not follow the protocol, cannot decide yet, or the connection was lost. Another attempt may
+    /// succeed.
     #[error("{0}")]
     Connection(String),
 }

@@ -190,7 +190,7 @@ impl Security {
         }
     }
 
-    /// Renews the certificate of the node at the authority with this address, if two thirds of its lifetime have passed.
+    /// Renews the certificate of the node at the authority with this address, if that [is due](super::CertifiedIdentity::is_due).
     ///
     /// # Errors
     /// As for the first certificate.

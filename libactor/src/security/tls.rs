@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -159,10 +160,48 @@ fn identify(
     let Some(certificate) = chain.and_then(<[_]>::first) else { return Ok(None) };
     let Some(identity) = CertifiedIdentity::of_certificate(certificate) else { return Ok(None) };
     if identity.has_expired(now) {
-        let expired = rustls::Error::InvalidCertificate(CertificateError::Expired);
+        let unix_time = |time: Time| UnixTime::since_unix_epoch(Duration::from_nanos(time.as_nanos()));
+        let expired =
+            CertificateError::ExpiredContext { time: unix_time(now), not_after: unix_time(identity.until) };
+        let expired = rustls::Error::InvalidCertificate(expired);
         return Err(io::Error::new(io::ErrorKind::InvalidData, expired));
     }
     Ok(Some((certificate.clone().into_owned(), identity)))
+}
+
+/// Explains a failed handshake, if the peer's certificate is not valid at the time of this host.
+pub(crate) fn validity_problem(error: &io::Error) -> Option<String> {
+    let rustls::Error::InvalidCertificate(error) = error.get_ref()?.downcast_ref()? else { return None };
+    let between = |from: &UnixTime, to: &UnixTime| {
+        rough_duration(Duration::from_secs(to.as_secs().saturating_sub(from.as_secs())))
+    };
+    let problem = match error {
+        CertificateError::ExpiredContext { time, not_after } => {
+            format!("expired {} ago", between(not_after, time))
+        }
+        CertificateError::NotValidYetContext { time, not_before } => {
+            format!("becomes valid only in {}", between(time, not_before))
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "the certificate of the peer {problem}, according to the clock of this host; check the clocks of both hosts"
+    ))
+}
+
+/// Describes a failed handshake.
+pub(crate) fn describe(error: &io::Error) -> String {
+    validity_problem(error).unwrap_or_else(|| error.to_string())
+}
+
+/// Formats a duration for a message about a clock.
+pub(crate) fn rough_duration(duration: Duration) -> String {
+    match duration.as_secs() {
+        seconds @ ..120 => format!("{seconds} seconds"),
+        seconds @ ..7200 => format!("{} minutes", seconds / 60),
+        seconds @ ..172_800 => format!("{} hours", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
 }
 
 fn server_name(name: &'static str) -> ServerName<'static> {
@@ -275,8 +314,6 @@ pub(crate) fn fingerprint(certificate: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
     use tokio_rustls::rustls::HandshakeKind;
@@ -286,6 +323,44 @@ mod tests {
     use crate::security::Authority;
 
     const DAY: Duration = Duration::from_secs(86_400);
+
+    /// Returns the result of a client whose peer has issued its own certificate at this time.
+    async fn connect_to_peer_of(issued_at: Time) -> io::Result<()> {
+        let now = Clock::real().now();
+        let authority = Authority::create(issued_at).unwrap();
+        let node = |at| Tls::new(authority.issue_own("agent", &[], at, DAY).unwrap(), None).unwrap();
+        let server = node(issued_at);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let accepted = listener.accept().await.unwrap().0;
+        let client = node(now);
+        let (connected, _) = tokio::join!(client.connect(stream, now), server.accept(accepted, now));
+        connected.map(drop)
+    }
+
+    #[tokio::test]
+    async fn clock_that_is_behind_locks_out_no_node() {
+        connect_to_peer_of(Clock::real().now() + 400 * DAY).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn expired_certificate_is_named_with_its_age() {
+        let error = connect_to_peer_of(Clock::real().now() - 11 * DAY).await.unwrap_err();
+        let problem = validity_problem(&error).unwrap();
+        assert!(problem.contains("expired 10 days ago, according to the clock of this host"), "{problem}");
+    }
+
+    #[test]
+    fn certificate_of_a_wrong_clock_is_renewed_when_the_clock_is_corrected() {
+        let now = Clock::real().now();
+        let authority = Authority::create(now).unwrap();
+        for wrong in [now + 400 * DAY, now - 400 * DAY] {
+            let before = now.with_time_of_day(wrong);
+            let certificate = authority.issue_own("master", &[], before, 90 * DAY).unwrap();
+            assert!(!certificate.identity().is_due(before));
+            assert!(certificate.identity().is_due(now));
+        }
+    }
 
     #[tokio::test]
     async fn expired_certificate_cannot_resume_a_session() {

@@ -340,3 +340,23 @@ async fn builtin_endpoints_match_mesos() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn readiness_names_the_parts_that_cannot_work() {
+    local(async {
+        let node = node().await;
+        assert_eq!(get(&node, "/ready").await, (200, "ready\n".to_owned()));
+        node.readiness().set_starting(true);
+        node.readiness().check("disk", || Some("full".to_owned()));
+        node.readiness().check("network", || None);
+        assert_eq!(get(&node, "/ready").await, (503, "process: starting\ndisk: full\n".to_owned()));
+        assert_eq!(get(&node, "/health").await.0, 200);
+        assert_eq!(get(&node, "/later").await.0, 503);
+        node.readiness().set_starting(false);
+        node.readiness().check("disk", || None);
+        assert_eq!(get(&node, "/ready").await.0, 200);
+        assert_eq!(get(&node, "/later").await.0, 404);
+        node.shutdown().await;
+    })
+    .await;
+}

@@ -15,7 +15,7 @@ use super::resolver::Resolver;
 use crate::disk::{DiskEvent, Storage};
 use crate::edge::leader::Leader;
 use crate::edge::masters::ReplicaRequests;
-use crate::replication::{Input, Leadership, Output, Parcel, Replica};
+use crate::replication::{Input, Leadership, Output, Parcel, Replica, ReplicaProblem, ReplicaResponse};
 
 /// Maximum number of disk events that are processed at a time.
 const MAX_EVENTS_PER_TURN: usize = 64;
@@ -40,6 +40,8 @@ pub(super) struct GroupEdge {
     pub(super) leader: watch::Sender<Leader>,
     /// The leadership, for the process.
     pub(super) standing: watch::Sender<Leadership>,
+    /// The reason why the replica cannot work, for the readiness of the process.
+    pub(super) problem: watch::Sender<Option<ReplicaProblem>>,
     pub(super) end: watch::Sender<Option<TerminationReason>>,
     /// Set when the actor starts.
     pub(super) shell: Option<ShellHandle<Input>>,
@@ -70,7 +72,13 @@ impl GroupEdge {
             Leadership::Following { leader } => Leader::Elsewhere(leader.address().to_string()),
             Leadership::Leaderless => {
                 let status = replica.status();
-                if status.leader == Some(status.id) { Leader::Here(self.own.clone()) } else { Leader::Nobody }
+                let is_stalled = replica.problem() == Some(ReplicaProblem::DiskStalled);
+                match status.masters.iter().find(|master| Some(master.id) == status.leader) {
+                    _ if status.leader == Some(status.id) => Leader::Here(self.own.clone()),
+                    // This master cannot apply the entry that announces the leader.
+                    Some(leader) if is_stalled => Leader::Elsewhere(leader.address.clone()),
+                    _ => Leader::Nobody,
+                }
             }
         };
         self.leader.send_if_modified(|before| replace(before, known));
@@ -148,7 +156,13 @@ impl Edge<Replica> for GroupEdge {
                     self.lost.increment();
                 }
             }
-            Output::Respond { request_id, response } => self.requests.respond(request_id, response),
+            Output::Respond { request_id, response } => {
+                if let ReplicaResponse::Registry(state) = &response {
+                    // Whoever has read the registry may rely on its tokens at once.
+                    self.access.publish(state);
+                }
+                self.requests.respond(request_id, response);
+            }
             Output::End { message, failed } => self.end(message, failed, me),
         }
     }
@@ -158,6 +172,7 @@ impl Edge<Replica> for GroupEdge {
     }
 
     fn after(&mut self, replica: &Replica, now: Time) {
+        self.problem.send_if_modified(|before| replace(before, replica.problem()));
         self.publish_leader(replica);
         self.access.publish(replica.state());
         self.metrics.update(replica, now);

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use libactor::login::{Fingerprint, SealingKey};
 use libactor::{Node, Pid};
@@ -14,6 +15,9 @@ use crate::edge::snapshot::Snapshot;
 use crate::edge::{Api, unavailable_reason};
 use crate::replication::{self, Input, Leadership, MembersRequest, ReplicaResponse};
 use crate::shell::NAME;
+
+/// Pause after a read of the registry that has failed.
+const CATCH_UP_RETRY: Duration = Duration::from_millis(100);
 
 /// Why a master's process must end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +115,24 @@ impl GroupHandle {
     pub async fn request(&self, request: MembersRequest) -> ReplicaResponse {
         let response = self.requests.try_request(|request_id| Input::Request { request_id, request }).await;
         response.unwrap_or_else(|error| ReplicaResponse::Rejected(unavailable_reason(error).to_owned()))
+    }
+
+    /// Waits until this master has applied everything that the cluster had committed before the call. Until then, its registry may
+    /// lack tokens. Never returns if the master stops before.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn caught_up(self) {
+        let mut standing = self.standing.clone();
+        loop {
+            if standing.wait_for(|standing| *standing != Leadership::Leaderless).await.is_err() {
+                return std::future::pending().await;
+            }
+            if let ReplicaResponse::Registry(_) = self.request(MembersRequest::Registry).await {
+                return;
+            }
+            self.node.clock().sleep(CATCH_UP_RETRY).await;
+        }
     }
 
     /// Stops the replica and the master machine. Linked actors are notified.

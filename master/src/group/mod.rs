@@ -44,7 +44,7 @@ use crate::edge::process_info::ProcessInfo;
 use crate::edge::secret_values::SecretValues;
 use crate::edge::store::{self, Revisions};
 use crate::edge::{MasterContext, masters};
-use crate::replication::{self, Input, Leadership, Parcel, Replica};
+use crate::replication::{self, Input, Leadership, Parcel, Replica, ReplicaProblem};
 use crate::shell::NAME;
 use access::AccessPublisher;
 use edge::GroupEdge;
@@ -99,6 +99,7 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let (access, access_state) =
         AccessPublisher::start(node, &recovered.snapshot.state, publish_secrets, publish_revisions)?;
     let edge = GroupEdge {
+        problem: add_readiness_check(node),
         master_actor,
         access,
         storage,
@@ -139,4 +140,11 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
         authority,
         secrets,
     })
+}
+
+/// Makes the readiness of a node depend on the problem of its replica, which the result publishes.
+fn add_readiness_check(node: &Node) -> watch::Sender<Option<ReplicaProblem>> {
+    let (problem, current) = watch::channel(Some(ReplicaProblem::NoLeader));
+    node.readiness().check("master", move || current.borrow().map(|problem| problem.to_string()));
+    problem
 }

@@ -1,5 +1,7 @@
 //! Limits of replication. No message from another replica can make this one grow without bound, or panic.
 
+use std::time::Duration;
+
 /// Maximum number of members, voters and learners together. During a change there may be two more.
 pub const MAX_MEMBERS: usize = 31;
 /// Maximum number of Raft messages in a parcel.
@@ -63,6 +65,10 @@ pub const CATCH_UP_ELECTIONS: u64 = 1200;
 pub const CHANGE_ELECTIONS: u64 = 120;
 /// Election timeouts that a removed master has to learn of its removal from the log before it is notified directly.
 pub const LET_GO_ELECTIONS: u64 = 4;
+/// Election timeouts without progress after which writes or commits count as stalled, but at least [`MIN_STALL`].
+pub const STALL_ELECTIONS: u64 = 4;
+/// Longer than a sync takes on a busy disk.
+pub const MIN_STALL: Duration = Duration::from_secs(3);
 /// Election timeouts that the next leader has to take over.
 pub const TRANSFER_ELECTIONS: u64 = 6;
 /// Maximum number of missing entries with which a new master is promoted to a voter.

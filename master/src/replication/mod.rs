@@ -39,4 +39,4 @@ pub use input::{
     Status,
 };
 pub use message::{Body, Parcel};
-pub use replica::Replica;
+pub use replica::{Replica, ReplicaProblem};

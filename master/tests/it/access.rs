@@ -51,10 +51,11 @@ const OWN_LOGIN: [&str; 4] =
     ["/master/ui/api/session", "/master/ui/api/login", "/master/ui/api/logout", "/master/ui/api/link"];
 
 /// Endpoints without a login, as in Mesos.
-const OPEN: [&str; 8] = [
+const OPEN: [&str; 9] = [
     "/help",
     "/version",
     "/health",
+    "/ready",
     "/__processes__",
     "/system/stats.json",
     "/master/health",

@@ -111,9 +111,15 @@ fn standbys_redirect_requests_for_the_leader_and_answer_others() {
         let port = group.address(leader).port();
         for at in 0..3 {
             let node = group.address(at);
-            for path in
-                ["/health", "/version", "/flags", "/metrics/snapshot", "/files/debug", "/logging/toggle"]
-            {
+            for path in [
+                "/health",
+                "/ready",
+                "/version",
+                "/flags",
+                "/metrics/snapshot",
+                "/files/debug",
+                "/logging/toggle",
+            ] {
                 assert_eq!(head(node, path).await.0, 200, "{path}");
             }
             let base = format!("//127.0.0.1:{port}");
@@ -160,6 +166,9 @@ fn standbys_redirect_requests_for_the_leader_and_answer_others() {
             assert_eq!((exchange.status, exchange.body().await), (503, "No leader elected".to_owned()));
         }
         assert_eq!(head(group.address(last), "/health").await.0, 200);
+        let ready = Exchange::start(group.address(last), "/ready", &[], "").await;
+        assert_eq!(ready.status, 503);
+        assert!(ready.body().await.starts_with("master: no master leads"));
     });
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jobs::discovery::dns::DnsZone;
@@ -106,7 +107,15 @@ async fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     let tcp = TcpListener::bind(dns).await.map_err(failed)?;
     let udp = UdpSocket::bind(tcp.local_addr()?).await.map_err(failed)?;
     let node = Node::bind(NodeConfig { listen: http, ..NodeConfig::default() }).await?;
-    node.authorize_http(|request| request.actor.is_empty().then(HttpResponse::not_found));
+    node.authorize_http(|request| {
+        let is_open = !request.actor.is_empty() || ["/health", "/ready"].contains(&request.path.as_str());
+        (!is_open).then(HttpResponse::not_found)
+    });
+    let has_failed = source.has_failed.clone();
+    node.readiness().check("dns", move || {
+        let reason = "cannot read the state of the cluster, and serves old records; see the log";
+        has_failed.load(Ordering::Relaxed).then(|| reason.to_owned())
+    });
     node.spawn_with(
         "v1",
         |_| server.clone(),
@@ -133,6 +142,8 @@ async fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
 
 /// Keeps the records current.
 struct ZoneSource {
+    /// Whether the last refresh has failed.
+    has_failed: Arc<AtomicBool>,
     client: JobsClient,
     domain: String,
     ttl: u32,
@@ -155,6 +166,7 @@ impl ZoneSource {
         let [ttl, interval] = ["ttl", "refresh"].map(|name| flags.duration(name).unwrap_or_default());
         let ttl = ttl.as_secs().try_into().unwrap_or(u32::MAX);
         Ok(Self {
+            has_failed: Arc::default(),
             client: JobsClient::new(flags)?,
             domain,
             ttl,
@@ -166,11 +178,10 @@ impl ZoneSource {
     }
 
     async fn follow(&mut self) {
-        let mut has_failed = false;
         loop {
             self.client.masters.pause().await;
             let error = self.refresh().await.err();
-            if let (false, Some(error)) = (std::mem::replace(&mut has_failed, error.is_some()), error) {
+            if let (false, Some(error)) = (self.has_failed.swap(error.is_some(), Ordering::Relaxed), error) {
                 tracing::warn!("continuing with the last records: {error}");
             }
         }
@@ -191,7 +202,7 @@ impl ZoneSource {
         // A new leader does not list tasks before their agents have returned, which takes seconds.
         let age = units::now() - state["elected_time"].as_f64().unwrap_or_default();
         if state["recovered_slaves"].get(0).is_some()
-            && age < self.interval.as_secs_f64()
+            && age.abs() < self.interval.as_secs_f64()
             && self.due != Time::default()
         {
             return Ok(());

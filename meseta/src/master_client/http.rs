@@ -53,6 +53,9 @@ pub enum HttpError {
     /// The connection can't be opened, or was closed before the response.
     #[error("{0}")]
     Disconnected(String),
+    /// The server has responded with 503, for example because it is starting.
+    #[error("{0}")]
+    Unavailable(String),
     #[error("no response within {} s", .0.as_secs_f64())]
     Timeout(Duration),
     #[error("the server does not speak HTTP; is it a master?")]

@@ -182,7 +182,7 @@ impl MasterClient {
         let (list, any) = (list.join("; "), |is: fn(&HttpError) -> bool| errors.values().any(is));
         Err(if any(|error| matches!(error, HttpError::Login(_) | HttpError::NoLogin)) {
             NotServed::Denied(list)
-        } else if any(|error| matches!(error, HttpError::Timeout(_))) {
+        } else if any(|error| matches!(error, HttpError::Timeout(_) | HttpError::Unavailable(_))) {
             NotServed::Unavailable(format!("no master answers ({list})"))
         } else {
             NotServed::Unreachable(format!("no master answers ({list})"))
@@ -237,6 +237,7 @@ pub async fn status_of(address: &str) -> Result<MasterStatus, HttpError> {
     match (response.status, status) {
         (200, Ok(status)) => Ok(MasterStatus { answered_at: address.to_owned(), ..status }),
         (200, Err(error)) => Err(HttpError::Disconnected(format!("its status can't be read: {error}"))),
+        (503, _) => Err(HttpError::Unavailable(response.body.trim().to_owned())),
         (401 | 403, _) if login::token()?.is_none() => Err(HttpError::NoLogin),
         (401 | 403 | 429, _) => {
             Err(HttpError::Login("the token is not valid, or has expired or been revoked".to_owned()))

@@ -13,31 +13,42 @@ use tokio::sync::watch;
 use super::policy::DaemonPolicy;
 use super::tokens::token_accounts;
 
-/// Maximum time until the daemon checks which tokens have expired, because the clock of the host may be changed.
+/// Time until the next check if no token expires sooner.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Follows the state until the node shuts down. Open nodes need no tokens.
-pub fn follow(node: &Node, policy: Option<Arc<DaemonPolicy>>, mut access: watch::Receiver<Arc<AccessState>>) {
+/// Follows the state until the node shuts down. Open nodes need no tokens. The state may lack valid tokens until `complete` resolves.
+pub fn follow(
+    node: &Node,
+    policy: Option<Arc<DaemonPolicy>>,
+    mut access: watch::Receiver<Arc<AccessState>>,
+    complete: impl Future<Output = ()> + 'static,
+) {
     let Some(policy) = policy else { return };
     let (security, clock) = (node.security().clone(), node.clock().clone());
     tokio::task::spawn_local(async move {
+        let mut complete = std::pin::pin!(complete);
+        let mut is_complete = false;
         loop {
             let state = access.borrow_and_update().clone();
             let accounts = token_accounts(&state);
-            let (logins, next) = valid_logins(&accounts, clock.now());
+            let now = clock.now();
+            let (logins, next) = valid_logins(&accounts, now.time_of_day());
             // Before the accounts, or a new token would be rejected as revoked.
             security.set_revoked(Revocations {
                 nodes: state.revoked_nodes.keys().cloned().collect(),
                 logins: Some(logins),
             });
             policy.accounts.set_tokens(accounts);
+            policy.accounts.set_tokens_complete(is_complete);
             tokio::select! {
                 changed = access.changed() => match changed {
                     Ok(()) => {}
                     // The daemon is ending.
                     Err(_) => return,
                 },
+                () = &mut complete, if !is_complete => is_complete = true,
                 () = clock.sleep(next) => {}
+                () = clock.was_set(now) => {}
             }
         }
     });

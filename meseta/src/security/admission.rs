@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -32,13 +33,15 @@ pub struct TokenAdmission {
     authority: Arc<Authority>,
     /// The master, once it runs. Before that, only join tokens are valid.
     master: Arc<OnceLock<GroupHandle>>,
+    /// Whether the registry of the master has caught up with the cluster.
+    knows_tokens: Arc<AtomicBool>,
     files: JoinTokenFiles,
     audit: Arc<AuditLog>,
 }
 
 impl TokenAdmission {
     pub fn new(authority: Arc<Authority>, files: JoinTokenFiles, audit: Arc<AuditLog>) -> Self {
-        Self { authority, master: Arc::default(), files, audit }
+        Self { authority, master: Arc::default(), knows_tokens: Arc::default(), files, audit }
     }
 
     /// Also admits nodes with the tokens in the registry of this master, and lets it decrypt the secrets there.
@@ -50,6 +53,12 @@ impl TokenAdmission {
         // An error means that this was called before.
         let _ = self.master.set(master.clone());
         self.files.follow(self.authority.clone(), master.access());
+        let master = master.clone();
+        let knows_tokens = self.knows_tokens.clone();
+        tokio::task::spawn_local(async move {
+            master.caught_up().await;
+            knows_tokens.store(true, Ordering::Release);
+        });
     }
 
     async fn decide(&self, request: &JoinRequest, client: &RemoteClient) -> Admitted {
@@ -57,6 +66,8 @@ impl TokenAdmission {
         let Ok(token) = token.parse::<Token>() else {
             return Admitted::No("the token is not valid".to_owned());
         };
+        // Read first, so that it is not newer than the tokens.
+        let knows_tokens = self.knows_tokens.load(Ordering::Acquire);
         let access = self.master.get().map(|master| master.access().borrow().clone()).unwrap_or_default();
         // While the master starts, its registry may be empty, but replaced tokens stay invalid.
         let generation = access.join_generation.max(self.files.generation());
@@ -67,11 +78,23 @@ impl TokenAdmission {
             MASTER if matches(&tokens.master) => return admit(MASTER, None, None),
             _ => {}
         }
+        if !knows_tokens
+            && !access.tokens.contains_key(token.id())
+            && !matches(&tokens.agent)
+            && !matches(&tokens.master)
+        {
+            return Admitted::Later(
+                "the master cannot check this token before it has caught up with a leading master".to_owned(),
+            );
+        }
         let now = UnixTime(libactor::Clock::real().now().as_nanos());
-        let known = access.tokens.get(token.id()).filter(|known| {
-            SecretHash::from_bytes(known.hash.0) == token.secret_hash() && !known.has_expired(now)
-        });
-        match known {
+        let known = access.tokens.get(token.id());
+        match known.filter(|known| SecretHash::from_bytes(known.hash.0) == token.secret_hash()) {
+            Some(known) if known.has_expired(now) => Admitted::No(
+                "the token is not valid: it has expired, according to the clock of the master; 'meseta token create' on \
+                 the host of a master creates a new one"
+                    .to_owned(),
+            ),
             Some(known) if known.admits_nodes() && known.role == request.role => {
                 self.use_token(token.id(), known, now).await
             }
@@ -107,7 +130,7 @@ impl TokenAdmission {
     /// Counts a use of a token. Only the leading master can do that.
     async fn use_token(&self, id: &str, token: &AccessToken, at: UnixTime) -> Admitted {
         let Some(master) = self.master.get() else {
-            return Admitted::No("the master is starting; try again".to_owned());
+            return Admitted::Later("the master is starting; try again".to_owned());
         };
         let change = AccessChange::UseToken { id: id.to_owned(), at };
         match master.request(MembersRequest::ChangeAccess(change)).await {
@@ -116,7 +139,7 @@ impl TokenAdmission {
                 Admitted::Elsewhere(leader.address().to_string())
             }
             ReplicaResponse::NotLeading { leader: None } => {
-                Admitted::No("no master leads; try again".to_owned())
+                Admitted::Later("no master leads; try again".to_owned())
             }
             ReplicaResponse::Rejected(reason) => Admitted::No(reason),
             other => Admitted::No(format!("unexpected response: {other:?}")),
@@ -168,7 +191,7 @@ impl Admission for TokenAdmission {
             let checked = timeout(NAMES_TIMEOUT, admission.refused_names(&request)).await;
             let checked = checked.unwrap_or_else(|_| Err("the masters do not respond; try again".to_owned()));
             if let Err(reason) = &checked {
-                tracing::warn!(source = %request.source, role = request.role, reason, "node rejected");
+                tracing::warn!(source = %request.source, role = request.role, reason, "cannot check the names of a node");
             }
             checked
         })

@@ -56,6 +56,7 @@ pub fn protect(
         return Ok(None);
     }
     if let Some(policy) = &listen.policy {
+        policy.accounts.set_tokens_complete(false);
         policy.set_audit_log(Arc::new(AuditLog::open(&work_dir.join("audit.log"))?));
     }
     let mut names = vec![daemon::hostname(flags)];
@@ -82,24 +83,30 @@ pub fn keep_certificate(
     work_dir: &Path,
     mut master: watch::Receiver<Option<Leader>>,
 ) -> Result<(), CommandError> {
-    if let Some(certificate) = read_certificate(&directory(work_dir)?)?
-        && !certificate.identity().has_expired(node.clock().now())
-    {
+    // An expired certificate explains why the agent cannot log in, and is valid again if a wrong clock is corrected.
+    if let Some(certificate) = read_certificate(&directory(work_dir)?)? {
         node.security().set_certificate(certificate)?;
     }
-    super::access::follow(node, policy, ::agent::access::follow(node, master.clone())?);
+    let access = ::agent::access::follow(node, master.clone())?;
+    let mut first = access.clone();
+    super::access::follow(node, policy, access, async move {
+        // An error means that the agent is ending.
+        let _ = first.changed().await;
+    });
     let node = node.clone();
     tokio::task::spawn_local(async move {
         loop {
             let leader = master.borrow_and_update().clone();
+            let now = node.clock().now();
             if let Some(leader) = leader
-                && let Err(error) = node.security().renew(leader.pid.address(), node.clock().now()).await
+                && let Err(error) = node.security().renew(leader.pid.address(), now).await
             {
                 tracing::warn!(%error, "cannot renew the certificate of this agent; trying again");
             }
             // No leader is known at the start, and the certificate may expire within the interval.
             tokio::select! {
                 () = node.clock().sleep(RENEWAL_INTERVAL) => {}
+                () = node.clock().was_set(now) => {}
                 Ok(()) = master.changed() => {}
             }
         }

@@ -88,7 +88,7 @@ impl AuditLog {
         let (role, principal, status) = match decision {
             Admitted::Yes { role, principal, .. } => (role.as_str(), principal.as_deref(), StatusCode::OK),
             Admitted::No(_) => ("", None, StatusCode::UNAUTHORIZED),
-            Admitted::Elsewhere(_) => return,
+            Admitted::Elsewhere(_) | Admitted::Later(_) => return,
         };
         let line = json!({
             "client": client.to_string(),

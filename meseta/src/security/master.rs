@@ -52,6 +52,7 @@ pub async fn protect(
     let directory = directory(work_dir)?;
     let audit = Arc::new(AuditLog::open(&work_dir.join("audit.log"))?);
     if let Some(policy) = policy {
+        policy.accounts.set_tokens_complete(false);
         policy.set_audit_log(audit.clone());
     }
     let authority = match read_authority(&directory)? {
@@ -72,6 +73,7 @@ pub async fn protect(
             node.security().set_certificate(own)
         }
     };
+    let mut checked_at = node.clock().now();
     issue()?;
     let tokens = JoinTokenFiles::open(&directory, &authority)?;
     announce(node, &tokens, &authority);
@@ -80,9 +82,13 @@ pub async fn protect(
     let node = node.clone();
     tokio::task::spawn_local(async move {
         loop {
-            node.clock().sleep(RENEWAL_INTERVAL).await;
+            tokio::select! {
+                () = node.clock().sleep(RENEWAL_INTERVAL) => {}
+                () = node.clock().was_set(checked_at) => {}
+            }
+            checked_at = node.clock().now();
             let certificate = node.security().certificate();
-            let is_due = certificate.is_none_or(|own| own.identity().is_due(node.clock().now()));
+            let is_due = certificate.is_none_or(|own| own.identity().is_due(checked_at));
             if is_due && let Err(error) = issue() {
                 tracing::error!(%error, "cannot renew the certificate of this master");
             }

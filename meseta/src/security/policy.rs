@@ -129,6 +129,7 @@ impl DaemonPolicy {
         }
         let error = match self.accounts.log_in(login, client.address.ip(), self.clock.now()) {
             Ok(identity) => return Ok(identity),
+            Err(error @ LoginError::TokensIncomplete) => return Err(HttpResponse::retry_soon(error)),
             Err(error) => error,
         };
         let realm = Realm::of(request.method, request.path).unwrap_or(Realm::ReadOnly);

@@ -37,8 +37,8 @@ impl Realm {
         match path {
             []
             | [
-                "health" | "version" | "redirect" | "help" | "__processes__" | "system" | "authority"
-                | "favicon.ico",
+                "health" | "ready" | "version" | "redirect" | "help" | "__processes__" | "system"
+                | "authority" | "favicon.ico",
                 ..,
             ] => None,
             // These endpoints reject anonymous clients themselves. An open realm must not grant sessions for the others.
@@ -72,7 +72,7 @@ mod tests {
         };
         for (paths, expected) in [
             (
-                "/ /health /master/health /version /redirect /help/master /system/stats.json /slave(1)/health",
+                "/ /health /ready /master/health /version /redirect /help/master /system/stats.json /slave(1)/health",
                 "",
             ),
             (

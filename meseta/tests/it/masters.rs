@@ -7,7 +7,7 @@ use std::time::Instant;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::support::{Meseta, TIMEOUT};
+use crate::support::{Meseta, TIMEOUT, get, get_with, wait_until};
 
 /// Masters of one cluster. Their election timeout is long, so that a busy machine does not look like a failed leader.
 pub(crate) struct Masters {
@@ -213,4 +213,38 @@ fn duplicates_and_lost_work_directories_are_rejected() {
     let remedy = format!("replace {copied} {copied}={}", masters.address(copied));
     assert!(stderr.iter().any(|line| line.contains(&remedy)), "{stderr:?}");
     assert_eq!(masters.leader(), leader, "the cluster keeps its leader");
+}
+
+#[test]
+fn master_defers_unknown_tokens_until_it_has_caught_up() {
+    let mut masters = Masters::start();
+    masters.kill(3);
+    let others = format!("--master={},{}", masters.address(1), masters.address(2));
+    let (_, token, _) =
+        Meseta::start(&["token", "create", &others, "--principal=ada", "--role=viewer"]).wait();
+    let login = |token: &str| format!("Authorization: Bearer {token}\r\n");
+    masters.kill(1);
+    masters.kill(2);
+    let peers = masters.peers();
+    masters.launch(3, &[&peers]);
+    masters.process(3).wait_for("listening on ");
+    let address = masters.address(3);
+    let status = |token: &str| get_with(&address, "/flags", &login(token))[9..12].to_owned();
+    assert_eq!(status(&token[0]), "503");
+    wait_until("the master names its problem", || get(&address, "/ready").contains("no master leads"));
+
+    let agent_dir = format!("--work_dir={}", masters.directory.path().join("agent").display());
+    let (master, join_token) = (format!("--master={address}"), format!("--join_token={}", token[0]));
+    let mut agent = Meseta::start(&["agent", &agent_dir, &master, &join_token, "--ip=127.0.0.1", "--port=0"]);
+    agent.wait_for("cannot check this token before it has caught up");
+
+    masters.launch(1, &[&peers]);
+    wait_until("the master knows the token", || {
+        let status = status(&token[0]);
+        assert!(status != "401" && status != "429");
+        status != "503"
+    });
+    let unknown = libactor::login::Token::generate().unwrap().to_string();
+    wait_until("the master rejects other tokens", || status(&unknown) == "401");
+    wait_until("the master is ready", || get(&address, "/ready").starts_with("HTTP/1.1 200"));
 }

@@ -93,6 +93,24 @@ fn certificate_that_expires_soon_is_renewed_at_the_start() {
 }
 
 #[test]
+fn agent_that_cannot_join_names_its_expired_certificate() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let authority = read_authority(&directory.path().join("master/security")).unwrap().unwrap();
+    let old = authority.issue_own("agent", &[], Clock::real().now() - DAY * 100, DAY * 90).unwrap();
+    let security = directory.path().join("agent/security");
+    std::fs::create_dir_all(&security).unwrap();
+    write_certificate(&security, &old).unwrap();
+    // An agent on the host of its master would need no token, so it gets one that does not admit it.
+    let token = format!("--join_token={}", directory.path().join("master/security/master_token").display());
+    let work_dir = format!("--work_dir={}", directory.path().join("agent").display());
+    let master = format!("--master={address}");
+    let mut agent = Meseta::start(&["agent", &work_dir, &master, &token, "--ip=127.0.0.1", "--port=0"]);
+    agent.wait_for("the certificate of this node expired 10 days ago, according to the clock of this host");
+}
+
+#[test]
 fn logins_of_scheduler_drivers_are_audited_and_rejections_explained() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());

@@ -1,8 +1,9 @@
 //! `meseta token` and `meseta node`, with a real master.
 
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::support::{Meseta, post, start_master};
+use crate::support::{Meseta, get, get_with, post, start_master, wait_until};
 
 /// Runs a command and returns its exit code, standard output and standard error.
 fn run(address: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
@@ -72,4 +73,46 @@ fn link_to_the_web_interface_names_the_address_of_the_command() {
         post(&address, "/ui/api/link", "Host: other.example\r\n", "")
             .contains(&format!("http://{address}/#"))
     );
+}
+
+#[test]
+fn starting_master_never_rejects_a_valid_token() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut master, address) = start_master(directory.path());
+    let (_, token, _) = run(&address, &["token", "create", "--principal=alice", "--role=viewer"]);
+    let login = format!("Authorization: Bearer {token}\r\n");
+    for _ in 0..3 {
+        drop(master);
+        let (started, address) = start_master(directory.path());
+        master = started;
+        wait_until("the master serves the token", || {
+            let response = get_with(&address, "/state", &login);
+            assert!(
+                response.starts_with("HTTP/1.1 200") || response.starts_with("HTTP/1.1 503"),
+                "{response}"
+            );
+            response.starts_with("HTTP/1.1 200")
+        });
+    }
+}
+
+#[test]
+fn agent_defers_tokens_and_is_not_ready_until_a_master_has_responded() {
+    let directory = tempfile::tempdir().unwrap();
+    let (master, address) = start_master(directory.path());
+    let (_, token, _) = run(&address, &["token", "create", "--principal=alice", "--role=viewer"]);
+    let login = format!("Authorization: Bearer {token}\r\n");
+    master.signal(Signal::SIGSTOP);
+    let work_dir = format!("--work_dir={}", directory.path().join("agent").display());
+    let mut agent =
+        Meseta::start(&["agent", &work_dir, &format!("--master={address}"), "--ip=127.0.0.1", "--port=0"]);
+    let line = agent.wait_for("listening on ");
+    let (_, own) = line.split_once('@').unwrap();
+    let own = own.split(' ').next().unwrap();
+    let response = get_with(own, "/state", &login);
+    assert!(response.starts_with("HTTP/1.1 503") && response.contains("Retry-After: 1"), "{response}");
+    wait_until("the agent names its problem", || get(own, "/ready").contains("agent: no leading master"));
+    master.signal(Signal::SIGCONT);
+    wait_until("the agent is ready", || get(own, "/ready").starts_with("HTTP/1.1 200"));
+    wait_until("the agent knows the token", || get_with(own, "/state", &login).starts_with("HTTP/1.1 200"));
 }

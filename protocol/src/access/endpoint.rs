@@ -31,7 +31,9 @@ impl Requirement {
             "/metrics" | "/metrics/snapshot" => Self::endpoint("/metrics/snapshot"),
             "/logging/toggle" if changes => Self::all(ActionKind::SetLogLevel),
             "/logging/toggle" => Self::endpoint("/logging/toggle"),
-            "/" | "/help" | "/version" | "/health" | "/__processes__" | "/system/stats.json" => Self::Nothing,
+            "/" | "/help" | "/version" | "/health" | "/ready" | "/__processes__" | "/system/stats.json" => {
+                Self::Nothing
+            }
             path if path.starts_with("/help/") => Self::Nothing,
             _ => Self::Level(Level::Admin),
         }

@@ -4,6 +4,7 @@
 
 mod backoff;
 mod batch;
+mod clocks;
 mod digests;
 mod scheduled;
 mod services;

@@ -100,3 +100,37 @@ fn malformed_headers_are_explained() {
     assert!(matches!(log_in("Bearer abc"), LoginError::Bearer(_)));
     assert_eq!(accounts.sources(), 0, "no secret was checked");
 }
+
+#[test]
+fn unknown_token_is_no_failure_while_tokens_are_incomplete() {
+    let known = Token::generate().unwrap();
+    let unknown = Token::generate().unwrap();
+    let accounts = accounts_with(&known);
+    accounts.set_tokens_complete(false);
+    let log_in = |authorization: &str| accounts.log_in(authorization, SOURCE, at(0));
+    let logins = [
+        format!("Bearer {unknown}"),
+        basic("bob", &unknown.to_string()),
+        basic(unknown.id(), unknown.secret()),
+    ];
+    for login in logins.iter().cycle().take(300) {
+        assert_eq!(log_in(login), Err(LoginError::TokensIncomplete));
+    }
+    assert!(log_in(&format!("Bearer {known}")).is_ok());
+    assert!(log_in(&basic("alice", "wonderland")).is_ok());
+    assert_eq!(log_in(&basic("alice", "guess")), Err(LoginError::Rejected));
+    accounts.set_tokens_complete(true);
+    assert_eq!(log_in(&logins[0]), Err(LoginError::Rejected));
+}
+
+#[test]
+fn tokens_expire_by_the_time_of_day() {
+    let token = Token::generate().unwrap();
+    let accounts = accounts_with(&token);
+    let log_in = |now| accounts.log_in(&format!("Bearer {token}"), SOURCE, now);
+    assert!(log_in(at(5000).with_time_of_day(at(99))).is_ok());
+    assert_eq!(
+        log_in(at(1).with_time_of_day(at(100))),
+        Err(LoginError::Expired { id: token.id().to_owned() })
+    );
+}

@@ -59,7 +59,9 @@ impl Cluster {
                 let identity = CertifiedIdentity::of_certificate(&certificate).unwrap();
                 (certificate, identity)
             }
-            JoinReply::Elsewhere(reason) | JoinReply::Rejected(reason) => panic!("{reason}"),
+            JoinReply::Elsewhere(reason) | JoinReply::Rejected(reason) | JoinReply::Unavailable(reason) => {
+                panic!("{reason}")
+            }
         }
     }
 }

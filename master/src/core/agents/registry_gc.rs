@@ -4,6 +4,7 @@
 //! The age of older records counts from the start of this master: its clock or that of its predecessor may be
 //! wrong, and the record of a gone agent is what keeps it out.
 
+use libactor::Time;
 use protocol::{AgentId, UnixTime};
 
 use crate::core::limits::MAX_AGENTS_IN_PRUNE;
@@ -14,7 +15,7 @@ use crate::registry::Operation;
 impl Master {
     pub(in crate::core) fn registry_gc_due(&mut self, turn: &mut Turn<'_>) {
         self.timers.set(Timer::RegistryGc, turn.now + self.config.registry_gc_interval);
-        let now = turn.unix_time();
+        let now = turn.now;
         let mut unreachable = self.expired(now, self.unreachable_agents());
         unreachable.retain(|id| !self.agents.is_returning(id) && self.agents.departure(id).is_none());
         let gone = self.expired(now, self.gone_agents());
@@ -26,17 +27,13 @@ impl Master {
         }
     }
 
-    fn expired<'a>(
-        &self,
-        now: UnixTime,
-        agents: impl Iterator<Item = (&'a AgentId, UnixTime)>,
-    ) -> Vec<AgentId> {
+    fn expired<'a>(&self, now: Time, agents: impl Iterator<Item = (&'a AgentId, UnixTime)>) -> Vec<AgentId> {
         let mut by_age: Vec<_> = agents.map(|(id, since)| (since, id)).collect();
         by_age.sort();
         let excess = by_age.len().saturating_sub(self.config.registry_max_agent_count);
-        let max_age = u64::try_from(self.config.registry_max_agent_age.as_nanos()).unwrap_or(u64::MAX);
-        let started_at = self.started_at.as_nanos();
-        let too_old = |since: UnixTime| now.0.saturating_sub(since.0.max(started_at)) > max_age;
+        // No record counts as older than this master's term, because the time of day may be wrong.
+        let age = |since: UnixTime| now.since(now.locate(Time::from_nanos(since.0)).max(self.started_at));
+        let too_old = |since: UnixTime| age(since) > self.config.registry_max_agent_age;
         let expired =
             by_age.into_iter().enumerate().filter(|(index, (since, _))| *index < excess || too_old(*since));
         expired.map(|(_, (_, id))| id.clone()).collect()

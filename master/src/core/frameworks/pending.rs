@@ -291,7 +291,7 @@ impl Master {
         framework.registered_at = Some(Time::from_nanos(stored.since.0));
         let remaining = match stored.disconnected {
             Some(since) => {
-                let since = Time::from_nanos(since.0);
+                let since = now.locate(Time::from_nanos(since.0));
                 framework.recorded = Recorded::Disconnected;
                 framework.disconnected_at = Some(since);
                 // A time in the future counts as now.

@@ -5,6 +5,7 @@
 //! | `ready.rs` | executes Raft's output: persists, and sends messages that had to wait for the disk |
 //! | `apply.rs` | applies committed entries; takes and installs snapshots |
 //! | `leadership.rs` | start and end of a term as leader, proposals, announcements |
+//! | `stalls.rs` | disks that complete no writes; the reasons why a replica cannot work |
 //! | `peers.rs` | the other masters: addresses, identities, rejections |
 //! | `step.rs` | passes plausible messages to Raft |
 //! | `transfer.rs` | transfer of snapshots in pieces |
@@ -23,6 +24,7 @@ mod peers;
 mod ready;
 mod rejections;
 mod requests;
+mod stalls;
 mod step;
 mod transfer;
 
@@ -40,6 +42,8 @@ use super::input::{Entry, Identity, Input, Leadership, Membership, Output, Recov
 use super::view::LogView;
 use super::{convert, drain, limits};
 use crate::registry::{DiskId, MemberId, Operation, State};
+
+pub use stalls::ReplicaProblem;
 
 /// One of several replicas of the registry. See [`crate::replication`].
 pub struct Replica {
@@ -66,6 +70,8 @@ pub struct Replica {
     started: bool,
 
     persists: Persists,
+    disk_wait: stalls::WaitCounter,
+    commit_wait: stalls::WaitCounter,
     snapshots: Snapshots,
     leader_term: Option<LeaderTerm>,
     disposition: Leadership,
@@ -232,6 +238,8 @@ impl Replica {
             ended: false,
             started: false,
             persists: Persists { term: hard.term, ..Persists::default() },
+            disk_wait: stalls::WaitCounter::default(),
+            commit_wait: stalls::WaitCounter::default(),
             snapshots: Snapshots { started: applied.0, ..Snapshots::default() },
             leader_term: None,
             disposition: Leadership::Leaderless,
@@ -352,6 +360,7 @@ impl Replica {
             self.node.tick();
             self.after_step(out);
         }
+        self.stalls_tick(out);
         self.peers_tick(out);
         self.pull_tick(out);
         self.reads_tick(out);

@@ -69,6 +69,10 @@ impl Replica {
         let prompt = |message: &mut Message| message.msg_type == MessageType::MsgHeartbeatResponse;
         let at_once: Vec<Message> = held.extract_if(.., prompt).collect();
         self.send_raft(at_once, out);
+        if self.is_disk_stalled() && !self.is_raft_leader() {
+            // These would pile up for as long as the stall lasts. Raft repeats lost messages.
+            held.clear();
+        }
         let number = ready.number();
         let committed = ready.take_committed_entries();
         self.persist(persist, number, held, change_is_over, out);

@@ -53,6 +53,8 @@ pub(super) struct Disk {
     saving: Option<(Time, Snapshot)>,
     last_due: Time,
     pub(super) speed: Speed,
+    /// Whether writes wait, as on a disk that is full or hangs.
+    pub(super) is_stalled: bool,
     random: Random,
 }
 
@@ -70,6 +72,7 @@ impl Disk {
             saving: None,
             last_due: Time::default(),
             speed: QUICK,
+            is_stalled: false,
             random: Random::new(seed),
         }
     }
@@ -101,13 +104,13 @@ impl Disk {
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
-        let first = self.queue.front().map(|(due, _)| *due);
+        let first = self.queue.front().filter(|_| !self.is_stalled).map(|(due, _)| *due);
         first.into_iter().chain(self.saving.as_ref().map(|(due, _)| *due)).min()
     }
 
     pub(super) fn done(&mut self, now: Time) -> Vec<Done> {
         let mut done = Vec::new();
-        while self.queue.front().is_some_and(|(due, _)| *due <= now) {
+        while !self.is_stalled && self.queue.front().is_some_and(|(due, _)| *due <= now) {
             if let Some(Work::Persist(persist)) = self.finish_next() {
                 done.push(Done::Persisted(persist.number));
             }

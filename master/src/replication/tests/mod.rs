@@ -20,3 +20,4 @@ mod ledger;
 mod random;
 mod rejections;
 mod scenarios;
+mod stalls;

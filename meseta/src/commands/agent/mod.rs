@@ -112,6 +112,7 @@ async fn run(
     let executor_key = security::agent::protect(&mut listen, &flags, work_dir.path())?;
     let policy = listen.policy.clone();
     let node = recovery::bind(listen, ACTOR, &checkpoint).await?;
+    node.readiness().set_starting(true);
     daemon::adjust_log_over_http(&node, log);
     if let Some(executors) = PreviousExecutors::find(&flags, &checkpoint) {
         executors.check_work_dir(claim.moved_from.as_deref())?;
@@ -141,6 +142,7 @@ async fn run(
     security::agent::keep_certificate(&node, policy, work_dir.path(), masters.native)?;
     let containers = PreparedContainerizer::new(containers)?;
     let handle = start(&node, config, containers, checkpoint, masters.any, process)?;
+    node.readiness().set_starting(false);
     oversubscription.start(&handle, node.clock());
     // Raised after the launcher has started: containers get the limit with which the agent was started.
     runtime::raise_open_file_limit();

@@ -104,6 +104,7 @@ async fn run(
     let (policy, join_token) = (listen.policy.clone(), listen.join_token.take());
     master.web = crate::web::settings(&flags, policy.as_deref(), Some(work_dir.path()));
     let node = listen.bind(master::NAME).await?;
+    node.readiness().set_starting(true);
     daemon::adjust_log_over_http(&node, log);
     let admission = tokio::select! {
         biased;
@@ -132,9 +133,10 @@ async fn run(
     let OpenedRegistry { recovered, storage, events, .. } = opened;
     let (seed, logs_to_file) = (daemon::random_seed()?, flags.text("log_dir").is_some());
     let handle = group::start(&node, Start { replica, recovered, storage, events, master, seed })?;
-    security::access::follow(&node, policy, handle.access());
+    security::access::follow(&node, policy, handle.access(), handle.clone().caught_up());
     admission.iter().for_each(|admission| admission.use_registry(&handle));
     super::scheduler::embed(&node, &handle, &flags).await?;
+    node.readiness().set_starting(false);
     let ended = tokio::select! {
         biased;
         ended = handle.ended() => ended,

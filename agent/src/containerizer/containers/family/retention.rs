@@ -60,7 +60,7 @@ fn has_nested_sandboxes(parent: &Relative) -> bool {
 }
 
 fn collect_in(parent: &Relative, max_age: Duration) -> io::Result<()> {
-    let (containers, now) = (parent.sandbox.join(CONTAINERS), Clock::real().now());
+    let (containers, now) = (parent.sandbox.join(CONTAINERS), Clock::real().now().time_of_day());
     let is_due = |sandbox: &Path| sandbox_end::read_at(sandbox).is_some_and(|end| now.since(end) >= max_age);
     let (trash, mut removed) = (containers.join(REMOVED), BTreeSet::new());
     // The previous agent process may have been interrupted.
