@@ -24,6 +24,8 @@ use crate::containerizer::nofollow;
 
 /// Maximum number of files in [`DIRECTORY`]: enough for 4,000 rotated files of each stream.
 const MAX_ENTRIES: usize = 1 << 14;
+/// Maximum number of spans that are searched for the last lines. If they have too few lines, all output is read.
+const MAX_TAIL_SPANS: usize = 1 << 20;
 /// Maximum number of times that the directory is listed until two lists are equal.
 const MAX_LISTS: usize = 8;
 
@@ -294,14 +296,14 @@ impl StreamReader {
             let first = self.starts.first().copied().unwrap_or(0).max(offset);
             let end = self.end()?;
             // Shared by all steps, because the index of a hostile task may have a record for each byte.
-            let mut remaining_spans = MAX_PIECES * 256;
+            let mut remaining_spans = MAX_TAIL_SPANS;
             let read = |start, length| self.read_range(start, length, &mut remaining_spans);
             offset = offset.max(start_of_last_lines(lines, first, end, read)?);
         }
         Ok(offset)
     }
 
-    /// Returns a range of bytes, with zeros in place of the missing ones.
+    /// Returns a range of bytes, with zeros in place of missing ones that are followed by others.
     fn read_range(&mut self, start: u64, length: u64, remaining_spans: &mut usize) -> io::Result<Vec<u8>> {
         let mut data = Vec::new();
         while (data.len() as u64) < length
@@ -310,10 +312,12 @@ impl StreamReader {
         {
             *remaining_spans -= 1;
             let room = length - data.len() as u64;
-            if span.piece.missing {
-                data.resize(data.len() + span.piece.length.min(room) as usize, 0);
-            } else {
+            if !span.piece.missing {
                 span.limited_to(room).append_to(&mut data)?;
+            } else if span.piece.length < room {
+                data.resize(data.len() + span.piece.length as usize, 0);
+            } else {
+                break;
             }
         }
         Ok(data)

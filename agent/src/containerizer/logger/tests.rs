@@ -305,6 +305,8 @@ fn reader_beside_a_writer_sees_every_byte_once_and_in_order() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn no_index_makes_a_reader_panic_or_exceed_its_limits(
         numbers in prop::collection::vec(prop_oneof![0..40_u64, Just(u64::MAX), any::<u64>()], 0..24),

@@ -132,7 +132,7 @@ fn logs_show_the_order_and_the_times_of_both_streams() {
     let place = Workplace::start();
     let script =
         format!("echo one; {}; echo two >&2; {}; echo three", place.gate("first"), place.gate("second"));
-    let mut job = place.task("talk", &script);
+    let mut job = place.spawn("run --name=talk --command", &[&script]);
     job.wait_for("one");
     place.open("first");
     job.wait_for("two");
@@ -197,11 +197,10 @@ fn task_whose_logger_is_killed_fails_with_the_reason() {
 #[test]
 #[ignore = "system test: needs root"]
 fn logger_has_the_user_and_the_cgroups_of_its_task() {
-    let place = Workplace::start_with(&[], &["--no-authenticate_http_readonly"]);
+    let place = Workplace::start();
     fs::set_permissions(place.path(""), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    let mut job = place.task("plain --user=nobody", "echo user $(id -u); sleep 1000");
-    let user = job.wait_for("user ");
-    let user = user.trim_start_matches("user ");
+    let _job = place.task("plain --user=nobody", "sleep 1000");
+    let user = nix::unistd::User::from_name("nobody").unwrap().unwrap().uid;
     let about = |pid: &str, name: &str| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap();
     let logger = place.logger().to_string();
     let status = about(&logger, "status");
