@@ -57,7 +57,7 @@ impl FakeDriver {
     /// Creates a fake with this number of GPUs, of which each two neighbors are close to each other: 0 and 1,
     /// 2 and 3.
     pub(super) fn with_gpus(count: u32) -> Self {
-        let mut fake = Self::new(&["driver version=550.54.15"])?;
+        let mut fake = Self::new(&["driver version=550.54.15"]);
         for index in 0..count {
             fake.lines.push(gpu(index));
             for other in 0..index {
