@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::catalog::{Catalog, Level};
-use crate::process::{self, cargo, cargo_has};
+use crate::process::{self, cargo, cargo_has, workspace};
 use crate::runner::{RunMode, set_default, test_command};
 use crate::{TaskError, install};
 
@@ -101,6 +101,11 @@ fn drills() -> Result<(), TaskError> {
 }
 
 fn fuzz() -> Result<(), TaskError> {
+    // The targets that unpack archives mount a file system.
+    process::require_root()?;
+    install::packages("nightly")?;
+    // Fuzzes the versions of the dependencies that Meseta ships.
+    process::run(Command::new("cp").args(["Cargo.lock", "fuzz/"]).current_dir(workspace()))?;
     if !cargo_has("fuzz") {
         process::run(&mut cargo(&["install", "--locked", "cargo-fuzz"]))?;
     }
@@ -111,12 +116,11 @@ fn fuzz() -> Result<(), TaskError> {
     let mut result = if targets.is_empty() { Err(TaskError::NoTests) } else { Ok(()) };
     for target in targets.lines() {
         // Sanitizers need a nightly compiler.
-        let mut command =
-            cargo(&["fuzz", "run", "--sanitizer=none", "--codegen-units=16", target, "--", "-timeout=60"]);
-        command.arg(format!("-max_total_time={seconds}"));
-        let dictionary = process::workspace().join(format!("fuzz/dictionaries/{target}.dict"));
-        if dictionary.exists() {
-            command.arg(format!("-dict={}", dictionary.display()));
+        let mut command = cargo(&["fuzz", "run", "--sanitizer=none", "--codegen-units=16", target, "--"]);
+        command.args([&format!("-max_total_time={seconds}"), "-timeout=60"]);
+        let dictionary = format!("fuzz/dictionaries/{target}.dict");
+        if workspace().join(&dictionary).exists() {
+            command.arg(format!("-dict={dictionary}"));
         }
         // A finding in one target does not stop the others.
         result = result.and(process::run(&mut command));

@@ -141,8 +141,13 @@ fn flags_from_the_environment_are_checked() {
 /// An operator who has configured a protection must not get a cluster without it.
 #[test]
 fn daemons_with_security_settings_do_not_start() {
-    let master = ["master", "--work_dir=/nonexistent/never/made"];
-    let agent = ["agent", "--work_dir=/nonexistent/never/made", "--master=127.0.0.1:1"];
+    let directory = tempfile::tempdir().unwrap();
+    let master = ["master", &format!("--work_dir={}", directory.path().join("master").display())];
+    let agent = [
+        "agent",
+        &format!("--work_dir={}", directory.path().join("agent").display()),
+        "--master=127.0.0.1:1",
+    ];
     let common = [
         ("HTTP_AUTHENTICATORS", "org_apache_authenticator"),
         ("FIREWALL_RULES", "/etc/firewall"),
