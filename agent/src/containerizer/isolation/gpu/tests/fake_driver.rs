@@ -66,7 +66,7 @@ impl FakeDriver {
             }
         }
         fake.write();
-        Some(fake)
+        fake
     }
 
     pub(super) fn library(&self) -> PathBuf {
