@@ -20,6 +20,11 @@ for name in $(env | sed -n -E "s/^($settings)=.*/\\1/p"); do
 done
 export XDG_CONFIG_HOME=/nonexistent
 
+# Many tests wait for other processes, so a small machine is idle unless it runs more tests than it has processors.
+if [ "$(nproc)" -lt 4 ]; then
+    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-4}"
+fi
+
 # `nohup` ignores SIGHUP, and a shell ignores SIGINT and SIGQUIT for its background jobs. A shell cannot undo this itself.
 if env --default-signal true 2>/dev/null; then
     exec env --default-signal "$@"

@@ -50,6 +50,9 @@ pub(crate) fn test_command(mode: RunMode, tests: &[&str]) -> Result<Command, Tas
         println!("cargo-nextest is not installed, so nothing ends a test that hangs");
         command = cargo(&["test", "--workspace", "--tests", "--profile", profile, "--no-fail-fast"]);
         command.args(["--", "--include-ignored"]);
+        // Some system tests measure shares of CPU time, so they must not outnumber the processors.
+        let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
+        set_default(&mut command, "RUST_TEST_THREADS", processors);
         if mode == RunMode::Benchmark {
             command.args(["--nocapture", "--test-threads=1"]);
         }

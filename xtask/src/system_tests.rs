@@ -11,6 +11,12 @@ const CLIENTS: &[&str] = &["pymesos", "marathon", "mesos-framework", "playwright
 /// Number of seeds of each simulation. `cargo test` runs fewer.
 const SEEDS: u64 = 110;
 
+/// Number of seeds of the simulation with jobs.
+const JOB_SEEDS: u64 = 25;
+
+/// Number of clients in the test of subscribers that do not read.
+const SUBSCRIBERS: u64 = 60;
+
 /// A device file that exists on every host with NVIDIA's driver.
 const GPU_DEVICE: &str = "/dev/nvidiactl";
 
@@ -31,5 +37,7 @@ pub(crate) fn run(filters: &[&str]) -> Result<(), TaskError> {
     }
     let mut command = test_command(RunMode::System, &catalog.select(&levels, filters))?;
     set_default(&mut command, "MESETA_SIM_SEEDS", SEEDS);
+    set_default(&mut command, "MESETA_JOB_SEEDS", JOB_SEEDS);
+    set_default(&mut command, "MESETA_SUBSCRIBERS", SUBSCRIBERS);
     process::run(&mut command)
 }

@@ -131,6 +131,7 @@ fn every_task_terminates_and_no_executor_is_left() {
 }
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn agents_tolerate_lost_duplicated_and_reordered_messages() {
     let message_faults =
         MessageFaults { drop_thousandths: 30, duplicate_thousandths: 30, reorder_thousandths: 30 };

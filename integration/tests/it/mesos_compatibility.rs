@@ -83,6 +83,7 @@ fn meseta_reacts_as_quickly_as_mesos() {
 
 /// Has a test of its own, because it waits for 15 seconds.
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn heartbeats_are_not_more_frequent_than_in_mesos() {
     let cluster = two_agent_cluster();
     let took = time_until_second_heartbeat(cluster.master(0));

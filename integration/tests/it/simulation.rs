@@ -11,7 +11,10 @@ use protocol::TaskState;
 
 /// Seeds of an ordinary run. `MESETA_SIM_SEEDS` overrides them with their number, or with a range such as
 /// `1000..2000`.
-const SEEDS: Range<u64> = 0..110;
+const SEEDS: Range<u64> = 0..8;
+
+/// Number of seeds from which on a run must reach all states and events. The system tests run this many.
+const COVERING_SEEDS: u64 = 110;
 /// The clusters of one in so many seeds have reservations, volumes and quotas.
 const STATEFUL_EVERY: u64 = 3;
 /// Number of trace lines that are printed for a failure; `MESETA_SIM_LINES` overrides it.
@@ -115,16 +118,19 @@ fn invariants_hold_in_every_simulated_cluster() {
     use TaskState::*;
     for state in [Finished, Failed, Killed, Error, Lost, Dropped, Gone, Unreachable] {
         assert!(
-            total < SEEDS.end || reported_states.contains_key(&state),
+            total < COVERING_SEEDS || reported_states.contains_key(&state),
             "no task has reached {state}: the simulation covers too little"
         );
     }
     for event in ["RESERVE", "UNRESERVE", "CREATE", "DESTROY", "changed quotas"] {
-        assert!(total < SEEDS.end || counters.contains_key(event), "the simulation does not cover: {event}");
+        assert!(
+            total < COVERING_SEEDS || counters.contains_key(event),
+            "the simulation does not cover: {event}"
+        );
     }
     for (event, times) in counters {
         assert!(
-            total < SEEDS.end || times >= total / 4,
+            total < COVERING_SEEDS || times >= total / 4,
             "{event}: only {times}, so the simulation covers too little"
         );
     }
@@ -154,7 +160,8 @@ fn sim_replay() {
 fn jobs_converge_to_their_files_after_faults() {
     let (mut failed, mut counters) = (Vec::new(), BTreeMap::<&str, u64>::new());
     let mut excuses = ExcuseCounts::default();
-    for seed in seeds(0..25) {
+    // `MESETA_JOB_SEEDS` sets the number of seeds for this test alone.
+    for seed in number("MESETA_JOB_SEEDS").map_or_else(|| seeds(0..3), |count| 0..count) {
         let mut cluster = SimulatedCluster::with_jobs(seed, number("MESETA_SIM_LINES").unwrap_or(0) as usize);
         if catch_unwind(AssertUnwindSafe(|| cluster.run())).is_err() {
             cluster.sim().trace().lines().for_each(|line| println!("{line}"));

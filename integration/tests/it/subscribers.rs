@@ -9,7 +9,7 @@ use crate::http::{Connection, HttpScheduler};
 
 /// Number of subscribers; `MESETA_SUBSCRIBERS` overrides it. A thousand need a release build and 4,000 open
 /// files.
-const SUBSCRIBERS: usize = 60;
+const SUBSCRIBERS: usize = 4;
 /// Number of tasks in each reconciliation call, which is also the number of events in response.
 const TASKS_PER_CALL: usize = 500;
 /// Number of calls of each subscriber; `MESETA_SUBSCRIBER_CALLS` overrides it. The resulting events exceed

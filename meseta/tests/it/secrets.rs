@@ -38,7 +38,8 @@ fn hash(text: impl AsRef<[u8]>) -> String {
 
 /// Starts a job with the secret `db` in its environment.
 fn start(address: &str, command: &str, token: &str) -> Meseta {
-    start_with(address, command, &["--secret_env=PASSWORD=db", "--user=root"], token)
+    let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap().unwrap();
+    start_with(address, command, &["--secret_env=PASSWORD=db", &format!("--user={}", user.name)], token)
 }
 
 fn start_with(address: &str, command: &str, flags: &[&str], token: &str) -> Meseta {

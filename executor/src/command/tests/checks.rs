@@ -224,7 +224,14 @@ async fn failures_in_the_grace_period_are_ignored() {
         message.contains("(1 of 2): Command exited with status 1") || message.contains("(2 of 2)"),
         "{message}"
     );
-    runner.destroyed().await;
+    // The second failure kills the task, possibly before this test could.
+    let end = loop {
+        let status = runner.update().await;
+        if status.state.is_terminal() {
+            break status;
+        }
+    };
+    assert_eq!((end.state, end.healthy), (TaskState::Killed, Some(false)));
 }
 
 #[tokio::test]

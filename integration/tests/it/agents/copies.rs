@@ -1,13 +1,15 @@
 //! Work directories that were copied or moved.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
 use nix::sys::signal::Signal;
 
-use super::test_cluster::TestCluster;
+use super::test_cluster::{TestCluster, poll};
 use super::test_framework::TestFramework;
 use crate::daemons::Daemon;
+use crate::http::Connection;
 
 /// Returns the ID with which an agent has registered.
 fn agent_id(agent: &mut Daemon) -> String {
@@ -71,6 +73,12 @@ fn agent_of_a_moved_work_directory_keeps_its_id_or_names_the_reason() {
     framework.kill("t");
     framework.wait_terminated("t");
     cluster.wait_until_clean();
+    // The checkpoint keeps an executor until its last update is acknowledged.
+    let agent = SocketAddr::from(([127, 0, 0, 1], cluster.agent_port()));
+    poll("the agent removes the executor", || {
+        let state = Connection::open(agent).request("GET", "/state", &[], b"").json();
+        state["frameworks"].as_array()?.is_empty().then_some(())
+    });
     cluster.agent().signal(Signal::SIGTERM);
     assert_eq!(cluster.wait_for_agent_exit().code, Some(0));
     std::fs::rename(&old, &new).unwrap();

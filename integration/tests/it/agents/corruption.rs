@@ -145,6 +145,7 @@ fn try_start(cluster: &mut TestCluster, strict: bool, context: &str) -> Option<S
 }
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn agents_explain_corrupted_checkpoints_and_start_without_strict() {
     let mut cluster = TestCluster::start();
     cluster.kill_agent();
@@ -180,6 +181,7 @@ fn agents_explain_corrupted_checkpoints_and_start_without_strict() {
 }
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn masters_explain_corrupted_replicas() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("master/replica");

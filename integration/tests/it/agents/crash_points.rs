@@ -62,7 +62,7 @@ fn crash_at(
 }
 
 #[test]
-#[cfg_attr(not(debug_assertions), ignore = "manual: needs a debug build")]
+#[ignore = "system test: takes too long for every run, and needs a debug build"]
 fn tasks_run_once_if_the_agent_crashes_during_their_launch() {
     let mut cluster = TestCluster::start();
     let framework = TestFramework::start(&cluster, "steps", true);
@@ -87,7 +87,7 @@ fn tasks_run_once_if_the_agent_crashes_during_their_launch() {
 }
 
 #[test]
-#[cfg_attr(not(debug_assertions), ignore = "manual: needs a debug build")]
+#[ignore = "system test: takes too long for every run, and needs a debug build"]
 fn running_tasks_survive_a_crash_during_the_restart_of_their_agent() {
     let mut cluster = TestCluster::start();
     let framework = TestFramework::start(&cluster, "returns", true);

@@ -11,7 +11,7 @@ use super::host::{address, pid};
 use crate::registry::MemberId;
 use crate::replication::MembersRequest;
 
-const SEEDS: u64 = 80;
+const SEEDS: u64 = 20;
 const TROUBLE: Duration = Duration::from_secs(100);
 const NEWCOMERS: u64 = 2;
 

@@ -99,6 +99,7 @@ fn parent_gets_the_memory_of_an_ended_child_back() {
 
 /// The kernel counts the reads of a process together with those of its children that have ended.
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn containers_that_end_together_do_not_each_scan_all_processes() {
     const CONTAINERS: u64 = 200;
     for flags in [&[][..], &["--launcher=posix", "--isolation=posix/cpu"]] {

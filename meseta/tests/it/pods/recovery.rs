@@ -4,6 +4,7 @@ use super::framework::HttpFramework;
 use super::*;
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn fifty_pods_survive_their_agent_and_sessions_do_not() {
     let mut cluster = PodCluster::start(&[]);
     let _run = cluster.run("p", &format!("{SLEEPER}{}", SLEEPER.replace("'a'", "'b'")), &["--instances=50"]);

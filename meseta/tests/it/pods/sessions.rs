@@ -47,6 +47,7 @@ fn exec_has_the_environment_of_the_task_and_passes_streams_signals_and_status() 
 }
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn hundred_megabytes_pass_in_order_at_the_pace_of_the_reader() {
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&[]);
@@ -127,6 +128,7 @@ fn further_clients_follow_sessions_and_output_files() {
 }
 
 #[test]
+#[ignore = "system test: takes too long for every run"]
 fn thousand_dropped_sessions_leave_nothing() {
     let mut cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&[]);
