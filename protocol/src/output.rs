@@ -13,7 +13,7 @@ use crate::UnixTime;
 
 /// Variable of a task's command. With the value [`ATTACHED`], the task waits for a slow reader instead of losing output.
 pub const MODE_VARIABLE: &str = "MESETA_OUTPUT";
-/// See [`MODE_VARIABLE`].
+/// Value of [`MODE_VARIABLE`] for a task that waits for its reader.
 pub const ATTACHED: &str = "attached";
 /// Maximum amount of output in one [`OutputPart`], in bytes.
 pub const MAX_PART_BYTES: u64 = 512 << 10;
@@ -28,9 +28,9 @@ const TAIL_STEP_BYTES: u64 = 64 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stream {
-    /// Standard output.
+    /// The standard output of the task.
     Stdout,
-    /// Standard error.
+    /// The standard error of the task.
     Stderr,
 }
 

@@ -12,7 +12,7 @@ use super::api::Api;
 use super::error_response::ErrorResponse;
 use crate::containerizer::logger::reader;
 
-/// Handles `/files/output`.
+/// Handles a request to `/files/output`.
 pub(super) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
     let answer = async {
         let sandbox = request

@@ -22,7 +22,7 @@ pub struct Submission {
     pub origin: JobOrigin,
     /// The principal whose rights the tasks get; absent for administrators.
     pub principal: Option<String>,
-    /// See [`JobVersion::sets_image_user`].
+    /// Becomes the field [`JobVersion::sets_image_user`] of the new version.
     pub sets_image_user: bool,
 }
 

@@ -81,10 +81,10 @@ enum AskError {
     Invalid(#[from] serde_json::Error),
 }
 
-type Answer = Result<Vec<Value>, AskError>;
+type AgentAnswer = Result<Vec<Value>, AskError>;
 
 /// Returns the answers of the agents in their order.
-async fn ask_all(masters: &MasterClient, agents: &[Value], prune: bool) -> Vec<Answer> {
+async fn ask_all(masters: &MasterClient, agents: &[Value], prune: bool) -> Vec<AgentAnswer> {
     let mut all = Vec::new();
     for batch in agents.chunks(PARALLEL_REQUESTS) {
         let mut answers = ask_batch(batch, prune);
@@ -100,7 +100,7 @@ async fn ask_all(masters: &MasterClient, agents: &[Value], prune: bool) -> Vec<A
     all
 }
 
-fn ask_batch(agents: &[Value], prune: bool) -> Vec<Answer> {
+fn ask_batch(agents: &[Value], prune: bool) -> Vec<AgentAnswer> {
     std::thread::scope(|scope| {
         let requests: Vec<_> = agents.iter().map(|agent| scope.spawn(move || ask(agent, prune))).collect();
         requests.into_iter().map(|request| request.join().expect("a request must not panic")).collect()
@@ -108,7 +108,7 @@ fn ask_batch(agents: &[Value], prune: bool) -> Vec<Answer> {
 }
 
 /// Lists the images of the agents that have responded, and prints an error for each other one.
-fn listing(agents: &[Value], answers: Vec<Answer>, is_complete: &mut bool) -> Listing {
+fn listing(agents: &[Value], answers: Vec<AgentAnswer>, is_complete: &mut bool) -> Listing {
     let mut listing = Listing::new(&["IMAGE", "ID", "SIZE", "USED", "HOST"], &["LAYERS", "AGENT"]);
     for (agent, answer) in agents.iter().zip(answers) {
         if let Err(error) = &answer {
@@ -129,7 +129,7 @@ fn text(value: &Value) -> &str {
 }
 
 /// Returns the images of an agent, with its ID and host.
-fn ask(agent: &Value, prune: bool) -> Answer {
+fn ask(agent: &Value, prune: bool) -> AgentAnswer {
     let address = address_of(agent);
     let client = BlockingClient::new(if prune { PRUNE_TIMEOUT } else { LIST_TIMEOUT });
     let body = |response: Result<(u16, Vec<u8>), _>| match response {

@@ -47,7 +47,7 @@ impl MainProcess {
         self.process.signal(Signal::SIGTERM);
     }
 
-    /// See [`ProcessHandle::wait`].
+    /// Waits until the main process exits: see [`ProcessHandle::wait`].
     pub(super) async fn wait(&mut self) -> io::Result<Option<i32>> {
         self.process.wait().await
     }

@@ -3,7 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `stdout.OFFSET` | a *segment*: a hard link to `stdout`, `stdout.1` and so on, whose first byte has this offset |
-//! | `stdout.OFFSET.index` | the [`Record`]s of the segment |
+//! | `stdout.OFFSET.index` | the [`IndexRecord`]s of the segment |
 //! | `end.OFFSET.OFFSET` | nothing; the name has the final lengths of both streams |
 //! | `acknowledged` | an [`Acknowledgement`] from the agent, if the container is attached |
 //!
@@ -23,12 +23,12 @@ pub(super) const ACKNOWLEDGED: &str = "acknowledged";
 
 /// A file in [`DIRECTORY`] whose name has a meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(super) enum OutputFile {
     Segment { stream: Stream, start: u64 },
     End { stdout: u64, stderr: u64 },
 }
 
-impl Entry {
+impl OutputFile {
     pub(super) fn name(self) -> String {
         match self {
             Self::Segment { stream, start } => format!("{}.{start}", stream.name()),
@@ -47,7 +47,7 @@ impl Entry {
 }
 
 pub(super) fn segment_name(stream: Stream, start: u64) -> String {
-    Entry::Segment { stream, start }.name()
+    OutputFile::Segment { stream, start }.name()
 }
 
 pub(super) fn index_name(stream: Stream, start: u64) -> String {
@@ -57,7 +57,7 @@ pub(super) fn index_name(stream: Stream, start: u64) -> String {
 /// Describes the bytes of a segment from its position up to that of the next record, or else to the end of the file. It is
 /// written before these bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Record {
+pub(super) struct IndexRecord {
     /// Offset of the first byte in its stream. It jumps over bytes that could not be stored.
     pub(super) offset: u64,
     /// Position of the first byte in the file.
@@ -68,7 +68,7 @@ pub(super) struct Record {
     pub(super) time: Option<UnixTime>,
 }
 
-impl Record {
+impl IndexRecord {
     /// Size in the index, in bytes.
     pub(super) const BYTES: u64 = 32;
 

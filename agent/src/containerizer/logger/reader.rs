@@ -19,7 +19,9 @@ use protocol::output::{
     start_of_last_lines,
 };
 
-use super::layout::{ACKNOWLEDGED, Acknowledgement, DIRECTORY, Entry, Record, index_name, segment_name};
+use super::layout::{
+    ACKNOWLEDGED, Acknowledgement, DIRECTORY, IndexRecord, OutputFile, index_name, segment_name,
+};
 use crate::containerizer::nofollow;
 
 /// Maximum number of files in [`DIRECTORY`]: enough for 4,000 rotated files of each stream.
@@ -34,7 +36,7 @@ const MAX_LISTS: usize = 8;
 /// # Errors
 /// The file system fails, or the task has damaged the files.
 pub(crate) fn read_output(sandbox: &OwnedFd, request: &OutputRequest) -> io::Result<OutputPart> {
-    let mut before = Snapshot::take(sandbox)?;
+    let mut before = StoredOutput::take(sandbox)?;
     if request.attached {
         before.acknowledge(request.cursor)?;
     }
@@ -47,7 +49,7 @@ pub(crate) fn read_output(sandbox: &OwnedFd, request: &OutputRequest) -> io::Res
     let max_bytes = request.length.map_or(MAX_PART_BYTES, |length| length.min(MAX_PART_BYTES));
     let mut spans = before.merge(start, max_bytes)?;
     // The two streams were not inspected at the same moment. Output that has arrived meanwhile may precede some spans.
-    let following = Snapshot::take(sandbox)?.earliest(advanced(start, &spans))?;
+    let following = StoredOutput::take(sandbox)?.earliest(advanced(start, &spans))?;
     if let Some(following) = &following {
         let in_order = spans.iter().take_while(|span| span.sequence <= following.sequence).count();
         spans.truncate(in_order);
@@ -76,7 +78,7 @@ pub(crate) fn read_stream(
     offset: Option<u64>,
     length: u64,
 ) -> io::Result<Option<ReadFile>> {
-    let mut snapshot = Snapshot::take(sandbox)?;
+    let mut snapshot = StoredOutput::take(sandbox)?;
     let reader = &mut snapshot.streams[stream.number()];
     if reader.starts.is_empty() {
         return Ok(None);
@@ -110,7 +112,7 @@ fn advanced(mut cursor: Cursor, spans: &[Span]) -> Cursor {
 struct Span {
     piece: Piece,
     offset: u64,
-    /// See [`Record::sequence`]. Zero if the order is unknown.
+    /// See [`IndexRecord::sequence`]. Zero if the order is unknown.
     sequence: u64,
     /// Absent if the bytes are missing.
     file: Option<Rc<File>>,
@@ -138,14 +140,14 @@ impl Span {
 }
 
 /// The files of both streams, as they were found at one time.
-struct Snapshot {
+struct StoredOutput {
     /// [`DIRECTORY`]. Absent if no logger has created it.
     directory: Option<Rc<File>>,
     streams: [StreamReader; 2],
     state: OutputState,
 }
 
-impl Snapshot {
+impl StoredOutput {
     fn take(sandbox: &OwnedFd) -> io::Result<Self> {
         // Opened before the list is read: if that has no segment yet, this file has not been rotated.
         let [stdout, stderr] = Stream::ALL.map(|stream| Segment::unindexed(sandbox, stream));
@@ -169,8 +171,8 @@ impl Snapshot {
             state = if has_logger(directory)? { OutputState::Open } else { OutputState::Interrupted };
             for entry in stable_entries(directory)? {
                 match entry {
-                    Entry::Segment { stream, start } => streams[stream.number()].starts.push(start),
-                    Entry::End { stdout, stderr } => {
+                    OutputFile::Segment { stream, start } => streams[stream.number()].starts.push(start),
+                    OutputFile::End { stdout, stderr } => {
                         streams[0].final_length = Some(stdout);
                         streams[1].final_length = Some(stderr);
                         state = OutputState::Complete;
@@ -239,7 +241,7 @@ fn has_logger(directory: &File) -> io::Result<bool> {
 }
 
 /// Lists a directory until two lists are equal. A single list may lack a file and contain a newer one.
-fn stable_entries(directory: &File) -> io::Result<Vec<Entry>> {
+fn stable_entries(directory: &File) -> io::Result<Vec<OutputFile>> {
     let mut previous = entries(directory)?;
     for _ in 0..MAX_LISTS {
         let current = entries(directory)?;
@@ -251,14 +253,14 @@ fn stable_entries(directory: &File) -> io::Result<Vec<Entry>> {
     Ok(previous)
 }
 
-fn entries(directory: &File) -> io::Result<Vec<Entry>> {
+fn entries(directory: &File) -> io::Result<Vec<OutputFile>> {
     let mut found = Vec::new();
     let listed = Dir::openat(directory, ".", OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())?;
     for (number, entry) in listed.into_iter().enumerate() {
         if number == MAX_ENTRIES {
             return Err(io::Error::other(format!("{DIRECTORY} has more than {MAX_ENTRIES} files")));
         }
-        found.extend(entry?.file_name().to_str().ok().and_then(Entry::parse));
+        found.extend(entry?.file_name().to_str().ok().and_then(OutputFile::parse));
     }
     Ok(found)
 }
@@ -326,7 +328,7 @@ impl StreamReader {
     /// Returns the offset of the first output that has arrived at a time or later. Returns 0 if that may have been removed,
     /// or if no times are recorded.
     fn offset_at(&mut self, time: UnixTime) -> io::Result<u64> {
-        let is_earlier = |record: &Record| record.time.is_none_or(|arrival| arrival < time);
+        let is_earlier = |record: &IndexRecord| record.time.is_none_or(|arrival| arrival < time);
         for start in self.starts.clone().into_iter().rev() {
             let Some(segment) = self.segment_at(start)? else { continue };
             let number = segment.last_record_where(is_earlier)?;
@@ -422,20 +424,20 @@ impl Segment {
     fn new(start: u64, data: File, index: Option<File>) -> io::Result<Self> {
         let size_before = data.metadata()?.len();
         let records = match &index {
-            Some(index) => index.metadata()?.len() / Record::BYTES,
+            Some(index) => index.metadata()?.len() / IndexRecord::BYTES,
             None => 0,
         };
         let size_after = data.metadata()?.len();
         Ok(Self { start, data: Rc::new(data), index, records, size_before, size_after, recent: 0 })
     }
 
-    fn record(&self, number: u64) -> io::Result<Record> {
+    fn record(&self, number: u64) -> io::Result<IndexRecord> {
         let Some(index) = self.index.as_ref().filter(|_| number > 0) else {
-            return Ok(Record { offset: self.start, ..Record::default() });
+            return Ok(IndexRecord { offset: self.start, ..IndexRecord::default() });
         };
-        let mut bytes = [0; Record::BYTES as usize];
-        index.read_exact_at(&mut bytes, (number - 1) * Record::BYTES)?;
-        Ok(Record::decode(&bytes))
+        let mut bytes = [0; IndexRecord::BYTES as usize];
+        index.read_exact_at(&mut bytes, (number - 1) * IndexRecord::BYTES)?;
+        Ok(IndexRecord::decode(&bytes))
     }
 
     /// Returns the offset after the last stored byte of a record.
@@ -464,7 +466,7 @@ impl Segment {
     }
 
     /// Returns the number of the last record of the prefix for which a condition holds, or 0.
-    fn last_record_where(&self, condition: impl Fn(&Record) -> bool) -> io::Result<u64> {
+    fn last_record_where(&self, condition: impl Fn(&IndexRecord) -> bool) -> io::Result<u64> {
         let mut low = 0;
         let mut high = self.records;
         while low < high {

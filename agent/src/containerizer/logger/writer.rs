@@ -17,7 +17,7 @@ use protocol::output::Stream;
 
 use super::LoggerSettings;
 use super::hold::Hold;
-use super::layout::{DIRECTORY, Entry, Record, index_name, segment_name};
+use super::layout::{DIRECTORY, IndexRecord, OutputFile, index_name, segment_name};
 use crate::account::Account;
 use crate::containerizer::nofollow;
 
@@ -74,7 +74,7 @@ struct Segment {
     size: u64,
     /// Number of records in `index`.
     records: u64,
-    latest: Record,
+    latest: IndexRecord,
     ends_with_line: bool,
 }
 
@@ -163,7 +163,7 @@ impl OutputWriter {
         for writer in &mut self.streams {
             writer.notice_changes(&self.directories)?;
         }
-        let end = Entry::End { stdout: self.streams[0].offset, stderr: self.streams[1].offset };
+        let end = OutputFile::End { stdout: self.streams[0].offset, stderr: self.streams[1].offset };
         create(&self.directories.output, &end.name()).map(drop)
     }
 }
@@ -225,7 +225,7 @@ impl StreamWriter {
     }
 
     fn has_full_index(&self) -> bool {
-        let max_records = MIN_RECORDS.max(self.max_bytes / Record::BYTES);
+        let max_records = MIN_RECORDS.max(self.max_bytes / IndexRecord::BYTES);
         self.current.as_ref().is_some_and(|segment| segment.records >= max_records)
     }
 
@@ -240,7 +240,8 @@ impl StreamWriter {
         let is_recent = latest.time.is_some_and(|then| then.0.abs_diff(time.0) < TIME_RESOLUTION_NANOS);
         let continues_record = has_full_index || (is_recent && latest.sequence == *sequence);
         if follows_gap || !continues_record {
-            let record = Record { offset, position: segment.size, sequence: *sequence + 1, time: Some(time) };
+            let record =
+                IndexRecord { offset, position: segment.size, sequence: *sequence + 1, time: Some(time) };
             match segment.add_record(record) {
                 Ok(()) => *sequence += 1,
                 // Without the record, the bytes would get the offsets of the lost ones.
@@ -285,11 +286,11 @@ impl StreamWriter {
 }
 
 impl Segment {
-    fn add_record(&mut self, record: Record) -> io::Result<()> {
+    fn add_record(&mut self, record: IndexRecord) -> io::Result<()> {
         // While the disk is full, each record replaces the previous one, which has no bytes.
         let replaces = self.records > 0 && self.latest.position == record.position;
         let number = self.records - u64::from(replaces);
-        self.index.write_all_at(&record.encode(), number * Record::BYTES)?;
+        self.index.write_all_at(&record.encode(), number * IndexRecord::BYTES)?;
         self.records = number + 1;
         self.latest = record;
         Ok(())
@@ -333,7 +334,7 @@ fn open_segment(
         }
     };
     let size = data.metadata()?.len();
-    let latest = Record { offset: start, ..Record::default() };
+    let latest = IndexRecord { offset: start, ..IndexRecord::default() };
     Ok(Segment { start, data, index, size, records: 0, latest, ends_with_line: true })
 }
 

@@ -14,7 +14,7 @@ pub(super) enum Wanted {
     Current,
     /// `--previous`: for each instance, the task before the newest one.
     Previous,
-    /// `--all`.
+    /// `--all`: every task with the name.
     All,
 }
 

@@ -99,7 +99,7 @@ impl Drop for SharedPull {
 
 /// An image as one task requests it.
 struct ImageRequest {
-    /// Normalized name.
+    /// Name of the image in its normalized form.
     name: String,
     /// ID on the host of the image's user 0.
     first_id: u32,
