@@ -109,8 +109,6 @@ fn fuzz() -> Result<(), TaskError> {
     if !cargo_has("fuzz") {
         process::run(&mut cargo(&["install", "--locked", "cargo-fuzz"]))?;
     }
-    // Without this, the workspace of the targets would get the newest versions of the dependencies.
-    process::run(Command::new("cp").args(["Cargo.lock", "fuzz/"]).current_dir(process::workspace()))?;
     let seconds = std::env::var("MESETA_FUZZ_SECONDS").unwrap_or_else(|_| FUZZ_SECONDS.to_owned());
     let targets = process::read(&mut cargo(&["fuzz", "list"]))?;
     let mut result = if targets.is_empty() { Err(TaskError::NoTests) } else { Ok(()) };

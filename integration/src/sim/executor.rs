@@ -208,7 +208,7 @@ impl ExecutorHost {
             Timer::Crash => {
                 let config = self.session.config();
                 let executor = (self.agent.clone(), config.framework_id.clone(), config.executor_id.clone());
-                self.history.borrow_mut().executor_crashed(executor);
+                self.history.borrow_mut().executor_crashed(executor, cx.me().address());
                 cx.exit(CRASHED);
             }
             Timer::Watchdog => cx.exit(137),

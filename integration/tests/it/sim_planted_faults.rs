@@ -62,7 +62,7 @@ fn drop_task_and_executor(records: &mut Records) {
     records.0.retain(|key, _| *key == RecordKey::Agent);
 }
 
-/// The process continues, but the agent tells the master that it does not know the task.
+/// The agent finds a command executor without a task, and ends it.
 fn drop_task(records: &mut Records) {
     records.0.retain(|key, _| !matches!(key, RecordKey::Task(..) | RecordKey::Update(..)));
 }
@@ -100,7 +100,7 @@ fn agent_that_drops_a_running_task_at_its_second_recovery_is_caught() {
 }
 
 #[test]
-#[should_panic(expected = "f1-0 is reported as ended without a cause")]
+#[should_panic(expected = "f1-0 is stopped without a cause")]
 fn agent_that_forgets_a_running_task_at_its_second_recovery_is_caught() {
     let mut cluster = OneAgentCluster::with_task();
     cluster.restart_agent(1, no_change);
@@ -116,7 +116,7 @@ fn agent_that_drops_a_task_that_was_unreachable_before_is_caught() {
 }
 
 #[test]
-#[should_panic(expected = "f1-0 is reported as ended without a cause")]
+#[should_panic(expected = "f1-0 is stopped without a cause")]
 fn agent_that_invents_a_failed_launch_is_caught() {
     OneAgentCluster::with_task().restart_agent(1, claim_failed_launch);
 }

@@ -6,6 +6,7 @@ mod outages;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub struct History {
     contacts: BTreeMap<FrameworkId, Contact>,
     /// The most recent time at which each executor has crashed.
     executor_crashes: BTreeMap<ExecutorKey, Time>,
+    /// The processes of the executors that have crashed.
+    crashed_processes: BTreeSet<SocketAddr>,
     /// The most recent time at which the containerizer has failed to launch each executor.
     failed_launches: BTreeMap<ExecutorKey, Time>,
     excuses: RefCell<ExcuseCounts>,
@@ -236,8 +239,14 @@ impl History {
         }
     }
 
-    pub fn executor_crashed(&mut self, executor: ExecutorKey) {
+    pub fn executor_crashed(&mut self, executor: ExecutorKey, process: SocketAddr) {
         self.executor_crashes.insert(executor, self.now);
+        self.crashed_processes.insert(process);
+    }
+
+    /// Whether the executor with this address has crashed.
+    pub fn has_crashed(&self, process: SocketAddr) -> bool {
+        self.crashed_processes.contains(&process)
     }
 
     /// Returns the time of the newest crash of an executor.

@@ -111,11 +111,12 @@ impl LossCauses {
     pub(super) fn cause_of_stop(&self, history: &History, task: &LaunchedTask) -> Option<Excuse> {
         let now = history.now();
         let agent = task.agent().address();
+        let has_crashed = matches!(task.phase, TaskPhase::Running(process) if history.has_crashed(process));
         let shutdown = self.executor_shutdowns.get(&task.executor).copied();
         let outage = history.faults.longest_outage(agent, agent, now - TERMINATION_TIME, now);
         let order = task.requested_end.filter(|_| is_recent(history, task.agent(), task.ordered_to_end, now));
         order.or_else(|| self.final_cause(history, task)).or(first(&[
-            (history.executor_crash(&task.executor) == Some(now), Excuse::ExecutorCrashed),
+            (has_crashed, Excuse::ExecutorCrashed),
             (is_recent(history, task.agent(), shutdown, now), Excuse::ExecutorShutDown),
             (outage >= RECOVERY_TIME, Excuse::AgentStayedAway),
         ]))
