@@ -212,8 +212,8 @@ async fn command_executor_continues_in_the_launcher() {
 async fn usage_of_a_running_container_is_reported() {
     for kind in [LauncherKind::Cgroup, LauncherKind::Posix] {
         let mut containers = TestContainerizer::new(kind);
-        // Without cgroups there is an init process.
-        let processes = if kind == LauncherKind::Posix { 4 } else { 3 };
+        // The fourth process is the logger in a cgroup, and otherwise the init process.
+        let processes = 4;
         let id = unique("usage");
         let ready = containers.ready_pipe();
         // Uses some CPU time, and starts three processes.

@@ -199,7 +199,7 @@ async fn container_that_exceeds_its_memory_limit_is_killed_alone() {
     let end = harness.exit(&hog.0).await;
     assert_memory_limitation(&end);
     assert_eq!(end.status, Some(137));
-    assert!(harness.usage(&neighbor).processes == 1);
+    assert_eq!(harness.usage(&neighbor).processes, 2, "the task and its logger");
     harness.destroy(&neighbor.0).await;
     harness.close();
 }
