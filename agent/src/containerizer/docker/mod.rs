@@ -42,7 +42,7 @@ const PASSING_ERRORS: [(&str, Trouble); 12] = [
     ("toomanyrequests", Trouble::Busy(None)),
     ("too many requests", Trouble::Busy(None)),
     (" 429 ", Trouble::Busy(None)),
-    ("status: 500", Trouble::Busy(None)),
+    ("status: 50", Trouble::Busy(None)),
     ("bad gateway", Trouble::Busy(None)),
     ("service unavailable", Trouble::Busy(None)),
     ("gateway time", Trouble::Busy(None)),

@@ -100,15 +100,17 @@ fn every_digest_is_checked_and_tags_are_pulled_again_on_request() {
     let push = |name, text| test.registry.push(name, &json!({}), &[TarLayer::busybox(), layer(text)]);
     let first = push("app", "1");
     assert_eq!(test.run("first", in_image("app", "cat /version")), "1");
-    let second = push("app", "2");
+    push("app", "2");
     assert_eq!(test.run("cached", in_image("app", "cat /version")), "1");
     assert_eq!(
         test.run("forced", in_image("app", "cat /version").with("container.mesos.image.cached", false)),
         "2"
     );
     assert_eq!(test.run("digest", in_image(&format!("app@{first}"), "cat /version")), "1");
-    test.registry.contents().blobs.get_mut(&second.to_string()).unwrap().push(b' ');
-    test.fails("manifest", in_image(&format!("app@{second}"), "true"), "has the digest");
+    // The store has the first two builds, and would not ask the registry for them.
+    let unknown = push("app", "unknown");
+    test.registry.contents().blobs.get_mut(&unknown.to_string()).unwrap().push(b' ');
+    test.fails("manifest", in_image(&format!("app@{unknown}"), "true"), "has the digest");
     push("forged", "3");
     test.registry.contents().blobs.insert(Digest::of(layer("3")).to_string(), layer("4"));
     test.fails("layer", in_image("forged", "true"), "has the digest");

@@ -71,7 +71,7 @@ fn downloads_take_the_space_of_the_fetcher_cache_and_of_unused_images() {
     test.start_agent(&[]);
     push_large(&test, "app", 20);
     test.run("app", in_image("app", "true"));
-    test.wait_until_clean();
+    poll("the container is released", || test.entries("provisioner").is_empty().then_some(()));
     for (name, megabytes, cache) in [("cached", 12, true), ("plain", 44, false)] {
         let url = format!("http://{}/{name}", test.registry.address);
         test.registry.contents().blobs.insert(name.into(), vec![0; megabytes << 20]);
