@@ -230,7 +230,10 @@ fn filter_duration_is_limited() {
         &res("cpus:4;mem:64"),
         Some(Duration::from_millis(1)),
     );
-    assert_eq!(bench.withheld(0, "f", "*", "a"), Withheld::Filtered { until: at(1) });
+    assert_eq!(
+        bench.withheld(0, "f", "*", "a"),
+        Withheld::Filtered { until: at(0) + Duration::from_millis(1) }
+    );
     assert_eq!(bench.allocate(1).len(), 1);
     bench.recover(1, ["f", "*", "a", "cpus:4;mem:64"], Some(u64::MAX));
     assert_eq!(bench.withheld(1, "f", "*", "a"), Withheld::Filtered { until: at(1 + 365 * 86400) });
