@@ -45,6 +45,16 @@ impl Scene {
         }
     }
 
+    /// Leaves the framework 0000 without offers, and without the filter that each decline sets until the next regular
+    /// allocation. A revive removes that filter, and causes no allocation once the framework has repeated it often enough.
+    fn return_offers_without_a_filter(&mut self) {
+        self.feed("+1s");
+        while self.script.master.frameworks().values().next().is_some_and(|first| !first.offers.is_empty()) {
+            self.answer(0, "decline", "refuse=0s");
+            self.feed("s0 0000 revive");
+        }
+    }
+
     fn update_framework(&mut self) {
         let word = |cause, with, without| if self.causes.contains(cause) { with } else { without };
         let words = [
@@ -71,12 +81,14 @@ impl Scene {
         scene.feed_if("ROLE_LIMIT", "operator quota a limit=cpus:7");
         scene.feed_if("GUARANTEES", "operator quota g guarantee=cpus:1");
         scene.feed("s1 subscribe roles=r gpus region_aware");
+        // Otherwise the rival is offered the rest at once.
+        scene.feed("s1 0001 suppress");
         scene.answer(
             1,
             "accept",
             if scene.causes.contains("IN_USE") { "t@S0{cpus:1} refuse=0s" } else { "refuse=0s" },
         );
-        scene.feed_if("OFFERED_TO_ANOTHER", "+1s");
+        scene.feed_if("OFFERED_TO_ANOTHER", "s1 0001 revive");
         scene.feed("s1 0001 suppress");
         scene.feed_if("AGENT_DEACTIVATED", "operator deactivate S0");
         scene.feed_if("NOT_LISTED", "whitelist other");
@@ -108,7 +120,7 @@ proptest! {
     fn removing_the_named_causes_places_the_task(causes in prop::sample::subsequence(CAUSES.to_vec(), 0..=CAUSES.len())) {
         let mut scene = Scene::new(causes.into_iter().collect());
         loop {
-            scene.answer(0, "decline", "refuse=0s");
+            scene.return_offers_without_a_filter();
             let line = scene.feed("why 0000 cpus:8").remove(0);
             let cause = line.split_whitespace().nth(4).expect("a cause");
             scene.feed("+1s");
