@@ -256,13 +256,14 @@ fn ids_of_images_cannot_reach_a_sandbox_from_the_host() {
 fn programs_in_an_image_can_open_their_output_again() {
     let mut test = ImageCluster::start("", &[]);
     // As in a cron job, the standard output of the writer itself leads elsewhere.
-    let script = "echo 1; echo 2 >/dev/stdout; sh -c 'echo 3 >/proc/1/fd/1' >/dev/null; echo 4 >/proc/1/fd/2; not touch /proc/1/fd/3
+    let script = "echo 1; echo 2 >/dev/stdout; sh -c 'echo 3 >/proc/1/fd/1' >/dev/null; echo four >/proc/1/fd/2; not touch /proc/1/fd/3
         chown -R 5:5 $MESOS_SANDBOX; seq 300000 >&2";
     for (name, flags) in [("mapped", "--user_namespaces=auto"), ("unmapped", "--user_namespaces=off")] {
         test.cluster.kill_agent();
         test.start_agent(&[flags, "--max_stderr_size=1MB", "--max_log_files=2"]);
         assert_eq!(test.run(name, in_image("busybox", script)), "1 2 3");
-        assert!(test.output(name, "stderr.2").starts_with("4"));
+        // The shell traces its commands on the same stream.
+        assert!(test.output(name, "stderr.2").lines().any(|line| line == "four"));
         assert!(test.output(name, "stderr").trim_end().ends_with("300000"));
     }
 }

@@ -111,7 +111,8 @@ fn no_layer_reaches_files_of_the_host() {
 #[ignore = "system test: needs root and tools for images"]
 fn pulls_and_changes_to_an_image_cannot_fill_the_disk() {
     let mut test = ImageCluster::without_agent("");
-    shell("mkdir /run/store; mount -t tmpfs -o size=65m store /run/store");
+    // The image has more than a megabyte.
+    shell("mkdir /run/store; mount -t tmpfs -o size=1m store /run/store");
     test.start_agent(&["--docker_store_dir=/run/store"]);
     test.fails("pull", in_image("busybox", "true"), "the disk of the agent is full");
     test.cluster.kill_agent();
