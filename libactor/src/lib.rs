@@ -129,6 +129,7 @@ pub mod __private {
 pub use {actix, serde};
 
 pub use actor::{Answer, Behavior, Context, Install, Me, OnExited, Receive, Reply, TimerHandle};
+pub use actor::{LocalAddress, LocalSendError};
 pub use clock::{Clock, Sleep};
 pub use entropy::entropy;
 pub use error::{AskError, BindError, SendError, SpawnError};

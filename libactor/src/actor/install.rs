@@ -180,8 +180,11 @@ impl<A: Actor<Context = Context<A>>> Install<A> {
         })
     }
 
-    /// Accepts a message type that never leaves the process.
-    pub(crate) fn local<T: Send + 'static>(
+    /// Accepts a message type that never leaves the process, through a [`LocalAddress`](crate::LocalAddress).
+    ///
+    /// # Panics
+    /// If the actor has already installed the type.
+    pub fn local<T: Send + 'static>(
         &mut self,
         handle: impl Fn(&mut A, T, &mut Context<A>) + Send + Sync + 'static,
     ) -> &mut Self {

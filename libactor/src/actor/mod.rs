@@ -10,6 +10,7 @@ mod entry;
 mod incoming;
 mod install;
 pub(crate) mod kind;
+mod local;
 mod mailbox;
 mod me;
 #[cfg(feature = "http")]
@@ -28,6 +29,7 @@ pub(crate) use incoming::{Incoming, IncomingRequest, Origin};
 
 pub use install::Install;
 pub(crate) use install::{Handlers, Installed, installed};
+pub use local::{LocalAddress, LocalSendError};
 pub(crate) use mailbox::{Batch, Rejected};
 pub use me::{Me, TimerHandle};
 pub(crate) use reply::RemoteReply;
