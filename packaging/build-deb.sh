@@ -19,7 +19,7 @@ fi
 # A build of the tests updates the library only in deps/.
 library=$(dirname "$built")/deps/libmesos.so
 [ -e "$library" ] || library=$(dirname "$built")/libmesos.so
-[ -e "$library" ] || { echo "$library does not exist; build it with 'cargo build --release -p libmesos'" >&2; exit 1; }
+[ -e "$library" ] || { echo "$library does not exist; build it with 'cargo build --release -p meseta-libmesos'" >&2; exit 1; }
 # Neither shells nor the dynamic linker search this directory, so an installed Apache Mesos is not affected.
 private=$root/usr/lib/meseta
 install -D -m 644 --strip -t "$private" "$library"

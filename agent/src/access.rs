@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use access::{ACCESS, AccessState, WatchAccess};
 use libactor::detect::Leader;
 use libactor::{Node, SpawnError, publish};
-use protocol::access::{ACCESS, AccessState, WatchAccess};
 use tokio::sync::watch;
 
 /// Name of the actor that follows the state. A master on the same node has one called [`ACCESS`].

@@ -128,7 +128,7 @@ impl Retries {
         let message = error.to_string();
         let pause = self.next_pause(error)?;
         // Agents that have failed together must not return together.
-        let jitter = pause / 1000 * (libactor::driver::seed() % 250) as u32;
+        let jitter = pause / 1000 * (driver::seed() % 250) as u32;
         let mut remaining = pause + jitter;
         tracing::info!(error = message, pause = ?remaining, "download failed; retrying");
         while !remaining.is_zero() {

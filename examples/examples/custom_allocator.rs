@@ -1,13 +1,13 @@
 //! The whole program `meseta`, with one more sorter and one more allocator.
 //!
 //! ```sh
-//! cargo run -p examples --example custom_allocator -- master --work_dir=/tmp/master --framework_sorter=round_robin
-//! cargo run -p examples --example custom_allocator -- master --work_dir=/tmp/master --allocator=batch
+//! cargo run -p meseta-examples --example custom_allocator -- master --work_dir=/tmp/master --framework_sorter=round_robin
+//! cargo run -p meseta-examples --example custom_allocator -- master --work_dir=/tmp/master --allocator=batch
 //! ```
 
 use std::process::ExitCode;
 
-use master::core::allocator::{
+use allocator::{
     Allocator, AllocatorConfig, AllocatorFactory, Hierarchical, PlacementPolicy, SortOrder, SortedClient,
     SorterKind,
 };

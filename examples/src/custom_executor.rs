@@ -1,7 +1,7 @@
 //! A framework with a custom executor. The two exchange messages.
 //!
 //! ```text
-//! cargo run -p examples --bin custom_executor -- --master=127.0.0.1:5050
+//! cargo run -p meseta-examples --bin custom_executor -- --master=127.0.0.1:5050
 //! ```
 //!
 //! The executor is this program with the argument `executor`, so agents must find it at the same path.

@@ -1,7 +1,7 @@
 //! The smallest framework: runs a few tasks that print a greeting, and prints their status updates.
 //!
 //! ```text
-//! cargo run -p examples --bin hello_framework -- --master=127.0.0.1:5050
+//! cargo run -p meseta-examples --bin hello_framework -- --master=127.0.0.1:5050
 //! ```
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "example programs print their results")]
 

@@ -2,7 +2,7 @@
 //! task data and status updates carry the partial sums.
 //!
 //! ```text
-//! cargo run -p examples --bin pi_framework -- --master=127.0.0.1:5050
+//! cargo run -p meseta-examples --bin pi_framework -- --master=127.0.0.1:5050
 //! ```
 //!
 //! The executor is this program with the argument `executor`, so agents must find it at the same path.

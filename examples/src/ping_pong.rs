@@ -2,7 +2,7 @@
 //! them stops, which the other detects through its link.
 //!
 //! ```text
-//! cargo run -p examples --bin ping_pong
+//! cargo run -p meseta-examples --bin ping_pong
 //! ```
 #![allow(clippy::print_stdout, reason = "example programs print their results")]
 

@@ -2,7 +2,7 @@
 //! HTTP all the time.
 //!
 //! ```text
-//! cargo run -p examples --bin supervised_counter
+//! cargo run -p meseta-examples --bin supervised_counter
 //! ```
 #![allow(clippy::print_stdout, reason = "example programs print their results")]
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use libactor::driver::{Calls, DriverEvent, DriverHandle, seed, spawn_thread};
+use driver::{Calls, DriverEvent, DriverHandle, seed, spawn_thread};
 use protocol::TaskStatus;
 use protocol::messages::ExecutorCallKind;
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use libactor::driver::{self, Calls, Outcome, SessionEdge, spawn_callback_thread, spawn_session, with_node};
+use driver::{Calls, Outcome, SessionEdge, spawn_callback_thread, spawn_session, with_node};
 use libactor::security::Security;
 use libactor::shell::{Accept, Edge, ShellHandle};
 use libactor::{Me, Node, NodeConfig, Pid};

@@ -47,8 +47,8 @@ mod process;
 
 pub use protocol;
 
+pub use ::driver::Status;
 pub use core::SessionConfig;
 pub use driver::ExecutorDriver;
 pub use environment::EnvironmentError;
 pub use executor::Executor;
-pub use libactor::driver::Status;

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::os::unix::net::{UnixListener, UnixStream};
 
-use libactor::driver::{Calls, Outcome};
+use driver::{Calls, Outcome};
 use libactor::pipe::{self, PipeError, PipeReceiver, PipeSender};
 use libactor::{Clock, Machine, Time};
 use protocol::messages::ExecutorEvent;

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use linux::procfs::{Environment, Matches, ProcessTable, Search, Stat, children, descendants};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::stat::{SFlag, fstat};
@@ -15,7 +16,6 @@ use nix::unistd::{
     AccessFlags, Gid, Pid, Uid, User, access, geteuid, getgrouplist, getpgid, getpgrp, setgid, setgroups,
     setuid,
 };
-use procfs::{Environment, Matches, ProcessTable, Search, Stat, children, descendants};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 

@@ -46,14 +46,12 @@
 //! | actors without macros | [`Receive`], [`Answer`], [`OnExited`], [`Install`], [`Me`] |
 //! | state machines | [`machine`], [`shell`] |
 //! | access to a machine from other tasks | [`Feeder`], [`View`], [`PendingRequests`] |
-//! | drivers, which connect user code with a session | [`driver`] |
 //! | leader detection | [`detect`] |
 //! | values that many nodes follow | [`publish`] |
 //! | supervision | [`Node::supervise`], [`Context::supervise`], [`Backoff`] |
 //! | groups of actors | [`ActorGroup`] |
 //! | time and randomness | [`Clock`], [`Time`], [`Timers`]; [`Random`], [`entropy`](entropy()) |
 //! | HTTP (feature `http`) | [`http`] |
-//! | files over HTTP (only on Linux) | [`files`] |
 //! | tokens and passwords | [`login`] |
 //! | metrics and logs | [`Metrics`], [`Timing`], [`log_to_stderr`] |
 //! | observing and dropping messages in tests | [`Filter`] |
@@ -78,11 +76,8 @@ mod actor;
 mod clock;
 mod codec;
 pub mod detect;
-pub mod driver;
 mod entropy;
 mod error;
-#[cfg(all(feature = "http", target_os = "linux"))]
-pub mod files;
 mod filter;
 mod group;
 pub mod guide;

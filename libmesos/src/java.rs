@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use driver::Status;
 use jni::objects::{GlobalRef, JByteArray, JClass, JObject, JString, JValue, JValueOwned};
 use jni::{JNIEnv, JavaVM};
-use libactor::driver::Status;
 use libactor::sync::lock;
 use protocol::wire::convert::libprocess::unpack;
 use protocol::wire::{self, Format, WireMessage};

@@ -2,19 +2,16 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`core`] | the master machine, which makes all decisions, with the allocator |
-//! | [`registry`] | the durable state of a cluster |
-//! | [`replication`] | replicates the registry among several masters, by Raft |
-//! | [`disk`] | persistent state of a replica |
+//! | [`core`] | the master machine, which makes all decisions |
 //! | `edge` | HTTP APIs, undelivered messages, metrics |
 //! | [`group`] | a master process: replica, machine and edges on a node |
+//!
+//! The crate [`allocator`] decides who is offered which resources. The crate [`registry`] has the durable state of a cluster,
+//! and replicates it among the masters.
 
 pub mod core;
-pub mod disk;
 mod edge;
 pub mod group;
-pub mod registry;
-pub mod replication;
 mod shell;
 
 pub use edge::undelivered;

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use access::{Action, ActionKind, Subject, decide};
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::sync::lock;
 use libactor::{Identity, Me, Pid, SpawnError, Time};
-use protocol::access::{Action, ActionKind, Subject, decide};
 use protocol::messages::{AgentCall, Event, SchedulerCall};
 use protocol::{Reason, TaskState};
 use tokio::task::JoinHandle;
@@ -21,7 +21,7 @@ use crate::edge::undelivered::Substitute;
 use crate::edge::web::history;
 use crate::edge::web::timeline::Timeline;
 use crate::edge::{Api, MasterContext, guarded_allocator, routes, whitelist};
-use crate::registry::{AgentNode, Operation, State};
+use registry::{AgentNode, Operation, State};
 
 /// Name of the master's actor.
 pub const NAME: &str = "master";

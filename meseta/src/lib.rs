@@ -28,7 +28,7 @@ mod work_dir;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
-use master::core::allocator::{AllocatorFactory, SortOrder};
+use allocator::{AllocatorFactory, SortOrder};
 
 pub use heap::Heap;
 

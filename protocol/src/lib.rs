@@ -17,7 +17,6 @@
 //! | [`validate`] | validation of single values, which does not depend on the state of the cluster |
 //! | [`messages`] | messages between components, such as [`messages::SchedulerCall`] and [`messages::Event`] |
 //! | [`store`] | the key-value store that masters offer to frameworks |
-//! | [`access`] | who may do what |
 //! | [`wire`] | Mesos's protobuf and JSON messages, and their conversion |
 //!
 //! ```
@@ -32,7 +31,6 @@
 
 #![warn(missing_docs)]
 
-pub mod access;
 pub mod agent;
 pub mod attribute;
 mod carried;
@@ -52,6 +50,7 @@ pub mod offer;
 pub mod operation;
 pub mod output;
 pub mod pod;
+mod quota;
 mod reason;
 mod resource_limits;
 pub mod resources;
@@ -63,6 +62,7 @@ mod task_state;
 #[cfg(test)]
 mod testing;
 pub mod time;
+pub mod user;
 pub mod validate;
 pub mod wire;
 
@@ -81,6 +81,7 @@ pub use id::{
 };
 pub use offer::{Filters, InverseOffer, Offer, Operation, Unavailability};
 pub use operation::{OperationKind, OperationState, OperationStatus};
+pub use quota::{Amounts, Quota};
 pub use resource_limits::{Limit, ResourceLimits};
 pub use resources::{Ranges, Resource, Resources, Scalar};
 pub use secret::{CarriedSecrets, MissingSecret, SecretText, SecretVariable};

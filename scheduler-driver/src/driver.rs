@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use driver::{DriverHandle, seed};
 use libactor::Node;
 use libactor::detect::{Address, AddressError};
-use libactor::driver::{DriverHandle, seed};
 use libactor::login::Token;
 use libactor::security::NodeCertificate;
 use protocol::messages::{Call, ReconcileOperation, ReconcileTask, Request};

@@ -2,10 +2,10 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use libactor::detect::{self, Address, Leader};
-use libactor::driver::{
+use driver::{
     Calls, DriverHandle, Outcome, SessionEdge, spawn_callback_thread, spawn_session, spawn_thread, with_node,
 };
+use libactor::detect::{self, Address, Leader};
 use libactor::login::Token;
 use libactor::security::NodeCertificate;
 use libactor::shell::{Accept, Edge, ShellHandle};
@@ -119,7 +119,7 @@ async fn run_session(node: &Node, driver: SchedulerDriver, startup: Startup) -> 
         Ok(callbacks) => callbacks,
         Err(error) => return Outcome::aborted(format!("cannot start the callback thread: {error}")),
     };
-    let seed = || u128::from(libactor::driver::seed());
+    let seed = || u128::from(driver::seed());
     let name = format!("scheduler-{}", Uuid::from_random(seed() << 64 | seed()));
     let session = spawn_session(node, &name, Session::new(config), callbacks, MasterEdge, |install| {
         install.message::<Event>();

@@ -50,9 +50,9 @@ mod store;
 
 pub use protocol;
 
+pub use ::driver::Status;
 pub use driver::{Builder, SchedulerDriver};
 pub use libactor::detect::{Address as MasterAddress, AddressError as MasterAddressError};
-pub use libactor::driver::Status;
 pub use libactor::login::{ParseTokenError, Token};
 pub use scheduler::Scheduler;
 pub use security::{TOKEN_VARIABLE, find_token};

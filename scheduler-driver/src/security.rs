@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use access::messages::{self, CLIENT};
 use libactor::login::Token;
 use libactor::security::{NodeRole, Policy, Security};
-use protocol::access::messages::{self, CLIENT};
 
 /// Environment variable with the token of a framework or operator.
 pub const TOKEN_VARIABLE: &str = "MESETA_TOKEN";

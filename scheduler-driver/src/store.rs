@@ -57,7 +57,7 @@ impl StateStore {
     /// # Errors
     /// The addresses are invalid, or the node is shut down.
     pub fn on_node(node: &Node, masters: &str) -> Result<Self, StoreError> {
-        let name = format!("detector-of-store-{:x}", libactor::driver::seed());
+        let name = format!("detector-of-store-{:x}", driver::seed());
         let leader = detect::spawn(node, &name, MASTERS, addresses(masters)?).map_err(unavailable)?;
         Ok(Self { node: node.clone(), leader })
     }

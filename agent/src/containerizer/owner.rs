@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use procfs::Environment;
+use linux::procfs::Environment;
 use protocol::ContainerId;
 use protocol::container::MARK_VARIABLE;
 

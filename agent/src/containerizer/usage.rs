@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use procfs::Stat;
+use linux::procfs::Stat;
 use protocol::ContainerId;
 use protocol::wire::v1::ContainerStatus;
 use serde::Serialize;
@@ -252,13 +252,13 @@ fn parse_cpu_stat(text: &str) -> Option<(Duration, Duration)> {
 
 /// Returns the running processes of a container that is tracked by session.
 pub(super) fn processes_of_session(container_id: &ContainerId, main: u32) -> Vec<i32> {
-    let (Ok(all), Ok(main)) = (procfs::processes(), i32::try_from(main)) else { return Vec::new() };
+    let (Ok(all), Ok(main)) = (linux::procfs::processes(), i32::try_from(main)) else { return Vec::new() };
     session::processes_of(&all, container_id, main)
 }
 
 /// Returns the usage of containers that are tracked by session. Scans `/proc` once for all of them.
 pub(super) fn of_sessions(containers: &[(ContainerId, u32)]) -> BTreeMap<ContainerId, Usage> {
-    let Ok(all) = procfs::processes() else { return BTreeMap::new() };
+    let Ok(all) = linux::procfs::processes() else { return BTreeMap::new() };
     let usage = |(container_id, main): &(ContainerId, u32)| {
         let main = i32::try_from(*main).ok()?;
         // The ID of a main process that has exited may belong to another session by now.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Acls;
+use access::login::{CramKey, JwtKey};
 use libactor::Pid;
-use libactor::login::{CramKey, JwtKey};
 use protocol::AgentInfo;
-use protocol::access::Acls;
 
 use super::checkpoint::ContainerSettings;
 use super::limits;

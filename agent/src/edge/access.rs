@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
+use access::launch::user_of;
+use access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
-use protocol::access::launch::user_of;
-use protocol::access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::{ExecutorInfo, FrameworkInfo, Resource, Task, TaskInfo};
 
 use super::api::Api;

@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use libactor::files::Files;
+use access::Acls;
+use files::Files;
 use libactor::http::{HttpBody, HttpResponse, SharedBody, StatusCode};
 use libactor::{Node, PendingRequests, RequestError, RequestId};
-use protocol::access::Acls;
 use protocol::wire::common::VersionInfo;
 use serde::Serialize;
 

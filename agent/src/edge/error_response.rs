@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use libactor::files::FilesError;
+use files::FilesError;
 use libactor::http::{HttpResponse, StatusCode};
 use protocol::wire::negotiate;
 

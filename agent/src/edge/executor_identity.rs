@@ -2,9 +2,9 @@
 
 use std::os::unix::fs::MetadataExt;
 
+use access::messages::{EXECUTOR, LOCAL_USER};
 use libactor::Identity;
 use libactor::http::StatusCode;
-use protocol::access::messages::{EXECUTOR, LOCAL_USER};
 use protocol::messages::ExecutorCall;
 use protocol::{ExecutorId, FrameworkId};
 

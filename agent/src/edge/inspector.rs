@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
+use ::access::{Requirement, Subject};
 use bytes::Bytes;
-use libactor::files::{FileInfo, Files, FilesError, ReadFile};
+use files::{FileInfo, Files, FilesError, ReadFile};
 use libactor::http::{HttpBody, HttpResponse, StatusCode};
 use libactor::{Reply, SpawnError, actor, message};
-use protocol::access::{Requirement, Subject};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
 use serde::Serialize;
 use serde_json::json;

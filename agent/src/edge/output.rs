@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use libactor::files::limits::READ_BYTES;
-use libactor::files::{Files, FilesError, ReadFile};
+use files::limits::READ_BYTES;
+use files::{Files, FilesError, ReadFile};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use protocol::output::{OutputPart, OutputRequest, Stream};
 

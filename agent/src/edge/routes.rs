@@ -4,7 +4,7 @@ use std::future::Future;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use libactor::files::{Endpoint, ReadQuery};
+use files::{Endpoint, ReadQuery};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
 use serde_json::json;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use libactor::files::Files;
+use files::Files;
 use protocol::{ContainerId, ExecutorId, FrameworkId};
 
 use crate::containerizer::logger::layout::DIRECTORY;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::containerizer::{Containerizer, LauncherKind, ProcessConfig};
-use procfs::Stat;
+use linux::procfs::Stat;
 use protocol::{CommandInfo, ContainerId};
 
 use crate::containers::{TestContainerizer, marked_processes, spec, unique, wait_ready};

@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use driver::seed;
 use libactor::Clock;
-use libactor::driver::seed;
 use protocol::notation::Span;
 use protocol::{CommandInfo, Probe, TaskInfo};
 use tokio::net::TcpStream;

@@ -7,10 +7,10 @@ use std::os::fd::OwnedFd;
 use std::process::Command;
 use std::time::Duration;
 
+use linux::procfs::Stat;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use procfs::Stat;
 use protocol::container::{ProxyReport, ProxyRequest};
 use protocol::wire::v1;
 use protocol::{Carried, Reason, TaskState, TaskStatus};

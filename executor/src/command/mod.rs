@@ -30,7 +30,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use libactor::driver::{Calls, Outcome, seed, with_node};
+use driver::{Calls, Outcome, seed, with_node};
 use libactor::{Clock, Node};
 use protocol::container::TaskRuntime;
 use tokio::signal::unix::{SignalKind, signal};

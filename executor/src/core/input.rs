@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use driver::{DriverEvent, Outcome};
 use libactor::Pid;
-use libactor::driver::{self, DriverEvent, Outcome};
 use protocol::messages::{ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::{AgentId, AgentInfo, ExecutorInfo, FrameworkInfo, KillPolicy, TaskId, TaskInfo};
 

@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use libactor::driver::{DriverEvent, Outcome, Status};
+use driver::{DriverEvent, Outcome, Status};
 use libactor::{Machine, Pid, Random, Time};
 use protocol::messages::{ExecutorCall, ExecutorCallKind};
 use protocol::{ContainerId, ExecutorId, FrameworkId, StatusUpdate, TaskId, TaskInfo, Uuid};

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::Arc;
 
+use driver::seed;
 use libactor::Clock;
-use libactor::driver::seed;
 use protocol::wire::v1::agent::call::{self, Type};
 use protocol::wire::v1::agent::response::WaitContainer;
 use protocol::wire::v1::agent::{Call, ProcessIo, Response};

@@ -19,8 +19,8 @@ mod tests;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
+use driver::seed;
 use libactor::Clock;
-use libactor::driver::seed;
 
 use crate::ExecutorDriver;
 use crate::command::{ProcessContext, Transport, run_session, shut_down_on_signals};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use driver::seed;
 use libactor::Machine;
-use libactor::driver::seed;
 use protocol::{Capability, ContainerId, TaskId, TaskInfo, TaskState, TaskStatus, Uuid};
 use tokio::sync::{mpsc, watch};
 

@@ -3,16 +3,16 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use access::Subject;
+use allocator::Hierarchical;
 use libactor::{Machine, Pid, Time};
-use master::core::allocator::Hierarchical;
 use master::core::{Input, Master, MasterConfig, OperatorRequest, Output, RequestId, Response};
-use master::registry::codec::{decode_operations, encode_operations};
-use protocol::access::Subject;
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
 use protocol::wire::convert::libprocess::agents::write_event;
 use protocol::wire::convert::{EventContext, scheduler_event};
 use protocol::wire::{self, Format};
 use protocol::{AgentInfo, Capability, FrameworkInfo, OfferId, OperationState, Source};
+use registry::codec::{decode_operations, encode_operations};
 
 /// Time between two calls. The default filter of a declined offer ends in between.
 const CALL_INTERVAL: Duration = Duration::from_secs(6);

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use libactor::Pid;
-use master::disk::{DiskEvent, Memory, Storage};
-use master::replication::{Parcel, Persist, Recovered, Snapshot};
+use registry::disk::{DiskEvent, Memory, Storage};
+use registry::replication::{Parcel, Persist, Recovered, Snapshot};
 use tokio::sync::mpsc;
 
 /// Maximum number of events that wait for the replica.

@@ -12,11 +12,11 @@ use agent::sandbox_gc::SandboxGcSettings;
 use libactor::detect::Address;
 use libactor::{Clock, Node, NodeConfig};
 use master::group::{self, GroupHandle, MasterStart};
-use master::registry::{DiskId, MemberId};
-use master::replication::{self, Recovered, ReplicaConfig};
 use protocol::notation::Span;
 use protocol::wire::common::VersionInfo;
 use protocol::{AgentInfo, Uuid};
+use registry::replication::{self, Recovered, ReplicaConfig};
+use registry::{DiskId, MemberId};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, LocalSet};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use driver::DriverEvent;
 use executor::core::{Callback, Input, Output, Session, SessionConfig};
-use libactor::driver::DriverEvent;
 use libactor::sim::{Context, Host};
 use libactor::{Machine, Pid, Random, Time, Timers};
 use protocol::messages::{ExecutorCall, ExecutorCallKind};

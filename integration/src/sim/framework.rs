@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use libactor::driver::{DriverEvent, Outcome};
+use driver::{DriverEvent, Outcome};
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, Time, Timers};
 use protocol::messages::{Call, Event, SchedulerCall};

@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use driver::DriverEvent;
 use jobs::core::{Capacity, Input, Jobs, Output, Submission};
 use jobs::spec::JobSpec;
 use jobs::storage::{PREFIX, RecordStorage};
 use libactor::detect::Leader;
-use libactor::driver::DriverEvent;
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, RequestId, Time};
-use master::registry::{ADMINISTRATORS, State, StoreWrite};
-use master::replication::{self, MembersRequest, ReplicaResponse};
 use protocol::store::Transaction;
 use protocol::{AgentId, FrameworkId};
+use registry::replication::{self, MembersRequest, ReplicaResponse};
+use registry::{ADMINISTRATORS, State, StoreWrite};
 use scheduler_driver::core::{self as session, Session, SessionConfig};
 
 use super::Message;

@@ -66,7 +66,7 @@ impl LeaderFinder {
             }
             MasterAddresses::Elected(masters) => {
                 let nodes = masters.iter().map(|pid| Address::from(pid.address())).collect();
-                Self::Detected(Box::new(Detector::new(master::replication::NAME, nodes, seed, now)))
+                Self::Detected(Box::new(Detector::new(registry::replication::NAME, nodes, seed, now)))
             }
         }
     }

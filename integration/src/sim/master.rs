@@ -7,16 +7,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Subject;
+use allocator::{AllocatorConfig, Hierarchical};
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, Time};
-use master::core::allocator::{AllocatorConfig, Hierarchical};
 use master::core::observer::Observer;
 use master::core::{Input, Master, MasterConfig, OperatorRequest, Output, Ticket};
-use master::registry::{Drain, Operation, State};
-use master::replication::Leadership;
 use master::undelivered::Substitute;
-use protocol::access::Subject;
 use protocol::{AgentId, FrameworkId, Resources, Role, TaskId, TaskState};
+use registry::replication::Leadership;
+use registry::{Drain, Operation, State};
 
 use super::history::SharedHistory;
 use super::message::GroupMessage;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use libactor::sim::{Fault, FaultPlan, Simulation};
 use libactor::{Pid, Random, Time};
-use master::registry::{DiskId, MemberId};
-use master::replication::{self, Recovered, ReplicaConfig};
 use protocol::Uuid;
+use registry::replication::{self, Recovered, ReplicaConfig};
+use registry::{DiskId, MemberId};
 
 use super::agent::TerminatedProcesses;
 use super::disk::{Disk, DiskCounters, DiskProfile};

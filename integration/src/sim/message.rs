@@ -7,9 +7,9 @@ use std::sync::Arc;
 use libactor::Pid;
 use libactor::detect::LeaderAnnouncement;
 use master::core::{OperatorRequest, Response};
-use master::registry::{Operation, State};
-use master::replication::{self, Body, Leadership, MembersRequest, Parcel, ReplicaResponse};
 use protocol::messages::{AgentCall, AgentEvent, Event, ExecutorCall, ExecutorEvent, SchedulerCall};
+use registry::replication::{self, Body, Leadership, MembersRequest, Parcel, ReplicaResponse};
+use registry::{Operation, State};
 
 #[derive(Clone)]
 pub enum Message {

@@ -6,7 +6,7 @@
 //!
 //! | host | machine | simulated |
 //! |---|---|---|
-//! | [`replica::ReplicaHost`] | `master::replication::Replica` | a [`disk`] with delays, which loses unsynced writes |
+//! | [`replica::ReplicaHost`] | `registry::replication::Replica` | a [`disk`] with delays, which loses unsynced writes |
 //! | [`master::MasterHost`], [`master::Standby`] | `master::core::Master`, while its replica leads | messages between the two within their process |
 //! | [`agent::AgentHost`] | `agent::core::Agent` | a containerizer whose launches take time and may fail; the HTTP API for executors |
 //! | [`executor::ExecutorHost`] | `executor::core::Session` | tasks with random durations and results; some executors use HTTP, and their connections break |
@@ -23,7 +23,7 @@
 //! exits and subscriptions there were. In addition, each machine checks its own
 //! after every input.
 //!
-//! A failing seed prints the command that repeats it: `MESETA_SIM_SEED=17 cargo test -p integration
+//! A failing seed prints the command that repeats it: `MESETA_SIM_SEED=17 cargo test -p meseta-integration
 //! sim_replay -- --ignored --nocapture`. `MESETA_SIM_SEEDS` sets the number of seeds, `MESETA_SIM_LINES` the number of
 //! trace lines that are printed.
 //!

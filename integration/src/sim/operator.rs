@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Pid, Random, Time};
-use master::registry::{DiskId, MemberId, State};
-use master::replication::{MembersRequest, NO_DISK, Recovered, ReplicaResponse, RequestId};
 use protocol::Uuid;
+use registry::replication::{MembersRequest, NO_DISK, Recovered, ReplicaResponse, RequestId};
+use registry::{DiskId, MemberId, State};
 
 use super::Message;
 use super::agent::TerminatedProcesses;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, Time, Timers};
-use master::disk::DiskEvent;
-use master::registry::MemberId;
-use master::replication::{Input, Output, Replica, ReplicaConfig};
+use registry::MemberId;
+use registry::disk::DiskEvent;
+use registry::replication::{Input, Output, Replica, ReplicaConfig};
 
 use super::Message;
 use super::disk::{Disk, DiskProfile, DiskWriter};
@@ -132,7 +132,7 @@ impl ReplicaHost {
     /// Completes an address lookup, which sometimes fails.
     fn lookup_completed(&mut self, now: Time, id: MemberId, address: &str, cx: &mut Context<Message>) {
         let fails = self.random.chance(50);
-        let pid = format!("{}@{address}", master::replication::NAME).parse().ok().filter(|_| !fails);
+        let pid = format!("{}@{address}", registry::replication::NAME).parse().ok().filter(|_| !fails);
         self.feed(now, Input::Resolved { id, pid }, cx);
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use libactor::Random;
 use master::core::{Master, OperatorRequest};
-use master::registry::Quota;
 use protocol::{Offer, Operation, Resource, ResourceChange, Resources, Role, Scalar};
+use registry::Quota;
 
 use super::framework::FrameworkHost;
 use super::master::pick;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use access::Subject;
 use libactor::sim::Context;
 use libactor::{Pid, Random};
 use master::core::{Input, OperatorRequest, RequestId, Response};
-use protocol::access::Subject;
 use protocol::messages::{Call, Event, SchedulerCall};
 
 use super::Message;

@@ -8,9 +8,9 @@ use integration::sim::framework::Behavior;
 use integration::sim::{Message, SimulatedCluster};
 use libactor::sim::{Fault, SimEvent};
 use libactor::{Pid, Random};
-use master::replication::Body;
 use protocol::messages::{AgentEvent, Call, Event};
 use protocol::{Capability, FrameworkInfo, TaskId};
+use registry::replication::Body;
 
 /// Raft's number for the response to a request for a vote.
 const VOTE_RESPONSE: i32 = 6;

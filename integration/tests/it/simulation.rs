@@ -57,7 +57,7 @@ fn describe_failure(seed: u64, why: &str) -> String {
     let (cluster, _) = run(seed, keep);
     let tail: Vec<&str> = cluster.sim().trace().lines().collect();
     format!(
-        "seed {seed}: {why}\n{}\nrepeat with: MESETA_SIM_SEED={seed} cargo test -p integration sim_replay -- --ignored --nocapture\n",
+        "seed {seed}: {why}\n{}\nrepeat with: MESETA_SIM_SEED={seed} cargo test -p meseta-integration sim_replay -- --ignored --nocapture\n",
         tail.join("\n")
     )
 }

@@ -18,10 +18,10 @@ mod views;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use access::launch::{authorize_task, user_of};
+use access::{Acls, Action, ActionKind, Level, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use protocol::Operation;
-use protocol::access::launch::{authorize_task, user_of};
-use protocol::access::{Acls, Action, ActionKind, Level, Subject, decide};
 use protocol::container::has_group;
 
 pub(crate) use marathon::EventBus;

@@ -1,6 +1,6 @@
+use access::Acls;
 use libactor::http::HttpRequest;
 use libactor::{Identity, Random};
-use protocol::access::Acls;
 use serde_json::{Value, json};
 
 use super::{ApiCall, EventBus};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use access::Acls;
 use libactor::http::{HttpRequest, HttpResponse};
 use libactor::{Edge, Machine, Me, Node, Pid, RequestId, ShellHandle, SpawnError, Time, shell};
-use protocol::access::Acls;
 use protocol::messages::MasterInfo;
 use protocol::{FrameworkId, FrameworkInfo, Offer, OfferId, TaskStatus};
 use scheduler_driver::core::Callback;
@@ -50,7 +50,7 @@ pub(super) fn spawn(
         requests: 0,
     };
     let edge = Drivers { masters, chores, activity, drivers: BTreeMap::new(), shell: None };
-    let name = format!("jobs-{:x}", libactor::driver::seed());
+    let name = format!("jobs-{:x}", driver::seed());
     shell::spawn_beside(node, &name, NEIGHBOR, server, edge).map(|(_, shell)| shell)
 }
 

@@ -11,11 +11,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Acls;
+use access::messages::MASTER;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode, forward};
 use libactor::{Context, Install, Node, ShellHandle, SpawnError, Time};
 use protocol::AgentId;
-use protocol::access::Acls;
-use protocol::access::messages::MASTER;
 use scheduler_driver::StateStore;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 
@@ -147,8 +147,7 @@ impl JobsService {
             StateStore::on_node(&self.node, &self.config.masters).map_err(|error| error.to_string())?;
         let (storage, tables) =
             RecordStorage::load(store.list(PREFIX).await.map_err(|error| error.to_string())?.entries)?;
-        let jobs =
-            Jobs::recover(tables, self.config.history, libactor::driver::seed(), self.node.clock().now());
+        let jobs = Jobs::recover(tables, self.config.history, driver::seed(), self.node.clock().now());
         let (chores, queue) = mpsc::channel(2 * MAX_FRAMEWORKS);
         let (activity, mut is_active) = watch::channel(false);
         let guard = TermGuard(

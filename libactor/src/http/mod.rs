@@ -67,7 +67,7 @@ pub use forward::forward;
 pub use hyper::{HeaderMap, Method, StatusCode};
 pub use limits::HttpLimits;
 pub use message::{CallName, HttpBody, HttpRequest, HttpResponse};
-pub(crate) use path::{escape_invalid, unescape_invalid};
+pub use path::{escape_invalid, unescape_invalid};
 pub use readers::Readers;
 pub use relay::{RelayTarget, relay};
 pub use request_stream::RequestStream;

@@ -65,7 +65,7 @@ fn decode_bytes(text: &str, plus_is_space: bool) -> Option<Vec<u8>> {
 }
 
 /// Returns text in which each byte that is not valid UTF-8 is written as `%XX`.
-pub(crate) fn escape_invalid(bytes: &[u8]) -> String {
+pub fn escape_invalid(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         text.push_str(chunk.valid());
@@ -77,7 +77,7 @@ pub(crate) fn escape_invalid(bytes: &[u8]) -> String {
 }
 
 /// Returns the bytes of a text from [`escape_invalid`]. Escapes of ASCII characters stay as they are.
-pub(crate) fn unescape_invalid(text: &str) -> Vec<u8> {
+pub fn unescape_invalid(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {

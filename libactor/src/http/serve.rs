@@ -295,8 +295,7 @@ async fn read(
 #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
 fn check_revocation(server: &HttpServer, identity: &Identity) -> Result<(), NotRead> {
     if server.node.security().rejects(identity) {
-        let accounts = server.node.security().policy().and_then(|policy| policy.accounts());
-        if accounts.is_some_and(|accounts| !accounts.are_tokens_complete()) {
+        if server.node.security().policy().is_some_and(|policy| !policy.has_all_tokens()) {
             return Err(NotRead::Unauthenticated(HttpResponse::retry_soon(LoginError::TokensIncomplete)));
         }
         let text = "401 Unauthorized. The certificate or token is revoked or has expired: log in with another one.\n";

@@ -1,38 +1,16 @@
-//! Logins of people and programs: tokens and passwords.
+//! Tokens, with which nodes join a closed group and clients log in, and the fingerprints of keys.
 //!
-//! [`Accounts`] checks the value of an HTTP `Authorization` header and returns the [`Identity`](crate::Identity) of the
-//! sender. Passwords and tokens can be replaced at run time.
-//!
-//! | header | accepted |
-//! |---|---|
-//! | `Bearer <token>` | a [`Token`] |
-//! | `Basic` | a principal and its password; the ID and the secret of a token; any name and a whole token |
-//!
-//! [`SealingKey`] encrypts secrets that must be stored.
-//!
-//! # Guessing
-//! The secret of a token has 160 random bits, so guessing is hopeless: a valid token is accepted regardless of earlier
-//! failures, and nobody can lock out its owner. Passwords may be weak. After [`limits::MAX_FAILURES`] failures within
-//! [`limits::FAILURE_WINDOW`], further passwords of the same source address are rejected unchecked. A principal that has
-//! logged in from this address has a count of its own there: only guesses of its own password can delay it.
+//! libactor stores no accounts. It asks the program's [`Policy`](crate::security::Policy) for the identity of a client.
 
-mod accounts;
-mod cram;
 mod encoding;
-mod failures;
-mod jwt;
+mod error;
 mod key_fingerprint;
-pub mod limits;
-mod sealing;
 mod secret;
 #[cfg(test)]
 mod tests;
 mod token;
 
-pub use accounts::{Accounts, LoginError, PasswordAccount, TokenAccount};
-pub use cram::CramKey;
-pub use jwt::JwtKey;
+pub use error::LoginError;
 pub use key_fingerprint::KeyFingerprint;
-pub use sealing::SealingKey;
 pub use secret::SecretHash;
 pub use token::{Fingerprint, ParseTokenError, Token};

@@ -1,12 +1,12 @@
 //! Rules of the program about who may do what.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::{CertifiedIdentity, local};
 #[cfg(feature = "http")]
 use crate::http::{HeaderMap, HttpResponse, Method, StatusCode};
-use crate::login::Accounts;
-use crate::{Identity, Pid};
+use crate::login::LoginError;
+use crate::{Identity, Pid, Time};
 
 /// The other end of a connection, as far as the node has verified it.
 #[derive(Clone, Debug)]
@@ -93,9 +93,26 @@ pub trait Policy: Send + Sync + 'static {
         false
     }
 
-    /// Returns the accounts with which clients of libprocess log in.
-    fn accounts(&self) -> Option<&Accounts> {
-        None
+    /// Returns the identity that a client of libprocess proves by its response to a challenge of CRAM-MD5. By default, there
+    /// are no such logins.
+    ///
+    /// # Errors
+    /// The response is wrong, or its source has failed too often.
+    fn log_in_with_cram(
+        &self,
+        challenge: &[u8],
+        response: &[u8],
+        source: IpAddr,
+        now: Time,
+    ) -> Result<Identity, LoginError> {
+        let _ = (challenge, response, source, now);
+        Err(LoginError::Rejected)
+    }
+
+    /// Returns whether this process has all valid tokens. While it does not, a client whose token seems to be revoked is asked to
+    /// try again.
+    fn has_all_tokens(&self) -> bool {
+        true
     }
 
     /// Whether a node with this role may send messages with this name.

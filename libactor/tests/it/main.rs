@@ -11,7 +11,6 @@ mod client;
 mod cluster;
 mod ending;
 mod examples;
-mod files;
 mod group;
 mod hostile;
 mod http;

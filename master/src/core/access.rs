@@ -1,11 +1,11 @@
-//! Permissions that depend on the state of the master. [`protocol::access::decide`] makes the decisions.
+//! Permissions that depend on the state of the master. [`access::decide`] makes the decisions.
 //!
 //! A scheduler acts for the principal of its framework: the two are compared in every call. A scheduler without a principal is one
 //! whom the operator has exempted from logins (`--authenticate_http_frameworks=false`). As in Mesos, it acts for the principal that
 //! it names. So does an administrator, who could create a token for any principal.
 
-use protocol::access::change::prohibition;
-use protocol::access::{Action, ActionKind, Level, Requirement, Subject, decide};
+use access::change::prohibition;
+use access::{Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::{FrameworkId, FrameworkInfo, Role};
 
 use super::{Master, OperatorRequest, RejectionKind, Response};

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::hash::Hash;
 
-use super::hashed_map::{Entry, HashedMap};
+use allocator::hashed_map::{Entry, HashedMap};
 
 /// A map that drops its oldest entry when it exceeds its capacity.
 #[derive(Clone, Debug)]

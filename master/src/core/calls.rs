@@ -4,9 +4,9 @@
 //! it names. Over HTTP a client must know the ID of the [stream](Pid::stream) on which the framework is
 //! subscribed, and receives a response. Both are handled in the same way from there on.
 
+use access::Subject;
 use libactor::Pid;
 use protocol::FrameworkId;
-use protocol::access::Subject;
 use protocol::messages::{AgentEvent, Call, SchedulerCall};
 
 use super::turn::Turn;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::turn::Turn;
 use super::{Master, Response, Ticket};
-use crate::registry::{Operation, Outcome};
+use registry::{Operation, Outcome};
 
 impl Master {
     /// Applies an operation that the registry has committed, and responds to the request that waited for it.

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::access::Acls;
+use access::Acls;
 use protocol::{FaultDomain, Role};
 
-use super::allocator::{AllocatorConfig, AllocatorFactory};
 use super::limits;
+use allocator::{AllocatorConfig, AllocatorFactory};
 
 /// Settings of a master. The defaults are Mesos's.
 #[derive(Clone, Debug, PartialEq, Eq)]

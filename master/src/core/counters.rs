@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::{Reason, Source, TaskState};
 
-use super::hashed_map::HashedMap;
+use allocator::hashed_map::HashedMap;
 
 /// Counters of features that this master does not have. They stay at zero, so that dashboards find them.
 const ABSENT: [&str; 11] = [

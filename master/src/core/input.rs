@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use access::Subject;
 use libactor::Pid;
 pub use libactor::RequestId;
-use protocol::access::Subject;
 use protocol::messages::{AgentCall, Call, SchedulerCall};
 use protocol::{AgentId, FrameworkId, KillPolicy, ResourceChange, Role, TaskId};
 
 use super::explain::Question;
-use crate::registry::{AgentNode, Drain, MachineId, MaintenanceWindow, Operation, Quota};
+use registry::{AgentNode, Drain, MachineId, MaintenanceWindow, Operation, Quota};
 
 /// Facts and requests.
 #[derive(Clone, Debug)]

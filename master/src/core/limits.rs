@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+pub use allocator::limits::{MAX_OFFER_CONSTRAINT_BYTES, MAX_OFFER_CONSTRAINTS};
+pub use registry::limits::{MAX_GONE_AGENTS, MAX_MACHINES, MAX_REMOVED_FRAMEWORKS, MAX_UNREACHABLE_AGENTS};
+
 use protocol::Scalar;
 
 /// Time between two regular allocations.
@@ -41,8 +44,6 @@ pub const MAX_COMPLETED_TASKS_PER_FRAMEWORK: usize = 1000;
 pub const MAX_UNREACHABLE_TASKS_PER_FRAMEWORK: usize = 1000;
 /// Removed agents whose IDs a master remembers, to reject them.
 pub const MAX_REMOVED_AGENTS: usize = 100_000;
-/// Unreachable agents in the registry (Mesos: `--registry_max_agent_count`).
-pub const MAX_UNREACHABLE_AGENTS: usize = 102_400;
 /// Offers in one event. Not in Mesos: keeps events far below the frame limit.
 pub const MAX_OFFERS_PER_EVENT: usize = 500;
 /// Statuses kept per task. Not in Mesos. Legal transitions give 6; an agent that comes and goes gives more.
@@ -58,10 +59,6 @@ pub const MAX_AGENTS: usize = 102_400;
 pub const MAX_TASKS_PER_FRAMEWORK: usize = 1_000_000;
 /// Operations on the resources of an agent that are pending or unacknowledged. Not in Mesos.
 pub const MAX_OPERATIONS_PER_AGENT: usize = 1_000;
-/// Agents that operators marked gone in the registry. As many as Mesos's registry holds.
-pub const MAX_GONE_AGENTS: usize = 102_400;
-/// Removed frameworks in the registry, whose IDs cannot subscribe again. Not in Mesos.
-pub const MAX_REMOVED_FRAMEWORKS: usize = 100_000;
 /// Subscriptions and updates of one framework that wait for the registry. Not in Mesos.
 pub const MAX_PENDING_SUBSCRIPTIONS: usize = 16;
 /// Roles with a weight. Not in Mesos.
@@ -70,8 +67,6 @@ pub const MAX_WEIGHTS: usize = 10_000;
 pub const MAX_QUOTAS: usize = 10_000;
 /// Requests of operators that wait for the registry, of each kind. Not in Mesos.
 pub const MAX_OPERATOR_REQUESTS: usize = 100;
-/// Machines in the maintenance schedule. Not in Mesos.
-pub const MAX_MACHINES: usize = 10_000;
 /// Minimum CPUs of an executor of task groups.
 pub const MIN_GROUP_CPUS: Scalar = Scalar::from_millis(10);
 /// Minimum memory of an executor of task groups, in MB.
@@ -80,10 +75,6 @@ pub const MIN_GROUP_MEM: Scalar = Scalar::from_millis(32_000);
 /// Minimum time in which a scheduler may return that does not respond, but whose process has not exited. Not in
 /// Mesos, which notices only closed connections.
 pub const UNRESPONSIVE_SCHEDULER_TIMEOUT: Duration = Duration::from_secs(10 * 60);
-/// Offer constraints of a framework. Each is evaluated for every agent. Not in Mesos.
-pub const MAX_OFFER_CONSTRAINTS: usize = 1000;
-/// Size of the texts in the offer constraints of a framework, in bytes. Not in Mesos.
-pub const MAX_OFFER_CONSTRAINT_BYTES: usize = 256 << 10;
 /// Time after which an unanswered offer is rescinded if another framework could use it. Not in Mesos.
 pub const CONTESTED_OFFER_TIMEOUT: Duration = Duration::from_secs(45);
 /// Time between two reviews of old offers, and between two samples of the causes that prevent offers. Not in Mesos.

@@ -51,7 +51,6 @@
 
 mod access;
 pub mod agents;
-pub mod allocator;
 mod bounded_map;
 mod calls;
 mod check;
@@ -61,7 +60,6 @@ pub mod counters;
 pub mod explain;
 pub mod frameworks;
 mod gangs;
-pub mod hashed_map;
 mod input;
 pub mod limits;
 pub mod observer;
@@ -70,7 +68,6 @@ pub mod operations;
 mod operator;
 mod output;
 mod quotas;
-mod remainder;
 mod requests;
 pub mod tasks;
 mod turn;
@@ -79,13 +76,12 @@ mod view;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ::access::Subject;
 use libactor::{Machine, Random, Time, Timers};
-use protocol::access::Subject;
 use protocol::messages::MasterInfo;
 use protocol::resources::Interner;
 use protocol::{AgentId, FrameworkId, MasterId, OfferId, Uuid};
 
-use crate::registry;
 use agents::table::Agents;
 use allocator::Allocator;
 use counters::Counters;

@@ -11,11 +11,11 @@ use protocol::{
 };
 
 use super::agents::Draining;
-use super::allocator::CompiledConstraints;
 use super::frameworks::Framework;
 use super::operations::OperationRecord;
 use super::{Change, Master, Output};
-use crate::registry::{Maintenance, Quota};
+use allocator::CompiledConstraints;
+use registry::{Maintenance, Quota};
 
 /// A copy of the visible state of a [`Master`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

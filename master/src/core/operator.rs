@@ -8,7 +8,7 @@ use super::limits::MAX_WEIGHTS;
 use super::requests::RequestKind;
 use super::turn::Turn;
 use super::{Change, Master, OperatorRequest, RejectionKind, RequestId, Response};
-use crate::registry::{Operation, Quota};
+use registry::{Operation, Quota};
 
 impl Master {
     pub(super) fn operator_request(

@@ -9,7 +9,7 @@ use protocol::{AgentId, FrameworkId, FrameworkInfo, OfferId, Task, TaskId, TaskS
 use super::explain::Explanation;
 use super::offers::MaintenanceStatus;
 use super::{RequestId, Ticket};
-use crate::registry::Operation;
+use registry::Operation;
 
 /// Instructions for the edge, to be executed in order.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use super::limits::MAX_QUOTAS;
 use super::requests::RequestKind;
 use super::turn::Turn;
 use super::{Change, Master, RejectionKind, RequestId, Response};
-use crate::registry::{Amounts, Operation, Quota};
+use registry::{Amounts, Operation, Quota};
 
 impl Master {
     /// Sets quotas of roles: all of them or none. `force` skips the checks against the cluster.

@@ -1,12 +1,12 @@
 //! The context of one step: the time, and the outputs so far.
 
+use access::Subject;
 use libactor::{Pid, Time};
 use protocol::UnixTime;
-use protocol::access::Subject;
 use protocol::messages::{AgentEvent, Event};
 
 use super::{Change, Output, RequestId, Response, Ticket};
-use crate::registry::Operation;
+use registry::Operation;
 
 /// The context of one call of [`Machine::handle`](libactor::Machine::handle), or of one timer. Passed down to
 /// everything that happens in it.

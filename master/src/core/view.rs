@@ -5,10 +5,10 @@ use libactor::Time;
 use protocol::messages::MasterInfo;
 use protocol::{AgentId, FrameworkId, Resources, Role, Scalar, TaskState};
 
-use super::allocator::Withheld;
 use super::counters::Counters;
 use super::{Master, MasterConfig};
-use crate::registry::Maintenance;
+use allocator::Withheld;
+use registry::Maintenance;
 
 impl Master {
     pub fn info(&self) -> &MasterInfo {

@@ -4,14 +4,14 @@
 //! but administrators. The machine decides about changes again, because it knows their objects, and
 //! [`ViewRights`](super::view_rights::ViewRights) filter reads.
 
+use access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
-use protocol::access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::store::STORE;
 
 use super::masters::REGISTRAR;
 use super::{can_i, explain};
-use crate::replication;
 use crate::shell::NAME;
+use registry::replication;
 
 /// Returns the sender of a request.
 pub(crate) fn subject(request: &HttpRequest) -> Subject {

@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::Api;
 use super::masters::{ask_replica, only_get, only_post};
 use super::responses::{bad_request, unavailable};
-use crate::registry::{AccessChange, State};
-use crate::replication::{MembersRequest, ReplicaResponse};
+use registry::replication::{MembersRequest, ReplicaResponse};
+use registry::{AccessChange, State};
 
 /// Maximum length of a principal, or of the name of a node or secret, in bytes.
 const MAX_NAME_BYTES: usize = 256;

@@ -1,7 +1,7 @@
 //! `POST /can-i`: explains permissions, for `meseta auth can-i`.
 
+use access::{Action, ActionKind, Level, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
-use protocol::access::{Action, ActionKind, Level, Subject, decide};
 use serde::{Deserialize, Serialize};
 
 use super::Api;

@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
+use access::Subject;
+use access::messages::AGENT;
 use libactor::http::{HeaderMap, HttpRequest, HttpResponse, Method, RelayTarget, StatusCode, relay};
 use protocol::AgentId;
-use protocol::access::Subject;
-use protocol::access::messages::AGENT;
 use protocol::wire::negotiate::RECORDIO;
 
 use super::Api;

@@ -11,8 +11,8 @@ use libactor::Time;
 use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role};
 
 use crate::core::MasterConfig;
-use crate::core::allocator::{Allocator, FrameworkDemand, Grant, Hierarchical, SorterKind, Withheld};
-use crate::registry::Quota;
+use allocator::{Allocator, FrameworkDemand, Grant, Hierarchical, SorterKind, Withheld};
+use registry::Quota;
 
 /// Creates the allocator of a term.
 pub(crate) fn create(config: &MasterConfig, seed: u64) -> Box<dyn Allocator> {
@@ -122,7 +122,7 @@ impl Allocator for GuardedAllocator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::allocator::{SortOrder, SortedClient};
+    use allocator::{SortOrder, SortedClient};
 
     /// Prefers the framework `b`, and panics at its third offer.
     #[derive(Debug)]

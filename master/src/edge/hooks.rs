@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use access::Subject;
 use libactor::Pid;
-use protocol::access::Subject;
 use protocol::messages::Call;
 use protocol::{AgentId, FrameworkId, Label, Operation, TaskInfo};
 use serde::Deserialize;

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::launch::user_of;
+use access::{Action, ActionKind, Level, Requirement, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::{Node, Pid, message};
-use protocol::access::launch::user_of;
-use protocol::access::{Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
 use protocol::output::OutputRequest;
 use protocol::{AgentId, Task, TaskId};

@@ -3,8 +3,8 @@
 
 use std::net::IpAddr;
 
+use access::Subject;
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
-use protocol::access::Subject;
 use protocol::wire::v1::allocator::{InverseOfferStatus, inverse_offer_status::Status};
 use protocol::wire::v1::maintenance::{ClusterStatus, Schedule, cluster_status::DrainingMachine};
 use protocol::wire::v1::master::{Response, response};
@@ -16,7 +16,7 @@ use super::operator::request_change;
 use super::responses::{bad_request, respond, unavailable};
 use crate::core::offers::{InverseOfferAnswer, MaintenanceStatus};
 use crate::core::{self, Input, OperatorRequest};
-use crate::registry::{MachineId, MaintenanceWindow, machine_id, schedule};
+use registry::{MachineId, MaintenanceWindow, machine_id, schedule};
 
 /// Handles the call UPDATE_MAINTENANCE_SCHEDULE.
 pub(crate) async fn update(api: &Api, subject: Subject, schedule: Schedule) -> HttpResponse {

@@ -25,8 +25,8 @@ use serde_json::{Value, json};
 use super::limits::MAX_PENDING_REQUESTS;
 use super::responses::bad_request;
 use super::{leader, unavailable_reason};
-use crate::registry::{self, MemberId};
-use crate::replication::{Input, MasterRole, MasterStatus, MembersRequest, ReplicaResponse, Status};
+use registry::MemberId;
+use registry::replication::{Input, MasterRole, MasterStatus, MembersRequest, ReplicaResponse, Status};
 
 /// Name of the actor from which Mesos's tools request the registry.
 pub(crate) const REGISTRAR: &str = "registrar(1)";
@@ -46,7 +46,7 @@ pub(crate) fn requests(feeder: Arc<Feeder<Input>>, gauge: Gauge) -> ReplicaReque
     PendingRequests::new(feeder, MAX_PENDING_REQUESTS).with_gauge(gauge)
 }
 
-/// Installs the endpoints on the actor [`NAME`](crate::replication::NAME).
+/// Installs the endpoints on the actor [`NAME`](registry::replication::NAME).
 pub(crate) fn install<M, E>(install: &mut ShellInstall<'_, M, E>, requests: &Arc<ReplicaRequests>)
 where
     M: Machine<Input = Input> + 'static,

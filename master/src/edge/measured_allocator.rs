@@ -8,8 +8,8 @@ use std::time::Duration;
 use libactor::{Clock, Counter, Metrics, Time, Timing};
 use protocol::{AgentId, AgentInfo, FrameworkId, Resources, Role};
 
-use crate::core::allocator::{Allocator, FrameworkDemand, Grant, Withheld};
-use crate::registry::Quota;
+use allocator::{Allocator, FrameworkDemand, Grant, Withheld};
+use registry::Quota;
 
 /// Minimum time between two updates of the gauges of roles.
 const GAUGE_INTERVAL: Duration = Duration::from_millis(500);

@@ -15,7 +15,7 @@ use super::usage::AgentUsage;
 use super::v0::slaves::CAPABILITIES;
 use crate::core::Master;
 use crate::core::offers::OfferRecord;
-use crate::registry::drain_info;
+use registry::drain_info;
 
 pub(crate) fn framework_id(id: &FrameworkId) -> v1::FrameworkId {
     id.into()

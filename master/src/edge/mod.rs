@@ -72,12 +72,12 @@ mod wire_json;
 
 use std::sync::{Arc, OnceLock};
 
-use libactor::files::Files;
+use ::access::Acls;
+use ::files::Files;
 use libactor::http::Readers;
 use libactor::login::Fingerprint;
 use libactor::shell::ShellHandle;
 use libactor::{Node, PendingRequests, RequestError, RequestId};
-use protocol::access::Acls;
 use tokio::sync::watch;
 
 use crate::core::{Input, RejectionKind, Response};

@@ -6,9 +6,9 @@ use std::io::{self, BufWriter, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use access::Subject;
 use libactor::Counter;
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, SharedBody, StatusCode, WeakBody};
-use protocol::access::Subject;
 use protocol::wire::Format;
 use protocol::{AgentId, FrameworkId, TaskId};
 

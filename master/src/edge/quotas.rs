@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use access::{Acls, Action, ActionKind, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
-use protocol::access::{Acls, Action, ActionKind, Subject, decide};
 use protocol::wire::v1::master::call::UpdateQuota;
 use protocol::wire::v1::quota::{QuotaConfig, QuotaInfo, QuotaRequest, QuotaStatus};
 use protocol::wire::v1::value::{self, Type};
@@ -18,7 +18,7 @@ use super::operator;
 use super::responses::{bad_request, unavailable};
 use super::snapshot::Snapshot;
 use crate::core::OperatorRequest;
-use crate::registry::{Amounts, Quota};
+use registry::{Amounts, Quota};
 
 /// Handles requests to `/quota`.
 pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {

@@ -4,7 +4,6 @@ use std::future::Future;
 use std::sync::Arc;
 
 use libactor::Machine;
-use libactor::files;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
 use protocol::wire::v1::master::call::Type;

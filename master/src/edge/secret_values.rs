@@ -3,13 +3,13 @@
 
 use std::sync::{Arc, OnceLock};
 
+use access::login::SealingKey;
 use bytes::Bytes;
-use libactor::login::SealingKey;
 use protocol::limits::MAX_GROUP_BYTES;
 use protocol::messages::AgentEvent;
 use tokio::sync::watch;
 
-use crate::registry::{SealedValue, Secrets};
+use registry::{SealedValue, Secrets};
 
 /// Reason why an open cluster has no secrets.
 const OPEN: &str =
@@ -94,7 +94,7 @@ mod tests {
     use protocol::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo, UnixTime};
 
     use super::*;
-    use crate::registry::Secret;
+    use registry::Secret;
 
     #[test]
     fn secrets_are_added_for_their_principals_only() {

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::Api;
 use super::administration::{self, valid_name};
 use super::masters::parse_body;
-use crate::registry::{AccessChange, Secrets};
+use registry::{AccessChange, Secrets};
 
 /// Maximum length of a value, in bytes. Not in Mesos: Linux allows 128 KiB for a variable.
 const MAX_VALUE_BYTES: usize = 64 << 10;

@@ -13,10 +13,10 @@ use protocol::{
 use super::mirror::SharedMap;
 use super::usage::{AgentUsage, AgentUsages};
 use crate::core::agents::Draining;
-use crate::core::allocator::CompiledConstraints;
 use crate::core::offers::OfferRecord;
 use crate::core::operations::OperationRecord;
-use crate::registry::{Maintenance, Quota};
+use allocator::CompiledConstraints;
+use registry::{Maintenance, Quota};
 
 /// The master's state at one moment. Copying it is cheap.
 #[derive(Clone, Debug)]

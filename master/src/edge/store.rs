@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use access::{Level, Subject};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use libactor::{Clock, Context, Identity, Install, RequestOf, SpawnError};
-use protocol::access::{Level, Subject};
 use protocol::store::{
     MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
 };
@@ -17,8 +17,8 @@ use tokio::sync::{Semaphore, watch};
 use super::leader::{Leader, redirect_to};
 use super::masters::ReplicaRequests;
 use super::{MasterContext, unavailable_reason};
-use crate::registry::{ADMINISTRATORS, Keyspace, StoreWrite};
-use crate::replication::{Input, MembersRequest, ReplicaResponse};
+use registry::replication::{Input, MembersRequest, ReplicaResponse};
+use registry::{ADMINISTRATORS, Keyspace, StoreWrite};
 
 /// Maximum size of the administrators' keys, which include the state of jobs, in bytes.
 const ADMINISTRATORS_QUOTA: u64 = 512 << 20;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use access::Subject;
 use libactor::{Machine, Pid, Time};
-use protocol::access::Subject;
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
 use protocol::{
     AgentId, AgentInfo, Attributes, CommandInfo, ExecutorInfo, Filters, FrameworkId, FrameworkInfo, Offer,
@@ -13,9 +13,9 @@ use protocol::{
 
 use super::mirror::Mirror;
 use super::web::timeline::Timeline;
-use crate::core::allocator::{AllocatorConfig, Hierarchical};
 use crate::core::{Input, Master, MasterConfig, Output};
-use crate::registry::State;
+use allocator::{AllocatorConfig, Hierarchical};
+use registry::State;
 
 /// The machine and its peers.
 pub(crate) struct TestCluster {

@@ -13,17 +13,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::{AccessState, AccessToken, Level, NODE_ROLES, TokenHash};
 use libactor::http::{HttpRequest, HttpResponse};
 use libactor::login::Token;
 use protocol::UnixTime;
-use protocol::access::{AccessState, AccessToken, Level, NODE_ROLES, TokenHash};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Api;
 use super::administration::{self, valid_name};
 use super::masters::parse_body;
-use crate::registry::AccessChange;
+use registry::AccessChange;
 
 /// Maximum size of a request body, in bytes: enough for a name with escaped characters.
 const MAX_BODY_BYTES: usize = 4096;

@@ -4,8 +4,8 @@
 //! acknowledged, kills by their frameworks. The two others are replaced by a response of the receiver: offers are
 //! declined for a moment, and tasks that an agent was to run are dropped, together with their new executor.
 
+use access::Subject;
 use libactor::Pid;
-use protocol::access::Subject;
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
 use protocol::{
     ExecutorId, Filters, FrameworkId, OfferId, Reason, Source, StatusUpdate, TaskId, TaskState, TaskStatus,

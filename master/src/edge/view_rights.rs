@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use protocol::access::launch::user_of;
-use protocol::access::{Acls, Action, ActionKind, Level, Subject, decide};
+use access::launch::user_of;
+use access::{Acls, Action, ActionKind, Level, Subject, decide};
 use protocol::{AgentInfo, FrameworkInfo, Resources, Role, Task, TaskId};
 
 use super::mirror::SharedMap;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use access::{ACCESS, AccessState, WatchAccess};
 use libactor::publish::spawn_publisher;
 use libactor::{Node, SpawnError};
-use protocol::access::{ACCESS, AccessState, WatchAccess};
 use tokio::sync::watch;
 
 use crate::edge::store::Revisions;
-use crate::registry::{Secrets, State};
+use registry::{Secrets, State};
 
 /// The published state. The actor [`ACCESS`] sends it to agents.
 pub(super) struct AccessPublisher {

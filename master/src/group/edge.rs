@@ -12,10 +12,10 @@ use super::handle::TerminationReason;
 use super::master_actor::MasterActor;
 use super::metrics::ReplicaMetrics;
 use super::resolver::Resolver;
-use crate::disk::{DiskEvent, Storage};
 use crate::edge::leader::Leader;
 use crate::edge::masters::ReplicaRequests;
-use crate::replication::{Input, Leadership, Output, Parcel, Replica, ReplicaProblem, ReplicaResponse};
+use registry::disk::{DiskEvent, Storage};
+use registry::replication::{Input, Leadership, Output, Parcel, Replica, ReplicaProblem, ReplicaResponse};
 
 /// Maximum number of disk events that are processed at a time.
 const MAX_EVENTS_PER_TURN: usize = 64;

@@ -4,17 +4,18 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use libactor::login::{Fingerprint, SealingKey};
+use access::AccessState;
+use access::login::SealingKey;
+use libactor::login::Fingerprint;
 use libactor::{Node, Pid};
-use protocol::access::AccessState;
 use tokio::sync::watch;
 
 use crate::edge::masters::ReplicaRequests;
 use crate::edge::secret_values::SecretValues;
 use crate::edge::snapshot::Snapshot;
 use crate::edge::{Api, unavailable_reason};
-use crate::replication::{self, Input, Leadership, MembersRequest, ReplicaResponse};
 use crate::shell::NAME;
+use registry::replication::{self, Input, Leadership, MembersRequest, ReplicaResponse};
 
 /// Pause after a read of the registry that has failed.
 const CATCH_UP_RETRY: Duration = Duration::from_millis(100);

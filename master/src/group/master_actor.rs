@@ -19,9 +19,9 @@ use super::standby;
 use crate::core::MasterConfig;
 use crate::edge::metrics::MasterMetrics;
 use crate::edge::{Api, MasterContext};
-use crate::registry::{Operation, State};
-use crate::replication;
 use crate::shell::{self, EndProcess, MachineStart, NAME, RunningMachine};
+use registry::replication;
+use registry::{Operation, State};
 
 /// Manages the actor `master`.
 pub(super) struct MasterActor {

@@ -7,7 +7,7 @@ use actix::Actor;
 use libactor::{Answer, Context, Node, Pid, Reply, Request, SpawnError};
 use serde::{Deserialize, Serialize};
 
-use crate::registry::MemberId;
+use registry::MemberId;
 
 /// Name of the actor that responds.
 const NAME: &str = "member";

@@ -7,8 +7,8 @@ use std::time::Duration;
 use libactor::sync::lock;
 use libactor::{Counter, Gauge, Metrics, Time, Timing};
 
-use crate::registry::codec;
-use crate::replication::{Leadership, Replica};
+use registry::codec;
+use registry::replication::{Leadership, Replica};
 
 /// Interval between updates of the replica's metrics, unless the leader changes. Not in Mesos.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);

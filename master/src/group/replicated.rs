@@ -6,9 +6,9 @@ use libactor::{Clock, ShellHandle};
 use super::handoff::HandoffQueue;
 use super::metrics::RegistryMetrics;
 use crate::core::{Input, Ticket};
-use crate::registry::Operation;
-use crate::replication;
 use crate::shell::Registry;
+use registry::Operation;
+use registry::replication;
 
 /// Sends a term's operations to the replica.
 pub(super) struct ReplicatedRegistry {

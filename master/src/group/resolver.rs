@@ -8,8 +8,8 @@ use libactor::sync::lock;
 use libactor::{Pid, ShellHandle};
 use tokio::sync::Semaphore;
 
-use crate::registry::MemberId;
-use crate::replication::{self, Input};
+use registry::MemberId;
+use registry::replication::{self, Input};
 
 /// Maximum number of concurrent lookups. Not in Mesos. Each one occupies a thread, possibly for a while.
 const MAX_LOOKUPS: usize = 4;

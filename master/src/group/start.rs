@@ -11,13 +11,13 @@ use protocol::wire::common::VersionInfo;
 use tokio::sync::mpsc;
 
 use crate::core::MasterConfig;
-use crate::disk::{DiskEvent, Memory, Storage};
 use crate::edge::events::MAX_SUBSCRIBERS;
 use crate::edge::hooks::Hook;
 use crate::edge::web::WebSettings;
-use crate::registry::{DiskId, MemberId};
-use crate::replication::{self, Recovered, ReplicaConfig};
 use crate::shell::NAME;
+use registry::disk::{DiskEvent, Memory, Storage};
+use registry::replication::{self, Recovered, ReplicaConfig};
+use registry::{DiskId, MemberId};
 
 /// Capacity of the channel for disk events. Not in Mesos.
 const DISK_EVENTS: usize = 1024;

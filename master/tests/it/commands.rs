@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use master::core::OperatorRequest;
-use master::registry::{Amounts, Drain, MachineId, MaintenanceWindow, Quota};
 use protocol::messages::{Call, ReconcileOperation, ReconcileTask, Request, SchedulerCall};
 use protocol::{
     AgentId, Capability, CommandInfo, ExecutorInfo, FaultDomain, Filters, FrameworkInfo, Label,
     OfferConstraints, Operation, OperationKind, Resource, ResourceChange, Resources, Role, Scalar, TaskInfo,
     TaskState, Uuid,
 };
+use registry::{Amounts, Drain, MachineId, MaintenanceWindow, Quota};
 
 use crate::script::Script;
 use crate::{commands, constraints};

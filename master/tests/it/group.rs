@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use libactor::Node;
 use master::core::MasterConfig;
-use master::disk::Memory;
 use master::group::{GroupHandle, MasterStart, Start};
-use master::registry::{DiskId, MemberId};
-use master::replication::{
-    self, Leadership, MasterRole, MembersRequest, Recovered, ReplicaConfig, ReplicaResponse,
-};
 use protocol::Uuid;
 use protocol::messages::{AgentCall, AgentEvent};
+use registry::disk::Memory;
+use registry::replication::{
+    self, Leadership, MasterRole, MembersRequest, Recovered, ReplicaConfig, ReplicaResponse,
+};
+use registry::{DiskId, MemberId};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;

@@ -16,6 +16,7 @@ mod output_lines;
 mod pace;
 mod random_gangs;
 mod random_offers;
+mod recovery;
 mod script;
 mod settings;
 mod shell;

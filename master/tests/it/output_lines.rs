@@ -3,9 +3,9 @@
 use libactor::{Pid, Time};
 use master::core::Change;
 use master::core::explain::{Cause, Explanation};
-use master::registry::{MachineId, MaintenanceWindow, Operation};
 use protocol::messages::{AgentEvent, Event};
 use protocol::{AgentInfo, InverseOffer, ResourceChange, Source, TaskStatus, Unavailability};
+use registry::{MachineId, MaintenanceWindow, Operation};
 
 use crate::script::START;
 

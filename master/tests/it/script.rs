@@ -25,15 +25,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::{Acls, Subject};
+use allocator::Hierarchical;
 use libactor::{Machine, Pid, Time};
-use master::core::allocator::Hierarchical;
 use master::core::explain::Question;
 use master::core::observer::Observer;
 use master::core::{Bounds, Input, Master, MasterConfig, Output, RequestId, Response, Ticket};
-use master::registry::{Operation, State, codec};
-use protocol::access::{Acls, Subject};
 use protocol::messages::{AgentCall, AgentEvent, Event, SchedulerCall};
 use protocol::{Resources, Role, Task};
+use registry::{Operation, State, codec};
 
 use crate::commands::duration;
 use crate::output_lines::{

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use access::{ACCESS, AccessState, WatchAccess};
 use libactor::detect::Leader;
 use libactor::login::{Fingerprint, Token};
 use libactor::publish;
-use master::registry::AccessChange;
-use master::replication::{MembersRequest, ReplicaResponse};
-use protocol::access::{ACCESS, AccessState, WatchAccess};
+use registry::AccessChange;
+use registry::replication::{MembersRequest, ReplicaResponse};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use allocator::{Allocator, AllocatorConfig, FrameworkDemand, Grant, Hierarchical};
 use libactor::{Clock, Time};
-use master::core::allocator::{Allocator, AllocatorConfig, FrameworkDemand, Grant, Hierarchical};
-use master::registry::{Amounts, Quota};
 use protocol::{AgentId, FrameworkId, Resources, Role, Scalar};
+use registry::{Amounts, Quota};
 
 use super::{Measurement, Results, Scale};
 

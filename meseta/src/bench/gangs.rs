@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use access::Subject;
+use allocator::Hierarchical;
 use libactor::{Clock, Machine, Pid, Time};
-use master::core::allocator::Hierarchical;
 use master::core::{Input, Master, MasterConfig, Output};
-use protocol::access::Subject;
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, Request, SchedulerCall};
 use protocol::{
     AgentInfo, Capability, CommandInfo, Filters, FrameworkId, FrameworkInfo, Label, Offer, Operation,

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use access::{Acls, ParseAclsError};
 use libactor::Node;
 use libactor::http::{BrowserAccess, HttpLimits};
 use libactor::limits::MAX_WORKERS;
@@ -12,7 +13,6 @@ use libactor::security::{HttpsCertificate, read_pem};
 use master::core::MasterConfig;
 use master::group::MasterStart;
 use protocol::FaultDomain;
-use protocol::access::{Acls, ParseAclsError};
 use protocol::notation::ByteSize;
 use protocol::wire::{self, Format, convert, v1};
 

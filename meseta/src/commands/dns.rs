@@ -262,11 +262,8 @@ impl NameServer {
     }
 
     async fn serve_udp(&self, socket: Arc<UdpSocket>) -> io::Result<()> {
-        let (permits, mut random, mut buffer) = (
-            Arc::new(Semaphore::new(MAX_CLIENTS)),
-            Random::new(libactor::driver::seed()),
-            [0; MAX_DATAGRAM_BYTES],
-        );
+        let (permits, mut random, mut buffer) =
+            (Arc::new(Semaphore::new(MAX_CLIENTS)), Random::new(driver::seed()), [0; MAX_DATAGRAM_BYTES]);
         loop {
             let (length, client) = socket.recv_from(&mut buffer).await?;
             let Some(reply) = self.zone.borrow().answer(&buffer[..length], true, &mut random) else {
@@ -312,7 +309,7 @@ impl NameServer {
     }
 
     async fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
-        let mut random = Random::new(libactor::driver::seed());
+        let mut random = Random::new(driver::seed());
         loop {
             let query = timeout(MESSAGE_TIMEOUT, read_message(&mut stream)).await??;
             let Some(reply) = self.zone.borrow().answer(&query, false, &mut random) else { return Ok(()) };

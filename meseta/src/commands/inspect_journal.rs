@@ -21,7 +21,7 @@ pub const COMMAND: Command = Command {
 fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
     match arguments {
         [component, directory] if component == "agent" => Ok(agent::checkpoint::verify(Path::new(directory))),
-        [component, directory] if component == "master" => Ok(master::disk::verify(Path::new(directory))),
+        [component, directory] if component == "master" => Ok(registry::disk::verify(Path::new(directory))),
         _ => Err("expected agent or master, and a directory".into()),
     }
 }

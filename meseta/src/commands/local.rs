@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::login::SealingKey;
 use agent::checkpoint::NullStore;
 use agent::containerizer::isolation::gpu::GpuSettings;
 use agent::containerizer::{ContainerizerError, ProcessConfig};
@@ -14,7 +15,6 @@ use agent::edge::probe;
 use agent::launch::Zygote;
 use agent::shell::AgentHandle;
 use libactor::Node;
-use libactor::login::SealingKey;
 use master::core::MasterConfig;
 use protocol::resources::{Ranges, Value};
 use protocol::{

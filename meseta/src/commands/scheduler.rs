@@ -5,17 +5,17 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use access::messages::CLIENT;
+use access::{Requirement, Subject};
 use jobs::core::Capacity;
 use jobs::shell::{JobsConfig, JobsService};
 use libactor::Node;
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::security::NodeRole;
 use master::GroupHandle;
-use master::replication::Leadership;
 use protocol::AgentId;
-use protocol::access::messages::CLIENT;
-use protocol::access::{Requirement, Subject};
 use protocol::wire::{self, convert, v1};
+use registry::replication::Leadership;
 
 use super::shared_flags::{
     ADVERTISE_IP_FLAG, CONTEXT_FLAG, DAEMON_LOGGING, LEADER_TIMEOUT_FLAG, LISTEN_IP_FLAG, MASTER_FLAG,

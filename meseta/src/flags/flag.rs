@@ -1,6 +1,6 @@
 //! Declarations of flags, and the checks of their values.
 
-use protocol::access::Acls;
+use access::Acls;
 use protocol::notation::{ByteSize, Percent, Rate, Span};
 use protocol::resources::Resources;
 use protocol::{Attributes, resources::Scalar};

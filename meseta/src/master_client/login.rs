@@ -6,10 +6,10 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use access::messages::CLIENT;
 use libactor::login::{Fingerprint, Token};
 use libactor::security::join::{self, authority_of};
 use libactor::security::{NodeCertificate, NodeRole};
-use protocol::access::messages::CLIENT;
 use scheduler_driver::find_token;
 use tokio::task::JoinSet;
 use ureq::config::Config;

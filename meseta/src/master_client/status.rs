@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use master::registry::{ClusterId, MemberId};
 use protocol::Uuid;
+use registry::{ClusterId, MemberId};
 use serde::{Deserialize, Deserializer, de};
 
 /// Status of one master, in its own view of the cluster.

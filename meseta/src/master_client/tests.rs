@@ -1,4 +1,4 @@
-use master::registry::MemberId;
+use registry::MemberId;
 use tokio::net::TcpListener;
 
 use super::fake::FakeMaster;

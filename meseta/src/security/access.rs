@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use libactor::login::TokenAccount;
+use access::AccessState;
+use access::login::TokenAccount;
 use libactor::security::Revocations;
 use libactor::{Node, Time};
-use protocol::access::AccessState;
 use tokio::sync::watch;
 
 use super::policy::DaemonPolicy;

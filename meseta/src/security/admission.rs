@@ -6,15 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use libactor::login::{Fingerprint, SealingKey, SecretHash, Token};
+use access::login::SealingKey;
+use access::messages::{AGENT, CLIENT, MASTER};
+use access::{AccessToken, Level};
+use libactor::login::{Fingerprint, SecretHash, Token};
 use libactor::security::join::{Admission, Admitted, JoinRequest, NameCheck, NameRequest};
 use libactor::security::{Authority, RemoteClient};
 use master::GroupHandle;
-use master::registry::AccessChange;
-use master::replication::{MembersRequest, ReplicaResponse};
 use protocol::UnixTime;
-use protocol::access::messages::{AGENT, CLIENT, MASTER};
-use protocol::access::{AccessToken, Level};
+use registry::AccessChange;
+use registry::replication::{MembersRequest, ReplicaResponse};
 use tokio::time::timeout;
 
 use super::audit::AuditLog;

@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use access::login::{CramKey, JwtKey};
+use access::messages::AGENT;
 use libactor::Node;
 use libactor::detect::Leader;
-use libactor::login::{CramKey, JwtKey};
 use libactor::security::{NodeRole, read_certificate, write_private};
-use protocol::access::messages::AGENT;
 use tokio::sync::watch;
 
 use super::audit::AuditLog;

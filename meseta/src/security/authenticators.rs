@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use access::Level;
 use agent::containerizer::extension::Plugin;
 use libactor::login::SecretHash;
 use libactor::sync::lock;
 use libactor::{Identity, Time};
-use protocol::access::Level;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use access::AccessState;
+use access::messages::{AGENT, MASTER};
 use libactor::login::{Fingerprint, Token};
 use libactor::security::{Authority, write_private};
-use protocol::access::AccessState;
-use protocol::access::messages::{AGENT, MASTER};
 use tokio::sync::watch;
 
 /// File with the generation of the tokens. Without it, they are the first ones.

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::messages::MASTER;
 use libactor::login::Token;
 use libactor::security::{Authority, NodeRole, SecurityError, join, read_authority, write_authority};
 use libactor::{Node, detect};
-use protocol::access::messages::MASTER;
 use tokio::time::timeout;
 
 use super::admission::TokenAdmission;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use access::messages::AGENT;
 use libactor::security::join::{NameRequest, RefusedName};
-use master::registry::{AgentNode, MemberId, State};
-use protocol::access::messages::AGENT;
+use registry::{AgentNode, MemberId, State};
 
 /// Host names and addresses of the masters.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ fn agent_with(request: &NameRequest, name: &str, registry: &State) -> Option<Str
     let admitted = admitted.find(|(_, agent)| owns(agent.node.as_ref(), Some(&agent.info.hostname)));
     let unreachable = || {
         let mut unreachable = registry.unreachable.iter();
-        let hostname = |host: &Option<master::registry::Host>| host.as_ref().map(|host| host.name.clone());
+        let hostname = |host: &Option<registry::Host>| host.as_ref().map(|host| host.name.clone());
         unreachable.find(|(_, agent)| owns(agent.node.as_ref(), hostname(&agent.host).as_deref()))
     };
     let id = admitted.map(|(id, _)| id).or_else(|| unreachable().map(|(id, _)| id));
@@ -89,8 +89,8 @@ mod tests {
     use std::sync::Arc;
 
     use libactor::login::KeyFingerprint;
-    use master::registry::Operation;
     use protocol::{AgentInfo, UnixTime};
+    use registry::Operation;
 
     use super::*;
 

@@ -3,13 +3,14 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use access::Level;
+use access::login::{Accounts, JwtKey, PasswordAccount};
+use access::messages::{self, EXECUTOR, LOCAL_USER};
 use libactor::http::{HttpResponse, StatusCode};
-use libactor::login::{Accounts, JwtKey, LoginError, PasswordAccount};
+use libactor::login::LoginError;
 use libactor::security::{Exchange, HttpHead, Policy, RemoteClient};
 use libactor::{Clock, Identity};
 use master::BrowserSessions;
-use protocol::access::Level;
-use protocol::access::messages::{self, EXECUTOR, LOCAL_USER};
 
 use super::audit::AuditLog;
 use super::authenticators::Authenticators;
@@ -230,8 +231,18 @@ impl Policy for DaemonPolicy {
         sender.role() == messages::MASTER && sender.node().is_some()
     }
 
-    fn accounts(&self) -> Option<&Accounts> {
-        Some(&self.accounts)
+    fn log_in_with_cram(
+        &self,
+        challenge: &[u8],
+        response: &[u8],
+        source: std::net::IpAddr,
+        now: libactor::Time,
+    ) -> Result<Identity, LoginError> {
+        self.accounts.log_in_with_cram(challenge, response, source, now)
+    }
+
+    fn has_all_tokens(&self) -> bool {
+        self.accounts.are_tokens_complete()
     }
 
     fn accepts(&self, role: &str, message: &str) -> bool {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use access::login::TokenAccount;
+use access::{AccessState, AccessToken};
 use libactor::Time;
-use libactor::login::{SecretHash, TokenAccount};
-use protocol::access::{AccessState, AccessToken};
+use libactor::login::SecretHash;
 
 /// Returns the tokens with which people and frameworks log in. Tokens that admit nodes are none of them.
 pub fn token_accounts(access: &AccessState) -> BTreeMap<String, TokenAccount> {
@@ -22,9 +23,10 @@ pub fn token_accounts(access: &AccessState) -> BTreeMap<String, TokenAccount> {
 mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
-    use libactor::login::{Accounts, LoginError, Token};
+    use access::TokenHash;
+    use access::login::Accounts;
+    use libactor::login::{LoginError, Token};
     use protocol::UnixTime;
-    use protocol::access::TokenHash;
 
     use super::*;
 

@@ -1,9 +1,11 @@
-//! Parses and prints durations, sizes, rates, percentages and booleans in the format of Mesos's flags.
+//! Parses and prints durations, sizes, rates, percentages and booleans wherever people write them.
+//!
+//! Every value that Mesos's flags accept is valid, and values are printed in Mesos's format.
 //!
 //! | type | examples | value |
 //! |---|---|---|
-//! | [`Span`] | `15secs`, `1.5mins`, `10ms` | [`std::time::Duration`] |
-//! | [`ByteSize`] | `512MB`, `7B` | bytes; 1 KB is 1024 bytes |
+//! | [`Span`] | `30s`, `1h30m`, `1.5mins` | [`std::time::Duration`] |
+//! | [`ByteSize`] | `512MB`, `0.5G`, `7B` | bytes; 1 KB is 1024 bytes |
 //! | [`Rate`] | `1/10mins` | a number per duration |
 //! | [`Percent`] | `100%`, `12.5%` | thousandths of a percent |
 //! | [`Switch`] | `true`, `0` | `bool` |
@@ -19,11 +21,10 @@
 //! assert_eq!(Span(timeout).to_string(), "90secs");
 //! assert_eq!("512MB".parse::<ByteSize>()?.bytes(), 512 * 1024 * 1024);
 //!
-//! let error = "15s".parse::<Span>().unwrap_err();
+//! let error = "15".parse::<Span>().unwrap_err();
 //! assert_eq!(
 //!     error.to_string(),
-//!     "'15s': unknown unit 's'; expected a duration: a number and one of ns, us, ms, secs, mins, hrs, days, \
-//!      weeks, such as 15secs"
+//!     "'15': no unit; expected a duration with a unit, such as 500ms, 30s, 5m, 1h30m or 2d"
 //! );
 //! # Ok::<(), protocol::notation::ParseNotationError>(())
 //! ```

@@ -5,12 +5,12 @@ use std::str::FromStr;
 
 use super::{ParseNotationError, parse_error, split_unit};
 
-const EXPECTED: &str = "a size: a whole number and one of B, KB, MB, GB, TB, such as 512MB";
+const EXPECTED: &str = "a size with a unit, such as 512MB or 1.5GB";
 
 /// The units. Each is 1024 times the one before.
 const UNITS: [&str; 5] = ["B", "KB", "MB", "GB", "TB"];
 
-/// A size in Mesos's notation, such as `512MB`. 1 KB is 1024 bytes. Source: stout's `Bytes`.
+/// A size such as `512MB` or `1.5G`. 1 KB is 1024 bytes. Source: stout's `Bytes`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ByteSize(pub u64);
 
@@ -31,30 +31,61 @@ impl ByteSize {
     }
 }
 
+impl ByteSize {
+    /// Parses a size with a unit, or a number of MB.
+    ///
+    /// # Errors
+    /// The text is neither, or the size does not fit into 64 bits.
+    pub fn parse_or_megabytes(given: &str) -> Result<Self, ParseNotationError> {
+        Self::parse(given, Some(1 << 20))
+    }
+
+    /// Parses a size. A number alone is multiplied by `default_factor`; without that, it is an error.
+    fn parse(given: &str, default_factor: Option<u64>) -> Result<Self, ParseNotationError> {
+        let error = |problem: &str| parse_error(given, problem, EXPECTED);
+        let (number, unit) = split_unit(given.trim());
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        if whole.len() + fraction.len() == 0 || fraction.contains('.') {
+            return Err(error("no number before the unit"));
+        }
+        let unit = unit.trim_start();
+        let factor = if unit.is_empty() {
+            default_factor.ok_or_else(|| error("no unit"))?
+        } else {
+            let shown: String = unit.chars().take(20).flat_map(char::escape_debug).collect();
+            factor_of(unit).ok_or_else(|| error(&format!("unknown unit '{shown}'")))?
+        };
+        let too_large = || error("more than 2^64 bytes");
+        let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().map_err(|_| too_large())? };
+        // Digits after the 18th are less than a byte, even in TB.
+        let fraction = &fraction[..fraction.len().min(18)];
+        let mut bytes = u128::from(whole) * u128::from(factor);
+        if !fraction.is_empty() {
+            let digits: u128 = fraction.parse().expect("at most 18 digits");
+            bytes += (digits * u128::from(factor)).div_ceil(10u128.pow(fraction.len() as u32));
+        }
+        u64::try_from(bytes).map(Self).map_err(|_| too_large())
+    }
+}
+
+/// Returns the number of bytes in a unit.
+fn factor_of(unit: &str) -> Option<u64> {
+    match unit.to_ascii_uppercase().as_str() {
+        "B" => Some(1),
+        "K" | "KB" | "KI" | "KIB" => Some(1 << 10),
+        "M" | "MB" | "MI" | "MIB" => Some(1 << 20),
+        "G" | "GB" | "GI" | "GIB" => Some(1 << 30),
+        "T" | "TB" | "TI" | "TIB" => Some(1 << 40),
+        _ => None,
+    }
+}
+
 impl FromStr for ByteSize {
     type Err = ParseNotationError;
 
-    /// Parses a whole number with a unit, in upper or lower case.
+    /// Parses a number with a unit, in upper or lower case: `512MB`, `0.5G`, `2Gi`. Fractions of a byte are rounded up.
     fn from_str(given: &str) -> Result<Self, Self::Err> {
-        let text = given.trim();
-        let error = |problem: String| parse_error(given, problem, EXPECTED);
-        let (number, unit) = split_unit(text);
-        if number.contains('.') {
-            return Err(error("a size is a whole number".into()));
-        }
-        if number.is_empty() {
-            return Err(error("no number before the unit".into()));
-        }
-        let power = match UNITS.iter().position(|name| name.eq_ignore_ascii_case(unit)) {
-            Some(power) => power as u32,
-            None if unit.is_empty() => return Err(error("no unit".into())),
-            None => {
-                let unit: String = unit.chars().take(20).flat_map(char::escape_debug).collect();
-                return Err(error(format!("unknown unit '{unit}'")));
-            }
-        };
-        let bytes = number.parse::<u64>().ok().and_then(|number| number.checked_mul(1 << (10 * power)));
-        bytes.map(Self).ok_or_else(|| error("more than 2^64 bytes".into()))
+        Self::parse(given, None)
     }
 }
 
@@ -88,6 +119,10 @@ mod tests {
             ("2048TB", 2048 << 40, "2048TB"),
             ("1024mb", 1 << 30, "1GB"),
             ("0GB", 0, "0B"),
+            ("0.5GB", 512 << 20, "512MB"),
+            ("2Gi", 2 << 30, "2GB"),
+            ("1 MiB", 1 << 20, "1MB"),
+            ("0.1B", 1, "1B"),
             ("1025B", 1025, "1025B"),
             ("18446744073709551615B", u64::MAX, "18446744073709551615B"),
         ] {
@@ -95,6 +130,7 @@ mod tests {
             assert_eq!(ByteSize(bytes).to_string(), printed);
         }
         assert_eq!(ByteSize::from_megabytes(3).megabytes(), 3);
+        assert_eq!(ByteSize::parse_or_megabytes("1.5"), Ok(ByteSize(3 << 19)));
     }
 
     #[test]
@@ -104,9 +140,8 @@ mod tests {
             ("TB", "no number"),
             ("-1MB", "no number"),
             ("512", "no unit"),
-            ("1.5GB", "whole number"),
+            ("1.2.3GB", "no number"),
             ("1PB", "unknown unit 'PB'"),
-            ("1MiB", "unknown unit 'MiB'"),
             ("16777216TB", "more than 2^64"),
             ("18446744073709551616B", "more than 2^64"),
         ] {

@@ -1,4 +1,4 @@
-//! Mesos's notation of durations.
+//! The notation of durations.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,8 +7,9 @@ use std::time::Duration;
 use super::{ParseNotationError, parse_error, split_unit};
 use crate::limits::MAX_DURATION_NANOS;
 
-const EXPECTED: &str =
-    "a duration: a number and one of ns, us, ms, secs, mins, hrs, days, weeks, such as 15secs";
+const EXPECTED: &str = "a duration with a unit, such as 500ms, 30s, 5m, 1h30m or 2d";
+const NEGATIVE: &str = "a duration is not negative";
+const TOO_LONG: &str = "longer than 15250 weeks";
 
 /// The units with their lengths in nanoseconds, in ascending order.
 const UNITS: [(&str, u64); 8] = [
@@ -22,8 +23,8 @@ const UNITS: [(&str, u64); 8] = [
     ("weeks", 7 * 86_400 * 1_000_000_000),
 ];
 
-/// A duration in Mesos's notation, such as `15secs` or `1.5mins`. It has nanosecond precision and is at most
-/// [`MAX_DURATION_NANOS`]. Source: stout's `Duration`.
+/// A duration such as `30s`, `1h30m` or `1.5mins`. It has nanosecond precision and is at most
+/// [`MAX_DURATION_NANOS`]. It is printed in the notation of Mesos. Source: stout's `Duration`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Span(pub Duration);
 
@@ -42,12 +43,70 @@ impl From<Duration> for Span {
 impl FromStr for Span {
     type Err = ParseNotationError;
 
-    /// Parses a duration exactly. Fractions of a nanosecond are cut off.
+    /// Parses a duration with units: `90s`, `1h30m`, `2 days`, Mesos's `1.5mins`, or `PT5M` of ISO 8601.
     fn from_str(given: &str) -> Result<Self, Self::Err> {
+        let text = given.trim();
+        let mesos_error = match Self::parse_mesos(text) {
+            Ok(span) => return Ok(span),
+            Err(error) => error,
+        };
+        // jiff allows no fraction of a day or a week, and no number that starts with a point.
+        let (number, unit) = split_unit(text);
+        if let Some(long) = long_unit(unit) {
+            return Self::parse_mesos(&format!("{number}{long}"))
+                .map_err(|error| parse_error(given, error.problem, EXPECTED));
+        }
+        let Ok(span) = text.parse::<jiff::Span>() else {
+            return Err(mesos_error);
+        };
+        let signed = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours());
+        let signed = signed.map_err(|_| parse_error(given, "months and years differ in length", EXPECTED))?;
+        let duration = Duration::try_from(signed).map_err(|_| parse_error(given, NEGATIVE, EXPECTED))?;
+        Self::within_limit(duration).ok_or_else(|| parse_error(given, TOO_LONG, EXPECTED))
+    }
+}
+
+/// Returns Mesos's name of a unit with one letter.
+fn long_unit(unit: &str) -> Option<&'static str> {
+    match unit {
+        "s" => Some("secs"),
+        "m" => Some("mins"),
+        "h" => Some("hrs"),
+        "d" => Some("days"),
+        "w" => Some("weeks"),
+        _ => None,
+    }
+}
+
+impl Span {
+    fn within_limit(duration: Duration) -> Option<Self> {
+        (duration.as_nanos() <= u128::from(MAX_DURATION_NANOS)).then_some(Self(duration))
+    }
+
+    /// Parses a duration with units, or a number of seconds.
+    ///
+    /// # Errors
+    /// The text is neither, or the duration is negative or too long.
+    pub fn parse_or_seconds(given: &str) -> Result<Self, ParseNotationError> {
+        let Ok(seconds) = given.trim().parse::<f64>() else {
+            return given.parse();
+        };
+        if seconds < 0.0 {
+            return Err(parse_error(given, NEGATIVE, EXPECTED));
+        }
+        let span = Duration::try_from_secs_f64(seconds).ok().and_then(Self::within_limit);
+        span.ok_or_else(|| parse_error(given, TOO_LONG, EXPECTED))
+    }
+
+    /// Parses only the notation of Mesos: one number and one of its units. Fractions of a nanosecond are cut off.
+    ///
+    /// # Errors
+    /// The text has another form, or the duration is too long.
+    pub fn parse_mesos(given: &str) -> Result<Self, ParseNotationError> {
         let text = given.trim();
         let error = |problem: String| parse_error(given, problem, EXPECTED);
         if text.starts_with('-') {
-            return Err(error("a duration is not negative".into()));
+            return Err(error(NEGATIVE.into()));
         }
         let (number, unit) = split_unit(text);
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
@@ -62,7 +121,7 @@ impl FromStr for Span {
                 return Err(error(format!("unknown unit '{unit}'")));
             }
         };
-        let too_long = || error("longer than 15250 weeks".into());
+        let too_long = || error(TOO_LONG.into());
         let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().map_err(|_| too_long())? };
         // Digits after the 18th are less than a nanosecond, even in weeks.
         let mut total = u128::from(whole) * nanos;
@@ -123,10 +182,26 @@ mod tests {
             ("0.0000000019secs", 1),
             ("0ns", 0),
             (" 1secs ", 1_000_000_000),
+            ("90s", 90_000_000_000),
+            (".5s", 500_000_000),
+            ("1.5d", 129_600_000_000_000),
+            ("1h30m", 5_400_000_000_000),
+            ("2 minutes", 120_000_000_000),
+            ("PT5M", 300_000_000_000),
             ("9223372036854775807ns", MAX_DURATION_NANOS),
         ] {
             assert_eq!(text.parse(), Ok(Span(Duration::from_nanos(nanos))), "{text}");
         }
+    }
+
+    #[test]
+    fn bare_number_counts_seconds_only_on_request() {
+        assert_eq!(Span::parse_or_seconds("1.5"), Ok(Span(Duration::from_millis(1500))));
+        assert_eq!(Span::parse_or_seconds("2m"), Ok(Span(Duration::from_secs(120))));
+        for invalid in ["-1", "inf", "NaN", "1e30", ""] {
+            assert!(Span::parse_or_seconds(invalid).is_err(), "{invalid}");
+        }
+        assert!(Span::parse_mesos("90s").is_err());
     }
 
     #[test]
@@ -137,9 +212,11 @@ mod tests {
             (".secs", "no number"),
             ("1.2.3secs", "no number"),
             ("15", "no unit"),
-            ("15s", "unknown unit 's'"),
-            ("15 secs", "unknown unit ' secs'"),
-            ("15SECS", "unknown unit 'SECS'"),
+            ("15parsecs", "unknown unit 'parsecs'"),
+            ("1month", "differ in length"),
+            ("1h ago", "not negative"),
+            ("15251w", "longer than"),
+            ("15250w 6d", "longer than"),
             ("-1secs", "not negative"),
             ("15251weeks", "longer than"),
             ("9223372036854775808ns", "longer than"),

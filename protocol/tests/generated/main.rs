@@ -2,7 +2,7 @@
 //!
 //! The generated files are committed because the compilers of schemas (protox and prost-build, with their dependencies)
 //! would take a noticeable part of a first build. After a change of a schema:
-//! `UPDATE_GENERATED=1 cargo test -p protocol --test generated`.
+//! `UPDATE_GENERATED=1 cargo test -p meseta-protocol --test generated`.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 

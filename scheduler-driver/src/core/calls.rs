@@ -1,7 +1,7 @@
 //! The framework's calls.
 
+use driver::Status;
 use libactor::Time;
-use libactor::driver::Status;
 use protocol::messages::{Call, SchedulerCall};
 use protocol::{
     Capability, Operation, OperationState, OperationStatus, Reason, Source, TaskInfo, TaskState, TaskStatus,

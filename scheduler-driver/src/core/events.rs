@@ -1,7 +1,7 @@
 //! The master's events, and the callbacks that they cause.
 
+use driver::Status;
 use libactor::Pid;
-use libactor::driver::Status;
 use protocol::messages::{Call, Event, MasterInfo, SchedulerCall};
 use protocol::{Filters, FrameworkId};
 

@@ -1,9 +1,9 @@
 //! The inputs and outputs of the session.
 
 use bytes::Bytes;
+use driver::{DriverEvent, Outcome};
 use libactor::Pid;
 use libactor::detect::Leader;
-use libactor::driver::{self, DriverEvent, Outcome};
 use protocol::messages::{Call, Event, MasterInfo, SchedulerCall};
 use protocol::{AgentId, ExecutorId, FrameworkId, InverseOffer, Offer, OfferId, OperationStatus, TaskStatus};
 

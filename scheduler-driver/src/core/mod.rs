@@ -19,7 +19,7 @@
 //! ID, if it has one, and its suppressed roles.
 //!
 //! Callbacks run one at a time: the next one waits for
-//! [`DriverEvent::CallbackReturned`](libactor::driver::DriverEvent::CallbackReturned). With implicit acknowledgements,
+//! [`DriverEvent::CallbackReturned`](driver::DriverEvent::CallbackReturned). With implicit acknowledgements,
 //! an update is acknowledged when its callback has returned. The queue of callbacks is bounded:
 //!
 //! | callback | below [`MAX_CALLBACKS`] | from [`MAX_CALLBACKS`] | at [`MAX_CALLBACKS_HARD`] |
@@ -45,8 +45,8 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use driver::{DriverEvent, Outcome, Status};
 use libactor::detect::Leader;
-use libactor::driver::{DriverEvent, Outcome, Status};
 use libactor::{Machine, Pid, Random, Time};
 use protocol::{AgentId, FrameworkInfo, OfferConstraints, OperationId, OperationStatus, Role, TaskId, Uuid};
 

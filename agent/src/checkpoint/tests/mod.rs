@@ -5,7 +5,7 @@ mod damage;
 mod model;
 mod plain;
 mod recorded;
-#[path = "../../../../libactor/journal/tests/support/mod.rs"]
+#[path = "../../../../support/journal/tests/support/mod.rs"]
 mod support;
 
 use std::path::Path;

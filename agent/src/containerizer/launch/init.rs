@@ -92,7 +92,9 @@ pub(super) fn kill_remaining() {
         // Without this descriptor, only the interval ends the wait.
         let exits = exits.get_or_insert_with(|| watch_exits().ok());
         // Stopped first, so that they cannot fork while the others are searched.
-        let Ok(found) = syscalls::with_priority(|| procfs::signal_descendants(own, os::stop)) else { return };
+        let Ok(found) = syscalls::with_priority(|| linux::procfs::signal_descendants(own, os::stop)) else {
+            return;
+        };
         for pid in found {
             os::kill(pid);
             frozen::thaw(pid);

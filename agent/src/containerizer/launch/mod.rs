@@ -118,7 +118,7 @@ impl LaunchSpec {
 /// Returns the process that runs the command or the executor of a container, given its first process.
 pub(crate) fn command_of(first: i32, has_init: bool) -> Option<i32> {
     // The kernel lists adopted children last.
-    if has_init { procfs::children(first).first().copied() } else { Some(first) }
+    if has_init { linux::procfs::children(first).first().copied() } else { Some(first) }
 }
 
 /// Returns whether an executor with these variables waits for the next agent process when its agent exits.

@@ -62,7 +62,7 @@ impl Subnet {
     /// Returns the addresses for containers, starting at a random one, so that none is reused soon.
     fn candidates(self) -> impl Iterator<Item = Ipv4Addr> {
         let count = !self.mask() - 2;
-        let start = libactor::driver::seed() as u32 % count;
+        let start = driver::seed() as u32 % count;
         (0..count).map(move |offset| (self.address.to_bits() + 2 + (start + offset) % count).into())
     }
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
-use procfs::Stat;
+use linux::procfs::Stat;
 use protocol::ContainerId;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use procfs::Stat;
+use linux::procfs::Stat;
 
 /// Thaws a process that was killed but has not exited. Moves it to the root of the hierarchy, so that other processes
 /// in its cgroup stay frozen.

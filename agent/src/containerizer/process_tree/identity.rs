@@ -1,7 +1,7 @@
 //! Identifies a process by its ID and start time. The kernel reuses process IDs, but not within one clock
 //! tick.
 
-use procfs::Stat;
+use linux::procfs::Stat;
 
 /// Returns the start time of a process, in clock ticks since boot, or `None` if there is no such process.
 pub(crate) fn start_time(pid: i32) -> Option<u64> {

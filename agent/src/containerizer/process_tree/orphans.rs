@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use procfs::{Environment, Matches, ProcessTable, Search, Stat};
+use linux::procfs::{Environment, Matches, ProcessTable, Search, Stat};
 use protocol::ContainerId;
 
 use crate::containerizer::owner::Owner;

@@ -14,7 +14,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use procfs::{Environment, Matches, ProcessTable, Stat};
+use linux::procfs::{Environment, Matches, ProcessTable, Stat};
 use protocol::ContainerId;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -122,7 +122,7 @@ impl Sessions {
         while Stat::read(main).is_some_and(|stat| stat.is_alive()) {
             // A stopped process cannot fork, so stop processes until no new one appears, then kill them all. On a busy
             // host, processes that fork all the time would otherwise always be faster.
-            let found = syscalls::with_priority(|| procfs::signal_descendants(main, os::stop))?;
+            let found = syscalls::with_priority(|| linux::procfs::signal_descendants(main, os::stop))?;
             let is_alone = found.is_empty();
             for pid in found {
                 os::kill(pid);
@@ -159,7 +159,7 @@ impl Sessions {
             owns_session: recovered != Some(Recovered::WithoutMainProcess),
             others: BTreeMap::new(),
         };
-        let mut processes = procfs::Search::default();
+        let mut processes = linux::procfs::Search::default();
         let mut undecided_scans = 0;
         loop {
             let mut found =
@@ -285,10 +285,10 @@ fn reap_orphans() {
 /// reaped. This is much cheaper than a scan.
 fn has_no_orphans() -> bool {
     let (own, session) = (std::process::id().cast_signed(), own_session());
-    let first = procfs::children(own);
-    let second = BTreeSet::from_iter(procfs::children(own));
+    let first = linux::procfs::children(own);
+    let second = BTreeSet::from_iter(linux::procfs::children(own));
     // The first list is complete if none of its processes was reaped while it was read.
-    let is_complete = procfs::lists_children() && first.iter().all(|pid| second.contains(pid));
+    let is_complete = linux::procfs::lists_children() && first.iter().all(|pid| second.contains(pid));
     let others = &second - &*awaited();
     is_complete
         && others.into_iter().all(|pid| Stat::read(pid).is_some_and(|stat| Some(stat.session) == session))
@@ -312,7 +312,7 @@ pub(crate) fn processes_of(all: &BTreeMap<i32, Stat>, container_id: &ContainerId
 
 /// Adds all descendants of the given processes. Leaves out this process and those that have exited.
 fn with_descendants(all: &BTreeMap<i32, Stat>, mut found: BTreeSet<i32>) -> BTreeSet<i32> {
-    let descendants = procfs::descendants(all, found.iter().copied());
+    let descendants = linux::procfs::descendants(all, found.iter().copied());
     found.extend(descendants);
     found.remove(&std::process::id().cast_signed());
     found.retain(|pid| all.get(pid).is_some_and(Stat::is_alive));

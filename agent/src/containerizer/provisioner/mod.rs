@@ -272,7 +272,7 @@ impl Provisioner {
         let mut all = Vec::from_iter(self.docker_pid(container_id));
         let mut next = 0;
         while let Some(pid) = all.get(next) {
-            all.extend(procfs::children(*pid));
+            all.extend(linux::procfs::children(*pid));
             next += 1;
         }
         all

@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(*executor.task_resources.total(), "cpus:0.1".parse().unwrap());
     }
 
-    /// `cargo test -p agent resource_sum -- --ignored --nocapture`
+    /// `cargo test -p meseta-agent resource_sum -- --ignored --nocapture`
     #[test]
     #[ignore = "benchmark: launches and terminations in the core"]
     fn launch_and_termination_rates() {

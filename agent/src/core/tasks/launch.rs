@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use access::launch::authorize_task;
+use access::{Level, Subject};
 use libactor::Time;
-use protocol::access::launch::authorize_task;
-use protocol::access::{Level, Subject};
 use protocol::messages::AgentCall;
 use protocol::validate;
 use protocol::{

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libactor::files::Files;
+use files::Files;
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, RequestStream, StatusCode};
 use protocol::ContainerId;
 use protocol::wire::negotiate::{BodyFormat, RECORDIO};

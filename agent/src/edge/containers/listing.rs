@@ -1,7 +1,7 @@
 //! Nested and standalone containers in the response to GET_CONTAINERS.
 
-use protocol::access::ActionKind;
-use protocol::access::launch::user_of;
+use access::ActionKind;
+use access::launch::user_of;
 use protocol::wire::v1;
 use protocol::wire::v1::agent::call::GetContainers;
 use protocol::wire::v1::agent::response::get_containers::Container;

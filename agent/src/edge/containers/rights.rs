@@ -6,10 +6,10 @@
 //! | framework | those of frameworks with its principal, if the ACLs allow | as an executor, if the ACLs allow |
 //! | executor | those within its own | only with users and privileges that the master has accepted for its tasks |
 
+use access::launch::{authorize_container, requests_privileges, user_of};
+use access::messages::{EXECUTOR, MASTER};
+use access::{Action, ActionKind, Level, Subject, decide};
 use libactor::http::{HttpRequest, StatusCode};
-use protocol::access::launch::{authorize_container, requests_privileges, user_of};
-use protocol::access::messages::{EXECUTOR, MASTER};
-use protocol::access::{Action, ActionKind, Level, Subject, decide};
 use protocol::wire::v1;
 use protocol::{Carried, CarriedSecrets, ContainerId, Task};
 

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
+use access::messages::LOCAL_USER;
 use libactor::libprocess::{DropReason, ReceivedMessage};
 use libactor::sync::lock;
 use libactor::{Identity, Pid};
-use protocol::access::messages::LOCAL_USER;
 use protocol::messages::{ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::wire::convert::libprocess::executors::{
     ExecutorDriverContext, REREGISTER, read_call, write_event,

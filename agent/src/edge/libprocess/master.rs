@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use access::login::CramKey;
 use libactor::libprocess::{DropReason, ReceivedMessage};
-use libactor::login::CramKey;
 use libactor::sync::lock;
 use libactor::{Pid, Time};
 use protocol::messages::{AgentCall, AgentEvent};

@@ -7,9 +7,9 @@ mod master;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
+use access::login::CramKey;
 use libactor::Pid;
 use libactor::libprocess::{DropReason, Endpoint, Handling, ReceivedMessage, Receiver};
-use libactor::login::CramKey;
 use protocol::wire::convert::libprocess::{self as convert, Packet, short_name};
 
 use super::api::Api;

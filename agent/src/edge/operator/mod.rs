@@ -195,7 +195,7 @@ fn set_logging_level(api: &Api, call: Option<call::SetLoggingLevel>) -> Result<H
 async fn list_files(api: &Api, call: Option<call::ListFiles>) -> Result<Response, ErrorResponse> {
     let path = call.map(|call| call.path).unwrap_or_default();
     let infos = api.files.browse(&path).await?;
-    let info = |info: libactor::files::FileInfo| v1::FileInfo {
+    let info = |info: files::FileInfo| v1::FileInfo {
         path: info.path,
         nlink: i32::try_from(info.nlink).ok(),
         size: Some(info.size),

@@ -1,6 +1,6 @@
 //! Permissions for operator calls.
 
-use protocol::access::{ActionKind, Requirement, Subject};
+use access::{ActionKind, Requirement, Subject};
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::Type;
 

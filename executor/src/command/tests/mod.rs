@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use driver::{Calls, DriverEvent};
 use libactor::Clock;
-use libactor::driver::{Calls, DriverEvent};
-use procfs::Stat;
+use linux::procfs::Stat;
 use protocol::messages::ExecutorCallKind;
 use protocol::{
     AgentInfo, Attributes, Capability, CommandInfo, ExecutorInfo, FrameworkInfo, KillPolicy, Reason,
@@ -200,7 +200,7 @@ fn has_processes(sandbox: &Path) -> bool {
         words.windows(path.len()).any(|part| part == path)
     };
     let before = steps(sandbox);
-    (0..50).any(|_| procfs::processes().unwrap().keys().any(runs_there)) || steps(sandbox) > before
+    (0..50).any(|_| linux::procfs::processes().unwrap().keys().any(runs_there)) || steps(sandbox) > before
 }
 
 /// Returns how many short-lived processes have started.

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use libactor::sim::{Fault, Simulation};
 use libactor::{Pid, Time};
-use master::registry::State;
 use protocol::{FrameworkId, TaskId};
+use registry::State;
 
 use super::Message;
 use super::agent::{AgentHost, TerminatedProcesses};

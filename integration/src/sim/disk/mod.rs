@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use libactor::{Pid, Random, Time};
-use master::disk::{Coverage, DiskEvent};
-use master::registry::codec;
-use master::replication::{Body, Entry, Identity, Parcel, Persist, Recovered, Snapshot, SnapshotPosition};
+use registry::codec;
+use registry::disk::{Coverage, DiskEvent};
+use registry::replication::{Body, Entry, Identity, Parcel, Persist, Recovered, Snapshot, SnapshotPosition};
 
 /// Disk slot of a host, with the disk that is in it. Clones refer to the same slot.
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ struct DiskContent {
 #[derive(Clone, Debug)]
 struct DurableState {
     identity: Identity,
-    hard_state: master::replication::HardState,
+    hard_state: registry::replication::HardState,
     snapshot: SnapshotFile,
     entries: VecDeque<Entry>,
 }
@@ -61,7 +61,7 @@ struct SnapshotFile {
 enum Write {
     Persist {
         identity: Option<Identity>,
-        hard_state: Option<master::replication::HardState>,
+        hard_state: Option<registry::replication::HardState>,
         install: Option<SnapshotFile>,
         entries: Vec<Entry>,
     },
@@ -241,7 +241,7 @@ impl DiskWriter {
         Self { disk, profile, random, queued, batch: None, saving: None, reports, failed: false }
     }
 
-    /// Works like [`master::disk::Storage::persist`].
+    /// Works like [`registry::disk::Storage::persist`].
     pub fn persist(&mut self, now: Time, persist: Persist) {
         let Persist { number, install, entries, hard_state, identity, sync } = persist;
         let install = install.as_ref().map(SnapshotFile::of);
@@ -251,20 +251,20 @@ impl DiskWriter {
         self.start_batch(now);
     }
 
-    /// Works like [`master::disk::Storage::compact`].
+    /// Works like [`registry::disk::Storage::compact`].
     pub fn compact(&mut self, now: Time, before: u64) {
         self.queued.push(PendingWrite { number: None, sync: false, write: Write::Compact { before } });
         self.start_batch(now);
     }
 
-    /// Works like [`master::disk::Storage::save`].
+    /// Works like [`registry::disk::Storage::save`].
     pub fn save(&mut self, now: Time, snapshot: &Snapshot) {
         assert!(self.saving.is_none(), "only one snapshot can be saved at a time");
         self.disk.borrow_mut().saving = Some(SnapshotFile::of(snapshot));
         self.saving = Some(now + self.sync_duration() * 3);
     }
 
-    /// Works like [`master::disk::Storage::read_piece`].
+    /// Works like [`registry::disk::Storage::read_piece`].
     pub fn read_piece(&mut self, now: Time, to: Pid, mut parcel: Parcel, index: u64, offset: u64) {
         let file = self.disk.borrow().durable.snapshot.clone();
         let from = usize::try_from(offset).unwrap_or(usize::MAX);

@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
 
-use master::registry::{DiskId, MemberId};
-use master::replication::{EntryKind, HardState};
 use protocol::Uuid;
+use registry::replication::{EntryKind, HardState};
+use registry::{DiskId, MemberId};
 
 use super::*;
 

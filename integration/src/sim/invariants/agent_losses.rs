@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
-use master::registry::Operation;
 use protocol::AgentId;
 use protocol::messages::{AgentCall, AgentEvent};
+use registry::Operation;
 
 use super::Invariant;
 use crate::sim::Message;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
-use master::registry::{Operation, State};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event};
 use protocol::{AgentId, Filters, Offer, OfferId, Resources, Role, Scalar};
+use registry::{Operation, State};
 
 use super::Invariant;
 use crate::sim::history::SharedHistory;

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
 use master::core::{OperatorRequest, Response};
-use master::registry::{Drain, Operation, State};
 use protocol::messages::{AgentEvent, Event};
 use protocol::{AgentId, FrameworkId, Role};
+use registry::{Drain, Operation, State};
 
 use super::Invariant;
 use crate::sim::Message;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
 use master::core::OperatorRequest;
-use master::registry::Operation;
 use protocol::FrameworkId;
 use protocol::messages::Call;
+use registry::Operation;
 
 use super::Invariant;
 use crate::sim::Message;
@@ -111,7 +111,7 @@ impl Invariant for Failovers {
                     self.torn_down.extend(id);
                 }
             }
-            SimEvent::Started { pid } if pid.name() == master::replication::NAME => {
+            SimEvent::Started { pid } if pid.name() == registry::replication::NAME => {
                 self.replicas.insert((*pid).clone());
             }
             _ => {}

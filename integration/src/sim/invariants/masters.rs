@@ -1,6 +1,6 @@
 //! In a quiet cluster one master leads, and all members have its registry.
 
-use master::replication::MasterRole;
+use registry::replication::MasterRole;
 
 use super::{Invariant, ensure};
 use crate::sim::SimulatedCluster;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use libactor::Time;
 use libactor::sim::SimEvent;
 use master::core::{Master, OperatorRequest, Output, Response};
-use master::registry::{Operation, Quota};
 use protocol::messages::Event;
 use protocol::{Resources, Role, Scalar};
+use registry::{Operation, Quota};
 
 use super::Invariant;
 use crate::sim::{GroupMessage, Message};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use libactor::Pid;
-use master::registry::{State, codec};
+use registry::{State, codec};
 
 /// The registries that replicas have applied.
 #[derive(Debug, Default)]

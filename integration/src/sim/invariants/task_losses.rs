@@ -9,9 +9,9 @@ use std::net::SocketAddr;
 
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
-use master::registry::{Operation, State};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, ExecutorCall, ExecutorCallKind};
 use protocol::{AgentId, Source, TaskId, TaskInfo, TaskState, TaskStatus};
+use registry::{Operation, State};
 
 use super::Invariant;
 use super::loss_causes::{LAUNCH_TIME, LaunchedTask, LossCauses, TaskPhase};

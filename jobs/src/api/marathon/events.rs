@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use access::{Acls, Subject};
 use libactor::Time;
 use libactor::http::{HttpResponse, StatusCode, StreamLimits, StreamSender, stream};
-use protocol::access::{Acls, Subject};
 use serde_json::{Value, json};
 
 use super::{Answered, Fault, deployments, render};

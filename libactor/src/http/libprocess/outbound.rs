@@ -141,18 +141,13 @@ impl Endpoint {
         }
     }
 
-    /// Checks the response to a challenge of CRAM-MD5 with the accounts of the node's policy. An open node trusts everyone.
+    /// Checks the response to a challenge of CRAM-MD5 with the node's policy. An open node trusts everyone.
     ///
     /// # Errors
     /// The response is wrong, or its source has failed too often.
     pub fn log_in(&self, challenge: &[u8], response: &[u8], source: IpAddr) -> Result<Identity, LoginError> {
         let Some(policy) = self.0.node.security().policy() else { return Ok(Identity::Trusted) };
-        policy.accounts().ok_or(LoginError::Rejected)?.log_in_with_cram(
-            challenge,
-            response,
-            source,
-            self.0.node.clock().now(),
-        )
+        policy.log_in_with_cram(challenge, response, source, self.0.node.clock().now())
     }
 
     /// Returns whether the node trusts everyone.

@@ -8,7 +8,7 @@ use super::reregister::Reregistration;
 use super::validate;
 use crate::core::Master;
 use crate::core::turn::Turn;
-use crate::registry::AgentNode;
+use registry::AgentNode;
 
 impl Master {
     /// Handles a message from an agent.

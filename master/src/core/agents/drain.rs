@@ -17,7 +17,7 @@ use protocol::messages::AgentEvent;
 use super::Agent;
 use crate::core::Master;
 use crate::core::turn::Turn;
-use crate::registry::{Operation, Previous};
+use registry::{Operation, Previous};
 
 impl Agent {
     /// Reports whether nothing that the agent ran is left.

@@ -1,4 +1,4 @@
-//! Maintenance of machines. [`Maintenance`](crate::registry::Maintenance) has the states of a machine and the
+//! Maintenance of machines. [`Maintenance`](registry::Maintenance) has the states of a machine and the
 //! rules.
 //!
 //! When a machine goes down, its agents are told to shut down and are removed, and none is admitted from
@@ -12,7 +12,7 @@ use super::table::Departure;
 use crate::core::requests::RequestKind;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response};
-use crate::registry::{MachineId, MaintenanceWindow, Operation};
+use registry::{MachineId, MaintenanceWindow, Operation};
 
 /// Reason sent to the agents of a machine that goes down, and to their frameworks. Source: Mesos.
 const MACHINE_GOES_DOWN: &str = "Operator initiated 'Machine DOWN'";

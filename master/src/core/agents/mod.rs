@@ -42,7 +42,7 @@ use protocol::{
 use super::Master;
 use super::operations::OperationRecord;
 use super::tasks::TaskRecord;
-use crate::registry::Drain;
+use registry::Drain;
 
 /// A registered agent and everything on it.
 #[derive(Clone, Debug)]

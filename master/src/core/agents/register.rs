@@ -12,7 +12,7 @@ use super::table::Departure;
 use super::{Agent, validate};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, Timer};
-use crate::registry::{AgentNode, Operation};
+use registry::{AgentNode, Operation};
 
 pub(super) const REPLACED: Departure = Departure::Removed("a new agent registered at the same address");
 

@@ -10,7 +10,7 @@ use protocol::{AgentId, UnixTime};
 use crate::core::limits::MAX_AGENTS_IN_PRUNE;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, Timer};
-use crate::registry::Operation;
+use registry::Operation;
 
 impl Master {
     pub(in crate::core) fn registry_gc_due(&mut self, turn: &mut Turn<'_>) {

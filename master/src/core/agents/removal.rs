@@ -14,7 +14,7 @@ use crate::core::requests::RequestKind;
 use crate::core::tasks::Loss;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response, Ticket, Timer};
-use crate::registry::{Operation, Outcome, Previous};
+use registry::{Operation, Outcome, Previous};
 
 /// Reason sent to a gone agent, to its frameworks and to operators. Source: Mesos.
 pub(super) const MARKED_GONE: &str = "Agent has been marked gone";

@@ -13,7 +13,7 @@ use super::removal::MARKED_GONE;
 use super::{Agent, validate};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, Timer};
-use crate::registry::{AgentNode, Operation};
+use registry::{AgentNode, Operation};
 
 /// The message with which an agent returns. Describes everything that runs there.
 #[derive(Clone, Debug)]

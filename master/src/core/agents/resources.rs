@@ -13,7 +13,7 @@ use protocol::{AgentId, AgentInfo, Resources};
 use super::validate;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
-use crate::registry::Operation;
+use registry::Operation;
 
 impl Master {
     pub(super) fn update_resources(&mut self, turn: &mut Turn<'_>, id: &AgentId, total: Resources) {

@@ -8,7 +8,7 @@ use protocol::messages::AgentEvent;
 use crate::core::requests::RequestKind;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response};
-use crate::registry::{Drain, Operation, OperatorSettings, Previous};
+use registry::{Drain, Operation, OperatorSettings, Previous};
 
 const UNKNOWN_AGENT: &str = "Unknown agent";
 

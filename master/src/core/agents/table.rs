@@ -45,9 +45,9 @@ use super::Agent;
 use super::reregister::Reregistration;
 use super::unreachable::RemovalQueue;
 use crate::core::bounded_map::BoundedMap;
-use crate::core::hashed_map::HashedMap;
 use crate::core::limits::MAX_REMOVED_AGENTS;
-use crate::registry::State;
+use allocator::hashed_map::HashedMap;
+use registry::State;
 
 /// The agents of a master.
 #[derive(Debug)]

@@ -25,7 +25,7 @@ use super::reregister::Reregistration;
 use crate::core::tasks::TaskRecord;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
-use crate::registry::OperatorSettings;
+use registry::OperatorSettings;
 
 /// Tasks and executors that an agent must kill, because their frameworks were told that they have terminated.
 #[derive(Default)]

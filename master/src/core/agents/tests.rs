@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Subject;
 use libactor::login::KeyFingerprint;
 use libactor::{Machine, Pid, Time};
-use protocol::access::Subject;
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
 use protocol::{AgentId, AgentInfo, ExecutorId, FrameworkInfo, Task, TaskState, UnixTime};
 
-use crate::core::allocator::{AllocatorConfig, Hierarchical};
 use crate::core::{Input, Master, MasterConfig, Output};
-use crate::registry::{AgentNode, Operation};
+use allocator::{AllocatorConfig, Hierarchical};
+use registry::{AgentNode, Operation};
 
 const NOW: Time = Time::from_nanos(1_000_000_000);
 

@@ -18,7 +18,7 @@ use protocol::notation::Span;
 use super::table::Departure;
 use crate::core::turn::Turn;
 use crate::core::{Master, Output, Timer};
-use crate::registry::Operation;
+use registry::Operation;
 
 /// Agents that wait for their turn to become unreachable.
 #[derive(Clone, Debug, Default)]

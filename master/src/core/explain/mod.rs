@@ -10,9 +10,9 @@ mod sentences;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use access::launch::user_of;
+use access::{Action, ActionKind, Subject, decide};
 use libactor::Time;
-use protocol::access::launch::user_of;
-use protocol::access::{Action, ActionKind, Subject, decide};
 use protocol::{AgentId, FrameworkId, Resources, Role, TaskId};
 
 use super::agents::Agent;

@@ -7,10 +7,10 @@ use protocol::{AgentId, FrameworkId, Resource, Resources, Role};
 
 use crate::core::Master;
 use crate::core::agents::Agent;
-use crate::core::allocator::{FrameworkDemand, Withheld};
 use crate::core::frameworks::Framework;
 use crate::core::gangs::GangStatus;
 use crate::core::offers::OfferRecord;
+use allocator::{FrameworkDemand, Withheld};
 
 /// The offers that a question is about.
 #[derive(Clone, Copy, Debug)]

@@ -1,6 +1,6 @@
 //! Names and sentences of the obstacles. `docs/resources.md` lists the names with their remedies.
 
-use protocol::access::{Action, ActionKind, Subject, decide};
+use access::{Action, ActionKind, Subject, decide};
 use protocol::{FrameworkId, Role};
 
 use super::obstacle::Obstacle;

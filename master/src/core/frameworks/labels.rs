@@ -2,7 +2,7 @@
 
 use protocol::FrameworkInfo;
 
-use crate::core::allocator::PlacementPolicy;
+use allocator::PlacementPolicy;
 
 const PREFIX: &str = "meseta.";
 

@@ -31,12 +31,12 @@ use protocol::{
     AgentId, Capability, FrameworkId, FrameworkInfo, OfferId, Role, Scalar, Task, TaskId, TaskState, Uuid,
 };
 
-use super::allocator::{CompiledConstraints, FrameworkDemand, Quantities};
 use super::bounded_map::BoundedMap;
-use super::hashed_map::HashedMap;
 use super::tasks::TaskRecord;
 use super::turn::Turn;
 use super::{Change, Master, MasterConfig};
+use allocator::hashed_map::HashedMap;
+use allocator::{CompiledConstraints, FrameworkDemand, Quantities};
 
 pub use counters::FrameworkCounters;
 use labels::SchedulingLabels;
@@ -152,7 +152,7 @@ impl Framework {
             roles: self.info.roles.clone(),
             suppressed: self.suppressed.clone(),
             gpus: self.info.can(Capability::GpuResources),
-            special: super::allocator::SpecialResources::accepted_by(&self.info),
+            special: allocator::SpecialResources::accepted_by(&self.info),
             active: self.pid.is_some(),
             priority: self.scheduling.priority,
             constraints: self.constraints.clone(),

@@ -8,7 +8,7 @@ use protocol::{FrameworkInfo, OfferConstraints, Role};
 
 use super::{Framework, SchedulingLabels, validate};
 use crate::core::MasterConfig;
-use crate::core::allocator::CompiledConstraints;
+use allocator::CompiledConstraints;
 
 /// The offers that a framework wants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use crate::core::limits::MAX_PENDING_SUBSCRIPTIONS;
 use crate::core::requests::{RequestKind, too_many};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response, Ticket, Timer};
-use crate::registry::{self, Operation};
+use registry::Operation;
 
 /// The changes of one framework that the registry has not committed yet.
 #[derive(Clone, Debug)]

@@ -12,10 +12,10 @@ use protocol::{FrameworkId, FrameworkInfo, OfferConstraints, Role};
 
 use super::options::FrameworkOptions;
 use super::{Framework, Recorded, validate};
-use crate::core::allocator::FrameworkDemand;
 use crate::core::limits::HEARTBEAT_INTERVAL;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response, Timer};
+use allocator::FrameworkDemand;
 
 impl Master {
     /// Handles a subscription, the first one or a later one. `claimed` is the framework ID outside of the

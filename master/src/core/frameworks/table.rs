@@ -29,7 +29,7 @@ use protocol::{AgentId, FrameworkId, MasterId};
 use super::Framework;
 use super::pending::PendingSubscription;
 use crate::core::bounded_map::BoundedMap;
-use crate::registry::State;
+use registry::State;
 
 /// The frameworks of a master.
 #[derive(Debug)]

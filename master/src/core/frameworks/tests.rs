@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Subject;
 use libactor::{Machine, Pid, Random, Time};
-use protocol::access::Subject;
 use protocol::messages::{Call, Event, SchedulerCall};
 use protocol::{FrameworkId, FrameworkInfo, Label};
 
 use super::Recorded;
-use crate::core::allocator::{AllocatorConfig, Hierarchical};
 use crate::core::{Input, Master, MasterConfig, OperatorRequest, Output, RequestId, Ticket};
-use crate::registry::{Operation, State};
+use allocator::{AllocatorConfig, Hierarchical};
+use registry::{Operation, State};
 
 /// A master, its registry and the schedulers that it knows.
 struct Harness {

@@ -24,9 +24,9 @@ use libactor::Time;
 use protocol::{AgentId, FrameworkId, Offer, OfferId, Resources, Role};
 
 use super::Master;
-use super::allocator::{Grant, Withheld};
 use super::offers::OfferRecord;
 use super::turn::Turn;
+use allocator::{Grant, Withheld};
 use plan::{GangPlan, Inventory, Reach};
 use preempt::{PreemptionNotice, Victims};
 

@@ -10,9 +10,9 @@ use protocol::{AgentId, AttributeValue, FrameworkId, Resource, Resources, Role, 
 use super::{Gang, GangMembers, GangStatus};
 use crate::core::Master;
 use crate::core::agents::Agent;
-use crate::core::allocator::{PlacementPolicy, SpecialResources, Withheld};
 use crate::core::limits::MAX_PLANNING_STEPS;
-use crate::core::remainder::Remainder;
+use allocator::remainder::Remainder;
+use allocator::{PlacementPolicy, SpecialResources, Withheld};
 
 /// The resources that a plan counts on. Each includes the previous ones, and is used only if those are not enough.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

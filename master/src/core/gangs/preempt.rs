@@ -13,10 +13,10 @@ use protocol::{
 use crate::core::Master;
 use crate::core::agents::Agent;
 use crate::core::frameworks::Framework;
-use crate::core::hashed_map::HashedMap;
 use crate::core::limits::PREEMPTION_KILL_GRACE;
 use crate::core::tasks::TaskRecord;
 use crate::core::turn::Turn;
+use allocator::hashed_map::HashedMap;
 
 /// The tasks whose resources the current plans need.
 #[derive(Debug, Default)]

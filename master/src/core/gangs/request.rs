@@ -8,11 +8,11 @@ use protocol::messages::Request;
 use protocol::{FrameworkId, Role};
 
 use super::{Gang, GangMembers, GangStatus};
-use crate::core::allocator::PlacementPolicy;
 use crate::core::frameworks::Framework;
 use crate::core::limits::{MAX_GANG_SHAPES, MAX_GANGS};
 use crate::core::turn::Turn;
 use crate::core::{Master, RejectionKind, Response};
+use allocator::PlacementPolicy;
 
 impl Master {
     /// Replaces the gang of a framework; a call without requests cancels it. The calls of frameworks that have not asked for

@@ -11,7 +11,7 @@ use super::refuse_duration;
 use crate::core::Master;
 use crate::core::agents::Agent;
 use crate::core::turn::Turn;
-use crate::registry::{MachineId, Maintenance};
+use registry::{MachineId, Maintenance};
 
 /// The last answer of a framework to the inverse offers for an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]

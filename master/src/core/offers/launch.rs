@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::access::launch::authorize_task;
+use access::launch::authorize_task;
 use protocol::messages::AgentEvent;
 use protocol::{ExecutorInfo, FrameworkId, Reason, Resources, Task, TaskInfo, TaskState};
 

@@ -17,10 +17,10 @@ use libactor::Time;
 use protocol::messages::Event;
 use protocol::{AgentId, Filters, FrameworkId, MasterId, Offer, OfferId, Resources, Role};
 
-use super::allocator::Grant;
 use super::limits::{MAX_OFFERS_PER_EVENT, OFFER_COST, PLANNING_STEP_COST, REVIEW_INTERVAL};
 use super::turn::Turn;
 use super::{Change, Master, Timer};
+use allocator::Grant;
 
 pub(super) use inverse::InverseOffers;
 pub use inverse::{InverseOfferAnswer, MaintenanceStatus};

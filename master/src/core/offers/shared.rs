@@ -4,8 +4,8 @@ use protocol::{AgentId, Capability, FrameworkId, Resource, ResourceChange, Resou
 
 use super::accept::Pool;
 use crate::core::Master;
-use crate::core::allocator::Allocator;
 use crate::core::turn::Turn;
+use allocator::Allocator;
 
 impl Pool {
     /// Removes the resources of a task or an executor. Shared volumes remain for further tasks.

@@ -16,7 +16,7 @@ mod results;
 
 use std::sync::Arc;
 
-use protocol::access::change::prohibition;
+use access::change::prohibition;
 use protocol::messages::{AgentEvent, AgentOperation, Event, OperationResult};
 use protocol::{
     AgentId, AgentInfo, Conversion, FrameworkId, OperationId, OperationKind, OperationState, OperationStatus,

@@ -3,11 +3,11 @@
 //! The machine repeats an operation until it has the result, but an agent of Mesos would apply it twice. So it gets the resulting
 //! reservations and volumes instead, followed by a ping. It handles messages in order: the pong confirms the operation.
 
+use access::{Action, ActionKind, Subject, decide};
 use libactor::libprocess::{DropReason, ReceivedMessage};
 use libactor::login::KeyFingerprint;
 use libactor::sync::lock;
 use libactor::{Identity, Pid, SendError};
-use protocol::access::{Action, ActionKind, Subject, decide};
 use protocol::messages::{AgentCall, AgentEvent, AgentOperation, OperationOutcome, OperationResult};
 use protocol::wire::convert::libprocess::MESETA_AGENT_VERSION;
 use protocol::wire::convert::libprocess::agents::{AgentReport, read_report, write_event, write_resources};
@@ -15,7 +15,7 @@ use protocol::{AgentId, FrameworkInfo, Resources};
 
 use super::{MasterWire, decode};
 use crate::core::Input;
-use crate::registry::AgentNode;
+use registry::AgentNode;
 
 /// The state of an agent since its last registration.
 #[derive(Default)]

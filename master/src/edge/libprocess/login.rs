@@ -12,8 +12,8 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use access::login::CramKey;
 use libactor::libprocess::{DropReason, ReceivedMessage};
-use libactor::login::CramKey;
 use libactor::sync::lock;
 use libactor::{Identity, Pid, Time};
 use protocol::wire::convert::libprocess::{Packet, pack, short_name, unpack};

@@ -7,10 +7,10 @@ mod peers;
 
 use std::sync::{Arc, Mutex, Weak};
 
+use access::{Level, Subject};
 use libactor::libprocess::{DropReason, Endpoint, Handling, ReceivedMessage, Receiver};
 use libactor::sync::lock;
 use libactor::{Pid, SendError, Time};
-use protocol::access::{Level, Subject};
 use protocol::messages::{Call, Event};
 use protocol::wire::convert::EventContext;
 use protocol::wire::convert::libprocess::schedulers::{self, DriverContext};

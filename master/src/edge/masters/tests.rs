@@ -6,8 +6,8 @@ use tokio::net::TcpStream;
 use tokio::task::LocalSet;
 
 use super::*;
-use crate::registry::State;
-use crate::replication::{NAME, Output};
+use registry::State;
+use registry::replication::{NAME, Output};
 
 /// Replaces a replica: responds in a way that depends on the master id in the request.
 struct Parrot;

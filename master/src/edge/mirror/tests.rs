@@ -2,15 +2,15 @@
 
 use std::fmt::Write;
 
+use access::Subject;
 use libactor::{Machine, Random};
-use protocol::access::Subject;
 use protocol::messages::{AgentCall, Call};
 use protocol::{Capability, Filters, FrameworkInfo, TaskState};
 
 use super::*;
 use crate::core::{Input, OperatorRequest, RequestId};
 use crate::edge::test_cluster::TestCluster;
-use crate::registry::Drain;
+use registry::Drain;
 
 /// Formats a snapshot. The role of a completed task depends on earlier views, so it is omitted.
 fn observed(snapshot: &Snapshot) -> String {

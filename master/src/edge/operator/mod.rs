@@ -19,8 +19,8 @@ mod small;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Subject;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
-use protocol::access::Subject;
 use protocol::wire::v1::master::call::{DrainAgent, Type};
 use protocol::wire::v1::master::{Call, GoogleDuration};
 use protocol::wire::{self, Format, negotiate};
@@ -33,7 +33,7 @@ use super::view_rights::ViewRights;
 use super::{Api, LARGE_BODIES};
 use super::{quotas, weights};
 use crate::core::{Input, OperatorRequest};
-use crate::registry::Drain;
+use registry::Drain;
 
 pub(crate) use reads::{Read, subscribed, write};
 

@@ -1,7 +1,7 @@
 //! Permissions for operator calls whose objects the machine does not know.
 
+use access::{Acls, Action, ActionKind, Subject};
 use libactor::http::HttpResponse;
-use protocol::access::{Acls, Action, ActionKind, Subject};
 use protocol::wire::v1::master::{Call, call::Type};
 
 use crate::edge::access::forbid;

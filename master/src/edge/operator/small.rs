@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use access::Subject;
+use files::FileInfo;
 use libactor::Time;
-use libactor::files::FileInfo;
 use libactor::http::{HttpResponse, StatusCode};
 use protocol::UnixTime;
-use protocol::access::Subject;
 use protocol::wire::v1::master::{Call, Response, call::Type, response};
 use protocol::wire::{self, Format, common, convert, v1};
 

@@ -9,7 +9,6 @@ use super::list::List;
 use super::resources::Quantities;
 use super::slaves::reserved;
 use crate::edge::snapshot::Snapshot;
-use crate::registry;
 
 /// Weight of a role without an explicit one, in thousandths. Source: Mesos.
 const DEFAULT_WEIGHT: u64 = 1000;

@@ -11,7 +11,7 @@ use super::seconds;
 use crate::edge::pages::Filter;
 use crate::edge::snapshot::{AgentView, Snapshot};
 use crate::edge::wire_json;
-use crate::registry::drain_info;
+use registry::drain_info;
 
 /// Capabilities of our agents. Source of the names: Mesos `AgentInfo.Capability`.
 pub(crate) const CAPABILITIES: [&str; 5] =

@@ -13,10 +13,10 @@ use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use access::Subject;
 use bytes::Bytes;
 use libactor::http::{self, HttpRequest, HttpResponse, StatusCode, StreamSender};
 use libactor::sync::lock;
-use protocol::access::Subject;
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 

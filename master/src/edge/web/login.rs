@@ -1,7 +1,7 @@
 //! Endpoints for the login of browsers. The policy of the node has checked the header `Authorization` before.
 
+use access::{Action, ActionKind, decide};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
-use protocol::access::{Action, ActionKind, decide};
 use serde_json::json;
 
 use super::seconds;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use access::{Level, Requirement, Subject};
 use libactor::http::{HeaderMap, HttpBody, HttpRequest};
 use libactor::sync::lock;
-use protocol::access::{Level, Requirement, Subject};
 use serde_json::{Value, json};
 
 use super::query::{ViewName, WebQuery, failure};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use access::Subject;
 use actix::Actor;
 use libactor::shell::{self as machines, Edge};
 use libactor::{Context, Machine, Me, Node, NodeConfig, OnExited, Pid, Receive, Time};
-use protocol::access::Subject;
 use protocol::messages::{AgentCall, AgentEvent};
 use protocol::wire::common::VersionInfo;
 use protocol::{AgentInfo, Attributes};
@@ -17,7 +17,7 @@ use crate::edge::leader::Leader;
 use crate::edge::masters;
 use crate::edge::process_info::ProcessInfo;
 use crate::edge::secret_values::SecretValues;
-use crate::replication::Input;
+use registry::replication::Input;
 
 /// Replaces the replica and shows the proposals.
 struct Ears(mpsc::Sender<(u64, Vec<Operation>)>);

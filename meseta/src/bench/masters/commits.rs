@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::{Clock, Me, Node, NodeConfig, Pid, Time};
-use master::disk::{DiskEvent, Sled, Storage};
-use master::registry::{DiskId, MemberId, Operation};
-use master::replication::{Input, NAME, Output, Parcel, Recovered, Replica, ReplicaConfig};
 use protocol::{Role, Uuid};
+use registry::disk::{DiskEvent, Sled, Storage};
+use registry::replication::{Input, NAME, Output, Parcel, Recovered, Replica, ReplicaConfig};
+use registry::{DiskId, MemberId, Operation};
 use tokio::sync::{mpsc, oneshot};
 
 use super::super::{Measurement, Results, STALL_TIMEOUT, Scale};

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use access::messages;
 use libactor::detect::{self, Address, Leader};
 use libactor::security::{NodeRole, Policy, Security};
 use libactor::{Clock, Node, NodeConfig, Pid, Random, Time};
-use protocol::access::messages;
 use protocol::messages::MasterInfo;
 use protocol::{
     CommandInfo, Filters, FrameworkId, FrameworkInfo, Offer, Operation, TaskId, TaskInfo, TaskState,
@@ -199,7 +199,7 @@ struct LeaderDetector(watch::Receiver<Option<Leader>>);
 impl LeaderDetector {
     fn start(node: &Node, masters: &Masters) -> Result<Self, Box<dyn Error>> {
         let addresses = Address::list(&masters.address_list())?;
-        Ok(Self(detect::spawn(node, "detector", master::replication::NAME, addresses)?))
+        Ok(Self(detect::spawn(node, "detector", registry::replication::NAME, addresses)?))
     }
 
     /// Waits for a leader other than `previous`.
@@ -214,7 +214,7 @@ impl LeaderDetector {
 /// Waits until a restarted master knows the leader.
 async fn wait_until_following(node: &Node, masters: &Masters, index: usize) -> Result<(), Box<dyn Error>> {
     let address = Address::list(&masters.addresses[index].to_string())?;
-    let mut leader = detect::spawn(node, &format!("detector-{index}"), master::replication::NAME, address)?;
+    let mut leader = detect::spawn(node, &format!("detector-{index}"), registry::replication::NAME, address)?;
     timeout(STALL_TIMEOUT, leader.wait_for(Option::is_some)).await??;
     Ok(())
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use libactor::{Clock, Node, NodeConfig, Random};
 use master::core::MasterConfig;
-use master::disk::Sled;
 use master::group::Start;
-use master::registry::{Admitted, DiskId, MemberId, OperatorSettings};
-use master::replication::Recovered;
 use protocol::{
     AgentId, AgentInfo, CommandInfo, FrameworkId, FrameworkInfo, Task, TaskInfo, TaskState, Uuid,
 };
+use registry::disk::Sled;
+use registry::replication::Recovered;
+use registry::{Admitted, DiskId, MemberId, OperatorSettings};
 use tokio::sync::mpsc;
 
 use super::super::{Measurement, Results, Scale};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use libactor::Node;
 use master::group::{GroupHandle, member_id_at};
-use master::registry::MemberId;
-use master::replication::{Leadership, MembersRequest, ReplicaResponse, Status};
+use registry::MemberId;
+use registry::replication::{Leadership, MembersRequest, ReplicaResponse, Status};
 use tokio::time::timeout;
 
 use super::super::CommandError;
@@ -163,7 +163,7 @@ fn warnings(
 
 #[cfg(test)]
 mod tests {
-    use master::replication::{MasterRole, MasterStatus};
+    use registry::replication::{MasterRole, MasterStatus};
 
     use super::super::FLAGS;
     use super::*;

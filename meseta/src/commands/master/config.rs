@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use allocator::{AllocatorConfig, Quantities, RegexLimits};
 use master::core::MasterConfig;
-use master::core::allocator::{AllocatorConfig, Quantities, RegexLimits};
 use protocol::notation::{ByteSize, Percent, Rate};
 use protocol::resources::Value;
 use protocol::{Resource, Resources, Role, Scalar};

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
 
 use libactor::detect::Address;
-use master::registry::MemberId;
+use registry::MemberId;
 
 use crate::flags::{FlagError, Flags};
 use crate::runtime::ListenConfig;

@@ -24,9 +24,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ::registry::replication::{self, Leadership, MembersRequest, Recovered, ReplicaConfig};
 use libactor::{Node, Pid};
 use master::group::{self, GroupHandle, MasterStart, Start, TerminationReason};
-use master::replication::{self, Leadership, MembersRequest, Recovered, ReplicaConfig};
 use tokio::time::timeout;
 
 use self::flags::FLAGS;

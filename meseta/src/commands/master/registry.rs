@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use master::disk::{self, DiskError, DiskEvent, Memory, Sled, Storage};
-use master::registry::DiskId;
-use master::replication::{Identity, Recovered};
 use protocol::Uuid;
+use registry::DiskId;
+use registry::disk::{self, DiskError, DiskEvent, Memory, Sled, Storage};
+use registry::replication::{Identity, Recovered};
 use tokio::sync::mpsc;
 
 use super::super::{CommandError, daemon, inspect_journal};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use allocator::{AllocatorFactory, PlacementPolicy, SorterKind};
 use master::core::MasterConfig;
-use master::core::allocator::{AllocatorFactory, PlacementPolicy, SorterKind};
 use protocol::{Role, Scalar};
 
 use crate::Plugins;
@@ -94,7 +94,7 @@ fn priorities(flags: &Flags) -> Result<BTreeMap<Role, i32>, FlagError> {
 
 #[cfg(test)]
 mod tests {
-    use master::core::allocator::{SortOrder, SortedClient};
+    use allocator::{SortOrder, SortedClient};
 
     use super::super::FLAGS;
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use master::registry::MemberId;
+use registry::MemberId;
 use serde_json::json;
 
 use super::super::master::membership;

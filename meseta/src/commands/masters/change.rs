@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use libactor::Time;
-use master::registry::MemberId;
-use master::replication::NO_DISK;
+use registry::MemberId;
+use registry::replication::NO_DISK;
 
 use super::super::CommandError;
 use super::arguments::Change;

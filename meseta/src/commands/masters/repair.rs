@@ -6,10 +6,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ::registry::MemberId;
+use ::registry::disk;
+use ::registry::replication::Identity;
 use libactor::Clock;
-use master::disk;
-use master::registry::MemberId;
-use master::replication::Identity;
 
 use super::super::CommandError;
 use super::super::master::registry::new_disk_id;

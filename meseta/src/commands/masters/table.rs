@@ -1,6 +1,6 @@
 //! Shows the status of the masters, as a table or as JSON.
 
-use master::registry::MemberId;
+use registry::MemberId;
 use serde_json::{Value, json};
 
 use crate::master_client::{ClusterStatus, MemberRole};

@@ -51,7 +51,7 @@ impl Workplace {
 
     /// Returns the logger of the only container of the agent, given that it has started that container.
     fn logger(&self) -> Pid {
-        let children = procfs::children(self.agent.as_ref().unwrap().id().cast_signed());
+        let children = linux::procfs::children(self.agent.as_ref().unwrap().id().cast_signed());
         let name = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
         Pid::from_raw(children.into_iter().find(|pid| name(pid) == "meseta-logger\n").unwrap())
     }
@@ -206,7 +206,7 @@ fn logger_has_the_user_and_the_cgroups_of_its_task() {
     let status = about(&logger, "status");
     assert!(status.contains(&format!("Uid:\t{user}\t{user}\t{user}\t{user}\n")), "{status}");
     assert!(status.contains("CapPrm:\t0000000000000000\n"), "{status}");
-    let siblings = procfs::children(place.agent.as_ref().unwrap().id().cast_signed());
+    let siblings = linux::procfs::children(place.agent.as_ref().unwrap().id().cast_signed());
     let in_its_cgroups =
         siblings.iter().filter(|pid| about(&pid.to_string(), "cgroup") == about(&logger, "cgroup"));
     assert_eq!(in_its_cgroups.count(), 2, "the logger and the executor");

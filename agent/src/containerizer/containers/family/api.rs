@@ -82,7 +82,7 @@ impl ContainerApi {
             let id = lock(&inner.family.default_executors).get(&first).cloned()?;
             inner.family.find(&id)
         };
-        let below_init = || with_first_process(procfs::Stat::read(pid)?.parent);
+        let below_init = || with_first_process(linux::procfs::Stat::read(pid)?.parent);
         let container = with_first_process(pid).or_else(below_init)?;
         (heritage::command_process(&*container.record()?) == Some(pid)).then_some(container)
     }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use procfs::Stat;
+use linux::procfs::Stat;
 use protocol::container::{ProxyRequest, TaskRuntime, image_name};
 use protocol::wire::v1::ContainerInfo;
 use protocol::wire::v1::linux_info::IpcMode;

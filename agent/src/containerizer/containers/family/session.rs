@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use procfs::{Environment, Stat};
+use linux::procfs::{Environment, Stat};
 
 use super::heritage::{Heritage, PRIVATE_VARIABLES, RootKind};
 use crate::containerizer::context::During;
@@ -69,7 +69,7 @@ fn secret_values(pid: i32, names: &[String]) -> Vec<(String, String)> {
     if names.is_empty() {
         return Vec::new();
     }
-    let processes = [pid].into_iter().chain(procfs::children(pid).first().copied());
+    let processes = [pid].into_iter().chain(linux::procfs::children(pid).first().copied());
     let environments: Vec<_> =
         processes.filter_map(Stat::read).map(|stat| Environment::read(&stat)).collect();
     let read = |name: &String| {

@@ -213,7 +213,7 @@ impl Inner {
             Some(cgroups) => processes_in(&cgroups.join(container_id.as_str())),
             None => {
                 let main = i32::try_from(pid).unwrap_or(i32::MAX);
-                procfs::processes()
+                linux::procfs::processes()
                     .map_or_else(|_| Vec::new(), |all| session::processes_of(&all, container_id, main))
             }
         }

@@ -8,9 +8,9 @@ use super::super::{
     task_info_to_wire, task_status,
 };
 use super::{Packet, pack, status_update, unpack};
-use crate::access::launch::user_of;
 use crate::messages::{AgentCall, AgentEvent};
 use crate::resources::created;
+use crate::user::user_of;
 use crate::wire::v1::{self, internal};
 use crate::{AgentId, AgentInfo, Carried, FrameworkId, FrameworkInfo, Resources, Task, TaskId, TaskState};
 

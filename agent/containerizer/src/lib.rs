@@ -1,0 +1,1 @@
+//! Runs tasks in containers: launcher, isolators, images, networks and volumes.

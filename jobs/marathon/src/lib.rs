@@ -1,0 +1,1 @@
+//! The APIs of Marathon and Chronos, as adapters for Meseta's jobs.

@@ -1,3 +1,0 @@
-mod accounts;
-mod failures;
-mod tokens;

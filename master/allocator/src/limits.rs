@@ -1,0 +1,6 @@
+//! Limits of the allocator, with units and sources.
+
+/// Offer constraints of a framework. Each is evaluated for every agent. Not in Mesos.
+pub const MAX_OFFER_CONSTRAINTS: usize = 1000;
+/// Size of the texts in the offer constraints of a framework, in bytes. Not in Mesos.
+pub const MAX_OFFER_CONSTRAINT_BYTES: usize = 256 << 10;

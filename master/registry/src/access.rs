@@ -1,0 +1,209 @@
+//! Tokens and revoked nodes in the registry.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use access::{AccessState, AccessToken};
+use protocol::UnixTime;
+use serde::{Deserialize, Serialize};
+
+use super::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, State};
+
+/// Maximum number of tokens. Expired ones make room for new ones. Not in Mesos: every agent receives the list.
+pub const MAX_TOKENS: usize = 1000;
+/// Maximum number of revoked nodes. Not in Mesos: every agent receives the list.
+pub const MAX_REVOKED_NODES: usize = 10_000;
+
+/// A change of tokens, revoked nodes or secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AccessChange {
+    CreateToken {
+        id: String,
+        token: AccessToken,
+    },
+    RevokeToken {
+        id: String,
+    },
+    /// Counts a node that joins with a token. The result says whether it may.
+    UseToken {
+        id: String,
+        at: UnixTime,
+    },
+    /// Rejects the certificates of a node from now on.
+    RevokeNode {
+        name: String,
+        at: UnixTime,
+        /// Time after which all certificates of this name have expired.
+        until: UnixTime,
+    },
+    /// Invalidates the join tokens that the masters derive from the generation.
+    RotateJoinTokens,
+    /// Stores a secret, or replaces its value.
+    SetSecret {
+        name: String,
+        value: SealedValue,
+        /// Principals that may use the secret. Absent: as before.
+        principals: Option<BTreeSet<String>>,
+        at: UnixTime,
+    },
+    RemoveSecret {
+        name: String,
+    },
+}
+
+/// Reason why a change had no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AccessRejection {
+    #[error("a token with this ID exists already: repeat the request")]
+    TokenExists,
+    #[error("there are already {MAX_TOKENS} valid tokens: revoke some of them first")]
+    TooManyTokens,
+    #[error("there is no such token, or it was revoked: 'meseta token list' shows all")]
+    UnknownToken,
+    #[error("the token has expired: create another one")]
+    ExpiredToken,
+    #[error("the token was used as often as allowed: create another one")]
+    UsedToken,
+    #[error("there are already {MAX_REVOKED_NODES} revoked nodes with valid certificates")]
+    TooManyRevokedNodes,
+    #[error("there are already {MAX_SECRETS} secrets: remove some of them first")]
+    TooManySecrets,
+    #[error("all secrets together may have {MAX_SECRETS_BYTES} bytes: remove some of them first")]
+    TooLargeSecrets,
+    #[error("there is no such secret: 'meseta secret list' shows all")]
+    UnknownSecret,
+}
+
+impl State {
+    pub(super) fn change_access(&mut self, change: &AccessChange) -> Result<(), AccessRejection> {
+        let access = &mut self.access;
+        match change {
+            AccessChange::CreateToken { id, token } => create_token(Arc::make_mut(access), id, token),
+            AccessChange::RevokeToken { id } => {
+                Arc::make_mut(access).tokens.remove(id).map(drop).ok_or(AccessRejection::UnknownToken)
+            }
+            AccessChange::UseToken { id, at } => use_token(Arc::make_mut(access), id, *at),
+            AccessChange::RevokeNode { name, at, until } => {
+                revoke_node(Arc::make_mut(access), name, *at, *until)
+            }
+            AccessChange::RotateJoinTokens => {
+                let access = Arc::make_mut(access);
+                access.join_generation = access.join_generation.saturating_add(1);
+                Ok(())
+            }
+            AccessChange::SetSecret { name, value, principals, at } => {
+                self.set_secret(name, value, principals.as_ref(), *at)
+            }
+            AccessChange::RemoveSecret { name } => self.remove_secret(name),
+        }
+    }
+}
+
+fn create_token(access: &mut AccessState, id: &str, token: &AccessToken) -> Result<(), AccessRejection> {
+    if access.tokens.contains_key(id) {
+        return Err(AccessRejection::TokenExists);
+    }
+    if access.tokens.len() >= MAX_TOKENS {
+        access.tokens.retain(|_, old| !old.has_expired(token.created) && old.remaining_uses != Some(0));
+    }
+    if access.tokens.len() >= MAX_TOKENS {
+        return Err(AccessRejection::TooManyTokens);
+    }
+    access.tokens.insert(id.to_owned(), token.clone());
+    Ok(())
+}
+
+fn use_token(access: &mut AccessState, id: &str, at: UnixTime) -> Result<(), AccessRejection> {
+    let token = access.tokens.get_mut(id).ok_or(AccessRejection::UnknownToken)?;
+    if token.has_expired(at) {
+        return Err(AccessRejection::ExpiredToken);
+    }
+    if let Some(remaining) = &mut token.remaining_uses {
+        *remaining = remaining.checked_sub(1).ok_or(AccessRejection::UsedToken)?;
+    }
+    Ok(())
+}
+
+fn revoke_node(
+    access: &mut AccessState,
+    name: &str,
+    at: UnixTime,
+    until: UnixTime,
+) -> Result<(), AccessRejection> {
+    let is_full = |access: &AccessState| {
+        access.revoked_nodes.len() >= MAX_REVOKED_NODES && !access.revoked_nodes.contains_key(name)
+    };
+    if is_full(access) {
+        access.revoked_nodes.retain(|_, until| *until > at);
+    }
+    if is_full(access) {
+        return Err(AccessRejection::TooManyRevokedNodes);
+    }
+    let end = access.revoked_nodes.entry(name.to_owned()).or_insert(until);
+    *end = until.max(*end);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use access::TokenHash;
+
+    use super::*;
+
+    fn create(id: &str, expires: Option<u64>, uses: Option<u32>) -> AccessChange {
+        let token = AccessToken {
+            hash: TokenHash([1; 32]),
+            principal: "p".into(),
+            role: "agent".into(),
+            created: UnixTime(10),
+            expires: expires.map(UnixTime),
+            remaining_uses: uses,
+        };
+        AccessChange::CreateToken { id: id.into(), token }
+    }
+
+    #[test]
+    fn uses_of_a_token_are_limited() {
+        let mut state = State::default();
+        state.change_access(&create("t", Some(20), Some(2))).unwrap();
+        let mut join = |at| state.change_access(&AccessChange::UseToken { id: "t".into(), at: UnixTime(at) });
+        assert_eq!(join(11), Ok(()));
+        assert_eq!(join(20), Err(AccessRejection::ExpiredToken));
+        assert_eq!(join(12), Ok(()));
+        assert_eq!(join(13), Err(AccessRejection::UsedToken));
+        state.change_access(&AccessChange::RevokeToken { id: "t".into() }).unwrap();
+        let join = state.change_access(&AccessChange::UseToken { id: "t".into(), at: UnixTime(13) });
+        assert_eq!(join, Err(AccessRejection::UnknownToken));
+    }
+
+    #[test]
+    fn expired_tokens_make_room_and_valid_ones_stay() {
+        let mut state = State::default();
+        for number in 0..MAX_TOKENS {
+            let expires = (number == 3).then_some(10);
+            state.change_access(&create(&number.to_string(), expires, None)).unwrap();
+        }
+        assert_eq!(state.change_access(&create("0", None, None)), Err(AccessRejection::TokenExists));
+        assert_eq!(state.change_access(&create("new", None, None)), Ok(()));
+        assert!(!state.access.tokens.contains_key("3"));
+        assert_eq!(state.change_access(&create("newer", None, None)), Err(AccessRejection::TooManyTokens));
+        assert_eq!(state.access.tokens.len(), MAX_TOKENS);
+    }
+
+    #[test]
+    fn revoked_nodes_are_forgotten_when_their_certificates_have_expired() {
+        let mut state = State::default();
+        let mut revoke = |name: &str, at, until| {
+            let (at, until) = (UnixTime(at), UnixTime(until));
+            state.change_access(&AccessChange::RevokeNode { name: name.into(), at, until })
+        };
+        revoke("a", 1, 50).unwrap();
+        revoke("a", 2, 40).unwrap();
+        for number in 1..MAX_REVOKED_NODES {
+            revoke(&number.to_string(), 3, 60).unwrap();
+        }
+        assert_eq!(revoke("b", 49, 90), Err(AccessRejection::TooManyRevokedNodes));
+        assert_eq!(revoke("b", 50, 90), Ok(()));
+        assert!(!state.access.revoked_nodes.contains_key("a"));
+    }
+}

@@ -1,0 +1,223 @@
+//! Applies committed entries and takes snapshots. Every replica applies the same entries in the same order.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use raft::eraftpb::{Entry, EntryType};
+
+use super::{Proposal, Replica, access};
+use crate::replication::input::{Membership, Output, Snapshot, SnapshotPosition};
+use crate::replication::limits::PATIENCE_WITH_PULLERS;
+use crate::replication::{convert, view};
+use crate::{MemberId, Operation, Outcome, codec};
+
+impl Replica {
+    pub(super) fn apply_all(&mut self, entries: Vec<Entry>, out: &mut Vec<Output>) {
+        for entry in entries {
+            if self.ended {
+                return;
+            }
+            self.snapshots.since_bytes += view::size(&entry);
+            self.applied = (entry.index, entry.term);
+            match entry.entry_type {
+                EntryType::EntryNormal if entry.data.is_empty() => {}
+                EntryType::EntryNormal => self.apply_operations(entry, out),
+                EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => self.apply_change(entry, out),
+            }
+        }
+    }
+
+    fn apply_operations(&mut self, entry: Entry, out: &mut Vec<Output>) {
+        if let Some(own) = self.take_proposal(entry.index, entry.term) {
+            let outcome = self.apply_each(&own.operations, out);
+            out.extend(own.request.map(|request_id| access::applied(request_id, outcome)));
+            if let Some(leader_term) =
+                self.leader_term.as_ref().filter(|leader_term| own.reported && leader_term.announced)
+            {
+                out.push(Output::Committed { term: leader_term.term, operations: own.operations });
+            }
+            return;
+        }
+        match codec::decode_operations(&entry.data) {
+            Ok(operations) => {
+                self.apply_each(&operations, out);
+            }
+            Err(error) => self.end(unreadable(entry.index, &error), true, out),
+        }
+    }
+
+    /// Returns the proposal of this term at this index. No other replica can have proposed an entry in the same term.
+    fn take_proposal(&mut self, index: u64, term: u64) -> Option<Proposal> {
+        let leader_term = self.leader_term.as_mut().filter(|leader_term| leader_term.term == term)?;
+        if leader_term.proposals.front()?.index != index {
+            return None;
+        }
+        let own = leader_term.proposals.pop_front()?;
+        debug_assert!(
+            leader_term.proposals.front().is_none_or(|next| next.index > index),
+            "proposals must be in order"
+        );
+        Some(own)
+    }
+
+    /// Applies operations. Returns the outcome of the last one.
+    fn apply_each(&mut self, operations: &[Operation], out: &mut Vec<Output>) -> Outcome {
+        let state = Arc::make_mut(&mut self.state);
+        let mut outcome = Outcome::default();
+        for operation in operations {
+            outcome = state.apply(operation);
+        }
+        for operation in operations {
+            match operation {
+                Operation::FoundCluster { .. } => self.learn_cluster(out),
+                Operation::StartTerm { leader } => self.term_is_applied(leader.id, leader.term, out),
+                Operation::IdentifyMaster { id, .. } => {
+                    if let Some(leader_term) = &mut self.leader_term {
+                        leader_term.pending_identities.remove(id);
+                    }
+                }
+                Operation::AddMaster { .. }
+                | Operation::RemoveMaster { .. }
+                | Operation::ReplaceMaster { .. } => self.refresh_peers(out),
+                _ => {}
+            }
+        }
+        outcome
+    }
+
+    pub(super) fn learn_cluster(&mut self, out: &mut Vec<Output>) {
+        if self.identity.cluster.is_none() && self.state.cluster.is_some() {
+            self.identity.cluster = self.state.cluster;
+            self.persist_identity(out);
+        }
+    }
+
+    /// Applies a membership change and the operations that belong to it.
+    fn apply_change(&mut self, entry: Entry, out: &mut Vec<Output>) {
+        let change = match convert::change(&entry) {
+            Ok(change) => change,
+            Err(odd) => return self.end(unreadable(entry.index, &odd), true, out),
+        };
+        let operations =
+            if entry.context.is_empty() { Ok(Vec::new()) } else { codec::decode_operations(&entry.context) };
+        let operations = match operations {
+            Ok(operations) => operations,
+            Err(error) => return self.end(unreadable(entry.index, &error), true, out),
+        };
+        let before = std::mem::take(&mut self.members);
+        match self.node.apply_conf_change(&change) {
+            Ok(state) => self.members = convert::membership(&state),
+            Err(error) => {
+                // Every replica gets the same error, because it depends only on the members before the change.
+                tracing::warn!("ignoring the invalid membership change at entry {}: {error}", entry.index);
+                self.members = before;
+                return;
+            }
+        }
+        let disk = self.state.masters.get(&self.id()).and_then(|member| member.disk);
+        self.apply_each(&operations, out);
+        if self.members.voters_outgoing.is_empty() {
+            self.remove_former_members(out);
+        }
+        let me = self.id().0;
+        // The removed member may also be one that had the same number before, on another disk. A master whose disk was
+        // never recorded is notified by a rejection.
+        if holds(&before, me) && !holds(&self.members, me) && disk == Some(self.identity.disk) {
+            // If a leader exists, it knows that the removal is committed. Without one, the others may need this
+            // replica's vote to commit it.
+            if self.has_heard_leader && !self.is_raft_leader() {
+                return self.end_removed(out);
+            }
+            tracing::info!("master {me} was removed; it stops once another master knows that too");
+            self.removed = true;
+            if self.is_raft_leader() {
+                // Raft does not support a leader that is not a member.
+                let term = self.node.raft.term;
+                self.node.raft.become_follower(term, raft::INVALID_ID);
+            }
+            self.after_step(out);
+        }
+        self.change_is_applied(entry.index, out);
+    }
+
+    pub(super) fn end_removed(&mut self, out: &mut Vec<Output>) {
+        let me = self.id();
+        let message = format!(
+            "This master, number {me}, was removed from the cluster. Its work directory can be deleted."
+        );
+        self.end(message, false, out);
+    }
+
+    /// Removes masters from the registry that neither vote nor learn, once the change is complete.
+    fn remove_former_members(&mut self, out: &mut Vec<Output>) {
+        let stay: BTreeSet<u64> = all(&self.members).collect();
+        let gone: Vec<MemberId> =
+            self.state.masters.keys().filter(|id| !stay.contains(&id.0)).copied().collect();
+        let gone: Vec<Operation> = gone.into_iter().map(|id| Operation::RemoveMaster { id }).collect();
+        if !gone.is_empty() {
+            self.apply_each(&gone, out);
+        }
+    }
+
+    /// Replaces the applied state by a snapshot.
+    pub(super) fn install(&mut self, snapshot: Snapshot, out: &mut Vec<Output>) {
+        let Snapshot { position, state } = snapshot;
+        self.applied = (position.index, position.term);
+        self.members = position.members;
+        self.state = state;
+        self.snapshots.started = position.index;
+        self.snapshots.since_bytes = 0;
+        self.learn_cluster(out);
+        self.refresh_peers(out);
+    }
+
+    /// Requests a snapshot if the log has become long.
+    pub(super) fn maybe_save_snapshot(&mut self, out: &mut Vec<Output>) {
+        self.snapshots.wanted |= self.node.store().take_wanted();
+        if self.snapshots.saving.is_some() || self.applied.0 <= self.snapshots.started {
+            return;
+        }
+        let entries = self.applied.0 - self.snapshots.started;
+        let long = |times: u64| {
+            entries >= self.config.snapshot_entries.saturating_mul(times)
+                || self.snapshots.since_bytes >= self.config.snapshot_bytes.saturating_mul(times)
+        };
+        let due = if self.has_transfers() { long(PATIENCE_WITH_PULLERS) } else { long(1) };
+        if !due && !self.snapshots.wanted {
+            return;
+        }
+        let (index, term) = self.applied;
+        let position = SnapshotPosition { index, term, members: self.members.clone() };
+        self.snapshots.saving = Some(position.clone());
+        self.snapshots.started = index;
+        self.snapshots.since_bytes = 0;
+        self.snapshots.wanted = false;
+        out.push(Output::SaveSnapshot(Snapshot { position, state: self.state.clone() }));
+    }
+
+    pub(super) fn on_snapshot_saved(&mut self, index: u64, bytes: u64, out: &mut Vec<Output>) {
+        let Some(position) = self.snapshots.saving.take() else { return };
+        // A snapshot that was installed in the meantime is newer.
+        if position.index != index || index <= self.node.store().snapshot_position().index {
+            return;
+        }
+        self.snapshots.bytes = bytes;
+        let (entries, bytes) = (self.config.kept_entries, self.config.snapshot_bytes);
+        let before = self.node.mut_store().compact(position, entries, bytes);
+        out.push(Output::Compact { before });
+    }
+}
+
+/// Returns the ids of all voters and learners.
+pub(super) fn all(members: &Membership) -> impl Iterator<Item = u64> + '_ {
+    let Membership { voters, learners, voters_outgoing, .. } = members;
+    voters.iter().chain(learners).chain(voters_outgoing).copied()
+}
+
+fn holds(members: &Membership, id: u64) -> bool {
+    all(members).any(|other| other == id)
+}
+
+fn unreadable(index: u64, error: &dyn std::fmt::Display) -> String {
+    format!("This master cannot apply entry {index} of the masters' log: {error}")
+}

@@ -1,0 +1,17 @@
+//! Quotas of roles.
+
+use std::collections::BTreeMap;
+
+use crate::Scalar;
+
+/// Quota of a role.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Quota {
+    /// Resources that the role can always get.
+    pub guarantees: Amounts,
+    /// Upper limit of what the role can have. Resources without a limit are absent.
+    pub limits: Amounts,
+}
+
+/// Amounts of scalar resources by name, which may be zero.
+pub type Amounts = BTreeMap<String, Scalar>;

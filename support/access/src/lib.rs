@@ -1,0 +1,40 @@
+//! Who may do what.
+//!
+//! A [`Subject`] is the authenticated sender of a request. Its [`Level`] limits the kinds of requests that it can make at all.
+//! [`Acls`], which operators write in Mesos's JSON format, restrict it further. [`decide`] combines both, and nothing else
+//! decides.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`level`] | levels and subjects |
+//! | [`action`] | actions, with the level that each of them needs |
+//! | [`acls`], `parse` | ACLs, and their JSON |
+//! | [`decision`] | the decision, with its reason |
+//! | [`endpoint`] | requirements of HTTP endpoints |
+//! | [`launch`] | actions that a task requests by its description |
+//! | [`change`] | changes of reservations and volumes |
+//! | [`login`] | accounts, passwords, tokens of executors, and the encryption of secrets |
+//! | [`messages`] | roles that may send the messages between nodes |
+//! | `tokens` | tokens and revoked nodes |
+
+pub mod acls;
+pub mod action;
+pub mod change;
+pub mod decision;
+pub mod endpoint;
+pub mod launch;
+pub mod level;
+pub mod login;
+pub mod messages;
+mod parse;
+#[cfg(test)]
+mod tests;
+mod tokens;
+
+pub use acls::Acls;
+pub use action::{Action, ActionKind};
+pub use decision::{Decision, Reason, decide};
+pub use endpoint::Requirement;
+pub use level::{Level, Subject};
+pub use parse::ParseAclsError;
+pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};

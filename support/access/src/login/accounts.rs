@@ -1,0 +1,265 @@
+//! Accounts: checks the login of an HTTP request.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
+use libactor::login::{LoginError, SecretHash, Token};
+
+use super::cram::CramKey;
+use super::failures::{Attempt, Failures};
+use super::password::{PasswordHash, PasswordHasher};
+use libactor::Time;
+use libactor::sync::lock;
+use libactor::{Identity, VerifiedIdentity};
+
+/// Login of a principal with a password, in clear.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PasswordAccount {
+    /// Name of the person or program.
+    pub principal: String,
+    /// The password, in clear.
+    pub password: String,
+    /// Role of the resulting identity.
+    pub role: String,
+}
+
+/// Login with a token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenAccount {
+    /// Hash of the token's secret.
+    pub hash: SecretHash,
+    /// Name of the person or program.
+    pub principal: String,
+    /// Role of the resulting identity.
+    pub role: String,
+    /// End of the token's validity. Absent: valid until it is revoked.
+    pub expires: Option<Time>,
+}
+
+/// Passwords and tokens that identify senders. Both can be replaced while requests are served.
+pub struct Accounts {
+    hasher: PasswordHasher,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    passwords: BTreeMap<String, StoredPassword>,
+    tokens: BTreeMap<String, TokenAccount>,
+    /// Whether valid tokens may be missing from `tokens`.
+    tokens_are_incomplete: bool,
+    failures: Failures,
+}
+
+struct StoredPassword {
+    hash: PasswordHash,
+    cram: CramKey,
+    role: String,
+}
+
+/// Login of a request.
+struct Login {
+    /// Principal and password.
+    password: Option<(String, String)>,
+    /// ID and secret of a token.
+    token: (String, String),
+}
+
+impl Default for Accounts {
+    fn default() -> Self {
+        Self { hasher: PasswordHasher::new(), inner: Mutex::default() }
+    }
+}
+
+impl Accounts {
+    /// Replaces all passwords. The last password of a principal counts.
+    pub fn set_passwords(&self, accounts: impl IntoIterator<Item = PasswordAccount>) {
+        let stored = |account: PasswordAccount| {
+            let hash = self.hasher.hash(&account.principal, &account.password);
+            let cram = CramKey::new(&account.principal, &account.password);
+            (account.principal, StoredPassword { hash, cram, role: account.role })
+        };
+        let passwords = accounts.into_iter().map(stored).collect();
+        lock(&self.inner).passwords = passwords;
+    }
+
+    /// Replaces all tokens, by ID.
+    pub fn set_tokens(&self, tokens: BTreeMap<String, TokenAccount>) {
+        lock(&self.inner).tokens = tokens;
+    }
+
+    /// Sets whether all valid tokens are known, which is the default. While they are not, an unknown token is no failure.
+    pub fn set_tokens_complete(&self, are_complete: bool) {
+        lock(&self.inner).tokens_are_incomplete = !are_complete;
+    }
+
+    /// Reports whether all valid tokens are known.
+    pub fn are_tokens_complete(&self) -> bool {
+        !lock(&self.inner).tokens_are_incomplete
+    }
+
+    /// Reports whether nobody can log in.
+    pub fn is_empty(&self) -> bool {
+        let inner = lock(&self.inner);
+        inner.passwords.is_empty() && inner.tokens.is_empty()
+    }
+
+    /// Returns the identity that the value of an `Authorization` header proves. The duration does not depend on any secret,
+    /// nor on whether the principal exists.
+    ///
+    /// # Errors
+    /// The reason for the rejection. None of them contains a part of the header.
+    pub fn log_in(&self, authorization: &str, source: IpAddr, now: Time) -> Result<Identity, LoginError> {
+        let login = Login::parse(authorization)?;
+        let mut inner = lock(&self.inner);
+        if let Some(identity) = inner.check_token(&login.token, now)? {
+            return Ok(identity);
+        }
+        let attempt = match &login.password {
+            Some((principal, _)) => Attempt::Password(principal),
+            None => Attempt::Token,
+        };
+        if inner.tokens_are_incomplete
+            && login.may_be_token()
+            && !inner.is_right_password(&self.hasher, &login)
+        {
+            return Err(LoginError::TokensIncomplete);
+        }
+        if let Some(retry_after) = inner.failures.delay(source, attempt, now) {
+            return Err(LoginError::TooManyFailures { retry_after });
+        }
+        if let Some((principal, password)) = &login.password
+            && let Some(identity) = inner.check_password(&self.hasher, principal, password)
+        {
+            inner.failures.record_success(source, principal, now);
+            return Ok(identity);
+        }
+        inner.failures.record_failure(source, attempt, now);
+        Err(LoginError::Rejected)
+    }
+
+    /// Checks the response to a challenge of CRAM-MD5, which must be used only once. Failures count as those of passwords.
+    ///
+    /// # Errors
+    /// The response is wrong, or its source has failed too often.
+    pub fn log_in_with_cram(
+        &self,
+        challenge: &[u8],
+        response: &[u8],
+        source: IpAddr,
+        now: Time,
+    ) -> Result<Identity, LoginError> {
+        let response = String::from_utf8_lossy(response);
+        let (principal, _) = response.rsplit_once(' ').unwrap_or_default();
+        let mut inner = lock(&self.inner);
+        if let Some(retry_after) = inner.failures.delay(source, Attempt::Password(principal), now) {
+            return Err(LoginError::TooManyFailures { retry_after });
+        }
+        let is_right =
+            |stored: &&StoredPassword| SecretHash::of(&response).matches(&stored.cram.respond(challenge));
+        let Some(role) = inner.passwords.get(principal).filter(is_right).map(|stored| stored.role.clone())
+        else {
+            inner.failures.record_failure(source, Attempt::Password(principal), now);
+            return Err(LoginError::Rejected);
+        };
+        inner.failures.record_success(source, principal, now);
+        Ok(Identity::verified(role, Some(principal.to_owned())))
+    }
+
+    #[cfg(test)]
+    pub(super) fn sources(&self) -> usize {
+        lock(&self.inner).failures.sources()
+    }
+}
+
+impl Inner {
+    fn check_token(
+        &self,
+        (id, secret): &(String, String),
+        now: Time,
+    ) -> Result<Option<Identity>, LoginError> {
+        let given = SecretHash::of(secret);
+        let Some(account) = self.tokens.get(id).filter(|account| account.hash == given) else {
+            return Ok(None);
+        };
+        if account.expires.is_some_and(|expires| expires <= now.time_of_day()) {
+            return Err(LoginError::Expired { id: id.clone() });
+        }
+        Ok(Some(Identity::Verified(Arc::new(VerifiedIdentity {
+            role: account.role.clone(),
+            principal: Some(account.principal.clone()),
+            node: None,
+            login: Some(id.clone()),
+        }))))
+    }
+
+    /// Returns whether a login is a valid password, although it may look like a token. Such a password is too long to be guessed.
+    fn is_right_password(&self, hasher: &PasswordHasher, login: &Login) -> bool {
+        let check =
+            |(principal, password): &(String, String)| self.check_password(hasher, principal, password);
+        login.password.as_ref().and_then(check).is_some()
+    }
+
+    fn check_password(&self, hasher: &PasswordHasher, principal: &str, password: &str) -> Option<Identity> {
+        let Some(stored) = self.passwords.get(principal) else {
+            // Takes as long as the check of a wrong password.
+            let _ = hasher.hash(principal, password);
+            return None;
+        };
+        let is_right = hasher.verify(principal, password, &stored.hash);
+        is_right.then(|| Identity::verified(stored.role.clone(), Some(principal.to_owned())))
+    }
+}
+
+impl Login {
+    /// Returns whether ID and secret have the form of a token.
+    fn may_be_token(&self) -> bool {
+        let (id, secret) = &self.token;
+        format!("{id}.{secret}").parse::<Token>().is_ok()
+    }
+
+    fn parse(authorization: &str) -> Result<Self, LoginError> {
+        // Clients of Marathon send `token=...`.
+        let (scheme, value) = authorization.trim().split_once([' ', '=']).ok_or(LoginError::Scheme)?;
+        if scheme.eq_ignore_ascii_case("Bearer") || scheme == "token" {
+            let token: Token = value.parse()?;
+            return Ok(Self { password: None, token: (token.id().to_owned(), token.secret().to_owned()) });
+        }
+        if !scheme.eq_ignore_ascii_case("Basic") {
+            return Err(LoginError::Scheme);
+        }
+        let text = STANDARD_PAD_INDIFFERENT
+            .decode(value.trim())
+            .ok()
+            .and_then(|bytes| String::from_utf8(bytes).ok());
+        let text = text.ok_or(LoginError::Basic)?;
+        let (principal, password) = text.split_once(':').ok_or(LoginError::Basic)?;
+        let (principal, password) = (principal.to_owned(), password.to_owned());
+        let token = match password.parse::<Token>() {
+            Ok(token) => (token.id().to_owned(), token.secret().to_owned()),
+            Err(_) => (principal.clone(), password.clone()),
+        };
+        Ok(Self { password: Some((principal, password)), token })
+    }
+}
+
+impl fmt::Debug for PasswordAccount {
+    /// Hides the password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (principal, role) = (&self.principal, &self.role);
+        f.debug_struct("PasswordAccount")
+            .field("principal", principal)
+            .field("role", role)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Accounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Accounts(..)")
+    }
+}

@@ -1,0 +1,243 @@
+//! File access over HTTP, restricted to attached files and directories.
+//!
+//! A component attaches a real path to a virtual one: its log to `/master/log`, a sandbox to the sandbox's
+//! own path. A requested path is resolved from the longest virtual path that contains it:
+//!
+//! ```text
+//! attached: /sandbox -> /var/lib/run/7     requested: /sandbox/a/b     served: /var/lib/run/7/a/b
+//! ```
+//!
+//! | requested path | response |
+//! |---|---|
+//! | nothing is attached, or the file does not exist | not found |
+//! | `..`, a symbolic link that leads outside, a magic link, a FIFO, a socket, a device | rejected |
+//! | a symbolic link that stays beneath the root, also by its absolute path | its target |
+//!
+//! A user who can write beneath a root decides what others read there, but cannot expose any other file: see
+//! the notes in `beneath.rs`. The one exception is a hard link to a file that this user cannot read, which
+//! Linux prevents (`fs.protected_hardlinks`).
+//!
+//! A name that is not valid UTF-8 is shown with its invalid bytes as `%XX`, and can be requested like that.
+//!
+//! Files are read on blocking threads, [`limits::THREADS`] at a time; no actor waits for a disk.
+//!
+//! Source: `files/files.hpp` and the `/files` endpoints of Mesos.
+
+mod beneath;
+mod content;
+mod error;
+mod http;
+pub mod limits;
+mod list;
+mod roots;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, RwLock};
+
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+pub use content::{Download, ReadFile};
+pub use error::{AttachError, FilesError};
+pub use http::{Endpoint, ReadQuery, install, install_in};
+pub use list::FileInfo;
+
+use beneath::ResolveMethod;
+use libactor::sync::{read, write};
+use limits::{DOWNLOADS, THREADS, TIMEOUT};
+use roots::{ResolvedPath, Roots};
+
+/// The attached files of a node. Clones refer to the same set.
+#[derive(Clone, Debug)]
+pub struct Files(Arc<Shared>, Option<Redirect>);
+
+/// Takes an attached real path and a requested path below it. Returns the path below it that is served instead, or the reason
+/// why none is. May block.
+pub type Redirect = fn(&Path, &str) -> Result<String, String>;
+
+#[derive(Debug)]
+struct Shared {
+    roots: RwLock<Roots>,
+    threads: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
+    /// Name of the files that lists omit.
+    hidden_name: Option<&'static str>,
+}
+
+impl Default for Files {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Files {
+    /// Creates an empty set.
+    pub fn new() -> Self {
+        Self::create(None)
+    }
+
+    /// Creates an empty set whose lists omit files with this name. They can still be requested.
+    pub fn hiding(name: &'static str) -> Self {
+        Self::create(Some(name))
+    }
+
+    fn create(hidden_name: Option<&'static str>) -> Self {
+        Self(
+            Arc::new(Shared {
+                hidden_name,
+                roots: RwLock::default(),
+                threads: Arc::new(Semaphore::new(THREADS)),
+                downloads: Arc::new(Semaphore::new(DOWNLOADS)),
+            }),
+            None,
+        )
+    }
+
+    /// Passes the path of each request to a function first. Its result cannot lead outside of the attached directory.
+    #[must_use]
+    pub fn with_redirects(self, redirect: Redirect) -> Self {
+        Self(self.0, Some(redirect))
+    }
+
+    /// Attaches a file or directory and replaces what was attached at the virtual path. Symbolic links in the
+    /// real path are resolved now, not at each request: if a link such as `latest` changes, attach it again.
+    /// Accesses the file system, so call it from a blocking thread if that may take long.
+    ///
+    /// # Errors
+    /// The real path does not exist, the virtual path is invalid, or there are too many attachments.
+    pub fn attach(&self, virtual_path: &str, real: impl Into<PathBuf>) -> Result<(), AttachError> {
+        let real = real.into();
+        let path = real.canonicalize().map_err(|error| {
+            let path = real.to_string_lossy().into_owned();
+            AttachError::NoSuchPath { path, error }
+        })?;
+        write(&self.0.roots).attach(virtual_path, path)
+    }
+
+    /// Attaches a real path that contains no symbolic links, without accessing the file system.
+    ///
+    /// # Errors
+    /// The virtual path is invalid, or there are too many attachments.
+    pub fn attach_known(&self, virtual_path: &str, real: PathBuf) -> Result<(), AttachError> {
+        write(&self.0.roots).attach(virtual_path, real)
+    }
+
+    /// Detaches a virtual path. Downloads in progress continue. Returns whether it was attached.
+    pub fn detach(&self, virtual_path: &str) -> bool {
+        write(&self.0.roots).detach(virtual_path)
+    }
+
+    /// Returns the entries of a directory, sorted by path, or an empty list for a file.
+    ///
+    /// # Errors
+    /// The path does not exist, is not accessible, or has too many entries.
+    pub async fn browse(&self, path: &str) -> Result<Vec<FileInfo>, FilesError> {
+        let hidden_name = self.0.hidden_name;
+        self.access(self.find(path)?, move |found| list::visible(found, hidden_name)).await
+    }
+
+    /// Calls a function with a directory on a blocking thread. The descriptor only locates the directory (`O_PATH`).
+    ///
+    /// # Errors
+    /// The path does not exist, is not accessible, or is not a directory, or the function fails.
+    pub async fn in_directory<T: Send + 'static>(
+        &self,
+        path: &str,
+        work: impl FnOnce(&OwnedFd) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, FilesError> {
+        self.access(self.find(path)?, move |found| {
+            let directory = content::locate_directory(found)?;
+            work(&directory).map_err(|error| content::read_failure(found, &error))
+        })
+        .await
+    }
+
+    /// Returns a part of a file: `length` bytes, but at most [`READ_BYTES`](limits::READ_BYTES) and not
+    /// beyond its end. Without an offset, returns only the size.
+    ///
+    /// # Errors
+    /// The path does not exist, is not accessible, or is not a regular file.
+    pub async fn read(
+        &self,
+        path: &str,
+        offset: Option<u64>,
+        length: Option<u64>,
+    ) -> Result<ReadFile, FilesError> {
+        let found = self.find(path)?;
+        self.access(found, move |found| content::read(found, ResolveMethod::Kernel, offset, length)).await
+    }
+
+    /// Opens a file for sending.
+    ///
+    /// # Errors
+    /// The path does not exist, is not accessible, or is not a regular file, or there are too many downloads.
+    pub async fn download(&self, path: &str) -> Result<Download, FilesError> {
+        let found = self.find(path)?;
+        let place = self.0.downloads.clone().try_acquire_owned().map_err(|_| {
+            FilesError::Busy(format!(
+                "The maximum of {DOWNLOADS} concurrent downloads is reached: try again later."
+            ))
+        })?;
+        let files = self.clone();
+        self.access(found, move |found| {
+            let opened = content::open(found, ResolveMethod::Kernel, "download")?;
+            Ok(Download::new(files, place, found, opened))
+        })
+        .await
+    }
+
+    /// Returns the real paths by virtual path.
+    pub fn debug(&self) -> BTreeMap<String, String> {
+        read(&self.0.roots).all()
+    }
+
+    fn find(&self, path: &str) -> Result<ResolvedPath, FilesError> {
+        read(&self.0.roots).find(path)
+    }
+
+    /// Redirects a path, and works with it on a blocking thread.
+    async fn access<T: Send + 'static>(
+        &self,
+        mut found: ResolvedPath,
+        work: impl FnOnce(&ResolvedPath) -> Result<T, FilesError> + Send + 'static,
+    ) -> Result<T, FilesError> {
+        let redirect = self.1;
+        self.run_blocking(move || {
+            if let Some(redirect) = redirect {
+                found.rest = redirect(&found.root, &found.rest).map_err(FilesError::Rejected)?;
+            }
+            work(&found)
+        })
+        .await
+    }
+
+    /// Runs a task that may take long on a blocking thread. The thread counts against the limit until the
+    /// task is done, even if its caller has given up.
+    async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, FilesError> + Send + 'static,
+    ) -> Result<T, FilesError> {
+        let threads = self.0.threads.clone();
+        let done = async {
+            let turn = threads.acquire_owned().await.expect("the semaphore is never closed");
+            let thread = tokio::task::spawn_blocking(move || {
+                let _turn = turn;
+                work()
+            });
+            thread
+                .await
+                .unwrap_or_else(|error| Err(FilesError::Failed(format!("Reading files failed: {error}."))))
+        };
+        timeout(TIMEOUT, done).await.unwrap_or_else(|_| {
+            let seconds = TIMEOUT.as_secs();
+            Err(FilesError::Busy(format!(
+                "The file system did not respond within {seconds} s: try again later."
+            )))
+        })
+    }
+}
