@@ -4,7 +4,7 @@ use super::{Source, assert_no_problems, root, sources};
 
 /// Documents with tables whose last column names tests, and the start of the header rows.
 const TABLES: [(&str, &str); 4] = [
-    ("ARCHITECTURE.md", "| invariant |"),
+    ("docs/internals/invariants.md", "| invariant |"),
     ("docs/known-vulnerabilities.md", "| class |"),
     ("docs/mesos-tests.md", "| Mesos |"),
     ("docs/mesos-tests-images.md", "| Mesos |"),

@@ -25,110 +25,19 @@ const BANNED_IN_CORES: &[&str] = &[
     " f32",
 ];
 
-/// Crates that only one module may use, so that they can be replaced, with the paths of this module.
+/// Libraries that only one module may use, so that they can be replaced, with the paths of this module. The others are
+/// limited by the manifests of the crates.
 const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
-    ("cgroups_rs::", &["agent/src/containerizer/isolation/cgroups"]),
     ("bincode::", &["libactor/src/codec.rs", "libactor/benches"]),
-    ("tracing_subscriber::", &["meseta/src/logging.rs"]),
-    ("hyper::", &["libactor/src/http"]),
-    ("httparse::", &["libactor/src/http/head.rs"]),
-    (
-        "flate2::",
-        &[
-            "agent/src/containerizer/image/layer.rs",
-            "libactor/src/http/gzip.rs",
-            "agent/src/fetcher/process/unpack",
-        ],
-    ),
-    ("bzip2::", &["agent/src/fetcher/process/unpack"]),
-    ("lzma_rust2::", &["agent/src/fetcher/process/unpack"]),
-    (
-        "use tar::",
-        &[
-            "meseta/src/bench/images.rs",
-            "agent/src/containerizer/image",
-            "agent/src/fetcher/process/unpack/tar.rs",
-        ],
-    ),
-    ("use zip::", &["agent/src/fetcher/process/unpack/zip.rs"]),
-    ("termion::", &["meseta/src"]),
-    ("unicode_width::", &["meseta/src/output"]),
-    ("percent_encoding::", &["meseta/src/master_client/http.rs"]),
-    (
-        "ureq::",
-        &[
-            "agent/src/containerizer/http.rs",
-            "agent/src/fetcher/process/download.rs",
-            "meseta/src/master_client",
-        ],
-    ),
-    (
-        "use ring::",
-        &[
-            "agent/src/containerizer/image/digest.rs",
-            "agent/src/fetcher/process/mod.rs",
-            "libactor/src/login",
-        ],
-    ),
-    ("httpdate::", &["agent/src/retry.rs"]),
-    ("ruzstd::", &["agent/src/containerizer/image/layer.rs"]),
-    ("h2::", &["agent/src/containerizer/plugins/grpc.rs"]),
-    ("syscall_names::", &["agent/src/containerizer/launch/seccomp.rs"]),
-    ("yaml_rust2::", &["agent/src/containerizer/isolation/gpu/injection.rs"]),
-    ("raft::", &["master/src/replication"]),
-    ("protobuf::", &["master/src/replication/convert.rs"]),
-    ("slog::", &["master/src/replication/drain.rs"]),
-    ("md5::", &["libactor/src/login/cram.rs"]),
-    ("jni::", &["libmesos/src"]),
-    ("sled::", &["libactor/journal/src"]),
-    ("regex_automata::", &["master/src/core/allocator/constraints.rs", "jobs/src/spec/constraint.rs"]),
-    ("toml::", &["jobs/src/spec/parse.rs", "meseta/src"]),
-    ("jiff::", &["jobs/src/spec"]),
-    ("simple_dns::", &["jobs/src/discovery/dns.rs"]),
-    ("rmp_serde::", &["agent/src/checkpoint/codec.rs"]),
-    ("nvml_wrapper::", &["agent/src/containerizer/isolation/gpu/driver"]),
-    ("syn::", &["libactor/macros/src"]),
-    ("quote::", &["libactor/macros/src"]),
-    ("proc_macro2::", &["libactor/macros/src"]),
-    ("tokio_rustls::", &["executor/src/checks/tls.rs", "libactor/src/security", "libactor/src/net"]),
-    ("rcgen::", &["libactor/src/security"]),
-    ("webpki::", &["libactor/src/security"]),
-    ("pem::", &["libactor/src/security"]),
-    (
-        "base64::",
-        &[
-            "libactor/src/login",
-            "protocol/src/wire/json",
-            "agent/src/fetcher/process/mod.rs",
-            "meseta/src/commands/run_options.rs",
-            "meseta/src/commands/secret.rs",
-            "master/src/edge/secrets.rs",
-            "agent/src/containerizer/image/login.rs",
-        ],
-    ),
-    (
-        "nix::",
-        &[
-            "agent/src/account.rs",
-            "agent/src/containerizer",
-            "agent/src/fetcher/process",
-            "agent/src/sandbox_gc",
-            "agent/src/os.rs",
-            "executor/src/command",
-            "executor/src/process.rs",
-            "fuzz/harness/src/jail.rs",
-            "libactor/journal/src",
-            "libactor/src/files",
-            "libactor/src/net/claims.rs",
-            "libactor/src/security/local.rs",
-            "master/src/disk",
-            "meseta/src",
-        ],
-    ),
+    ("cgroups_rs::", &["agent/containerizer/src/isolation/cgroups"]),
+    ("nvml_wrapper::", &["agent/containerizer/src/isolation/gpu/driver"]),
+    ("raft::", &["master/registry/src/replication"]),
+    ("sled::", &["support/journal/src"]),
+    ("tracing_subscriber::", &["meseta/daemon/src/logging.rs"]),
 ];
 
-/// Components that must not import each other.
-const COMPONENTS: &[&str] = &["master", "agent", "executor", "scheduler_driver"];
+/// Parts of the paths of code that must be pure.
+const CORES: &[&str] = &["/src/core/", "/src/replication/", "master/allocator/src/"];
 
 /// Marks of unfinished code. They are split so that this file has none.
 const UNFINISHED_MARKS: &[&str] =
@@ -136,7 +45,7 @@ const UNFINISHED_MARKS: &[&str] =
 
 /// Returns the sources except those that are compiled only for tests: files below `tests/`, and modules with
 /// `#[cfg(test)]`.
-fn without_tests(sources: &[Source]) -> Vec<Source> {
+pub(super) fn without_tests(sources: &[Source]) -> Vec<Source> {
     let mut tests = Vec::new();
     for Source { path, text } in sources {
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
@@ -156,7 +65,7 @@ fn without_tests(sources: &[Source]) -> Vec<Source> {
 }
 
 /// Returns the numbered lines of code before the tests of a file.
-fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let lines = text.lines().enumerate().map(|(index, line)| (index + 1, line));
     lines
         .take_while(|(_, line)| !line.starts_with("#[cfg(test)]"))
@@ -175,7 +84,7 @@ fn has_name(line: &str, name: &str) -> bool {
 
 fn impure_cores(sources: &[Source]) -> Vec<String> {
     let mut problems = Vec::new();
-    let is_core = |path: &str| path.contains("/src/core/") || path.contains("/src/replication/");
+    let is_core = |path: &str| CORES.iter().any(|core| path.contains(core));
     for Source { path, text } in without_tests(sources).iter().filter(|source| is_core(&source.path)) {
         for (number, line) in code(text) {
             for banned in BANNED_IN_CORES.iter().filter(|banned| has_name(line, banned)) {
@@ -200,23 +109,6 @@ fn restricted_crate_uses(sources: &[Source]) -> Vec<String> {
     problems
 }
 
-fn component_imports(sources: &[Source]) -> Vec<String> {
-    let mut problems = Vec::new();
-    for Source { path, text } in sources {
-        let is_own = |name: &&&str| path.starts_with(&format!("{}/", name.replace('_', "-")));
-        let Some(own) = COMPONENTS.iter().find(is_own) else { continue };
-        for (number, line) in code(text) {
-            for other in COMPONENTS.iter().filter(|other| *other != own) {
-                let imports = [format!("use {other}::"), format!(" {other}::")];
-                let is_import = imports.iter().any(|import| line.contains(import.as_str()));
-                if is_import && !line.contains(&format!("crate::{other}::")) && !line.contains("protocol::") {
-                    problems.push(format!("{path}:{number}: {own} must not import {other}"));
-                }
-            }
-        }
-    }
-    problems
-}
 
 fn unfinished_code(sources: &[Source]) -> Vec<String> {
     let mut problems = Vec::new();
@@ -240,10 +132,6 @@ fn outside_crates_are_used_in_one_module() {
     assert_no_problems(&restricted_crate_uses(&sources()));
 }
 
-#[test]
-fn components_do_not_import_each_other() {
-    assert_no_problems(&component_imports(&sources()));
-}
 
 #[test]
 fn no_code_is_unfinished() {
@@ -260,20 +148,13 @@ fn impure_cores_are_found() {
 
 #[test]
 fn restricted_crate_uses_are_found() {
-    let sources = ["libactor/journal/src/lib.rs", "master/src/disk/mod.rs", "master/tests/it/disk.rs"];
+    let sources = ["support/journal/src/lib.rs", "master/src/disk/mod.rs", "master/tests/it/disk.rs"];
     let problems =
         restricted_crate_uses(&sources.map(|path| Source::new(path, "let db = sled::open(path);\n")));
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].starts_with("master/src/disk/mod.rs:1: "), "{problems:?}");
 }
 
-#[test]
-fn component_imports_are_found() {
-    let text = "use agent::core::Agent;\nuse crate::agent::Agent;\nuse protocol::AgentId;\n";
-    let sources =
-        ["master/src/a.rs", "agent/src/a.rs", "meseta/src/a.rs"].map(|path| Source::new(path, text));
-    assert_eq!(component_imports(&sources), ["master/src/a.rs:1: master must not import agent"]);
-}
 
 #[test]
 fn unfinished_code_is_found() {

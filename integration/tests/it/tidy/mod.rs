@@ -6,18 +6,20 @@
 //! | file | rules |
 //! |---|---|
 //! | `layout.rs` | allowed dependencies of modules, unfinished code |
-//! | `language.rs` | comments, docstrings and test names in plain English |
+//! | `language.rs` | docstrings that are too short, references to unknown documents |
 //! | `names.rs` | type names that are used for too many different things |
 //! | `skips.rs` | tests that pass without having run |
-//! | `architecture.rs` | tests and paths that ARCHITECTURE.md names exist |
-//! | `dependencies.rs` | number of packages that a first build compiles |
+//! | `architecture.rs` | tests and paths that documents name exist |
+//! | `crates.rs` | allowed dependencies of crates, and their documentation |
+//! | `statements.rs` | statements that do several things at once |
 
 mod architecture;
-mod dependencies;
+mod crates;
 mod language;
 mod layout;
 mod names;
 mod skips;
+mod statements;
 
 use std::path::{Path, PathBuf};
 

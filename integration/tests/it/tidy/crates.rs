@@ -1,0 +1,77 @@
+//! Allowed dependencies of crates, and their documentation.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use super::{assert_no_problems, root};
+
+/// A package, and packages that it must not need, even indirectly.
+struct Boundary {
+    package: &'static str,
+    forbidden: &'static [&'static str],
+}
+
+const MASTER: &str = "meseta-master";
+const AGENT: &str = "meseta-agent";
+const EXECUTOR: &str = "meseta-executor";
+const SCHEDULER_DRIVER: &str = "meseta-scheduler-driver";
+const CONTAINERIZER: &str = "meseta-containerizer";
+const JOBS: &str = "meseta-jobs";
+
+const BOUNDARIES: &[Boundary] = &[
+    Boundary { package: "libactor", forbidden: &["meseta-protocol", "meseta-access", "sled", "raft"] },
+    Boundary { package: "meseta-protocol", forbidden: &["libactor", "tokio", "nix"] },
+    Boundary { package: "meseta-api", forbidden: &["libactor", "tokio", "nix"] },
+    Boundary { package: "meseta-allocator", forbidden: &["meseta-registry", "meseta-journal"] },
+    Boundary { package: MASTER, forbidden: &[AGENT, CONTAINERIZER, EXECUTOR, SCHEDULER_DRIVER, JOBS] },
+    Boundary { package: AGENT, forbidden: &[MASTER, EXECUTOR, SCHEDULER_DRIVER, JOBS] },
+    Boundary { package: EXECUTOR, forbidden: &[MASTER, AGENT, CONTAINERIZER, SCHEDULER_DRIVER] },
+    Boundary { package: SCHEDULER_DRIVER, forbidden: &[MASTER, AGENT, EXECUTOR] },
+    Boundary { package: JOBS, forbidden: &[MASTER, AGENT, "meseta-marathon"] },
+    Boundary { package: "meseta-cli", forbidden: &[MASTER, AGENT, CONTAINERIZER, JOBS, "meseta-registry"] },
+];
+
+/// Returns the names of the packages that are linked into a package, including its own.
+fn linked_packages(package: &str) -> BTreeSet<String> {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let arguments = ["tree", "--offline", "--package", package, "--edges", "normal", "--prefix", "none"];
+    let output = Command::new(cargo).args(arguments).current_dir(root()).output().expect("cargo must run");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let tree = String::from_utf8_lossy(&output.stdout);
+    tree.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
+fn crossings(boundary: &Boundary) -> Vec<String> {
+    let linked = linked_packages(boundary.package);
+    let crossed = boundary.forbidden.iter().filter(|other| linked.contains(**other));
+    crossed.map(|other| format!("{} must not depend on {other}", boundary.package)).collect()
+}
+
+/// Returns the libraries in the manifest of the workspace that a document does not name.
+fn undocumented_libraries<'a>(manifest: &'a str, document: &str) -> Vec<&'a str> {
+    let table = manifest.lines().skip_while(|line| *line != "[workspace.dependencies]").skip(1);
+    let entries = table.take_while(|line| !line.starts_with('['));
+    let libraries = entries.filter(|line| !line.starts_with('#') && !line.contains("path = "));
+    let names = libraries.filter_map(|line| line.split_once(" = ")).map(|(name, _)| name);
+    names.filter(|name| !document.contains(&format!("`{name}`"))).collect()
+}
+
+#[test]
+fn crates_stay_within_their_boundaries() {
+    let problems: Vec<String> = BOUNDARIES.iter().flat_map(crossings).collect();
+    assert_no_problems(&problems);
+}
+
+#[test]
+fn indirect_dependencies_are_found() {
+    let boundary = Boundary { package: MASTER, forbidden: &["sled", "jni"] };
+    assert_eq!(crossings(&boundary), ["meseta-master must not depend on sled"]);
+}
+
+#[test]
+fn every_library_has_a_documented_reason() {
+    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let document = std::fs::read_to_string(root().join("docs/internals/dependencies.md")).unwrap();
+    assert_eq!(undocumented_libraries(&manifest, &document), [""; 0]);
+    assert!(undocumented_libraries(&manifest, "").contains(&"sled"));
+}
