@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use crate::validate::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MAX_ATTRIBUTES;
@@ -66,13 +67,13 @@ impl FromStr for Attributes {
             if attributes.len() >= MAX_ATTRIBUTES {
                 return Err(error(format!("more than {MAX_ATTRIBUTES} attributes")));
             }
-            attributes.push(parse_one(part).map_err(error)?);
+            attributes.push(parse_one(part).map_err(|invalid| error(invalid.0))?);
         }
         Ok(Self(attributes.into()))
     }
 }
 
-fn parse_one(part: &str) -> Result<Attribute, String> {
+fn parse_one(part: &str) -> Result<Attribute, Invalid> {
     let (key, value) = part.split_once(':').ok_or("no ':'")?;
     let (key, value) = (key.trim(), value.trim());
     name::check(key)?;

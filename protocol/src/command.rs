@@ -1,5 +1,6 @@
 //! Commands: what tasks and executors run.
 
+use crate::validate::Invalid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -125,8 +126,8 @@ impl CommandInfo {
     /// Those of `reveal`, or a variable refers to a secret that is not a text.
     pub fn reveal_secrets(
         &mut self,
-        reveal: &mut impl FnMut(&str) -> Result<Bytes, String>,
-    ) -> Result<(), String> {
+        reveal: &mut impl FnMut(&str) -> Result<Bytes, Invalid>,
+    ) -> Result<(), Invalid> {
         for variable in &mut self.secrets {
             if let Some(name) = &variable.reference {
                 variable.value = Some(SecretText::for_variable(name, &reveal(name)?)?);

@@ -1,5 +1,6 @@
 //! Images and networks of containers, and how a command executor runs its task in them.
 
+use crate::validate::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::wire::v1::{self, container_info::Type};
@@ -111,7 +112,7 @@ impl ImageCommand {
     ///
     /// # Errors
     /// Neither names a program.
-    pub fn resolve(&self, command: &Command) -> Result<Command, String> {
+    pub fn resolve(&self, command: &Command) -> Result<Command, Invalid> {
         let Command::Argv { path, arguments } = command else { return Ok(command.clone()) };
         let (program, rest) = match (path.is_empty(), arguments.is_empty()) {
             (false, _) if !self.docker => return Ok(command.clone()),

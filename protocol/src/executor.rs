@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::validate::Invalid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -69,8 +70,8 @@ impl ExecutorInfo {
     /// Those of `reveal`, or a variable refers to a secret that is not a text.
     pub fn reveal_secrets(
         &mut self,
-        reveal: &mut impl FnMut(&str) -> Result<Bytes, String>,
-    ) -> Result<(), String> {
+        reveal: &mut impl FnMut(&str) -> Result<Bytes, Invalid>,
+    ) -> Result<(), Invalid> {
         self.command.reveal_secrets(reveal)?;
         self.unread_secrets.reveal(self.unread.as_ref(), reveal)
     }

@@ -1,5 +1,6 @@
 //! Pods: task groups that the default executor runs. Labels give their tasks properties that Mesos has no fields for.
 
+use crate::validate::Invalid;
 use crate::validate::excerpt;
 use crate::wire::v1;
 use crate::{CommandInfo, ExecutorId, ExecutorInfo, Label, Resources};
@@ -50,7 +51,7 @@ impl MemberPolicy {
     ///
     /// # Errors
     /// A label that starts with `meseta.pod.` is unknown, or has an unknown value.
-    pub fn from_labels(labels: &[Label]) -> Result<Self, String> {
+    pub fn from_labels(labels: &[Label]) -> Result<Self, Invalid> {
         let mut policy = Self::default();
         for label in labels.iter().filter(|label| label.key.starts_with("meseta.pod.")) {
             match (label.key.as_str(), label.value.as_deref().unwrap_or_default()) {
@@ -62,12 +63,12 @@ impl MemberPolicy {
                 (READINESS_LABEL, "check") => policy.readiness = Some(Readiness::Check),
                 (READINESS_LABEL, "health_check") => policy.readiness = Some(Readiness::HealthCheck),
                 (key, value) => {
-                    return Err(format!(
+                    return Err(Invalid(format!(
                         "Unknown label '{}={}': use {KIND_LABEL}=main|init|sidecar, \
                          {ON_FAILURE_LABEL}=kill_group|continue or {READINESS_LABEL}=check|health_check",
                         excerpt(key),
                         excerpt(value)
-                    ));
+                    )));
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::validate::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::wire::v1;
@@ -44,9 +45,9 @@ impl ResourceLimits {
     pub fn from_wire(
         limits: &BTreeMap<String, v1::value::Scalar>,
         requested: &Resources,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Invalid> {
         if limits.keys().any(|name| !matches!(name.as_str(), "cpus" | "mem")) {
-            return Err("Only cpus and mem may be included in a task's resource limits".to_owned());
+            return Err(Invalid("Only cpus and mem may be included in a task's resource limits".to_owned()));
         }
         let find = |name, noun: &str, requested: Scalar| {
             let Some(limit) = limits.get(name) else { return Ok(None) };
@@ -85,7 +86,7 @@ impl ResourceLimits {
 mod tests {
     use super::*;
 
-    fn limits(requested: &str, limits: &[(&str, f64)]) -> Result<ResourceLimits, String> {
+    fn limits(requested: &str, limits: &[(&str, f64)]) -> Result<ResourceLimits, Invalid> {
         let limits =
             limits.iter().map(|(name, value)| ((*name).to_owned(), v1::value::Scalar { value: *value }));
         ResourceLimits::from_wire(&limits.collect(), &requested.parse().unwrap())

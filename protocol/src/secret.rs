@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::validate::Invalid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -39,14 +40,14 @@ impl SecretText {
     ///
     /// # Errors
     /// The value is not UTF-8, or contains NUL. The message does not contain the value.
-    pub(crate) fn for_variable(name: &str, value: &[u8]) -> Result<Self, String> {
+    pub(crate) fn for_variable(name: &str, value: &[u8]) -> Result<Self, Invalid> {
         match str::from_utf8(value) {
             Ok(text) if !text.contains('\0') => Ok(Self::new(text)),
-            _ => Err(format!(
+            _ => Err(Invalid(format!(
                 "The secret '{}' cannot be an environment variable, because it is not UTF-8 or contains NUL: mount it as a file \
                  (--secret_volume, or a volume with 'secret'), or store it in base64",
                 name.escape_debug()
-            )),
+            ))),
         }
     }
 
@@ -93,8 +94,8 @@ impl CarriedSecrets {
     pub(crate) fn reveal<T: HasSecrets>(
         &mut self,
         carried: Option<&Carried<T>>,
-        reveal: &mut impl FnMut(&str) -> Result<Bytes, String>,
-    ) -> Result<(), String> {
+        reveal: &mut impl FnMut(&str) -> Result<Bytes, Invalid>,
+    ) -> Result<(), Invalid> {
         if self.0.iter().all(Option::is_some) {
             return Ok(());
         }

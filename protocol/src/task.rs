@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::validate::Invalid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -105,8 +106,8 @@ impl TaskInfo {
     /// Those of `reveal`, or a variable refers to a secret that is not a text.
     pub fn reveal_secrets(
         &mut self,
-        reveal: &mut impl FnMut(&str) -> Result<Bytes, String>,
-    ) -> Result<(), String> {
+        reveal: &mut impl FnMut(&str) -> Result<Bytes, Invalid>,
+    ) -> Result<(), Invalid> {
         self.command.iter_mut().try_for_each(|command| command.reveal_secrets(reveal))?;
         self.executor.iter_mut().try_for_each(|executor| executor.reveal_secrets(reveal))?;
         self.unread_secrets.reveal(self.unread.as_ref(), reveal)

@@ -55,5 +55,5 @@ pub use driver::{Builder, SchedulerDriver};
 pub use libactor::detect::{Address as MasterAddress, AddressError as MasterAddressError};
 pub use libactor::login::{ParseTokenError, Token};
 pub use scheduler::Scheduler;
-pub use security::{TOKEN_VARIABLE, find_token};
+pub use security::{FindTokenError, TOKEN_VARIABLE, find_token};
 pub use store::StateStore;

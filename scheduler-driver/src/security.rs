@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use access::messages::{self, CLIENT};
-use libactor::login::Token;
+use libactor::login::{ParseTokenError, Token};
 use libactor::security::{NodeRole, Policy, Security};
 
 /// Environment variable with the token of a framework or operator.
@@ -31,14 +31,35 @@ pub(crate) fn of_scheduler(token: Option<Token>, ip: IpAddr) -> Security {
     Security::closed(Arc::new(SchedulerPolicy), Some(role), None)
 }
 
+/// The reason why the token of this user cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum FindTokenError {
+    /// The variable or the file contains something else than a token.
+    #[error("{origin}: {source}")]
+    Malformed {
+        /// Name of the variable, or path of the file.
+        origin: String,
+        /// The difference from a token.
+        source: ParseTokenError,
+    },
+    /// The file exists, but cannot be read.
+    #[error("{}: {source}", .path.display())]
+    Unreadable {
+        /// Path of the file.
+        path: PathBuf,
+        /// The error of the operating system.
+        source: std::io::Error,
+    },
+}
+
 /// Returns the token of this user: `MESETA_TOKEN`, or else the content of `~/.config/meseta/token`.
 ///
 /// # Errors
 /// The variable or the file contains no valid token. The message says which.
-pub fn find_token() -> Result<Option<Token>, String> {
+pub fn find_token() -> Result<Option<Token>, FindTokenError> {
     let parse = |text: &str, origin: &str| match text.parse() {
         Ok(token) => Ok(Some(token)),
-        Err(error) => Err(format!("{origin}: {error}")),
+        Err(source) => Err(FindTokenError::Malformed { origin: origin.to_owned(), source }),
     };
     if let Some(text) = std::env::var(TOKEN_VARIABLE).ok().filter(|text| !text.is_empty()) {
         return parse(&text, TOKEN_VARIABLE);
@@ -51,6 +72,6 @@ pub fn find_token() -> Result<Option<Token>, String> {
     match std::fs::read_to_string(&path) {
         Ok(text) => parse(&text, &path.display().to_string()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(format!("{}: {error}", path.display())),
+        Err(source) => Err(FindTokenError::Unreadable { path, source }),
     }
 }

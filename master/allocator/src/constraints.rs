@@ -56,7 +56,7 @@ impl CompiledConstraints {
         source: OfferConstraints,
         roles: &BTreeSet<Role>,
         limits: &RegexLimits,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Invalid> {
         if let Some(role) = source.0.keys().find(|role| !roles.contains(*role)) {
             return Err(format!(
                 "Offer constraints specify `role_constraints` for a role '{role}'not contained in the set of roles"
@@ -119,7 +119,7 @@ impl CompiledConstraints {
 }
 
 /// Validates constraints and compiles their regular expressions.
-fn compile(source: &OfferConstraints, limits: &RegexLimits) -> Result<BTreeMap<String, Regex>, String> {
+fn compile(source: &OfferConstraints, limits: &RegexLimits) -> Result<BTreeMap<String, Regex>, Invalid> {
     for (role, groups) in &source.0 {
         if groups.is_empty() {
             return Err(format!(
@@ -156,7 +156,7 @@ fn compile(source: &OfferConstraints, limits: &RegexLimits) -> Result<BTreeMap<S
 }
 
 /// Compiles an expression that matches whole texts.
-fn compile_regex(pattern: &str, limits: &RegexLimits) -> Result<Regex, String> {
+fn compile_regex(pattern: &str, limits: &RegexLimits) -> Result<Regex, Invalid> {
     let failed = |reason: &str| format!("Failed to construct regex from pattern '{pattern}': {reason}");
     // As in RE2, classes such as \w have no letters outside of ASCII: they would not fit into the limits.
     let syntax = syntax::Config::new().unicode(!pattern.is_ascii()).utf8(false);
@@ -197,7 +197,7 @@ mod tests {
 
     fn create(
         roles: impl IntoIterator<Item = (&'static str, Groups)>,
-    ) -> Result<CompiledConstraints, String> {
+    ) -> Result<CompiledConstraints, Invalid> {
         let source =
             OfferConstraints(roles.into_iter().map(|(role, groups)| (role.into(), groups)).collect());
         CompiledConstraints::new(source, &["a".into(), "b".into()].into(), &RegexLimits::default())

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use protocol::validate::Invalid;
 use protocol::UnixTime;
 
 use super::dump::machine_text;
@@ -84,7 +85,7 @@ impl Maintenance {
     ///
     /// # Errors
     /// A sentence for the operator if it may not.
-    pub fn validate_schedule(&self, windows: &[MaintenanceWindow]) -> Result<(), String> {
+    pub fn validate_schedule(&self, windows: &[MaintenanceWindow]) -> Result<(), Invalid> {
         let mut named = BTreeSet::new();
         for window in windows {
             if window.machines.is_empty() {
@@ -108,7 +109,7 @@ impl Maintenance {
     ///
     /// # Errors
     /// A sentence for the operator if it may not.
-    pub fn validate_start(&self, machines: &[MachineId]) -> Result<(), String> {
+    pub fn validate_start(&self, machines: &[MachineId]) -> Result<(), Invalid> {
         self.validate_scheduled(machines, |machine| match self.down.contains(machine) {
             true => Err("is not in DRAINING mode and cannot be brought down"),
             false => Ok(()),
@@ -119,7 +120,7 @@ impl Maintenance {
     ///
     /// # Errors
     /// A sentence for the operator if it may not.
-    pub fn validate_stop(&self, machines: &[MachineId]) -> Result<(), String> {
+    pub fn validate_stop(&self, machines: &[MachineId]) -> Result<(), Invalid> {
         self.validate_scheduled(machines, |machine| match self.down.contains(machine) {
             true => Ok(()),
             false => Err("is not in DOWN mode and cannot be brought up"),
@@ -130,7 +131,7 @@ impl Maintenance {
         &self,
         machines: &[MachineId],
         validate_mode: impl Fn(&MachineId) -> Result<(), &'static str>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         if machines.is_empty() {
             return Err("List of machines is empty".to_owned());
         }
@@ -151,7 +152,7 @@ impl Maintenance {
 fn validate_machines<'a>(
     machines: &'a [MachineId],
     named: &mut BTreeSet<&'a MachineId>,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     for machine in machines {
         if machine.hostname.is_empty() && machine.ip.is_empty() {
             return Err("Both 'hostname' and 'ip' for a machine are empty".to_owned());

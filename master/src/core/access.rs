@@ -4,6 +4,7 @@
 //! whom the operator has exempted from logins (`--authenticate_http_frameworks=false`). As in Mesos, it acts for the principal that
 //! it names. So does an administrator, who could create a token for any principal.
 
+use protocol::validate::Invalid;
 use access::change::prohibition;
 use access::{Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::{FrameworkId, FrameworkInfo, Role};
@@ -23,7 +24,7 @@ impl Master {
         &self,
         subject: &Subject,
         info: &mut FrameworkInfo,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         subject.check_principal(info.principal.as_deref())?;
         if subject.level == Some(Level::Admin) {
             return Ok(());

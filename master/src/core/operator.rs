@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::validate::Invalid;
 use protocol::Role;
 
 use super::limits::MAX_WEIGHTS;
@@ -122,7 +123,7 @@ impl Master {
 }
 
 /// Checks the roles and weights of a request. The edge has rejected weights that are not numbers.
-fn validate_weights(weights: &BTreeMap<Role, u64>) -> Result<(), String> {
+fn validate_weights(weights: &BTreeMap<Role, u64>) -> Result<(), Invalid> {
     for (role, weight) in weights {
         protocol::validate::role(role).map_err(|reason| format!(": Invalid role '{role}': {reason}"))?;
         if *weight == 0 {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::validate::Invalid;
 use protocol::resources::Value;
 use protocol::{Resources, Role, Scalar};
 
@@ -80,7 +81,7 @@ impl Master {
         }
     }
 
-    fn validate_quota(&self, role: &Role, quota: &Quota) -> Result<(), String> {
+    fn validate_quota(&self, role: &Role, quota: &Quota) -> Result<(), Invalid> {
         protocol::validate::role(role).map_err(|reason| format!("invalid role '{role}': {reason}"))?;
         if role.is_default() {
             return Err("the default role '*' cannot have a quota".to_owned());

@@ -6,6 +6,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::validate::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MAX_CHANGED_RESOURCES_BYTES;
@@ -70,14 +71,14 @@ impl ResourceChange {
     ///
     /// # Errors
     /// The resources of one side have different reservations, or the sides do not differ in exactly these.
-    pub fn between(source: &Resources, target: &Resources) -> Result<Vec<Self>, String> {
+    pub fn between(source: &Resources, target: &Resources) -> Result<Vec<Self>, Invalid> {
         let (old, new) = (common_reservations(source)?, common_reservations(target)?);
         let with = |stack: &[Reservation]| -> Resources {
             source.iter().map(|one| Resource { reservations: stack.to_vec(), ..one.clone() }).collect()
         };
         if old == new || with(new) != *target {
             return Err(
-                "'source' and 'resources' must differ in their reservations, and in nothing else".to_owned()
+                Invalid("'source' and 'resources' must differ in their reservations, and in nothing else".to_owned())
             );
         }
         let kept = old.iter().zip(new).take_while(|(before, after)| before == after).count();
@@ -103,28 +104,28 @@ impl ResourceChange {
     ///
     /// # Errors
     /// The change is invalid, or `total` does not contain the resources that it converts. The text is for users.
-    pub fn apply(&self, total: &Resources) -> Result<Resources, String> {
+    pub fn apply(&self, total: &Resources) -> Result<Resources, Invalid> {
         let Conversion { consumed, converted } = self.conversion()?;
         if !total.contains(&consumed) {
-            return Err(format!("{} does not contain {}", shortened(total), shortened(&consumed)));
+            return Err(Invalid(format!("{} does not contain {}", shortened(total), shortened(&consumed))));
         }
         let shared = consumed.shared();
         let rest = total.clone() - consumed;
         if let Some(volume) = shared.into_iter().find(|volume| rest.contains(&volume.clone().into())) {
             // Source: Mesos.
-            return Err(format!(
+            return Err(Invalid(format!(
                 "Persistent volume {volume} cannot be removed due to additional shared copies"
-            ));
+            )));
         }
         check_volume_ids(&rest, &converted)?;
         let result = rest + converted;
         result.check_limits()?;
         let bytes = resources_size(&result);
         if bytes > MAX_CHANGED_RESOURCES_BYTES && bytes > resources_size(total) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "the description of the agent's resources would have {bytes} bytes: at most {MAX_CHANGED_RESOURCES_BYTES}; \
                  use fewer or smaller reservations"
-            ));
+            )));
         }
         Ok(result)
     }
@@ -133,15 +134,15 @@ impl ResourceChange {
     ///
     /// # Errors
     /// The change is invalid for every agent. Source of the texts: Mesos `validation::operation::validate`.
-    pub fn conversion(&self) -> Result<Conversion, String> {
-        let each = |list: &Resources, before: &dyn Fn(&Resource) -> Result<Resource, String>| {
+    pub fn conversion(&self) -> Result<Conversion, Invalid> {
+        let each = |list: &Resources, before: &dyn Fn(&Resource) -> Result<Resource, Invalid>| {
             if list.is_empty() {
-                return Err("The operation contains no resources".to_owned());
+                return Err("The operation contains no resources".into());
             }
             if list.filtered(Resource::is_shared) != list.shared() {
-                return Err("The operation contains a shared volume twice".to_owned());
+                return Err("The operation contains a shared volume twice".into());
             }
-            list.iter().map(before).collect::<Result<Resources, String>>()
+            list.iter().map(before).collect::<Result<Resources, Invalid>>()
         };
         let conversion = |consumed, converted| Ok(Conversion { consumed, converted });
         match self {
@@ -190,7 +191,7 @@ impl ResourceChange {
     ///
     /// # Errors
     /// The reason, for users. Source: Mesos `validation::operation::validate`.
-    pub fn validate(&self, principal: Option<&str>, role: Option<&Role>) -> Result<(), String> {
+    pub fn validate(&self, principal: Option<&str>, role: Option<&Role>) -> Result<(), Invalid> {
         let Conversion { converted, .. } = self.conversion()?;
         match self {
             Self::Reserve { .. } => converted.iter().try_for_each(|one| check_reserver(one, principal, role)),
@@ -200,75 +201,75 @@ impl ResourceChange {
     }
 }
 
-fn common_reservations(resources: &Resources) -> Result<&[Reservation], String> {
+fn common_reservations(resources: &Resources) -> Result<&[Reservation], Invalid> {
     let first = resources.iter().next().ok_or("The operation contains no resources")?;
     if resources.iter().any(|one| one.reservations != first.reservations) {
         return Err(
-            "All entries of 'source', and all of 'resources', must have the same reservations".to_owned()
+            Invalid("All entries of 'source', and all of 'resources', must have the same reservations".to_owned())
         );
     }
     Ok(first.reservations.as_slice())
 }
 
-fn check_reserver(resource: &Resource, principal: Option<&str>, role: Option<&Role>) -> Result<(), String> {
+fn check_reserver(resource: &Resource, principal: Option<&str>, role: Option<&Role>) -> Result<(), Invalid> {
     let recorded = resource.reservations.last().and_then(|innermost| innermost.principal.as_deref());
     match (principal, recorded) {
         (Some(principal), None) => {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "A reserve operation was attempted by principal '{principal}', but there is a reserved resource in the \
                  request with no principal set"
-            ));
+            )));
         }
         (Some(principal), Some(recorded)) if principal != recorded => {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "A reserve operation was attempted by authenticated principal '{principal}', which does not match a \
                  reserved resource in the request with principal '{}'",
                 excerpt(recorded)
-            ));
+            )));
         }
         _ => {}
     }
     match role {
-        Some(role) if role.as_str() != resource.role_name() => Err(format!(
+        Some(role) if role.as_str() != resource.role_name() => Err(Invalid(format!(
             "A reserve operation was attempted for a resource with role '{}', but the resource was allocated to role '{role}'",
             resource.role_name()
-        )),
+        ))),
         _ => Ok(()),
     }
 }
 
-fn check_creator(volume: &Resource, principal: Option<&str>) -> Result<(), String> {
+fn check_creator(volume: &Resource, principal: Option<&str>) -> Result<(), Invalid> {
     let recorded = volume.volume().and_then(|volume| volume.principal.as_deref());
     match (principal, recorded) {
-        (Some(principal), None) => Err(format!(
+        (Some(principal), None) => Err(Invalid(format!(
             "Create volume operation attempted by principal '{principal}', but there is a volume in the operation with no \
              principal set in 'disk.persistence'"
-        )),
-        (Some(principal), Some(recorded)) if principal != recorded => Err(format!(
+        ))),
+        (Some(principal), Some(recorded)) if principal != recorded => Err(Invalid(format!(
             "Create volume operation attempted by authenticated principal '{principal}', which does not match a volume in \
              the operation with principal '{}' set in 'disk.persistence'",
             excerpt(recorded)
-        )),
+        ))),
         _ => Ok(()),
     }
 }
 
 /// Returns a resource without its innermost reservation, which must be dynamic.
-fn without_reservation(resource: &Resource) -> Result<Resource, String> {
+fn without_reservation(resource: &Resource) -> Result<Resource, Invalid> {
     resource.check()?;
     if !resource.is_dynamically_reserved() {
-        return Err(format!("Resource {resource} is not dynamically reserved"));
+        return Err(Invalid(format!("Resource {resource} is not dynamically reserved")));
     }
     if resource.revocable {
-        return Err(format!(
+        return Err(Invalid(format!(
             "Dynamically reserved resource {resource} cannot be created from revocable resources"
-        ));
+        )));
     }
     if resource.volume().is_some() {
-        return Err(format!(
+        return Err(Invalid(format!(
             "The reservations of the persistent volume {resource} cannot be changed. Please destroy the persistent volume \
              first"
-        ));
+        )));
     }
     let mut outer = resource.clone();
     outer.reservations.pop();
@@ -276,15 +277,15 @@ fn without_reservation(resource: &Resource) -> Result<Resource, String> {
 }
 
 /// Returns the disk space of a persistent volume.
-fn without_volume(resource: &Resource) -> Result<Resource, String> {
+fn without_volume(resource: &Resource) -> Result<Resource, Invalid> {
     resource.check()?;
     let Some(disk) = &resource.disk else {
-        return Err(format!("Not a persistent volume: Resource {resource} does not have DiskInfo"));
+        return Err(Invalid(format!("Not a persistent volume: Resource {resource} does not have DiskInfo")));
     };
     match &disk.volume {
-        None => Err("Not a persistent volume: 'persistence' is not set in DiskInfo".to_owned()),
+        None => Err(Invalid("Not a persistent volume: 'persistence' is not set in DiskInfo".to_owned())),
         Some(volume) if volume.read_only => {
-            Err("Not a persistent volume: Read-only persistent volume not supported".to_owned())
+            Err(Invalid("Not a persistent volume: Read-only persistent volume not supported".to_owned()))
         }
         Some(_) => {
             let disk =
@@ -295,19 +296,19 @@ fn without_volume(resource: &Resource) -> Result<Resource, String> {
 }
 
 /// As [`without_volume`], for a volume whose size can change.
-fn resizable(volume: &Resource) -> Result<Resource, String> {
+fn resizable(volume: &Resource) -> Result<Resource, Invalid> {
     let space = without_volume(volume)?;
     match space.disk.as_ref().and_then(|disk| disk.source.as_ref()) {
         Some(DiskSource::Mount { .. }) => {
-            Err("The size of a volume on a MOUNT disk cannot change".to_owned())
+            Err(Invalid("The size of a volume on a MOUNT disk cannot change".to_owned()))
         }
-        _ if volume.is_shared() => Err("The size of a shared volume cannot change".to_owned()),
+        _ if volume.is_shared() => Err(Invalid("The size of a shared volume cannot change".to_owned())),
         _ => Ok(space),
     }
 }
 
 /// Checks that the IDs of volumes remain unique for each role.
-fn check_volume_ids(existing: &Resources, added: &Resources) -> Result<(), String> {
+fn check_volume_ids(existing: &Resources, added: &Resources) -> Result<(), Invalid> {
     let ids = |of: &Resources| -> Vec<(Role, String)> {
         let volumes = of.iter().filter_map(|one| Some((one.role(), one.volume()?.id.clone())));
         volumes.collect()
@@ -318,7 +319,7 @@ fn check_volume_ids(existing: &Resources, added: &Resources) -> Result<(), Strin
     }
     let mut used: BTreeSet<(Role, String)> = ids(existing).into_iter().collect();
     match added.drain(..).find(|id| !used.insert(id.clone())) {
-        Some((_, id)) => Err(format!("Persistence ID '{}' is not unique", excerpt(&id))),
+        Some((_, id)) => Err(Invalid(format!("Persistence ID '{}' is not unique", excerpt(&id)))),
         None => Ok(()),
     }
 }

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
+use crate::validate::Invalid;
 use serde::{Deserialize, Serialize};
 
 use super::{Resource, Value};
@@ -96,12 +97,12 @@ impl Disk {
     ///
     /// # Errors
     /// The reason why the resource is invalid. Source: Mesos `validateDiskInfo`, except for the checks of paths.
-    pub(super) fn check(&self, resource: &Resource) -> Result<(), String> {
+    pub(super) fn check(&self, resource: &Resource) -> Result<(), Invalid> {
         if &*resource.name != "disk" || !matches!(resource.value, Value::Scalar(_)) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "DiskInfo should not be set for {} resource",
                 validate::excerpt(&resource.name)
-            ));
+            )));
         }
         if let Some(DiskSource::Path { root } | DiskSource::Mount { root }) = &self.source {
             check_path("the root of a disk", root)?;
@@ -109,14 +110,14 @@ impl Disk {
         let Some(volume) = &self.volume else {
             return match self.source {
                 Some(_) => Ok(()),
-                None => Err("DiskInfo is set but empty".to_owned()),
+                None => Err(Invalid("DiskInfo is set but empty".to_owned())),
             };
         };
         if resource.revocable {
-            return Err("Persistent volumes cannot be created from revocable resources".to_owned());
+            return Err(Invalid("Persistent volumes cannot be created from revocable resources".to_owned()));
         }
         if resource.reservations.is_empty() {
-            return Err("Persistent volumes cannot be created from unreserved resources".to_owned());
+            return Err(Invalid("Persistent volumes cannot be created from unreserved resources".to_owned()));
         }
         validate::id("volume", &volume.id)
             .map_err(|error| format!("Invalid persistence ID for persistent volume: {error}"))?;
@@ -124,9 +125,9 @@ impl Disk {
     }
 }
 
-fn check_path(subject: &str, path: &str) -> Result<(), String> {
+fn check_path(subject: &str, path: &str) -> Result<(), Invalid> {
     if path.is_empty() || path.contains(char::is_control) {
-        return Err(format!("{subject} must be a path without control characters"));
+        return Err(Invalid(format!("{subject} must be a path without control characters")));
     }
     Ok(())
 }
@@ -155,26 +156,26 @@ impl Resource {
     }
 
     /// Checks the rules that serialized resources must follow.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
         if self.reservations.iter().any(|one| one.role.is_default()) {
-            return Err("a resource is reserved for the role '*'".to_owned());
+            return Err(Invalid("a resource is reserved for the role '*'".to_owned()));
         }
         if let Some(pair) = self.reservations.windows(2).find(|pair| !pair[1].role.is_below(&pair[0].role)) {
-            return Err(format!("the role '{}' is not below '{}'", pair[1].role, pair[0].role));
+            return Err(Invalid(format!("the role '{}' is not below '{}'", pair[1].role, pair[0].role)));
         }
         self.disk.as_ref().map_or(Ok(()), |disk| disk.check(self))
     }
 }
 
 /// Checks that no indivisible disk or volume occurs twice, because a sum would turn them into a larger one.
-pub(crate) fn check_unique(resources: &[Resource]) -> Result<(), String> {
+pub(crate) fn check_unique(resources: &[Resource]) -> Result<(), Invalid> {
     let is_indivisible = |one: &&Resource| one.disk.as_ref().is_some_and(|disk| disk.is_indivisible());
     let mut all: Vec<&Resource> = resources.iter().filter(is_indivisible).collect();
     all.sort_by(|a, b| a.compare_identity(b));
     match all.windows(2).find(|pair| pair[0].compare_identity(pair[1]).is_eq()) {
         Some([first, ..]) => Err(match first.volume() {
-            Some(volume) => format!("Persistence ID '{}' is not unique", validate::excerpt(&volume.id)),
-            None => "a MOUNT disk occurs twice".to_owned(),
+            Some(volume) => Invalid(format!("Persistence ID '{}' is not unique", validate::excerpt(&volume.id))),
+            None => Invalid("a MOUNT disk occurs twice".to_owned()),
         }),
         _ => Ok(()),
     }

@@ -31,6 +31,7 @@ mod value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::validate::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::Role;
@@ -134,15 +135,15 @@ impl Resources {
     }
 
     /// Checks that messages may contain these resources.
-    pub(crate) fn check_limits(&self) -> Result<(), String> {
+    pub(crate) fn check_limits(&self) -> Result<(), Invalid> {
         if self.0.len() > MAX_RESOURCES {
-            return Err(format!("more than {MAX_RESOURCES} resources"));
+            return Err(Invalid(format!("more than {MAX_RESOURCES} resources")));
         }
         let check = |resource: &Resource| {
             resource
                 .value
                 .check_limits()
-                .map_err(|error| format!("{}: {error}", resource.name.escape_debug()))
+                .map_err(|error| error.within(&resource.name.escape_debug().to_string()))
         };
         self.0.iter().try_for_each(check)
     }
@@ -268,9 +269,9 @@ struct ResourcesBuilder {
 }
 
 impl ResourcesBuilder {
-    fn push(&mut self, resource: Resource) -> Result<(), String> {
+    fn push(&mut self, resource: Resource) -> Result<(), Invalid> {
         if self.entries.len() >= MAX_RESOURCES {
-            return Err(format!("more than {MAX_RESOURCES} resources"));
+            return Err(Invalid(format!("more than {MAX_RESOURCES} resources")));
         }
         let kind = resource.value.kind();
         if *self.kinds.entry(Arc::clone(&resource.name)).or_insert(kind) != kind {
@@ -281,7 +282,7 @@ impl ResourcesBuilder {
         Ok(())
     }
 
-    fn finish(self) -> Result<Resources, String> {
+    fn finish(self) -> Result<Resources, Invalid> {
         check_unique(&self.entries)?;
         let resources = Resources::canonical(self.entries);
         resources.check_limits()?;

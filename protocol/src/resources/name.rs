@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use crate::validate::Invalid;
 use serde::Deserializer;
 use serde::de::{Error, Visitor};
 
@@ -33,20 +34,20 @@ pub(super) fn compare(a: &Arc<str>, b: &Arc<str>) -> Ordering {
 
 /// Checks that the text format can represent a name: it must not be empty or contain whitespace or punctuation of the
 /// format.
-pub(crate) fn check(name: &str) -> Result<(), String> {
+pub(crate) fn check(name: &str) -> Result<(), Invalid> {
     let excerpt = || name.escape_debug().take(80).collect::<String>();
     if name.is_empty() {
         return Err("the name is empty".into());
     }
     if name.len() > MAX_ID_BYTES {
-        return Err(format!("the name '{}' is longer than {MAX_ID_BYTES} bytes", excerpt()));
+        return Err(Invalid(format!("the name '{}' is longer than {MAX_ID_BYTES} bytes", excerpt())));
     }
     let is_reserved = |c: char| c.is_whitespace() || c.is_control() || "(){}[],;:".contains(c);
     if name.contains(|c: char| !c.is_ascii_alphanumeric() && is_reserved(c)) {
-        return Err(format!(
+        return Err(Invalid(format!(
             "'{}' is not a valid name: it must not contain whitespace or any of (){{}}[],;:",
             excerpt()
-        ));
+        )));
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use crate::validate::Invalid;
 use super::{
     Disk, DiskSource, PersistentVolume, Ranges, Reservation, ReservationKind, Resource, Resources,
     ResourcesBuilder, Scalar, Value, name,
@@ -94,7 +95,7 @@ fn parse_one(part: &str) -> Result<Resource, ParseResourcesError> {
 }
 
 /// Parses `role`, `role, DYNAMIC` or `role, DYNAMIC, principal`.
-fn parse_reservation(text: &str) -> Result<Reservation, String> {
+fn parse_reservation(text: &str) -> Result<Reservation, Invalid> {
     // Names of roles can contain commas, but no spaces.
     let (role, kind) = text.split_once(", ").map_or((text, None), |(role, kind)| (role, Some(kind)));
     let role = Role::from(role);
@@ -152,7 +153,7 @@ fn parse_value(part: &str, text: &str) -> Result<Value, ParseResourcesError> {
 }
 
 /// Parses the content between the brackets of `[1-3, 5-5]`.
-pub(crate) fn parse_ranges(inner: &str) -> Result<Ranges, String> {
+pub(crate) fn parse_ranges(inner: &str) -> Result<Ranges, Invalid> {
     let mut ranges = Vec::new();
     for range in inner.split(',').map(str::trim).filter(|range| !range.is_empty()) {
         let number = |text: &str| text.trim().parse::<u64>().ok();
@@ -161,10 +162,10 @@ pub(crate) fn parse_ranges(inner: &str) -> Result<Ranges, String> {
             .and_then(|(begin, end)| Some((number(begin)?, number(end)?)))
             .ok_or("a range must have the form begin-end, such as [31000-32000]")?;
         if begin > end {
-            return Err(format!("the range {begin}-{end} ends before it begins"));
+            return Err(Invalid(format!("the range {begin}-{end} ends before it begins")));
         }
         if ranges.len() >= MAX_RANGES {
-            return Err(format!("more than {MAX_RANGES} ranges"));
+            return Err(Invalid(format!("more than {MAX_RANGES} ranges")));
         }
         ranges.push((begin, end));
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 
+use crate::validate::Invalid;
 use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use serde::{Deserialize as DeriveDeserialize, Serialize};
 
@@ -80,15 +81,15 @@ impl Value {
     }
 
     /// Checks that messages may contain the value: sums of valid values can be too large.
-    pub(super) fn check_limits(&self) -> Result<(), String> {
+    pub(super) fn check_limits(&self) -> Result<(), Invalid> {
         match self {
             Value::Scalar(scalar) if scalar.millis() > MAX_SCALAR_MILLIS => {
-                Err(format!("{scalar} is more than {}", Scalar::MAX))
+                Err(Invalid(format!("{scalar} is more than {}", Scalar::MAX)))
             }
             Value::Ranges(ranges) if ranges.len() > MAX_RANGES => {
-                Err(format!("more than {MAX_RANGES} ranges"))
+                Err(Invalid(format!("more than {MAX_RANGES} ranges")))
             }
-            Value::Set(set) if set.len() > MAX_SET_ITEMS => Err(format!("more than {MAX_SET_ITEMS} items")),
+            Value::Set(set) if set.len() > MAX_SET_ITEMS => Err(Invalid(format!("more than {MAX_SET_ITEMS} items"))),
             _ => Ok(()),
         }
     }

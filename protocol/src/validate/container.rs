@@ -13,7 +13,7 @@ pub(super) fn container(owner: &str, info: &v1::ContainerInfo) -> Result<(), Inv
         return invalid_container(format!("Invalid volume: {error}"));
     }
     if let Err(error) = super::image::container(info) {
-        return invalid_container(error);
+        return invalid_container(error.0);
     }
     let limits = info.rlimit_info.as_ref().map(|info| info.rlimits.as_slice()).unwrap_or_default();
     if let Err(error) = limits.iter().try_for_each(limit) {
@@ -42,13 +42,13 @@ fn unsupported(info: &v1::ContainerInfo) -> Option<String> {
 }
 
 /// Validates a volume with the messages of Mesos.
-fn volume(volume: &v1::Volume) -> Result<(), String> {
+fn volume(volume: &v1::Volume) -> Result<(), Invalid> {
     if volume.container_path.is_empty() || volume.container_path.contains('\0') {
-        return Err("'container_path' must be a path".to_owned());
+        return Err(Invalid("'container_path' must be a path".to_owned()));
     }
     let sources = [volume.host_path.is_some(), volume.image.is_some(), volume.source.is_some()];
     if sources.iter().filter(|is_set| **is_set).count() != 1 {
-        return Err("Only one of them should be set: 'host_path', 'image' and 'source'".to_owned());
+        return Err(Invalid("Only one of them should be set: 'host_path', 'image' and 'source'".to_owned()));
     }
     let Some(source_info) = &volume.source else { return Ok(()) };
     let (is_set, missing) = match source_info.r#type() {
@@ -69,13 +69,13 @@ fn volume(volume: &v1::Volume) -> Result<(), String> {
         source::Type::Unknown => (false, "'source.type' is unknown"),
     };
     if !is_set {
-        return Err(missing.to_owned());
+        return Err(Invalid(missing.to_owned()));
     }
     let path =
         source_info.sandbox_path.as_ref().filter(|_| source_info.r#type() == source::Type::SandboxPath);
     match path.map(|sandbox| sandbox.path.as_str()) {
         Some(path) if path.starts_with('/') || path.split('/').any(|part| part == "..") => {
-            Err(format!("The path '{}' must be one within the sandbox, without '..'", excerpt(path)))
+            Err(Invalid(format!("The path '{}' must be one within the sandbox, without '..'", excerpt(path))))
         }
         _ => Ok(()),
     }
@@ -90,16 +90,16 @@ fn unsupported_volume(volume: &v1::Volume) -> Option<String> {
 }
 
 /// Validates an rlimit: both bounds or none must be set, and the soft bound must not exceed the hard one.
-fn limit(rlimit: &v1::r_limit_info::RLimit) -> Result<(), String> {
+fn limit(rlimit: &v1::r_limit_info::RLimit) -> Result<(), Invalid> {
     let kind = rlimit.r#type();
     if kind == v1::r_limit_info::r_limit::Type::Unknown {
-        return Err("its type is unknown".to_owned());
+        return Err(Invalid("its type is unknown".to_owned()));
     }
     match (rlimit.soft, rlimit.hard) {
         (None, None) => Ok(()),
         (Some(soft), Some(hard)) if soft <= hard => Ok(()),
-        (Some(_), Some(_)) => Err(format!("the soft bound of {} is above the hard one", kind.as_str_name())),
-        _ => Err(format!("'soft' and 'hard' of {} must be set together", kind.as_str_name())),
+        (Some(_), Some(_)) => Err(Invalid(format!("the soft bound of {} is above the hard one", kind.as_str_name()))),
+        _ => Err(Invalid(format!("'soft' and 'hard' of {} must be set together", kind.as_str_name()))),
     }
 }
 

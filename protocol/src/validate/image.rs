@@ -53,7 +53,7 @@ pub fn user_in_image(user: &str) -> Result<(), Invalid> {
     user.splitn(2, ':').try_for_each(super::user)
 }
 
-pub(super) fn container(info: &ContainerInfo) -> Result<(), String> {
+pub(super) fn container(info: &ContainerInfo) -> Result<(), Invalid> {
     let mesos = info.mesos.clone().unwrap_or_default();
     info.volumes.iter().filter_map(|volume| volume.image.as_ref()).chain(&mesos.image).try_for_each(image)?;
     if mesos.image.is_none() && (mesos.read_only() || mesos.working_dir.is_some()) {
@@ -77,14 +77,14 @@ pub(super) fn container(info: &ContainerInfo) -> Result<(), String> {
         .as_ref()
         .is_some_and(|name| name.is_empty() || name.len() > MAX_HOSTNAME_BYTES || !is_plain(name))
     {
-        return Err(format!(
+        return Err(Invalid(format!(
             "'hostname' must have 1 to {MAX_HOSTNAME_BYTES} letters, digits, dots or hyphens"
-        ));
+        )));
     }
     networks(&info.network_infos)
 }
 
-fn image(image: &v1::Image) -> Result<(), String> {
+fn image(image: &v1::Image) -> Result<(), Invalid> {
     match (image.r#type(), &image.docker) {
         (v1::image::Type::Appc, _) => Err("Images of type APPC are not supported: use DOCKER".into()),
         (_, Some(docker)) if docker.credential.is_some() => {
@@ -96,7 +96,7 @@ fn image(image: &v1::Image) -> Result<(), String> {
     }
 }
 
-fn docker(docker: &DockerInfo, info: &ContainerInfo) -> Result<(), String> {
+fn docker(docker: &DockerInfo, info: &ContainerInfo) -> Result<(), Invalid> {
     // Source of the sentences: Mesos.
     if docker.parameters.iter().any(|parameter| parameter.key == "name") {
         return Err("Parameter in DockerInfo must not be 'name'".into());
@@ -116,26 +116,26 @@ fn docker(docker: &DockerInfo, info: &ContainerInfo) -> Result<(), String> {
         .try_for_each(|one| port_mapping(one.host_port, one.container_port, one.protocol()))
 }
 
-fn networks(networks: &[v1::NetworkInfo]) -> Result<(), String> {
+fn networks(networks: &[v1::NetworkInfo]) -> Result<(), Invalid> {
     if networks.len() > MAX_NETWORKS {
-        return Err(format!("A container can have at most {MAX_NETWORKS} networks"));
+        return Err(Invalid(format!("A container can have at most {MAX_NETWORKS} networks")));
     }
     let mut names = BTreeSet::new();
     for network in networks {
         let name = network.name.as_deref().unwrap_or(HOST_NETWORK);
         if !names.insert(name) {
-            return Err(format!("The network '{}' is named twice", excerpt(name)));
+            return Err(Invalid(format!("The network '{}' is named twice", excerpt(name))));
         }
         let mut addresses =
             network.ip_addresses.iter().filter_map(|address| address.ip_address.as_deref()).peekable();
         let has_more = networks.len() > 1 || addresses.peek().is_some() || !network.port_mappings.is_empty();
         if has_more && [HOST_NETWORK, NO_NETWORK].contains(&name) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "The network '{name}' allows no addresses, port mappings or other networks: use 'bridge'"
-            ));
+            )));
         }
         if let Some(address) = addresses.find(|address| address.parse::<IpAddr>().is_err()) {
-            return Err(format!("'{}' is not an IP address", excerpt(address)));
+            return Err(Invalid(format!("'{}' is not an IP address", excerpt(address))));
         }
         network
             .port_mappings
@@ -145,7 +145,7 @@ fn networks(networks: &[v1::NetworkInfo]) -> Result<(), String> {
     Ok(())
 }
 
-fn port_mapping(host: u32, container: u32, protocol: &str) -> Result<(), String> {
+fn port_mapping(host: u32, container: u32, protocol: &str) -> Result<(), Invalid> {
     let is_known = ["", "tcp", "udp"].iter().any(|known| known.eq_ignore_ascii_case(protocol));
     match is_known && [host, container].iter().all(|port| (1..=65_535).contains(port)) {
         true => Ok(()),

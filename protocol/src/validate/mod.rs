@@ -28,7 +28,10 @@ use crate::{
     FrameworkInfo, OfferId, Resources, Role, SecretText, TaskId, TaskInfo, Uri,
 };
 
-/// The reason error a value is invalid, and what to change.
+/// The rejection of a value or a request that a client has sent: a sentence that says what to change.
+///
+/// The sentence goes to the client unchanged, and many are those of Mesos. All rejections are handled alike, so they have no
+/// variants. A failure of a disk or a network is never an `Invalid`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Invalid(pub String);
@@ -38,6 +41,24 @@ impl Invalid {
     #[must_use]
     pub fn within(self, location: &str) -> Self {
         Self(format!("{location}: {}", self.0))
+    }
+}
+
+impl From<String> for Invalid {
+    fn from(sentence: String) -> Self {
+        Self(sentence)
+    }
+}
+
+impl From<&str> for Invalid {
+    fn from(sentence: &str) -> Self {
+        Self(sentence.to_owned())
+    }
+}
+
+impl From<Invalid> for String {
+    fn from(invalid: Invalid) -> Self {
+        invalid.0
     }
 }
 
@@ -477,10 +498,10 @@ fn no_clear_secrets<T: HasSecrets>(unread: &Carried<T>) -> Result<(), Invalid> {
 fn checks(task: &v1::TaskInfo) -> Result<(), Invalid> {
     let within = |what: &str, error: String| Invalid(error).within(&format!("Task uses invalid {what}"));
     if let Some(wire) = &task.check {
-        convert::check(wire).map_err(|error| within("check", error))?;
+        convert::check(wire).map_err(|error| within("check", error.0))?;
     }
     if let Some(wire) = &task.health_check {
-        convert::health_check(wire).map_err(|error| within("health check", error))?;
+        convert::health_check(wire).map_err(|error| within("health check", error.0))?;
     }
     Ok(())
 }

@@ -62,7 +62,7 @@ pub(super) fn member(task: &TaskInfo) -> Result<(), Invalid> {
         return invalid("'TaskInfo.command' must be set for a task of the 'DEFAULT' executor".into());
     }
     let fields = task.read_unread();
-    let policy = MemberPolicy::from_labels(&task.labels).map_err(Invalid)?;
+    let policy = MemberPolicy::from_labels(&task.labels)?;
     let can_be_ready = match policy.readiness {
         None => true,
         Some(_) if policy.kind == MemberKind::Init => false,
@@ -74,7 +74,7 @@ pub(super) fn member(task: &TaskInfo) -> Result<(), Invalid> {
             "'{READINESS_LABEL}' must name a check of the task, which must not be an init task"
         ));
     }
-    ResourceLimits::from_wire(&fields.limits, &task.resources).map_err(Invalid)?;
+    ResourceLimits::from_wire(&fields.limits, &task.resources)?;
     let linux = fields.container.as_ref().and_then(|info| info.linux_info.as_ref());
     if !fields.limits.is_empty() && linux.is_none_or(v1::LinuxInfo::share_cgroups) {
         return invalid(LIMITS_NEED_CGROUPS.into());

@@ -13,7 +13,7 @@ pub(super) fn task(
     resources: &Resources,
     command_executor: bool,
 ) -> Result<(), Invalid> {
-    ResourceLimits::from_wire(&task.limits, resources).map_err(Invalid)?;
+    ResourceLimits::from_wire(&task.limits, resources)?;
     if !command_executor {
         return match task.limits.is_empty() {
             true => Ok(()),

@@ -189,10 +189,10 @@ impl fmt::Display for ActionKind {
 }
 
 impl FromStr for ActionKind {
-    type Err = String;
+    type Err = Invalid;
 
-    fn from_str(name: &str) -> Result<Self, String> {
+    fn from_str(name: &str) -> Result<Self, Invalid> {
         let kind = Self::ALL.iter().find(|kind| kind.name() == name);
-        kind.copied().ok_or_else(|| format!("unknown action '{name}'"))
+        kind.copied().ok_or_else(|| Invalid(format!("unknown action '{name}'")))
     }
 }

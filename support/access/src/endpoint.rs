@@ -43,7 +43,7 @@ impl Requirement {
     ///
     /// # Errors
     /// The text of the response, whose status is 403.
-    pub fn check(&self, acls: &Acls, subject: &Subject) -> Result<(), String> {
+    pub fn check(&self, acls: &Acls, subject: &Subject) -> Result<(), Invalid> {
         match self {
             Self::Nothing => Ok(()),
             Self::Level(level) if subject.level >= Some(*level) => Ok(()),

@@ -1,5 +1,6 @@
 //! Actions that a task requests by its description: a user, capabilities, paths of the host, and sharing the host's namespaces.
 
+use protocol::validate::Invalid;
 use super::{Acls, Action, ActionKind, Level, Subject, decide};
 use protocol::user::AGENT_USER;
 pub use protocol::user::user_of;
@@ -16,7 +17,7 @@ pub fn authorize_task(
     framework: &FrameworkInfo,
     executor: Option<&ExecutorInfo>,
     task: &TaskInfo,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     // Most masters have no ACLs, and launch many tasks.
     if subject.level == Some(Level::Admin) || acls.is_open() {
         return Ok(());
@@ -58,7 +59,7 @@ pub fn authorize_container(
     subject: &Subject,
     user: &str,
     container: &ContainerInfo,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let allows = |kind, object| decide(acls, subject, &Action::on(kind, object)).allowed;
     let linux = container.linux_info.as_ref();
     if let Some(name) = capabilities(linux).find(|name| !allows(ActionKind::RequestCapability, name)) {

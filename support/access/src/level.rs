@@ -39,11 +39,11 @@ impl fmt::Display for Level {
 }
 
 impl FromStr for Level {
-    type Err = String;
+    type Err = Invalid;
 
-    fn from_str(name: &str) -> Result<Self, String> {
+    fn from_str(name: &str) -> Result<Self, Invalid> {
         let level = Self::ALL.into_iter().find(|level| level.name() == name);
-        level.ok_or_else(|| format!("unknown role '{name}': expected admin, operator, framework or viewer"))
+        level.ok_or_else(|| Invalid(format!("unknown role '{name}': expected admin, operator, framework or viewer")))
     }
 }
 
@@ -84,7 +84,7 @@ impl Subject {
     ///
     /// # Errors
     /// The sentence for the framework. Source: Mesos.
-    pub fn check_principal(&self, claimed: Option<&str>) -> Result<(), String> {
+    pub fn check_principal(&self, claimed: Option<&str>) -> Result<(), Invalid> {
         match (&self.principal, claimed) {
             (Some(own), Some(claimed)) if own != claimed && self.level != Some(Level::Admin) => Err(format!(
                 "Authenticated principal '{own}' does not match principal '{claimed}' set in `FrameworkInfo`"

@@ -25,7 +25,7 @@ enum Senders {
     Nodes,
 }
 
-/// The start of the names of messages, and who may send them. Closed nodes drop all others. ARCHITECTURE.md explains the table.
+/// The start of the names of messages, and who may send them. Closed nodes drop all others. docs/internals/flows.md explains the table.
 const SENDERS: &[(&str, Senders)] = &[
     // Raft, and its snapshots.
     ("meseta.master.", Senders::Role(MASTER)),

@@ -9,6 +9,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::str::FromStr;
 
+use protocol::validate::Invalid;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -79,7 +80,7 @@ enum JsonType {
     None,
 }
 
-fn parse(json: &str) -> Result<Acls, String> {
+fn parse(json: &str) -> Result<Acls, Invalid> {
     let Fields(fields) =
         serde_json::from_str::<Fields<Box<RawValue>>>(json).map_err(|error| error.to_string())?;
     let mut acls = Acls::default();
@@ -115,7 +116,7 @@ fn without_place(error: &serde_json::Error) -> String {
     text.split(" at line ").next().unwrap_or_default().to_owned()
 }
 
-fn acl(kind: ActionKind, objects: &str, entities: Vec<(String, JsonEntity)>) -> Result<Acl, String> {
+fn acl(kind: ActionKind, objects: &str, entities: Vec<(String, JsonEntity)>) -> Result<Acl, Invalid> {
     let (mut principals, mut permitted) = (None, None);
     for (name, entity) in entities {
         let (target, object_type) = match name.as_str() {
@@ -132,7 +133,7 @@ fn acl(kind: ActionKind, objects: &str, entities: Vec<(String, JsonEntity)>) -> 
     })
 }
 
-fn entity(entity: JsonEntity, object_type: ObjectType) -> Result<Entity, String> {
+fn entity(entity: JsonEntity, object_type: ObjectType) -> Result<Entity, Invalid> {
     let JsonEntity { r#type, values } = entity;
     if r#type != JsonType::Some {
         if !values.is_empty() {
@@ -151,7 +152,7 @@ fn entity(entity: JsonEntity, object_type: ObjectType) -> Result<Entity, String>
 }
 
 /// Rejects values that can never stand for an object.
-fn check(value: &str, object_type: ObjectType) -> Result<(), String> {
+fn check(value: &str, object_type: ObjectType) -> Result<(), Invalid> {
     match object_type {
         ObjectType::Role => {
             let role = Role::from(value.strip_suffix("/%").unwrap_or(value));

@@ -92,16 +92,16 @@ impl SnapshotFile {
     }
 
     /// Checks the file's checksum.
-    pub(super) fn verify(&self) -> Result<(), String> {
+    pub(super) fn verify(&self) -> io::Result<()> {
         let mut from = io::BufReader::with_capacity(1 << 20, At { file: &self.file, offset: 0 });
         let mut hasher = crc32fast::Hasher::new();
         let mut head = [0; CHECKSUM_END];
-        from.read_exact(&mut head).map_err(|error| error.to_string())?;
-        io::copy(&mut from, &mut ChecksumWriter(&mut hasher)).map_err(|error| error.to_string())?;
+        from.read_exact(&mut head)?;
+        io::copy(&mut from, &mut ChecksumWriter(&mut hasher))?;
         if head[12..] == hasher.finalize().to_le_bytes() {
             Ok(())
         } else {
-            Err("its checksum is wrong".to_owned())
+            Err(io::Error::new(io::ErrorKind::InvalidData, "its checksum is wrong"))
         }
     }
 

@@ -47,6 +47,20 @@ impl Command {
     }
 }
 
+/// A failure after which the thread executes no further command.
+#[derive(Debug, thiserror::Error)]
+enum WriteError {
+    #[error("can't write to {}: {source}", .directory.display())]
+    Io { directory: PathBuf, source: io::Error },
+    #[error("can't write a snapshot into {}: {source}", .directory.display())]
+    Snapshot { directory: PathBuf, source: io::Error },
+    /// The report of the thread that writes snapshots.
+    #[error("{0}")]
+    SnapshotThread(String),
+    #[error("the disk of {} is too slow: more than {bytes} bytes are waiting to be written", .directory.display())]
+    TooSlow { directory: PathBuf, bytes: usize },
+}
+
 /// The state of an open directory.
 pub(super) struct Writer {
     pub(super) directory: PathBuf,
@@ -75,7 +89,7 @@ impl Writer {
         let done = catch_panic(&words(&directory), AssertUnwindSafe(|| self.run_batches(queue, events)));
         let failure = match done {
             Ok(Ok(())) => return self.close(),
-            Ok(Err(message)) => message,
+            Ok(Err(error)) => error.to_string(),
             Err(panic) => format!("sled panics on {}: {panic}", directory.display()),
         };
         tracing::error!("{failure}");
@@ -90,18 +104,18 @@ impl Writer {
         }
     }
 
-    fn run_batches(&mut self, queue: &Queue<Command>, events: &EventSender) -> Result<(), String> {
+    fn run_batches(&mut self, queue: &Queue<Command>, events: &EventSender) -> Result<(), WriteError> {
         let mut left = true;
         loop {
             // Obsolete values are removed between groups, and not while the thread is being stopped.
             let taken = if left { queue.try_take_all() } else { queue.take_all() };
             let Some(commands) = taken else { return Ok(()) };
             self.run_batch(commands, events)?;
-            left = self.journal.remove_discarded(REMOVED_AT_ONCE).map_err(|error| self.message(&error))?;
+            left = self.journal.remove_discarded(REMOVED_AT_ONCE).map_err(|error| self.failure(error))?;
         }
     }
 
-    fn run_batch(&mut self, commands: VecDeque<Command>, events: &EventSender) -> Result<(), String> {
+    fn run_batch(&mut self, commands: VecDeque<Command>, events: &EventSender) -> Result<(), WriteError> {
         let mut group = None;
         for command in commands {
             match command {
@@ -121,12 +135,9 @@ impl Writer {
                     self.write(group.take(), events)?;
                     self.snapshot_written(file, events)?;
                 }
-                Command::SnapshotFailed(message) => return Err(message),
+                Command::SnapshotFailed(message) => return Err(WriteError::SnapshotThread(message)),
                 Command::QueueFull(bytes) => {
-                    let directory = self.directory.display();
-                    return Err(format!(
-                        "the disk of {directory} is too slow: more than {bytes} bytes are waiting to be written"
-                    ));
+                    return Err(WriteError::TooSlow { directory: self.directory.clone(), bytes });
                 }
             }
             if group.as_ref().is_some_and(WriteGroup::is_large) {
@@ -137,7 +148,7 @@ impl Writer {
     }
 
     /// Adds a write to the group. Hard state and identity are written once per group, with their latest values.
-    fn add(&mut self, group: &mut WriteGroup, persist: &Persist) -> Result<(), String> {
+    fn add(&mut self, group: &mut WriteGroup, persist: &Persist) -> Result<(), WriteError> {
         group.coverage.add(persist.number, persist.sync);
         group.record.entries(&persist.entries);
         if let Some(last) = persist.entries.last() {
@@ -148,7 +159,7 @@ impl Writer {
             group.hard_state = true;
         }
         if let Some(identity) = &persist.identity {
-            identity_file::write(&self.directory, identity).map_err(|error| self.message(&error))?;
+            identity_file::write(&self.directory, identity).map_err(|error| self.failure(error))?;
             self.identity = identity.clone();
             group.identity = true;
         }
@@ -156,7 +167,7 @@ impl Writer {
     }
 
     /// Writes a group, and reports it once it is as durable as requested.
-    fn write(&mut self, group: Option<WriteGroup>, events: &EventSender) -> Result<(), String> {
+    fn write(&mut self, group: Option<WriteGroup>, events: &EventSender) -> Result<(), WriteError> {
         let Some(mut group) = group else { return Ok(()) };
         if group.identity {
             group.record.identity(&self.identity);
@@ -180,10 +191,10 @@ impl Writer {
         snapshot: &Snapshot,
         persist: &Persist,
         events: &EventSender,
-    ) -> Result<(), String> {
+    ) -> Result<(), WriteError> {
         let snapshots = self.directory.join("snapshots");
         let file = SnapshotFile::write(&snapshots, snapshot)
-            .map_err(|error| format!("can't write a snapshot into {}: {error}", snapshots.display()))?;
+            .map_err(|source| WriteError::Snapshot { directory: snapshots.clone(), source })?;
         let older = std::mem::take(&mut self.extents);
         let mut group = WriteGroup { hard_state: true, identity: true, ..WriteGroup::default() };
         group.record.snapshot(&file.position, true);
@@ -196,7 +207,7 @@ impl Writer {
     }
 
     /// Records that a snapshot is complete, so that it replaces the previous one.
-    fn snapshot_written(&mut self, file: SnapshotFile, events: &EventSender) -> Result<(), String> {
+    fn snapshot_written(&mut self, file: SnapshotFile, events: &EventSender) -> Result<(), WriteError> {
         if file.position.index >= self.snapshot.index {
             let mut record = Record::default();
             record.snapshot(&file.position, false);
@@ -206,22 +217,22 @@ impl Writer {
         } else {
             // A newer snapshot was installed in the meantime and stays.
             let snapshots = self.directory.join("snapshots");
-            remove_older(&snapshots, &self.snapshot).map_err(|error| self.message(&error))?;
+            remove_older(&snapshots, &self.snapshot).map_err(|error| self.failure(error))?;
         }
         let newest = self.served_snapshots.newest();
         events.send(DiskEvent::Saved(newest.position.index, newest.bytes));
         Ok(())
     }
 
-    fn serve_snapshot(&mut self, file: SnapshotFile) -> Result<(), String> {
+    fn serve_snapshot(&mut self, file: SnapshotFile) -> Result<(), WriteError> {
         self.snapshot = file.position.clone();
         self.served_snapshots.replace(file);
         let snapshots = self.directory.join("snapshots");
-        remove_older(&snapshots, &self.snapshot).map_err(|error| self.message(&error))
+        remove_older(&snapshots, &self.snapshot).map_err(|error| self.failure(error))
     }
 
     /// Removes the records whose entries all precede `before`. Their other values are written again first.
-    fn compact(&mut self, before: u64) -> Result<(), String> {
+    fn compact(&mut self, before: u64) -> Result<(), WriteError> {
         let before = before.min(self.snapshot.index + 1);
         let count = self.extents.iter().take_while(|extent| extent.last_index < before).count();
         if count == 0 {
@@ -240,19 +251,19 @@ impl Writer {
         Ok(())
     }
 
-    fn append(&mut self, record: &Record, last_index: u64) -> Result<(), String> {
+    fn append(&mut self, record: &Record, last_index: u64) -> Result<(), WriteError> {
         let appended = self.journal.append(record.bytes());
-        let (sequence, values) = appended.map_err(|error| self.message(&error))?;
+        let (sequence, values) = appended.map_err(|error| self.failure(error))?;
         self.extents.push_back(Extent { sequence, values, last_index });
         Ok(())
     }
 
-    fn sync(&mut self) -> Result<(), String> {
-        self.journal.sync().map_err(|error| self.message(&error))
+    fn sync(&mut self) -> Result<(), WriteError> {
+        self.journal.sync().map_err(|error| self.failure(error))
     }
 
-    fn message(&self, error: &io::Error) -> String {
-        format!("can't write to {}: {error}", self.directory.display())
+    fn failure(&self, source: io::Error) -> WriteError {
+        WriteError::Io { directory: self.directory.clone(), source }
     }
 }
 

@@ -59,7 +59,7 @@ impl Master {
         &mut self,
         turn: &mut Turn<'_>,
         request_id: RequestId,
-        valid: Result<(), String>,
+        valid: Result<(), Invalid>,
         operation: Operation,
     ) {
         let (rejection, reason) = match valid {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use protocol::validate::Invalid;
 use libactor::Pid;
 use protocol::messages::OperationResult;
 use protocol::{AgentId, AgentInfo, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Task};
@@ -91,7 +92,7 @@ impl Master {
     ///
     /// # Errors
     /// The reason for the agent's operator.
-    fn validate_return(&self, id: &AgentId, agent: &Reregistration) -> Result<(), String> {
+    fn validate_return(&self, id: &AgentId, agent: &Reregistration) -> Result<(), Invalid> {
         validate::agent(&agent.info)?;
         if self.registry.gone.contains_key(id) {
             return Err(MARKED_GONE.to_owned());

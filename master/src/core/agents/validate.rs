@@ -1,5 +1,6 @@
 //! Checks of messages from agents.
 
+use protocol::validate::Invalid;
 use protocol::messages::AgentCall;
 use protocol::{AgentInfo, TaskState};
 
@@ -7,7 +8,7 @@ use protocol::{AgentInfo, TaskState};
 ///
 /// # Errors
 /// The reason for the agent's operator.
-pub(super) fn agent(info: &AgentInfo) -> Result<(), String> {
+pub(super) fn agent(info: &AgentInfo) -> Result<(), Invalid> {
     protocol::validate::agent(info).map_err(|invalid| invalid.0)
 }
 
@@ -17,7 +18,7 @@ pub(super) fn agent(info: &AgentInfo) -> Result<(), String> {
 ///
 /// # Errors
 /// The reason, for the log and the agent's operator.
-pub(in crate::core) fn reported_state(reported: TaskState, latest: TaskState) -> Result<(), String> {
+pub(in crate::core) fn reported_state(reported: TaskState, latest: TaskState) -> Result<(), Invalid> {
     let known_to_agents = |state| !matches!(state, TaskState::Unreachable | TaskState::Unknown);
     if !known_to_agents(reported) || !known_to_agents(latest) {
         return Err(format!("{reported} with {latest} as the newest state: an agent can't know that"));

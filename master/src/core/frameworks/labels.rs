@@ -1,5 +1,6 @@
 //! Labels with which a framework asks for scheduling that Mesos does not have. Every client of Mesos can send labels.
 
+use protocol::validate::Invalid;
 use protocol::FrameworkInfo;
 
 use allocator::PlacementPolicy;
@@ -25,7 +26,7 @@ impl SchedulingLabels {
     ///
     /// # Errors
     /// The reason for the framework, if a label with Meseta's prefix is unknown or has an invalid value.
-    pub(super) fn parse(info: &FrameworkInfo) -> Result<Self, String> {
+    pub(super) fn parse(info: &FrameworkInfo) -> Result<Self, Invalid> {
         let mut parsed = Self::default();
         for label in &info.labels {
             let Some(name) = label.key.strip_prefix(PREFIX) else { continue };

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use protocol::validate::Invalid;
 use protocol::{FrameworkInfo, OfferConstraints, Role};
 
 use super::{Framework, SchedulingLabels, validate};
@@ -28,7 +29,7 @@ impl FrameworkOptions {
         suppressed: BTreeSet<Role>,
         constraints: OfferConstraints,
         config: &MasterConfig,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Invalid> {
         validate::suppressed(info, &suppressed)?;
         validate::listed_roles(info, &config.roles)?;
         let (scheduling, most) = (SchedulingLabels::parse(info)?, config.max_framework_priority);

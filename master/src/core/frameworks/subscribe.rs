@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use protocol::validate::Invalid;
 use libactor::Pid;
 use protocol::messages::{AgentEvent, Event};
 use protocol::{FrameworkId, FrameworkInfo, OfferConstraints, Role};
@@ -69,7 +70,7 @@ impl Master {
         info: &FrameworkInfo,
         suppressed: BTreeSet<Role>,
         constraints: OfferConstraints,
-    ) -> Result<FrameworkOptions, String> {
+    ) -> Result<FrameworkOptions, Invalid> {
         FrameworkOptions::new(info, suppressed, constraints, &self.config)
     }
 
@@ -82,7 +83,7 @@ impl Master {
         from: &Pid,
         claimed: Option<&FrameworkId>,
         info: &FrameworkInfo,
-    ) -> Result<Option<FrameworkId>, String> {
+    ) -> Result<Option<FrameworkId>, Invalid> {
         validate::subscription(claimed, info)?;
         if info.id.as_ref().is_some_and(|id| self.is_removed_framework(id)) {
             return Err("Framework has been removed".to_owned());
@@ -105,7 +106,7 @@ impl Master {
 
     /// Keeps the fields of a framework's description that cannot change, as Mesos does. If the framework is
     /// known from agents alone, only its principal is certain.
-    fn keep_immutable_fields(&self, id: &FrameworkId, info: &mut FrameworkInfo) -> Result<(), String> {
+    fn keep_immutable_fields(&self, id: &FrameworkId, info: &mut FrameworkInfo) -> Result<(), Invalid> {
         let framework = self.frameworks.get(id);
         let pending = self.frameworks.pending.get(id).map(|pending| &*pending.info);
         let Some(current) = pending.or(framework.map(|framework| &framework.info)) else { return Ok(()) };

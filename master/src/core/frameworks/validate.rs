@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use protocol::validate::Invalid;
 use protocol::{FrameworkId, FrameworkInfo, Role};
 
 /// The framework has described itself with another principal. Source: Mesos.
 pub(super) const PRINCIPAL: &str = "Changing framework's principal is not allowed.";
 
 /// Checks a subscription without regard to what is known of the framework.
-pub(super) fn subscription(claimed: Option<&FrameworkId>, info: &FrameworkInfo) -> Result<(), String> {
+pub(super) fn subscription(claimed: Option<&FrameworkId>, info: &FrameworkInfo) -> Result<(), Invalid> {
     if let Some(claimed) = claimed
         && info.id.as_ref() != Some(claimed)
     {
@@ -19,7 +20,7 @@ pub(super) fn subscription(claimed: Option<&FrameworkId>, info: &FrameworkInfo) 
 }
 
 /// Checks that the framework is subscribed to each suppressed role.
-pub(super) fn suppressed(info: &FrameworkInfo, suppressed: &BTreeSet<Role>) -> Result<(), String> {
+pub(super) fn suppressed(info: &FrameworkInfo, suppressed: &BTreeSet<Role>) -> Result<(), Invalid> {
     let unknown: Vec<&str> = suppressed.difference(&info.roles).map(Role::as_str).collect();
     if unknown.is_empty() {
         return Ok(());
@@ -28,7 +29,7 @@ pub(super) fn suppressed(info: &FrameworkInfo, suppressed: &BTreeSet<Role>) -> R
 }
 
 /// Checks that the master lists each role of a framework, if it lists any. Source of the sentence: Mesos.
-pub(super) fn listed_roles(info: &FrameworkInfo, listed: &BTreeSet<Role>) -> Result<(), String> {
+pub(super) fn listed_roles(info: &FrameworkInfo, listed: &BTreeSet<Role>) -> Result<(), Invalid> {
     let unknown = info.roles.difference(listed).filter(|role| !role.is_default());
     let unknown: Vec<&str> = unknown.map(Role::as_str).collect();
     if listed.is_empty() || unknown.is_empty() {
@@ -38,7 +39,7 @@ pub(super) fn listed_roles(info: &FrameworkInfo, listed: &BTreeSet<Role>) -> Res
 }
 
 /// Checks that an update changes none of the immutable fields.
-pub(super) fn update(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), String> {
+pub(super) fn update(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), Invalid> {
     let unsupported = |field: &str, old: &dyn Display, new: &dyn Display| {
         Err(format!(
             "Updating 'FrameworkInfo.{field}' is unsupported; attempted to update from '{old}' to '{new}'"

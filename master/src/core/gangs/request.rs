@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::validate::Invalid;
 use libactor::Time;
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Request;
@@ -102,7 +103,7 @@ impl Master {
 }
 
 /// Returns the role for which a gang is requested.
-fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, String> {
+fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, Invalid> {
     let roles = &framework.info.roles;
     let mut named = requests.iter().filter_map(|request| request.role.as_ref());
     let role = named.next().or(roles.first().filter(|_| roles.len() == 1));
@@ -113,7 +114,7 @@ fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, String> 
 }
 
 /// Validates the members of a gang, and groups equal ones.
-fn members(requests: &[Request]) -> Result<Vec<GangMembers>, String> {
+fn members(requests: &[Request]) -> Result<Vec<GangMembers>, Invalid> {
     if requests.len() > MAX_TASKS_IN_CALL {
         return Err(format!("A gang can have at most {MAX_TASKS_IN_CALL} members, not {}", requests.len()));
     }

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use protocol::validate::Invalid;
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Event;
 use protocol::{
@@ -158,7 +159,7 @@ impl Master {
     ///
     /// # Errors
     /// The reason for the framework why they cannot be used together. Source of the sentences: Mesos.
-    pub(super) fn pool(&self, framework_id: &FrameworkId, offer_ids: &[OfferId]) -> Result<Pool, String> {
+    pub(super) fn pool(&self, framework_id: &FrameworkId, offer_ids: &[OfferId]) -> Result<Pool, Invalid> {
         let mut pool: Option<Pool> = None;
         for (index, offer_id) in offer_ids.iter().enumerate() {
             if offer_ids[..index].contains(offer_id) {

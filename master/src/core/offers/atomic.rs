@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::validate::Invalid;
 use protocol::{
     AgentId, ExecutorInfo, Filters, FrameworkId, OfferId, Operation, Reason, Resources, TaskInfo, TaskState,
 };
@@ -59,7 +60,7 @@ impl Master {
         id: &FrameworkId,
         offer_ids: &[OfferId],
         operations: &[Operation],
-    ) -> Result<(BTreeMap<AgentId, AgentLaunches>, Vec<Pool>), String> {
+    ) -> Result<(BTreeMap<AgentId, AgentLaunches>, Vec<Pool>), Invalid> {
         let mut parts: BTreeMap<AgentId, AgentLaunches> = BTreeMap::new();
         for offer_id in offer_ids {
             let agent_id = self.pool(id, std::slice::from_ref(offer_id))?.agent_id;
@@ -81,7 +82,7 @@ impl Master {
     }
 
     /// Checks that the tasks of a call have different IDs, and that the framework may have all of them.
-    fn check_task_ids(&self, id: &FrameworkId, operations: &[Operation]) -> Result<(), String> {
+    fn check_task_ids(&self, id: &FrameworkId, operations: &[Operation]) -> Result<(), Invalid> {
         let mut ids = BTreeSet::new();
         if let Some(task) =
             operations.iter().flat_map(Operation::tasks).find(|task| !ids.insert(&task.task_id))

@@ -1,5 +1,6 @@
 //! Shared volumes in offers. Each offer, task and executor has its own copy of a shared volume in the allocator.
 
+use protocol::validate::Invalid;
 use protocol::{AgentId, Capability, FrameworkId, Resource, ResourceChange, Resources};
 
 use super::accept::Pool;
@@ -48,7 +49,7 @@ impl Master {
         framework_id: &FrameworkId,
         agent_id: &AgentId,
         change: &ResourceChange,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         let capable =
             self.frameworks.get(framework_id).is_some_and(|one| one.info.can(Capability::SharedResources));
         let is_used =

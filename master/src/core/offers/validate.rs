@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
+use protocol::validate::Invalid;
 use protocol::limits::MAX_ID_BYTES;
 use protocol::resources::{Reservation, ReservationKind};
 use protocol::{CommandInfo, ExecutorInfo, Resource, Resources, Role, Scalar, TaskInfo};
@@ -45,7 +46,7 @@ pub(super) fn truncated(id: &str) -> &str {
 ///
 /// # Errors
 /// The reason for the framework.
-pub(super) fn task(context: LaunchContext<'_>, task: &TaskInfo) -> Result<TaskResources, String> {
+pub(super) fn task(context: LaunchContext<'_>, task: &TaskInfo) -> Result<TaskResources, Invalid> {
     common(context, task)?;
     protocol::validate::task(task).map_err(|invalid| invalid.0)?;
     let new_executor = match &task.executor {
@@ -68,7 +69,7 @@ pub(super) fn task(context: LaunchContext<'_>, task: &TaskInfo) -> Result<TaskRe
 }
 
 /// Checks a part of a sum that is available: two halves of a volume or of a MOUNT disk add up to the whole.
-fn whole_disks(available: &Resources, part: &Resources) -> Result<(), String> {
+fn whole_disks(available: &Resources, part: &Resources) -> Result<(), Invalid> {
     match available.contains(part) {
         true => Ok(()),
         false => {
@@ -79,7 +80,7 @@ fn whole_disks(available: &Resources, part: &Resources) -> Result<(), String> {
 }
 
 /// Checks what single tasks and those in groups have in common.
-fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), String> {
+fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), Invalid> {
     let LaunchContext { framework, agent, role, max_tasks, .. } = context;
     if let Some(problem) = &task.problem {
         return Err(problem.clone());
@@ -114,7 +115,7 @@ fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), String> {
 
 /// Checks the executor of a task: one that runs already must be the same. Returns whether it has to be
 /// launched.
-fn executor(context: LaunchContext<'_>, requested: &ExecutorInfo) -> Result<bool, String> {
+fn executor(context: LaunchContext<'_>, requested: &ExecutorInfo) -> Result<bool, Invalid> {
     let LaunchContext { framework, agent, .. } = context;
     if let Some(id) = requested.framework_id.as_ref().filter(|id| **id != framework.id) {
         return Err(format!(
@@ -150,7 +151,7 @@ pub(super) fn group(
     context: LaunchContext<'_>,
     requested: &ExecutorInfo,
     tasks: &[TaskInfo],
-) -> Result<GroupResources, String> {
+) -> Result<GroupResources, Invalid> {
     let room = context.max_tasks.saturating_sub(context.framework.tasks.len());
     if tasks.len() > room {
         return Err(format!("The framework may have {room} more tasks, not {}", tasks.len()));
@@ -199,7 +200,7 @@ pub(super) fn group(
 }
 
 /// Checks the minimum resources of an executor for task groups. Source: Mesos.
-fn validate_group_executor(requested: &ExecutorInfo) -> Result<(), String> {
+fn validate_group_executor(requested: &ExecutorInfo) -> Result<(), Invalid> {
     let id = &requested.executor_id;
     let amount_of = |name: &str, unit: &str| {
         let amount = requested.resources.scalar(name);

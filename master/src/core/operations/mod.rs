@@ -16,6 +16,7 @@ mod results;
 
 use std::sync::Arc;
 
+use protocol::validate::Invalid;
 use access::change::prohibition;
 use protocol::messages::{AgentEvent, AgentOperation, Event, OperationResult};
 use protocol::{
@@ -82,7 +83,7 @@ impl Master {
         change: ResourceChange,
         allocated_to: Option<Role>,
         operation_id: Option<OperationId>,
-    ) -> Result<Resources, String> {
+    ) -> Result<Resources, Invalid> {
         let Offered { framework_id, agent_id, role, resources } = *offered;
         let principal =
             self.frameworks.get(framework_id).and_then(|framework| framework.info.principal.clone());
@@ -115,7 +116,7 @@ impl Master {
         id: &AgentId,
         owner: Option<(&FrameworkId, &Role)>,
         operation: AgentOperation,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         let Some(agent) = self.agents.get_mut(id) else {
             return Err(format!("Agent {id} is not registered"));
         };

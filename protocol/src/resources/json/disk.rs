@@ -1,5 +1,6 @@
 //! The parts of the JSON format for disks, persistent volumes and reservations.
 
+use crate::validate::Invalid;
 use serde_json::{Map, Value as Json, json};
 
 use super::{Object, list, object, present, text};
@@ -7,7 +8,7 @@ use crate::Label;
 use crate::resources::{Disk, DiskSource, PersistentVolume, Reservation, ReservationKind};
 
 /// Reads `disk` and `shared`. [`Disk::check`] applies the rules that do not depend on the format.
-pub(super) fn parse_disk(entry: &Object) -> Result<Option<Disk>, String> {
+pub(super) fn parse_disk(entry: &Object) -> Result<Option<Disk>, Invalid> {
     let shared = present(entry, "shared").is_some();
     let Some(disk) = object(entry, "disk")? else {
         return if shared { Err("only persistent volumes can be shared".into()) } else { Ok(None) };
@@ -33,7 +34,7 @@ pub(super) fn parse_disk(entry: &Object) -> Result<Option<Disk>, String> {
     Ok(Some(Disk { source, volume }))
 }
 
-fn parse_source(source: &Object) -> Result<DiskSource, String> {
+fn parse_source(source: &Object) -> Result<DiskSource, Invalid> {
     let root = |field: &str| {
         let root = object(source, field)?.map(|inner| text(inner, "root")).transpose()?.flatten();
         root.map(str::to_owned).ok_or_else(|| format!("'source.{field}.root' is missing"))
@@ -70,14 +71,14 @@ pub(crate) fn disk_to_json(disk: &Disk) -> Json {
 }
 
 /// Reads the `labels` of a reservation, and sorts them.
-pub(super) fn parse_labels(reservation: &Object) -> Result<Vec<Label>, String> {
+pub(super) fn parse_labels(reservation: &Object) -> Result<Vec<Label>, Invalid> {
     let labels = object(reservation, "labels")?.map(|labels| list(labels, "labels")).transpose()?.flatten();
     let label = |label: &Json| {
         let label = label.as_object().ok_or("each label must be an object")?;
         let key = text(label, "key")?.ok_or("the 'key' of a label is missing")?;
         Ok(Label { key: key.into(), value: text(label, "value")?.map(Into::into) })
     };
-    let mut labels: Vec<Label> = labels.into_iter().flatten().map(label).collect::<Result<_, String>>()?;
+    let mut labels: Vec<Label> = labels.into_iter().flatten().map(label).collect::<Result<_, Invalid>>()?;
     labels.sort();
     Ok(labels)
 }

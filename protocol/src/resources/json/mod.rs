@@ -12,6 +12,7 @@ mod disk;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::validate::Invalid;
 use serde_json::{Map, Value as Json, json};
 
 use super::{
@@ -39,7 +40,7 @@ impl Resources {
     /// # Errors
     /// If a resource is invalid. The error contains its position in the list, from 1, and the field.
     pub fn from_json(text: &str) -> Result<Self, ParseJsonResourcesError> {
-        parse(text).map_err(|problem| ParseJsonResourcesError { problem })
+        parse(text).map_err(|Invalid(problem)| ParseJsonResourcesError { problem })
     }
 
     /// Returns a list of Mesos's `Resource` objects. Resources with at most one reservation also have the older
@@ -85,7 +86,7 @@ pub(super) fn names(text: &str) -> BTreeSet<String> {
     entries.iter().filter_map(|entry| entry.get("name")?.as_str()).map(Into::into).collect()
 }
 
-fn parse(text: &str) -> Result<Resources, String> {
+fn parse(text: &str) -> Result<Resources, Invalid> {
     let json: Json = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
     let entries = match json {
         Json::Array(entries) => entries,
@@ -104,7 +105,7 @@ fn parse(text: &str) -> Result<Resources, String> {
     builder.finish()
 }
 
-fn parse_one(entry: &Json) -> Result<Resource, String> {
+fn parse_one(entry: &Json) -> Result<Resource, Invalid> {
     let entry = entry.as_object().ok_or("expected an object")?;
     if present(entry, "provider_id").is_some() {
         return Err("'provider_id' is not supported: there are no resource providers".into());
@@ -116,7 +117,7 @@ fn parse_one(entry: &Json) -> Result<Resource, String> {
         "RANGES" => Value::Ranges(parse_ranges(entry)?),
         "SET" => Value::Set(parse_set(entry)?),
         other => {
-            return Err(format!("'type' is '{}': expected SCALAR, RANGES or SET", other.escape_debug()));
+            return Err(Invalid(format!("'type' is '{}': expected SCALAR, RANGES or SET", other.escape_debug())));
         }
     };
     Ok(Resource {
@@ -128,18 +129,18 @@ fn parse_one(entry: &Json) -> Result<Resource, String> {
     })
 }
 
-fn parse_scalar(entry: &Object) -> Result<Scalar, String> {
+fn parse_scalar(entry: &Object) -> Result<Scalar, Invalid> {
     let value = object(entry, "scalar")?.and_then(|scalar| present(scalar, "value"));
     let number = value.ok_or("'scalar.value' is missing")?;
     let number = number.as_f64().ok_or("'scalar.value' is not a number")?;
-    Scalar::from_f64(number).map_err(|error| format!("'scalar.value': {error}"))
+    Scalar::from_f64(number).map_err(|error| Invalid(format!("'scalar.value': {error}")))
 }
 
-fn parse_ranges(entry: &Object) -> Result<Ranges, String> {
+fn parse_ranges(entry: &Object) -> Result<Ranges, Invalid> {
     let ranges = object(entry, "ranges")?.ok_or("'ranges.range' is missing")?;
     let ranges = list(ranges, "range")?.ok_or("'ranges.range' is missing")?;
     if ranges.len() > MAX_RANGES {
-        return Err(format!("more than {MAX_RANGES} ranges"));
+        return Err(Invalid(format!("more than {MAX_RANGES} ranges")));
     }
     let mut parsed = Vec::with_capacity(ranges.len());
     for range in ranges {
@@ -152,18 +153,18 @@ fn parse_ranges(entry: &Object) -> Result<Ranges, String> {
             return Err("each of 'ranges.range' needs whole numbers 'begin' and 'end'".into());
         };
         if begin > end {
-            return Err(format!("the range {begin}-{end} ends before it begins"));
+            return Err(Invalid(format!("the range {begin}-{end} ends before it begins")));
         }
         parsed.push((begin, end));
     }
     Ok(parsed.into_iter().collect())
 }
 
-fn parse_set(entry: &Object) -> Result<BTreeSet<String>, String> {
+fn parse_set(entry: &Object) -> Result<BTreeSet<String>, Invalid> {
     let items = object(entry, "set")?.ok_or("'set.item' is missing")?;
     let items = list(items, "item")?.ok_or("'set.item' is missing")?;
     if items.len() > MAX_SET_ITEMS {
-        return Err(format!("more than {MAX_SET_ITEMS} items"));
+        return Err(Invalid(format!("more than {MAX_SET_ITEMS} items")));
     }
     let strings: Option<BTreeSet<String>> =
         items.iter().map(|item| Some(item.as_str()?.to_owned())).collect();
@@ -171,19 +172,19 @@ fn parse_set(entry: &Object) -> Result<BTreeSet<String>, String> {
 }
 
 /// Reads `reservations`, or the older fields `role` and `reservation`. If both are set, they must agree.
-fn parse_reservations(entry: &Object) -> Result<Vec<Reservation>, String> {
+fn parse_reservations(entry: &Object) -> Result<Vec<Reservation>, Invalid> {
     let role = text(entry, "role")?.unwrap_or(Role::DEFAULT);
     let mut reservations = Vec::new();
     for (index, one) in list(entry, "reservations")?.into_iter().flatten().enumerate() {
-        let in_reservation = |error: String| format!("reservation {}: {error}", index + 1);
+        let in_reservation = |error: Invalid| error.within(&format!("reservation {}", index + 1));
         if index >= MAX_RESERVATIONS {
-            return Err(format!("more than {MAX_RESERVATIONS} reservations"));
+            return Err(Invalid(format!("more than {MAX_RESERVATIONS} reservations")));
         }
         let one = one.as_object().ok_or_else(|| in_reservation("expected an object".into()))?;
         let kind = match text(one, "type").map_err(in_reservation)? {
             Some("STATIC") => ReservationKind::Static,
             Some("DYNAMIC") => ReservationKind::Dynamic,
-            _ => return Err(in_reservation("'type' must be STATIC or DYNAMIC".into())),
+            _ => return Err(Invalid(in_reservation("'type' must be STATIC or DYNAMIC".into()))),
         };
         let role = text(one, "role")
             .map_err(in_reservation)?
@@ -193,14 +194,14 @@ fn parse_reservations(entry: &Object) -> Result<Vec<Reservation>, String> {
     if let Some(innermost) = reservations.last() {
         if role != Role::DEFAULT && role != innermost.role.as_str() {
             let innermost = &innermost.role;
-            return Err(format!(
+            return Err(Invalid(format!(
                 "'role' is '{}' but 'reservations' end with '{innermost}'",
                 role.escape_debug()
-            ));
+            )));
         }
         for pair in reservations.windows(2) {
             if !pair[1].role.is_below(&pair[0].role) {
-                return Err(format!("the role '{}' is not below '{}'", pair[1].role, pair[0].role));
+                return Err(Invalid(format!("the role '{}' is not below '{}'", pair[1].role, pair[0].role)));
             }
         }
         return Ok(reservations);
@@ -213,7 +214,7 @@ fn parse_reservations(entry: &Object) -> Result<Vec<Reservation>, String> {
     }
 }
 
-fn reservation(kind: ReservationKind, role: &str, fields: &Object) -> Result<Reservation, String> {
+fn reservation(kind: ReservationKind, role: &str, fields: &Object) -> Result<Reservation, Invalid> {
     let role = Role::from(role);
     crate::validate::role(&role).map_err(|error| error.to_string())?;
     if role.is_default() {
@@ -228,21 +229,21 @@ fn present<'a>(object: &'a Object, field: &str) -> Option<&'a Json> {
     object.get(field).filter(|value| !value.is_null())
 }
 
-fn text<'a>(object: &'a Object, field: &str) -> Result<Option<&'a str>, String> {
+fn text<'a>(object: &'a Object, field: &str) -> Result<Option<&'a str>, Invalid> {
     present(object, field)
-        .map(|value| value.as_str().ok_or_else(|| format!("'{field}' must be a string")))
+        .map(|value| value.as_str().ok_or_else(|| Invalid(format!("'{field}' must be a string"))))
         .transpose()
 }
 
-fn list<'a>(object: &'a Object, field: &str) -> Result<Option<&'a Vec<Json>>, String> {
+fn list<'a>(object: &'a Object, field: &str) -> Result<Option<&'a Vec<Json>>, Invalid> {
     present(object, field)
-        .map(|value| value.as_array().ok_or_else(|| format!("'{field}' must be a list")))
+        .map(|value| value.as_array().ok_or_else(|| Invalid(format!("'{field}' must be a list"))))
         .transpose()
 }
 
-fn object<'a>(entry: &'a Object, field: &str) -> Result<Option<&'a Object>, String> {
+fn object<'a>(entry: &'a Object, field: &str) -> Result<Option<&'a Object>, Invalid> {
     present(entry, field)
-        .map(|value| value.as_object().ok_or_else(|| format!("'{field}' must be an object")))
+        .map(|value| value.as_object().ok_or_else(|| Invalid(format!("'{field}' must be an object"))))
         .transpose()
 }
 

@@ -1,5 +1,6 @@
 //! Conversion of agents.
 
+use crate::validate::Invalid;
 use super::{
     attributes, attributes_to_wire, fault_domain, fault_domain_to_wire, ids, resources, resources_to_wire,
 };
@@ -10,7 +11,7 @@ use crate::wire::v1;
 ///
 /// # Errors
 /// The reason why a field is invalid.
-pub fn agent_info(info: v1::AgentInfo) -> Result<AgentInfo, String> {
+pub fn agent_info(info: v1::AgentInfo) -> Result<AgentInfo, Invalid> {
     let port = u16::try_from(info.port()).map_err(|_| format!("{} is not a port", info.port()))?;
     Ok(AgentInfo {
         port,

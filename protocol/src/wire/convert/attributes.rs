@@ -1,5 +1,6 @@
 //! Conversion of agent attributes.
 
+use crate::validate::Invalid;
 use super::resource::{ranges, ranges_to_wire};
 use crate::limits::MAX_ATTRIBUTES;
 use crate::resources::Scalar;
@@ -11,9 +12,9 @@ use v1::value::Type;
 ///
 /// # Errors
 /// Names the invalid attribute: its value is missing, or it is a set, which Mesos's agents do not have.
-pub fn attributes(attributes: Vec<v1::Attribute>) -> Result<Attributes, String> {
+pub fn attributes(attributes: Vec<v1::Attribute>) -> Result<Attributes, Invalid> {
     if attributes.len() > MAX_ATTRIBUTES {
-        return Err(format!("more than {MAX_ATTRIBUTES} attributes"));
+        return Err(Invalid(format!("more than {MAX_ATTRIBUTES} attributes")));
     }
     let read = |attribute: v1::Attribute| {
         let value = value(&attribute);
@@ -25,15 +26,15 @@ pub fn attributes(attributes: Vec<v1::Attribute>) -> Result<Attributes, String> 
     attributes.into_iter().map(read).collect()
 }
 
-fn value(attribute: &v1::Attribute) -> Result<AttributeValue, String> {
+fn value(attribute: &v1::Attribute) -> Result<AttributeValue, Invalid> {
     match (attribute.r#type(), &attribute.scalar, &attribute.ranges, &attribute.text) {
         (Type::Scalar, Some(scalar), ..) => {
-            Scalar::from_f64(scalar.value).map(AttributeValue::Scalar).map_err(|why| why.to_string())
+            Scalar::from_f64(scalar.value).map(AttributeValue::Scalar).map_err(|why| Invalid(why.to_string()))
         }
         (Type::Ranges, _, Some(list), _) => ranges(list).map(AttributeValue::Ranges),
         (Type::Text, .., Some(text)) => Ok(AttributeValue::Text(text.value.clone())),
-        (Type::Set, ..) => Err("an attribute cannot be a set".to_owned()),
-        (kind, ..) => Err(format!("its type is {} but it has no such value", kind.as_str_name())),
+        (Type::Set, ..) => Err(Invalid("an attribute cannot be a set".to_owned())),
+        (kind, ..) => Err(Invalid(format!("its type is {} but it has no such value", kind.as_str_name()))),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::validate::Invalid;
 use super::command;
 use crate::check::{Check, HealthCheck, Probe, ProbeTiming};
 use crate::limits::{MAX_DURATION_NANOS, MAX_GRPC_SERVICE_BYTES};
@@ -13,9 +14,9 @@ use v1::check_info::Type;
 ///
 /// # Errors
 /// The reason why the check is invalid, in Mesos's words where it has an error for it.
-pub fn check(wire: &v1::CheckInfo) -> Result<Check, String> {
+pub fn check(wire: &v1::CheckInfo) -> Result<Check, Invalid> {
     let kind = match wire.r#type {
-        None => return Err("CheckInfo must specify 'type'".to_owned()),
+        None => return Err(Invalid("CheckInfo must specify 'type'".to_owned())),
         Some(number) => Type::try_from(number).unwrap_or_default(),
     };
     let asked = Asked {
@@ -40,13 +41,13 @@ pub fn check(wire: &v1::CheckInfo) -> Result<Check, String> {
 ///
 /// # Errors
 /// The reason why the check is invalid, in Mesos's words where it has an error for it.
-pub fn health_check(wire: &v1::HealthCheck) -> Result<HealthCheck, String> {
+pub fn health_check(wire: &v1::HealthCheck) -> Result<HealthCheck, Invalid> {
     let kind = match (wire.r#type, &wire.command, &wire.http, &wire.tcp) {
         (Some(number), ..) => Type::try_from(number).unwrap_or_default(),
         (None, Some(_), None, None) => Type::Command,
         (None, None, Some(_), None) => Type::Http,
         (None, None, None, Some(_)) => Type::Tcp,
-        (None, ..) => return Err("HealthCheck must specify 'type'".to_owned()),
+        (None, ..) => return Err(Invalid("HealthCheck must specify 'type'".to_owned())),
     };
     let is_ipv6 = |protocol| protocol == v1::network_info::Protocol::IPv6;
     let asked = Asked {
@@ -87,12 +88,12 @@ struct Http<'a> {
 }
 
 impl Asked<'_> {
-    fn probe(&self, kind: Type) -> Result<Probe, String> {
+    fn probe(&self, kind: Type) -> Result<Probe, Invalid> {
         let what = self.what;
         let missing =
-            |field: &str, kind: &str| Err(format!("Expecting '{field}' to be set for {kind} {what}"));
+            |field: &str, kind: &str| Err(Invalid(format!("Expecting '{field}' to be set for {kind} {what}")));
         match kind {
-            Type::Unknown => Err(format!("'UNKNOWN' is not a valid {what} type")),
+            Type::Unknown => Err(Invalid(format!("'UNKNOWN' is not a valid {what} type"))),
             Type::Command => self.command.map_or_else(|| missing("command", "COMMAND"), |own| self.run(own)),
             Type::Http => self.http.as_ref().map_or_else(|| missing("http", "HTTP"), |http| self.get(http)),
             Type::Tcp => match self.tcp {
@@ -102,40 +103,40 @@ impl Asked<'_> {
         }
     }
 
-    fn run(&self, own: &v1::CommandInfo) -> Result<Probe, String> {
+    fn run(&self, own: &v1::CommandInfo) -> Result<Probe, Invalid> {
         if own.value.is_none() {
             let kind = if own.shell() { "'shell command'" } else { "'executable path'" };
-            return Err(format!("Command {} must contain {kind}", self.what));
+            return Err(Invalid(format!("Command {} must contain {kind}", self.what)));
         }
-        let why = |why: String| format!("{}'s `CommandInfo` is invalid: {why}", self.subject);
+        let why = |why: Invalid| Invalid(format!("{}'s `CommandInfo` is invalid: {why}", self.subject));
         let info = command(own.clone()).map_err(why)?;
-        crate::validate::command(&info).map_err(|invalid| why(invalid.0))?;
+        crate::validate::command(&info).map_err(why)?;
         if !info.uris.is_empty() {
-            return Err(why("'uris' is not supported in checks: remove it".to_owned()));
+            return Err(Invalid(why(Invalid("'uris' is not supported in checks: remove it".to_owned())).0));
         }
         Ok(Probe::Command(info))
     }
 
-    fn get(&self, http: &Http<'_>) -> Result<Probe, String> {
+    fn get(&self, http: &Http<'_>) -> Result<Probe, Invalid> {
         let secure = match http.scheme {
             None | Some("http") => false,
             Some("https") => true,
             Some("grpc") => {
                 let service = http.path.unwrap_or_default().trim_start_matches('/').to_owned();
                 if service.len() > MAX_GRPC_SERVICE_BYTES {
-                    return Err(format!(
+                    return Err(Invalid(format!(
                         "The name of a gRPC service must not exceed {MAX_GRPC_SERVICE_BYTES} bytes"
-                    ));
+                    )));
                 }
                 return Ok(Probe::Grpc { port: self.port("gRPC", http.port)?, service, ipv6: http.ipv6 });
             }
             Some(other) => {
-                return Err(format!("Unsupported HTTP {} scheme: '{}'", self.what, excerpt(other)));
+                return Err(Invalid(format!("Unsupported HTTP {} scheme: '{}'", self.what, excerpt(other))));
             }
         };
         let path = http.path.unwrap_or_default();
         if http.path.is_some() && !path.starts_with('/') {
-            return Err(format!("The path '{}' of HTTP {} must start with '/'", excerpt(path), self.what));
+            return Err(Invalid(format!("The path '{}' of HTTP {} must start with '/'", excerpt(path), self.what)));
         }
         Ok(Probe::Http {
             secure,
@@ -145,15 +146,15 @@ impl Asked<'_> {
         })
     }
 
-    fn port(&self, kind: &str, number: u32) -> Result<u16, String> {
+    fn port(&self, kind: &str, number: u32) -> Result<u16, Invalid> {
         match u16::try_from(number) {
             Ok(port) if port > 0 => Ok(port),
-            _ => Err(format!("The port {number} of {kind} {} must be between 1 and 65535", self.what)),
+            _ => Err(Invalid(format!("The port {number} of {kind} {} must be between 1 and 65535", self.what))),
         }
     }
 }
 
-fn timing(delay: f64, interval: f64, timeout: f64) -> Result<ProbeTiming, String> {
+fn timing(delay: f64, interval: f64, timeout: f64) -> Result<ProbeTiming, Invalid> {
     Ok(ProbeTiming {
         delay: span("delay_seconds", delay)?,
         interval: span("interval_seconds", interval)?,
@@ -161,13 +162,13 @@ fn timing(delay: f64, interval: f64, timeout: f64) -> Result<ProbeTiming, String
     })
 }
 
-fn span(field: &str, seconds: f64) -> Result<Duration, String> {
+fn span(field: &str, seconds: f64) -> Result<Duration, Invalid> {
     if seconds.is_nan() || seconds < 0.0 {
-        return Err(format!("Expecting '{field}' to be non-negative"));
+        return Err(Invalid(format!("Expecting '{field}' to be non-negative")));
     }
     let most = Duration::from_nanos(MAX_DURATION_NANOS);
     match Duration::try_from_secs_f64(seconds) {
         Ok(span) if span <= most => Ok(span),
-        _ => Err(format!("Expecting '{field}' to be at most {} seconds", most.as_secs())),
+        _ => Err(Invalid(format!("Expecting '{field}' to be at most {} seconds", most.as_secs()))),
     }
 }

@@ -1,5 +1,6 @@
 //! Conversion of commands.
 
+use crate::validate::Invalid;
 use bytes::Bytes;
 
 use super::secret::{Content, secret};
@@ -15,7 +16,7 @@ use v1::secret::Type as Kind;
 ///
 /// # Errors
 /// The reason why the command is invalid: the shell command is missing, or a variable has no value.
-pub fn command(info: v1::CommandInfo) -> Result<CommandInfo, String> {
+pub fn command(info: v1::CommandInfo) -> Result<CommandInfo, Invalid> {
     let command = if info.shell() {
         Command::Shell(info.value.ok_or("Shell command is not specified")?)
     } else {
@@ -37,37 +38,37 @@ pub fn command(info: v1::CommandInfo) -> Result<CommandInfo, String> {
     })
 }
 
-fn variable(variable: v1::environment::Variable) -> Result<(String, String), String> {
+fn variable(variable: v1::environment::Variable) -> Result<(String, String), Invalid> {
     let excerpt = excerpt(&variable.name);
     match variable.r#type() {
         Type::Unknown | Type::Secret => {
-            Err("Environment variable of type 'UNKNOWN' is not allowed".to_owned())
+            Err(Invalid("Environment variable of type 'UNKNOWN' is not allowed".to_owned()))
         }
         Type::Value if variable.secret.is_some() => {
-            Err(format!("Environment variable '{excerpt}' of type 'VALUE' must not have a secret set"))
+            Err(Invalid(format!("Environment variable '{excerpt}' of type 'VALUE' must not have a secret set")))
         }
         Type::Value => match variable.value {
             Some(value) => Ok((variable.name, value)),
-            None => Err(format!("Environment variable '{excerpt}' of type 'VALUE' must have a value set")),
+            None => Err(Invalid(format!("Environment variable '{excerpt}' of type 'VALUE' must have a value set"))),
         },
     }
 }
 
 /// Converts a variable of type SECRET. Source of the sentences: Mesos.
-fn secret_variable(variable: v1::environment::Variable) -> Result<SecretVariable, String> {
+fn secret_variable(variable: v1::environment::Variable) -> Result<SecretVariable, Invalid> {
     let excerpt = excerpt(&variable.name);
     let Some(wire) = variable.secret else {
-        return Err(format!("Environment variable '{excerpt}' of type 'SECRET' must have a secret set"));
+        return Err(Invalid(format!("Environment variable '{excerpt}' of type 'SECRET' must have a secret set")));
     };
     if variable.value.is_some() {
-        return Err(format!("Environment variable '{excerpt}' of type 'SECRET' must not have a value set"));
+        return Err(Invalid(format!("Environment variable '{excerpt}' of type 'SECRET' must not have a value set")));
     }
     let invalid = |why: &str| format!("Environment variable '{excerpt}' specifies an invalid secret: {why}");
     let (reference, value) = match secret(&wire).map_err(invalid)? {
         Content::Reference(name) => (Some(name.to_owned()), None),
         Content::Value(data) => match str::from_utf8(data) {
             Ok(text) => (None, Some(SecretText::new(text))),
-            Err(_) => return Err(invalid("The value must be UTF-8")),
+            Err(_) => return Err(Invalid(invalid("The value must be UTF-8"))),
         },
     };
     Ok(SecretVariable { name: variable.name, reference, value })

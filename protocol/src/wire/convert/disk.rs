@@ -1,5 +1,6 @@
 //! Conversion of disks and persistent volumes.
 
+use crate::validate::Invalid;
 use crate::resources::{Disk, DiskSource, PersistentVolume};
 use crate::wire::v1;
 use v1::resource::DiskInfo;
@@ -9,10 +10,10 @@ use v1::resource::disk_info::{Persistence, Source, source};
 ///
 /// # Errors
 /// The reason why they are invalid or not supported.
-pub(super) fn disk(wire: &v1::Resource) -> Result<Option<Disk>, String> {
+pub(super) fn disk(wire: &v1::Resource) -> Result<Option<Disk>, Invalid> {
     let Some(disk) = wire.disk.as_deref() else {
         return match wire.shared {
-            Some(_) => Err("Only persistent volumes can be shared".to_owned()),
+            Some(_) => Err(Invalid("Only persistent volumes can be shared".to_owned())),
             None => Ok(None),
         };
     };
@@ -20,10 +21,10 @@ pub(super) fn disk(wire: &v1::Resource) -> Result<Option<Disk>, String> {
     let volume = match (&disk.persistence, &disk.volume) {
         (Some(persistence), Some(mount)) => {
             if mount.host_path.is_some() {
-                return Err("Expecting 'host_path' to be unset for persistent volume".to_owned());
+                return Err(Invalid("Expecting 'host_path' to be unset for persistent volume".to_owned()));
             }
             if mount.source.is_some() || mount.image.is_some() {
-                return Err("a persistent volume can have neither a 'source' nor an 'image'".to_owned());
+                return Err(Invalid("a persistent volume can have neither a 'source' nor an 'image'".to_owned()));
             }
             Some(PersistentVolume {
                 id: persistence.id.clone(),
@@ -34,19 +35,19 @@ pub(super) fn disk(wire: &v1::Resource) -> Result<Option<Disk>, String> {
                 read_only: mount.mode() == v1::volume::Mode::Ro,
             })
         }
-        (Some(_), None) => return Err("Expecting 'volume' to be set for persistent volume".to_owned()),
-        (None, Some(_)) => return Err("Non-persistent volume not supported".to_owned()),
+        (Some(_), None) => return Err(Invalid("Expecting 'volume' to be set for persistent volume".to_owned())),
+        (None, Some(_)) => return Err(Invalid("Non-persistent volume not supported".to_owned())),
         (None, None) if wire.shared.is_some() => {
-            return Err("Only persistent volumes can be shared".to_owned());
+            return Err(Invalid("Only persistent volumes can be shared".to_owned()));
         }
         (None, None) => None,
     };
     Ok(Some(Disk { source, volume }))
 }
 
-fn read_source(wire: &Source) -> Result<DiskSource, String> {
+fn read_source(wire: &Source) -> Result<DiskSource, Invalid> {
     if wire.id.is_some() || wire.profile.is_some() || wire.vendor.is_some() || wire.metadata.is_some() {
-        return Err("disks of resource providers are not supported yet".to_owned());
+        return Err(Invalid("disks of resource providers are not supported yet".to_owned()));
     }
     let missing = |field: &str| format!("'DiskInfo.Source.{field}.root' must be set");
     match source::Type::try_from(wire.r#type) {
@@ -58,8 +59,8 @@ fn read_source(wire: &Source) -> Result<DiskSource, String> {
             let root = wire.mount.as_ref().and_then(|mount| mount.root.clone());
             Ok(DiskSource::Mount { root: root.ok_or_else(|| missing("mount"))? })
         }
-        _ => Err("disks of the types BLOCK and RAW need a resource provider, which is not supported yet"
-            .to_owned()),
+        _ => Err(Invalid("disks of the types BLOCK and RAW need a resource provider, which is not supported yet"
+            .to_owned())),
     }
 }
 

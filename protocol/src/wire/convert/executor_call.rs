@@ -29,7 +29,7 @@ pub fn executor_call(
 
 fn subscribe(framework_id: &FrameworkId, wire: call::Subscribe) -> Result<ExecutorCallKind, CallError> {
     let update = |update: call::Update| {
-        let status = task_status(update.status).map_err(CallError::Invalid)?;
+        let status = task_status(update.status).map_err(|invalid| CallError::Invalid(invalid.0))?;
         Ok(StatusUpdate { framework_id: framework_id.clone(), latest_state: status.state, status })
     };
     Ok(ExecutorCallKind::Subscribe {
@@ -44,7 +44,7 @@ fn update(
     wire: call::Update,
 ) -> Result<ExecutorCallKind, CallError> {
     expect(wire.status.uuid.as_ref(), "uuid")?;
-    let status = task_status(wire.status).map_err(CallError::Invalid)?;
+    let status = task_status(wire.status).map_err(|invalid| CallError::Invalid(invalid.0))?;
     let reject = |why: String| Err(CallError::Invalid(why));
     if let Some(other) = status.executor_id.as_ref().filter(|other| *other != executor_id) {
         return reject(format!(

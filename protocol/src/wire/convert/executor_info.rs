@@ -1,5 +1,6 @@
 //! Conversion of executors.
 
+use crate::validate::Invalid;
 use super::secret::secrets;
 use super::{
     allocated_to, command, command_to_wire, duration, duration_to_wire, labels, labels_to_wire, resources,
@@ -47,7 +48,7 @@ pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
         ..Default::default()
     };
     if let Err(why) = secrets(&mut unread) {
-        note(why);
+        note(why.0);
     }
     let (unread, unread_secrets) = CarriedSecrets::split(unread);
     let info = ExecutorInfo {
@@ -72,14 +73,14 @@ pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
 pub(super) fn executor_allocated_to(
     info: &v1::ExecutorInfo,
     task: Option<&Role>,
-) -> Result<Option<Role>, String> {
+) -> Result<Option<Role>, Invalid> {
     let role = allocated_to(&info.resources).and_then(|role| match (&role, task) {
         (Some(own), Some(task)) if own != task => {
-            Err(crate::validate::two_allocation_roles(own.as_str(), task.as_str()).0)
+            Err(crate::validate::two_allocation_roles(own.as_str(), task.as_str()))
         }
         _ => Ok(role),
     });
-    role.map_err(|why| format!("Invalid executor resources: {why}"))
+    role.map_err(|why| Invalid(format!("Invalid executor resources: {why}")))
 }
 
 /// Converts an executor to Mesos's message, including the fields that were passed on. Its resources are

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::validate::Invalid;
 use super::offer_filters::{offer_filters, offer_filters_to_wire};
 use super::{ids, labels, labels_to_wire};
 use crate::limits::{MAX_DURATION_NANOS, MAX_NAMES_IN_ERROR};
@@ -29,7 +30,7 @@ const CAPABILITIES: [(Capability, Type); 8] = [
 /// # Errors
 /// The reason in Mesos's words: a role is invalid, duplicated, or in the field for the other kind of
 /// frameworks, the failover timeout is above 292 years, or an offer filter is invalid.
-pub fn framework_info(info: v1::FrameworkInfo) -> Result<FrameworkInfo, String> {
+pub fn framework_info(info: v1::FrameworkInfo) -> Result<FrameworkInfo, Invalid> {
     let capabilities: BTreeSet<Capability> = info.capabilities.iter().filter_map(capability).collect();
     let roles = roles(info.role, info.roles, capabilities.contains(&Capability::MultiRole))?;
     Ok(FrameworkInfo {
@@ -52,14 +53,14 @@ fn capability(wire: &Wire) -> Option<Capability> {
     CAPABILITIES.iter().find(|(_, kind)| *kind == wire.r#type()).map(|(capability, _)| *capability)
 }
 
-fn roles(one: Option<String>, several: Vec<String>, multi_role: bool) -> Result<BTreeSet<Role>, String> {
+fn roles(one: Option<String>, several: Vec<String>, multi_role: bool) -> Result<BTreeSet<Role>, Invalid> {
     if multi_role && one.is_some() {
         return Err(
-            "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable".to_owned()
+            Invalid("'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable".to_owned())
         );
     }
     if !multi_role && !several.is_empty() {
-        return Err(validate::SEVERAL_ROLES.to_owned());
+        return Err(Invalid(validate::SEVERAL_ROLES.to_owned()));
     }
     let mut roles = BTreeSet::new();
     let mut repeated: BTreeSet<&str> = BTreeSet::new();
@@ -75,7 +76,7 @@ fn roles(one: Option<String>, several: Vec<String>, multi_role: bool) -> Result<
             .map(validate::excerpt)
             .collect::<Vec<_>>()
             .join(", ");
-        return Err(format!("'FrameworkInfo.roles' contains duplicate items: {{ {repeated} }}"));
+        return Err(Invalid(format!("'FrameworkInfo.roles' contains duplicate items: {{ {repeated} }}")));
     }
     // In the given order, so that the error names the first invalid role.
     for name in one.into_iter().chain(several) {
@@ -87,10 +88,10 @@ fn roles(one: Option<String>, several: Vec<String>, multi_role: bool) -> Result<
     Ok(roles)
 }
 
-fn failover_timeout(seconds: f64) -> Result<Duration, String> {
+fn failover_timeout(seconds: f64) -> Result<Duration, Invalid> {
     let most = Duration::from_nanos(MAX_DURATION_NANOS);
     if seconds.is_nan() || seconds.abs() > most.as_secs_f64() {
-        return Err(format!("The framework failover_timeout ({}) is invalid", general(seconds)));
+        return Err(Invalid(format!("The framework failover_timeout ({}) is invalid", general(seconds))));
     }
     Ok(Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(most).min(most))
 }

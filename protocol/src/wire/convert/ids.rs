@@ -1,5 +1,6 @@
 //! Conversion of IDs.
 
+use crate::validate::Invalid;
 use bytes::Bytes;
 
 use crate::wire::v1;
@@ -52,10 +53,10 @@ pub(super) fn roles<C: FromIterator<Role>>(names: Vec<String>) -> C {
 ///
 /// # Errors
 /// The bytes are not a UUID. The text is that of Mesos.
-pub(super) fn uuid(bytes: &[u8]) -> Result<Uuid, String> {
+pub(super) fn uuid(bytes: &[u8]) -> Result<Uuid, Invalid> {
     match <[u8; 16]>::try_from(bytes) {
         Ok(bytes) if matches!(bytes[6] >> 4, 1..=5) => Ok(Uuid(bytes)),
-        _ => Err("Not a valid UUID".to_owned()),
+        _ => Err(Invalid("Not a valid UUID".to_owned())),
     }
 }
 

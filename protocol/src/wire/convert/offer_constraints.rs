@@ -1,5 +1,6 @@
 //! Conversion of offer constraints.
 
+use crate::validate::Invalid;
 use crate::constraints::{AttributeConstraint, OfferConstraints, Predicate, Selector};
 use crate::wire::v1::scheduler as wire;
 use wire::attribute_constraint::selector::PseudoattributeType;
@@ -11,7 +12,7 @@ use wire::offer_constraints::{RoleConstraints, role_constraints::Group};
 /// # Errors
 /// If a constraint has an unknown selector or predicate. Source of the sentences: Mesos,
 /// `src/master/allocator/mesos/offer_constraints_filter.cpp`.
-pub fn offer_constraints(constraints: wire::OfferConstraints) -> Result<OfferConstraints, String> {
+pub fn offer_constraints(constraints: wire::OfferConstraints) -> Result<OfferConstraints, Invalid> {
     let of_role = |(role, RoleConstraints { groups }): (String, RoleConstraints)| {
         let group = |group: Group| group.attribute_constraints.into_iter().map(constraint).collect();
         let groups: Result<_, &str> = groups.into_iter().map(group).collect();

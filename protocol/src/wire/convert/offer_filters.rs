@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::validate::Invalid;
 use crate::wire::v1::offer_filters::{MinAllocatableResources, ResourceQuantities};
 use crate::wire::v1::{OfferFilters, value};
 use crate::{Role, Scalar};
@@ -13,19 +14,19 @@ type Minimums = BTreeMap<Role, Vec<BTreeMap<String, Scalar>>>;
 ///
 /// # Errors
 /// If an amount is invalid. Source of the sentences: Mesos, `src/common/validation.cpp`.
-pub(super) fn offer_filters(filters: BTreeMap<String, OfferFilters>) -> Result<Minimums, String> {
+pub(super) fn offer_filters(filters: BTreeMap<String, OfferFilters>) -> Result<Minimums, Invalid> {
     let mut minimums = Minimums::new();
     for (role, filter) in filters {
         let Some(minimum) = filter.min_allocatable_resources else { continue };
-        let alternatives: Result<_, String> = minimum.quantities.into_iter().map(quantities).collect();
+        let alternatives: Result<_, Invalid> = minimum.quantities.into_iter().map(quantities).collect();
         minimums.insert(role.into(), alternatives?);
     }
     Ok(minimums)
 }
 
-fn quantities(wire: ResourceQuantities) -> Result<BTreeMap<String, Scalar>, String> {
+fn quantities(wire: ResourceQuantities) -> Result<BTreeMap<String, Scalar>, Invalid> {
     if wire.quantities.is_empty() {
-        return Err("Resource quantities must contain at least one quantity".to_owned());
+        return Err(Invalid("Resource quantities must contain at least one quantity".to_owned()));
     }
     let amount = |(name, amount): (String, value::Scalar)| {
         let amount = scalar(amount.value);
@@ -35,17 +36,17 @@ fn quantities(wire: ResourceQuantities) -> Result<BTreeMap<String, Scalar>, Stri
     wire.quantities.into_iter().map(amount).collect()
 }
 
-fn scalar(amount: f64) -> Result<Scalar, String> {
+fn scalar(amount: f64) -> Result<Scalar, Invalid> {
     if amount.is_nan() {
-        return Err("NaN not supported".to_owned());
+        return Err(Invalid("NaN not supported".to_owned()));
     }
     if amount.is_infinite() {
-        return Err("Infinite values not supported".to_owned());
+        return Err(Invalid("Infinite values not supported".to_owned()));
     }
     if amount < 0.0 {
-        return Err("Negative values not supported".to_owned());
+        return Err(Invalid("Negative values not supported".to_owned()));
     }
-    Scalar::from_f64(amount).map_err(|error| error.to_string())
+    Scalar::from_f64(amount).map_err(|error| Invalid(error.to_string()))
 }
 
 pub(super) fn offer_filters_to_wire(minimums: &Minimums) -> BTreeMap<String, OfferFilters> {

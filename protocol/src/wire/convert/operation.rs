@@ -1,5 +1,6 @@
 //! Conversion of offer operations.
 
+use crate::validate::Invalid;
 use super::executor_info::executor_allocated_to;
 use super::resource::resource_to_wire;
 use super::{allocated_to, executor_info, ids, resources, resources_to_wire, task_info};
@@ -21,7 +22,7 @@ pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
         }
         Type::LaunchGroup => return wire.launch_group.map(group),
         Type::CreateDisk | Type::DestroyDisk => {
-            Err(format!("{} needs a resource provider, which is not supported yet", kind.as_str_name()))
+            Err(Invalid(format!("{} needs a resource provider, which is not supported yet", kind.as_str_name())))
         }
         Type::Reserve
         | Type::Unreserve
@@ -32,7 +33,7 @@ pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
     };
     Some(match change {
         Ok((change, allocated_to)) => Operation::Change { change, allocated_to, operation_id },
-        Err(reason) => Operation::Rejected { kind: operation_kind(kind), operation_id, reason },
+        Err(Invalid(reason)) => Operation::Rejected { kind: operation_kind(kind), operation_id, reason },
     })
 }
 
@@ -53,12 +54,12 @@ fn operation_kind(kind: Type) -> OperationKind {
 ///
 /// # Errors
 /// The resources are invalid or missing, or the operation does not change resources of an agent.
-pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Option<Role>), String> {
+pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Option<Role>), Invalid> {
     let missing = || "The operation contains no resources".to_owned();
-    let read = |list: &[v1::Resource]| -> Result<(Resources, Option<Role>), String> {
+    let read = |list: &[v1::Resource]| -> Result<(Resources, Option<Role>), Invalid> {
         Ok((resources(list)?, allocated_to(list)?))
     };
-    let read_one = |wire: v1::Resource| -> Result<(Resource, Option<Role>), String> {
+    let read_one = |wire: v1::Resource| -> Result<(Resource, Option<Role>), Invalid> {
         let (resources, role) = read(&[wire])?;
         Ok((resources.into_iter().next().ok_or_else(missing)?, role))
     };
@@ -67,7 +68,7 @@ pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Op
             let reserve = wire.reserve.ok_or_else(missing)?;
             if !reserve.source.is_empty() {
                 return Err(
-                    "'source' of RESERVE is only for operators: unreserve the resources first".to_owned()
+                    Invalid("'source' of RESERVE is only for operators: unreserve the resources first".to_owned())
                 );
             }
             let (resources, role) = read(&reserve.resources)?;
@@ -97,7 +98,7 @@ pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Op
                 .map_err(|error| format!("Invalid 'ShrinkVolume.subtract': {error}"))?;
             Ok((ResourceChange::Shrink { volume, subtract }, role))
         }
-        other => Err(format!("{} does not change resources", other.as_str_name())),
+        other => Err(Invalid(format!("{} does not change resources", other.as_str_name()))),
     }
 }
 
@@ -201,7 +202,7 @@ fn member(
     let role: Option<Role> = match executor_allocated_to(of_group, task.allocated_to.as_ref()) {
         Ok(role) => role,
         Err(why) => {
-            note(why);
+            note(why.0);
             None
         }
     };

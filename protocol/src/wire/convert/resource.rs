@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::validate::Invalid;
 use super::disk::{disk, disk_to_wire};
 use super::labels::{labels, labels_to_wire};
 use crate::Role;
@@ -19,14 +20,14 @@ type Wire = v1::Resource;
 ///
 /// # Errors
 /// The reason why the resource is invalid or not supported.
-pub(super) fn resource(wire: &Wire) -> Result<Resource, String> {
+pub(super) fn resource(wire: &Wire) -> Result<Resource, Invalid> {
     if wire.name.is_empty() {
-        return Err("Empty resource name".to_owned());
+        return Err(Invalid("Empty resource name".to_owned()));
     }
     name::check(&wire.name)?;
     let value = value(wire)?;
     if wire.provider_id.is_some() {
-        return Err("resource providers are not supported yet".to_owned());
+        return Err(Invalid("resource providers are not supported yet".to_owned()));
     }
     let resource = Resource {
         reservations: reservations(wire)?,
@@ -38,37 +39,37 @@ pub(super) fn resource(wire: &Wire) -> Result<Resource, String> {
     Ok(resource)
 }
 
-fn value(wire: &Wire) -> Result<Value, String> {
+fn value(wire: &Wire) -> Result<Value, Invalid> {
     match (Type::try_from(wire.r#type), &wire.scalar, &wire.ranges, &wire.set) {
         (Ok(Type::Scalar), Some(amount), None, None) => scalar(amount.value).map(Value::Scalar),
-        (Ok(Type::Scalar), ..) => Err("Invalid scalar resource".to_owned()),
+        (Ok(Type::Scalar), ..) => Err(Invalid("Invalid scalar resource".to_owned())),
         (Ok(Type::Ranges), None, Some(list), None) => ranges(list).map(Value::Ranges),
-        (Ok(Type::Ranges), ..) => Err("Invalid ranges resource".to_owned()),
+        (Ok(Type::Ranges), ..) => Err(Invalid("Invalid ranges resource".to_owned())),
         (Ok(Type::Set), None, None, Some(items)) => set(items).map(Value::Set),
-        (Ok(Type::Set), ..) => Err("Invalid set resource".to_owned()),
-        (Ok(Type::Text), ..) => Err("Unsupported resource type".to_owned()),
-        (Err(_), ..) => Err("Invalid resource type".to_owned()),
+        (Ok(Type::Set), ..) => Err(Invalid("Invalid set resource".to_owned())),
+        (Ok(Type::Text), ..) => Err(Invalid("Unsupported resource type".to_owned())),
+        (Err(_), ..) => Err(Invalid("Invalid resource type".to_owned())),
     }
 }
 
-fn scalar(amount: f64) -> Result<Scalar, String> {
+fn scalar(amount: f64) -> Result<Scalar, Invalid> {
     if amount.is_nan() {
-        return Err("Invalid scalar resource: NaN not supported".to_owned());
+        return Err(Invalid("Invalid scalar resource: NaN not supported".to_owned()));
     }
     if amount.is_infinite() && amount > 0.0 {
-        return Err("Invalid scalar resource: Infinite values not supported".to_owned());
+        return Err(Invalid("Invalid scalar resource: Infinite values not supported".to_owned()));
     }
     let nothing = || "Invalid scalar resource: value <= 0".to_owned();
     if amount < 0.0 {
-        return Err(nothing());
+        return Err(Invalid(nothing()));
     }
     let scalar = Scalar::from_f64(amount).map_err(|why| format!("Invalid scalar resource: {why}"))?;
-    if scalar == Scalar::ZERO && amount != 0.0 { Err(nothing()) } else { Ok(scalar) }
+    if scalar == Scalar::ZERO && amount != 0.0 { Err(Invalid(nothing())) } else { Ok(scalar) }
 }
 
 /// Converts ranges, which must not overlap.
-pub(super) fn ranges(list: &v1::value::Ranges) -> Result<Ranges, String> {
-    let wrong = |why: &str| Err(format!("Invalid ranges resource: {why}"));
+pub(super) fn ranges(list: &v1::value::Ranges) -> Result<Ranges, Invalid> {
+    let wrong = |why: &str| Err(Invalid(format!("Invalid ranges resource: {why}")));
     if list.range.len() > MAX_RANGES {
         return wrong(&format!("more than {MAX_RANGES} ranges"));
     }
@@ -83,18 +84,18 @@ pub(super) fn ranges(list: &v1::value::Ranges) -> Result<Ranges, String> {
     Ok(sorted.into_iter().collect())
 }
 
-fn set(items: &v1::value::Set) -> Result<BTreeSet<String>, String> {
+fn set(items: &v1::value::Set) -> Result<BTreeSet<String>, Invalid> {
     if items.item.len() > MAX_SET_ITEMS {
-        return Err(format!("Invalid set resource: more than {MAX_SET_ITEMS} items"));
+        return Err(Invalid(format!("Invalid set resource: more than {MAX_SET_ITEMS} items")));
     }
     let set: BTreeSet<String> = items.item.iter().cloned().collect();
     if set.len() < items.item.len() {
-        return Err("Invalid set resource: duplicated elements".to_owned());
+        return Err(Invalid("Invalid set resource: duplicated elements".to_owned()));
     }
     Ok(set)
 }
 
-fn reservations(wire: &Wire) -> Result<Vec<Reservation>, String> {
+fn reservations(wire: &Wire) -> Result<Vec<Reservation>, Invalid> {
     match wire.reservations.as_slice() {
         [] => older(wire),
         stack => {
@@ -106,7 +107,7 @@ fn reservations(wire: &Wire) -> Result<Vec<Reservation>, String> {
 }
 
 /// Converts the older format: a role, and a reservation if it is dynamic.
-fn older(wire: &Wire) -> Result<Vec<Reservation>, String> {
+fn older(wire: &Wire) -> Result<Vec<Reservation>, Invalid> {
     let role = Role::from(wire.role());
     validate::role(&role).map_err(|why| why.0)?;
     let Some(dynamic) = &wire.reservation else {
@@ -115,21 +116,21 @@ fn older(wire: &Wire) -> Result<Vec<Reservation>, String> {
     };
     for (field, set) in [("type", dynamic.r#type.is_some()), ("role", dynamic.role.is_some())] {
         if set {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "'Resource.ReservationInfo.{field}' must not be set for the 'Resource.reservation' field"
-            ));
+            )));
         }
     }
     if role.is_default() {
-        return Err("Invalid reservation: role \"*\" cannot be dynamically reserved".to_owned());
+        return Err(Invalid("Invalid reservation: role \"*\" cannot be dynamically reserved".to_owned()));
     }
     Ok(vec![reservation(ReservationKind::Dynamic, role, dynamic)])
 }
 
 /// Converts the refined format: a stack of reservations, each for a subordinate role of the previous one.
-fn refined(stack: &[v1::resource::ReservationInfo]) -> Result<Vec<Reservation>, String> {
+fn refined(stack: &[v1::resource::ReservationInfo]) -> Result<Vec<Reservation>, Invalid> {
     if stack.len() > MAX_RESERVATIONS {
-        return Err(format!("more than {MAX_RESERVATIONS} reservations"));
+        return Err(Invalid(format!("more than {MAX_RESERVATIONS} reservations")));
     }
     let mut read: Vec<Reservation> = Vec::with_capacity(stack.len());
     for wire in stack {
@@ -140,22 +141,22 @@ fn refined(stack: &[v1::resource::ReservationInfo]) -> Result<Vec<Reservation>, 
         let role = Role::from(wire.role.as_deref().ok_or_else(|| missing("role"))?);
         validate::role(&role).map_err(|why| why.0)?;
         if role.is_default() {
-            return Err("Invalid reservation: role \"*\" cannot be reserved".to_owned());
+            return Err(Invalid("Invalid reservation: role \"*\" cannot be reserved".to_owned()));
         }
         let kind = match Kind::try_from(kind) {
             Ok(Kind::Static) if read.is_empty() => ReservationKind::Static,
             Ok(Kind::Static) => {
-                return Err("Invalid refined reservation: A refined reservation cannot be STATIC".to_owned());
+                return Err(Invalid("Invalid refined reservation: A refined reservation cannot be STATIC".to_owned()));
             }
             Ok(Kind::Dynamic) => ReservationKind::Dynamic,
-            _ => return Err("Unsupported 'Resource.ReservationInfo.Type'".to_owned()),
+            _ => return Err(Invalid("Unsupported 'Resource.ReservationInfo.Type'".to_owned())),
         };
         if let Some(outer) = read.last().map(|outer| &outer.role)
             && !role.is_below(outer)
         {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "Invalid refined reservation: role '{role}' is not a refinement of '{outer}'"
-            ));
+            )));
         }
         read.push(reservation(kind, role, wire));
     }
@@ -170,8 +171,8 @@ fn reservation(kind: ReservationKind, role: Role, wire: &v1::resource::Reservati
 }
 
 /// Validates the older fields beside the refined ones: they must agree with a single reservation.
-fn agrees(wire: &Wire, stack: &[Reservation]) -> Result<(), String> {
-    let wrong = |why: String| Err(format!("Invalid resource format: {why}"));
+fn agrees(wire: &Wire, stack: &[Reservation]) -> Result<(), Invalid> {
+    let wrong = |why: String| Err(Invalid(format!("Invalid resource format: {why}")));
     let [only] = stack else {
         for (field, set) in [("role", wire.role.is_some()), ("reservation", wire.reservation.is_some())] {
             if set {

@@ -1,5 +1,6 @@
 //! Conversion of resources.
 
+use crate::validate::Invalid;
 use super::resource::{reservation_to_wire, resource, resource_to_wire};
 use crate::limits::MAX_RESOURCES;
 use crate::resources::check_unique;
@@ -11,9 +12,9 @@ use crate::{Resource, Resources, Role};
 /// # Errors
 /// Names the invalid resource, in Mesos's words where it has an error for it: a negative amount, inverted
 /// ranges, or contradictory formats. Also names unsupported ones: resources of providers.
-pub fn resources(list: &[v1::Resource]) -> Result<Resources, String> {
+pub fn resources(list: &[v1::Resource]) -> Result<Resources, Invalid> {
     if list.len() > MAX_RESOURCES {
-        return Err(format!("more than {MAX_RESOURCES} resources"));
+        return Err(Invalid(format!("more than {MAX_RESOURCES} resources")));
     }
     let read = |wire: &v1::Resource| {
         resource(wire)
@@ -30,11 +31,11 @@ pub fn resources(list: &[v1::Resource]) -> Result<Resources, String> {
 ///
 /// # Errors
 /// The resources name several roles. The text is that of Mesos.
-pub fn allocated_to(list: &[v1::Resource]) -> Result<Option<Role>, String> {
+pub fn allocated_to(list: &[v1::Resource]) -> Result<Option<Role>, Invalid> {
     let mut roles = list.iter().filter_map(|wire| wire.allocation_info.as_ref()?.role.as_deref());
     let Some(first) = roles.next() else { return Ok(None) };
     match roles.find(|role| *role != first) {
-        Some(other) => Err(crate::validate::two_allocation_roles(other, first).0),
+        Some(other) => Err(crate::validate::two_allocation_roles(other, first)),
         None => Ok(Some(Role::from(first))),
     }
 }

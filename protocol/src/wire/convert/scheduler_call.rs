@@ -49,7 +49,7 @@ pub fn scheduler_call(call: v1::scheduler::Call) -> Result<(Option<FrameworkId>,
         Type::Acknowledge => acknowledge(expect(call.acknowledge, "acknowledge")?)?,
         Type::AcknowledgeOperationStatus => {
             let wire = expect(call.acknowledge_operation_status, "acknowledge_operation_status")?;
-            let uuid = ids::uuid(&wire.uuid).map_err(CallError::Invalid)?;
+            let uuid = ids::uuid(&wire.uuid).map_err(|invalid| CallError::Invalid(invalid.0))?;
             let agent_id = expect(wire.agent_id, "agent_id")?.into();
             Call::AcknowledgeOperation { agent_id, uuid, operation_id: wire.operation_id.into() }
         }
@@ -90,10 +90,10 @@ fn subscribe(
     if wire.framework_info.id.as_ref().map_or("", |id| &id.value) != outer.value {
         return differs("subscribe");
     }
-    let framework = framework_info(wire.framework_info).map_err(CallError::Subscription)?;
+    let framework = framework_info(wire.framework_info).map_err(|invalid| CallError::Subscription(invalid.0))?;
     let suppressed_roles = ids::roles(wire.suppressed_roles);
     let offer_constraints =
-        offer_constraints(wire.offer_constraints.unwrap_or_default()).map_err(CallError::Subscription)?;
+        offer_constraints(wire.offer_constraints.unwrap_or_default()).map_err(|invalid| CallError::Subscription(invalid.0))?;
     Ok((framework.id.clone(), Call::Subscribe { framework, suppressed_roles, offer_constraints }))
 }
 
@@ -101,10 +101,10 @@ fn update_framework(id: &FrameworkId, wire: call::UpdateFramework) -> Result<Cal
     if wire.framework_info.id.as_ref().map_or("", |id| &id.value) != id.as_str() {
         return differs("update_framework");
     }
-    let framework = framework_info(wire.framework_info).map_err(CallError::Subscription)?;
+    let framework = framework_info(wire.framework_info).map_err(|invalid| CallError::Subscription(invalid.0))?;
     let suppressed_roles = ids::roles(wire.suppressed_roles);
     let offer_constraints =
-        offer_constraints(wire.offer_constraints.unwrap_or_default()).map_err(CallError::Constraints)?;
+        offer_constraints(wire.offer_constraints.unwrap_or_default()).map_err(|invalid| CallError::Constraints(invalid.0))?;
     Ok(Call::UpdateFramework { framework, suppressed_roles, offer_constraints })
 }
 
@@ -142,7 +142,7 @@ fn kill(wire: call::Kill) -> Call {
 }
 
 fn acknowledge(wire: call::Acknowledge) -> Result<Call, CallError> {
-    let uuid = ids::uuid(&wire.uuid).map_err(CallError::Invalid)?;
+    let uuid = ids::uuid(&wire.uuid).map_err(|invalid| CallError::Invalid(invalid.0))?;
     Ok(Call::Acknowledge { agent_id: wire.agent_id.into(), task_id: wire.task_id.into(), uuid })
 }
 

@@ -1,5 +1,6 @@
 //! Validation of secrets.
 
+use crate::validate::Invalid;
 use bytes::Bytes;
 
 use crate::wire::{HasSecrets, v1};
@@ -33,8 +34,8 @@ pub(super) fn secret(secret: &v1::Secret) -> Result<Content<'_>, &'static str> {
 ///
 /// # Errors
 /// The reason why one of them is invalid.
-pub(super) fn secrets(fields: &mut impl HasSecrets) -> Result<(), String> {
+pub(super) fn secrets(fields: &mut impl HasSecrets) -> Result<(), Invalid> {
     let mut secrets = fields.secrets_mut().into_iter();
     let invalid = secrets.find_map(|one| secret(one).err());
-    invalid.map_or(Ok(()), |why| Err(format!("The container or a check has an invalid secret: {why}")))
+    invalid.map_or(Ok(()), |why| Err(Invalid(format!("The container or a check has an invalid secret: {why}"))))
 }

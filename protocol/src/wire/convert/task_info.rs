@@ -1,5 +1,6 @@
 //! Conversion of tasks as frameworks describe them.
 
+use crate::validate::Invalid;
 use super::executor_info::executor_allocated_to;
 use super::secret::secrets;
 use super::{
@@ -19,7 +20,7 @@ impl Problem {
     }
 
     /// Returns the value, or records the error and returns a default.
-    fn or_note<T: Default>(&mut self, value: Result<T, String>, place: &str) -> T {
+    fn or_note<T: Default>(&mut self, value: Result<T, Invalid>, place: &str) -> T {
         value.unwrap_or_else(|why| {
             self.note(format!("{place}: {why}"));
             T::default()

@@ -1,5 +1,6 @@
 //! Conversion of task statuses.
 
+use crate::validate::Invalid;
 use super::{ids, labels, labels_to_wire, seconds, time, time_to_wire};
 use crate::wire::v1;
 use crate::{Carried, Reason, Source, TaskState, TaskStatus};
@@ -9,7 +10,7 @@ use crate::{Carried, Reason, Source, TaskState, TaskStatus};
 ///
 /// # Errors
 /// The UUID is invalid, or the state is unknown.
-pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, String> {
+pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, Invalid> {
     let state = TaskState::from_number(status.state)
         .ok_or_else(|| format!("{} is not a valid task state", status.state))?;
     let unread = v1::TaskStatus {

@@ -7,6 +7,7 @@ mod parsing;
 mod recorded;
 mod round_trip;
 
+use crate::validate::Invalid;
 use super::{Format, Message, WireMessage, decode, encode};
 
 /// The codec of a message type. Tests iterate over the codecs of all types.
@@ -18,7 +19,7 @@ pub(crate) struct Codec {
 }
 
 /// Decodes a body in the first format, and encodes it in the second.
-pub(crate) type Transcode = fn(Format, &[u8], Format) -> Result<Vec<u8>, String>;
+pub(crate) type Transcode = fn(Format, &[u8], Format) -> Result<Vec<u8>, Invalid>;
 
 impl Codec {
     pub(crate) const fn of<M: WireMessage>() -> Codec {
@@ -31,6 +32,6 @@ impl Codec {
     }
 }
 
-fn transcode<M: WireMessage>(from: Format, body: &[u8], to: Format) -> Result<Vec<u8>, String> {
+fn transcode<M: WireMessage>(from: Format, body: &[u8], to: Format) -> Result<Vec<u8>, Invalid> {
     decode::<M>(from, body).map(|message| encode(to, &message)).map_err(|error| error.to_string())
 }

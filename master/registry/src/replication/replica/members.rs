@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use protocol::validate::Invalid;
 use raft::ProgressState;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 
@@ -104,7 +105,7 @@ impl Replica {
 
     /// Returns the steps of a change, none if it is already in effect. Continues a change that an earlier leader has
     /// started.
-    fn plan(&self, request: &MembersRequest) -> Result<VecDeque<Step>, String> {
+    fn plan(&self, request: &MembersRequest) -> Result<VecDeque<Step>, Invalid> {
         let me = self.identity.id;
         match request {
             MembersRequest::Add { id, address } => match self.state.masters.get(id) {
@@ -146,7 +147,7 @@ impl Replica {
         id: MemberId,
         address: &str,
         replaced: Option<&str>,
-    ) -> Result<VecDeque<Step>, String> {
+    ) -> Result<VecDeque<Step>, Invalid> {
         let member = self.state.masters.get(&id);
         if member.is_none() && self.state.former_masters.contains_key(&id) {
             self.reject_address(id, address)?;
@@ -179,7 +180,7 @@ impl Replica {
         Ok(steps)
     }
 
-    fn plan_replacing(&self, old: MemberId, new: MemberId, address: &str) -> Result<VecDeque<Step>, String> {
+    fn plan_replacing(&self, old: MemberId, new: MemberId, address: &str) -> Result<VecDeque<Step>, Invalid> {
         let started = self.state.masters.get(&new).is_some_and(|member| member.address == address);
         if started && self.votes(new) && self.state.former_masters.contains_key(&old) {
             return Ok(VecDeque::new());
@@ -222,7 +223,7 @@ impl Replica {
     }
 
     /// Returns the step that transfers leadership to `to`, or to the most up-to-date master that responds.
-    fn transfer_leadership(&self, to: Option<MemberId>, done: bool) -> Result<VecDeque<Step>, String> {
+    fn transfer_leadership(&self, to: Option<MemberId>, done: bool) -> Result<VecDeque<Step>, Invalid> {
         let progress = |id: &MemberId| self.node.raft.prs().get(id.0).map_or(0, |progress| progress.matched);
         let others = self.members.voters.iter().map(|id| MemberId(*id)).filter(|id| *id != self.identity.id);
         let able = others.filter(|id| self.responds(*id) && to.is_none_or(|to| to == *id));

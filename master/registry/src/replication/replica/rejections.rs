@@ -1,5 +1,6 @@
 //! Reasons to reject a membership change.
 
+use protocol::validate::Invalid;
 use super::Replica;
 use crate::MemberId;
 use crate::replication::limits::MAX_MEMBERS;
@@ -15,7 +16,7 @@ impl Replica {
         self.members.voters.contains(&id.0)
     }
 
-    pub(super) fn reject_unknown(&self, id: MemberId) -> Result<(), String> {
+    pub(super) fn reject_unknown(&self, id: MemberId) -> Result<(), Invalid> {
         if self.state.masters.contains_key(&id) {
             return Ok(());
         }
@@ -24,7 +25,7 @@ impl Replica {
     }
 
     /// Rejects a member id that cannot be given to a new master.
-    pub(super) fn reject_number(&self, id: MemberId) -> Result<(), String> {
+    pub(super) fn reject_number(&self, id: MemberId) -> Result<(), Invalid> {
         if id.0 == 0 {
             return Err("0 is not the number of a master: numbers begin at 1".to_owned());
         }
@@ -45,7 +46,7 @@ impl Replica {
         Ok(())
     }
 
-    pub(super) fn reject_address(&self, id: MemberId, address: &str) -> Result<(), String> {
+    pub(super) fn reject_address(&self, id: MemberId, address: &str) -> Result<(), Invalid> {
         let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
         if port.and_then(|(_, port)| port.parse::<u16>().ok()).is_none_or(|port| port == 0)
             || address.len() > 261
@@ -61,7 +62,7 @@ impl Replica {
     }
 
     /// Rejects a change after which no majority of the voters would respond.
-    pub(super) fn reject_minority(&self, leaves: MemberId, comes: Option<MemberId>) -> Result<(), String> {
+    pub(super) fn reject_minority(&self, leaves: MemberId, comes: Option<MemberId>) -> Result<(), Invalid> {
         let stay = self.members.voters.iter().map(|id| MemberId(*id)).filter(|id| *id != leaves);
         let after: Vec<MemberId> = stay.chain(comes).collect();
         if after.is_empty() {

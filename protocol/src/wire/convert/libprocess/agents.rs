@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::validate::Invalid;
 use super::super::{
     agent_info, allocated_to, duration_to_wire, executor_info, executor_info_to_wire, framework_info,
     framework_info_to_wire, ids, kill_policy, kill_policy_to_wire, labels, resources, resources_to_wire,
@@ -42,7 +43,7 @@ pub enum AgentReport {
 ///
 /// # Errors
 /// The message is not valid.
-pub fn read_report(name: &str, body: &[u8]) -> Result<Option<AgentReport>, String> {
+pub fn read_report(name: &str, body: &[u8]) -> Result<Option<AgentReport>, Invalid> {
     let call = match name {
         "StatusUpdateMessage" => {
             AgentCall::Update(status_update(unpack::<internal::StatusUpdateMessage>(body)?.update)?)
@@ -93,16 +94,16 @@ pub fn read_report(name: &str, body: &[u8]) -> Result<Option<AgentReport>, Strin
     Ok(Some(AgentReport::Call(call, None)))
 }
 
-fn agent(wire: v1::AgentInfo, checkpointed: &[v1::Resource]) -> Result<AgentInfo, String> {
+fn agent(wire: v1::AgentInfo, checkpointed: &[v1::Resource]) -> Result<AgentInfo, Invalid> {
     let info = agent_info(wire)?;
     let (resources, missing) = created::combine(info.resources, resources(checkpointed)?);
     if !missing.is_empty() {
-        return Err("the reservations and volumes of the agent exceed its resources".to_owned());
+        return Err(Invalid("the reservations and volumes of the agent exceed its resources".to_owned()));
     }
     Ok(AgentInfo { resources, ..info })
 }
 
-fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport, String> {
+fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport, Invalid> {
     let executor = |wire| {
         // A problem would only prevent the launch, and this executor is running.
         let (info, _) = executor_info(wire);
@@ -111,7 +112,7 @@ fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport,
     let call = AgentCall::Reregister {
         agent: agent(wire.slave, &wire.checkpointed_resources)?,
         version: wire.version.unwrap_or_default(),
-        executors: wire.executor_infos.into_iter().map(executor).collect::<Result<_, String>>()?,
+        executors: wire.executor_infos.into_iter().map(executor).collect::<Result<_, Invalid>>()?,
         tasks: wire.tasks.into_iter().map(task).collect::<Result<_, _>>()?,
         frameworks: wire.frameworks.into_iter().map(framework_info).collect::<Result<_, _>>()?,
         operations: Vec::new(),
@@ -128,7 +129,7 @@ fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport,
     ))
 }
 
-fn task(wire: v1::Task) -> Result<Task, String> {
+fn task(wire: v1::Task) -> Result<Task, Invalid> {
     let v1::Task { container, health_check, discovery, limits, .. } = wire;
     Ok(Task {
         name: wire.name,

@@ -1,5 +1,6 @@
 //! Messages between executor drivers and an agent.
 
+use crate::validate::Invalid;
 use super::super::{
     agent_info_to_wire, executor_info_to_wire, framework_info_to_wire, ids, kill_policy_to_wire, task_info,
     task_info_to_wire,
@@ -23,7 +24,7 @@ pub const NAMES: [&str; 4] =
 pub fn read_call(
     name: &str,
     body: &[u8],
-) -> Result<Option<(FrameworkId, ExecutorId, ExecutorCallKind)>, String> {
+) -> Result<Option<(FrameworkId, ExecutorId, ExecutorCallKind)>, Invalid> {
     let (framework_id, executor_id, call) = match name {
         "StatusUpdateMessage" => {
             let StatusUpdate { framework_id, status, .. } =
@@ -59,7 +60,7 @@ pub fn read_call(
 }
 
 /// Converts an update. Drivers leave its source to the agent.
-fn update(wire: internal::StatusUpdate) -> Result<StatusUpdate, String> {
+fn update(wire: internal::StatusUpdate) -> Result<StatusUpdate, Invalid> {
     let mut update = status_update(wire)?;
     update.status.source = Source::Executor;
     Ok(update)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::validate::Invalid;
 use super::super::operation::operation;
 use super::super::scheduler_event::wait_status;
 use super::super::{
@@ -34,7 +35,7 @@ const DEFAULT_PING_TIMEOUT: Duration = Duration::from_secs(75);
 ///
 /// # Errors
 /// The message is not valid.
-pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<String>)>, String> {
+pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<String>)>, Invalid> {
     Ok(match name {
         "RunTaskMessage" => {
             let internal::RunTaskMessage { framework, task, pid, launch_executor, .. } = unpack(body)?;
@@ -57,7 +58,7 @@ pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<
     })
 }
 
-fn task_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, String> {
+fn task_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, Invalid> {
     Ok(Some(match name {
         "RunTaskGroupMessage" => group(unpack(body)?)?,
         "KillTaskMessage" => {
@@ -98,7 +99,7 @@ fn task_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, String> {
     }))
 }
 
-fn agent_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, String> {
+fn agent_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, Invalid> {
     let timeout = |connection: Option<internal::MasterSlaveConnection>| {
         let seconds = connection.and_then(|connection| connection.total_ping_timeout_seconds);
         seconds
@@ -150,7 +151,7 @@ fn agent_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, String> {
     }))
 }
 
-fn group(wire: internal::RunTaskGroupMessage) -> Result<AgentEvent, String> {
+fn group(wire: internal::RunTaskGroupMessage) -> Result<AgentEvent, Invalid> {
     let internal::RunTaskGroupMessage { framework, executor, mut task_group, launch_executor } = wire;
     task_group.tasks.iter_mut().for_each(|task| task.executor = None);
     let launch = v1::offer::Operation {
@@ -159,7 +160,7 @@ fn group(wire: internal::RunTaskGroupMessage) -> Result<AgentEvent, String> {
         ..Default::default()
     };
     let Some(Operation::LaunchGroup { executor, mut tasks }) = operation(launch) else {
-        return Err("the task group is not valid".to_owned());
+        return Err(Invalid("the task group is not valid".to_owned()));
     };
     tasks.iter_mut().for_each(|task| task.executor = Some(executor.clone()));
     Ok(AgentEvent::RunTaskGroup {

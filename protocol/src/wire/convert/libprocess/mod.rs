@@ -17,6 +17,7 @@ pub mod schedulers;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use crate::validate::Invalid;
 use super::{ids, task_status, task_status_to_wire};
 use crate::wire::v1::{self, internal};
 use crate::wire::{self, Format, WireMessage};
@@ -46,9 +47,9 @@ pub fn pack<M: WireMessage>(message: &M) -> Packet {
 ///
 /// # Errors
 /// The bytes are no such message, or lack required fields.
-pub fn unpack<M: WireMessage>(body: &[u8]) -> Result<M, String> {
+pub fn unpack<M: WireMessage>(body: &[u8]) -> Result<M, Invalid> {
     let count = |message, number| unknown_fields().get_or_insert((0, message, number)).0 += 1;
-    wire::from_bytes(body, count).ok_or_else(|| wire::DecodeError::protobuf(M::TABLE.name).to_string())
+    wire::from_bytes(body, count).ok_or_else(|| Invalid(wire::DecodeError::protobuf(M::TABLE.name).to_string()))
 }
 
 /// Returns the number of skipped fields, with the message and the number of the first one.
@@ -68,7 +69,7 @@ pub fn short_name(name: &str) -> &str {
 }
 
 /// Converts an update. Old senders fill only the outer fields, so these count.
-fn status_update(update: internal::StatusUpdate) -> Result<StatusUpdate, String> {
+fn status_update(update: internal::StatusUpdate) -> Result<StatusUpdate, Invalid> {
     let status = task_status(v1::TaskStatus {
         uuid: update.uuid.filter(|uuid| !uuid.is_empty()),
         agent_id: update.slave_id.or(update.status.agent_id),

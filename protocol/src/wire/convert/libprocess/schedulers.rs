@@ -1,5 +1,6 @@
 //! Messages between scheduler drivers and a master.
 
+use crate::validate::Invalid;
 use super::super::scheduler_call::{accept, reconcile, request};
 use super::super::scheduler_event::wait_status;
 use super::super::{
@@ -22,7 +23,7 @@ pub const SUBSCRIPTIONS: [&str; 3] = [CALL, "RegisterFrameworkMessage", "Reregis
 ///
 /// # Errors
 /// The message is not valid.
-pub fn read_call(name: &str, body: &[u8]) -> Result<Option<(SchedulerCall, bool)>, String> {
+pub fn read_call(name: &str, body: &[u8]) -> Result<Option<(SchedulerCall, bool)>, Invalid> {
     let (framework, fails_over) = match name {
         CALL => {
             let (body, force) = renumber(body).map_err(|Malformed| "the call is not valid protobuf")?;
@@ -76,7 +77,7 @@ fn renumber(body: &[u8]) -> Result<(Vec<u8>, bool), Malformed> {
     Ok((call, force))
 }
 
-fn older_call(name: &str, body: &[u8]) -> Result<Option<(v1::FrameworkId, Call)>, String> {
+fn older_call(name: &str, body: &[u8]) -> Result<Option<(v1::FrameworkId, Call)>, Invalid> {
     Ok(Some(match name {
         "UnregisterFrameworkMessage" => {
             (unpack::<internal::UnregisterFrameworkMessage>(body)?.framework_id, Call::Teardown)
@@ -143,7 +144,7 @@ pub fn launch(
     offer_ids: Vec<v1::OfferId>,
     task_infos: Vec<v1::TaskInfo>,
     filters: Option<v1::Filters>,
-) -> Result<Call, String> {
+) -> Result<Call, Invalid> {
     let declines = task_infos.is_empty();
     let operation = v1::offer::Operation {
         r#type: Some(v1::offer::operation::Type::Launch.into()),
@@ -152,7 +153,7 @@ pub fn launch(
     };
     match accept(call::Accept { offer_ids, operations: vec![operation], filters }) {
         Ok(Call::Accept { offer_ids, filters, .. }) if declines => Ok(Call::Decline { offer_ids, filters }),
-        other => other.map_err(|error| error.to_string()),
+        other => other.map_err(|error| Invalid(error.to_string())),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Valid and invalid calls. The errors are those recorded from Mesos.
 
+use crate::validate::Invalid;
 use super::read;
 use crate::messages::{Call, ExecutorCallKind, ReconcileOperation};
 use crate::wire::convert::{
@@ -26,7 +27,7 @@ fn invalid(json: &str) -> String {
 
 /// Converts a framework in both a subscription and an update, which must have the same result.
 #[track_caller]
-fn subscription(fields: &str) -> Result<FrameworkInfo, String> {
+fn subscription(fields: &str) -> Result<FrameworkInfo, Invalid> {
     let subscribe = format!(
         r#"{{"type": "SUBSCRIBE", "subscribe": {{"framework_info": {{"user": "root", "name": "e", {fields}}}}}}}"#
     );
