@@ -37,7 +37,7 @@ exec >/test.log 2>&1
 set -x
 # Gives up when "meseta run" has ended.
 eventually() { for _ in $(seq 100); do "$@" && return; kill -0 $!; sleep 1; done; false; }
-task_runs() { [ "$(meseta ps --filter=state=running -o name)" = survivor ] && [ "$(meseta logs survivor)" = started ]; }
+task_runs() { [[ "$(meseta ps --filter=state=running -o name)" = survivor.0.* ]] && [ "$(meseta logs survivor)" = started ]; }
 main_process() { systemctl show --property=MainPID --value meseta-agent; }
 # Reading the database of the host would take a minute.
 mkdir /run/dpkg

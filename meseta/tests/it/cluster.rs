@@ -118,14 +118,12 @@ fn a_lost_master_is_reported_once() {
     job.wait_for("TASK_RUNNING");
     cluster.master.signal(Signal::SIGKILL);
     job.wait_for("lost connection to the master; reconnecting");
-    job.wait_for("no leading master detected; still waiting");
     job.signal(Signal::SIGINT);
     job.signal(Signal::SIGTERM);
     let (status, _, stderr) = job.wait();
     assert!(matches!(status.code(), Some(130 | 143)), "{status:?}");
-    for text in ["lost connection to the master", "no leading master detected"] {
-        assert_eq!(stderr.iter().filter(|line| line.contains(text)).count(), 1, "{stderr:#?}");
-    }
+    let reports = stderr.iter().filter(|line| line.contains("lost connection to the master"));
+    assert_eq!(reports.count(), 1, "{stderr:#?}");
     // Without a master the job could not kill its task. SIGKILL would leave the task running for the next agent process.
     cluster.agent.signal(Signal::SIGUSR1);
     cluster.agent.wait();
@@ -149,7 +147,7 @@ fn agents_and_jobs_reconnect_to_a_restarted_master() {
     let port = format!("--port={}", address.rsplit_once(':').unwrap().1);
     let _again = Meseta::start(&["master", &work_dir, "--ip=127.0.0.1", &port]);
     agent.wait_for("reregistered agent_id=");
-    // The job has resubscribed if it can kill its task.
+    // The command has reconnected if it can stop its job.
     job.signal(Signal::SIGINT);
     job.wait_for("TASK_KILLED");
     let (status, ..) = job.wait();
@@ -173,15 +171,14 @@ fn each_event_is_logged_once() {
     for (log, text, times) in [
         (&master, "agent registered agent_id=", 1),
         (&master, "framework subscribed framework_id=", 2),
-        (&master, "framework removed framework_id=", 2),
-        (&master, "task_id=bad agent_id=", 1),
-        (&master, "task_id=nobody agent_id=", 1),
+        (&master, "task_id=bad.0.", 1),
+        (&master, "task_id=nobody.0.", 1),
         (&master, "agent removed agent_id=", 1),
         (&master, "shutting down signal=15", 1),
         (&agent, "registered agent_id=", 1),
-        (&agent, "launching executor executor_id=bad ", 1),
-        (&agent, "executor terminated executor_id=bad ", 1),
-        (&agent, "executor launch failed executor_id=nobody ", 1),
+        (&agent, "launching executor executor_id=bad.0.", 1),
+        (&agent, "executor terminated executor_id=bad.0.", 1),
+        (&agent, "executor launch failed executor_id=nobody.0.", 1),
         (&agent, "there is no user 'no-such-user' on this agent", 1),
     ] {
         let found = log.iter().filter(|line| line.contains(text)).count();

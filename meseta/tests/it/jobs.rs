@@ -3,8 +3,7 @@
 use nix::sys::signal::Signal;
 
 use crate::support::{
-    LocalCluster, Meseta, get, start_agent, start_agent_with, start_master_with, unique_mark, wait_until,
-    wait_until_gone,
+    LocalCluster, Meseta, get, start_agent, start_agent_with, start_master_with, unique_mark, wait_until_gone,
 };
 
 fn run(address: &str, arguments: &[&str]) -> Meseta {
@@ -23,7 +22,9 @@ fn the_output_and_the_status_of_a_task_are_those_of_the_command() {
     assert_eq!(stdout, ["hello", "no line break"]);
     assert!(stderr.iter().any(|line| line == "problem"), "{stderr:?}");
     assert!(
-        stderr.iter().any(|line| line.contains("one TASK_FAILED") && line.contains("status 7")),
+        stderr.iter().any(|line| line.starts_with("one.0.")
+            && line.contains("TASK_FAILED")
+            && line.contains("status 7")),
         "{stderr:?}"
     );
     let (status, stdout, stderr) = run(&cluster.address, &["--quiet", "--", "echo", "quiet"]).wait();
@@ -33,19 +34,21 @@ fn the_output_and_the_status_of_a_task_are_those_of_the_command() {
 }
 
 #[test]
-fn a_job_runs_all_instances_and_prints_whole_lines() {
+fn a_job_runs_all_tasks_of_an_array_and_prints_whole_lines() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start(directory.path());
-    let script = "--command=for n in 1 2 3; do printf 'a%s' $MESOS_TASK_ID; echo z; done";
-    let (status, mut stdout, stderr) =
-        run(&cluster.address, &["--instances=5", "--name=many", script]).wait();
+    let script = "--command=for n in 1 2 3; do printf 'a%s' $MESETA_INDEX; echo z; done";
+    let (status, mut stdout, stderr) = run(&cluster.address, &["--array=0-4", "--name=many", script]).wait();
     assert_eq!(status.code(), Some(0), "{stdout:?} {stderr:?}");
     stdout.sort();
-    let expected: Vec<String> = (0..15).map(|line| format!("amany-{}z", line / 3)).collect();
+    let expected: Vec<String> = (0..15).map(|line| format!("a{}z", line / 3)).collect();
     assert_eq!(stdout, expected);
     for index in 0..5 {
-        let finished = format!("many-{index} TASK_FINISHED");
-        assert!(stderr.iter().any(|line| line.contains(&finished)), "{stderr:?}");
+        let id = format!("many.{index}.");
+        assert!(
+            stderr.iter().any(|line| line.starts_with(&id) && line.contains("TASK_FINISHED")),
+            "{stderr:?}"
+        );
     }
 }
 
@@ -77,11 +80,11 @@ fn a_job_continues_when_its_unreachable_agent_returns() {
     let release = directory.path().join("release");
     let script = format!("--command=until [ -e {} ]; do sleep 0.1; done; echo finished", release.display());
     let mut job = run(&address, &["--name=nightly", &script]);
-    job.wait_for("nightly TASK_RUNNING");
+    job.wait_for(" TASK_RUNNING");
     agent.signal(Signal::SIGSTOP);
-    job.wait_for("nightly TASK_UNREACHABLE");
+    job.wait_for(" TASK_UNREACHABLE");
     agent.signal(Signal::SIGCONT);
-    job.wait_for("nightly TASK_RUNNING");
+    job.wait_for(" TASK_RUNNING");
     std::fs::write(release, "").unwrap();
     let (status, stdout, stderr) = job.wait();
     assert_eq!((status.code(), stdout), (Some(0), vec!["finished".to_owned()]), "{stderr:?}");
@@ -114,10 +117,8 @@ fn impossible_and_busy_read_differently() {
     busy.wait_for("TASK_RUNNING");
     let mut waiting = start("cpus:2;mem:32", "true");
     let mut impossible = start("cpus:64;mem:32", "true");
-    impossible.wait_for(
-        "no agent can ever run the task: it needs cpus:64, but the most that an agent has is cpus:4",
-    );
-    waiting.wait_for("all large agents are busy: a task needs cpus:2;mem:32, which 1 of 1 agents have");
+    impossible.wait_for("can never fit here: cpus: 64 needed, 4 available");
+    waiting.wait_for("which is busy (cpus: 2 needed, 1 available)");
     impossible.signal(Signal::SIGINT);
     let (status, ..) = impossible.wait();
     assert_eq!(status.code(), Some(130));
@@ -135,10 +136,7 @@ fn failures_of_the_cluster_have_their_own_exit_statuses() {
     assert_eq!(status.code(), Some(73), "{stderr:?}");
     let (status, _, stderr) = run("127.0.0.1:1", &["--master_timeout=200ms", "--", "true"]).wait();
     assert_eq!(status.code(), Some(69), "{stderr:?}");
-    assert!(
-        stderr.iter().any(|line| line.contains("no leading master at 127.0.0.1:1 within 200ms")),
-        "{stderr:?}"
-    );
+    assert!(stderr.iter().any(|line| line.contains("no master answers (127.0.0.1:1")), "{stderr:?}");
 }
 
 #[test]
@@ -154,17 +152,56 @@ fn a_job_runs_as_its_caller_and_may_use_gpus() {
     let framework = &page["frameworks"][0];
     let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap().unwrap();
     assert_eq!(framework["user"], user.name);
-    assert_eq!(framework["capabilities"], serde_json::json!(["GPU_RESOURCES", "PARTITION_AWARE"]));
+    let capabilities = framework["capabilities"].as_array().unwrap();
+    assert!(
+        capabilities.contains(&"GPU_RESOURCES".into()) && capabilities.contains(&"PARTITION_AWARE".into())
+    );
     job.signal(Signal::SIGINT);
     job.wait();
     wait_until_gone(&mark);
 }
 
 #[test]
-fn scheduler_driver_advertises_the_address_in_its_environment() {
+fn job_is_stopped_when_its_lease_expires() {
     let directory = tempfile::tempdir().unwrap();
-    let (_master, address) = start_master_with(directory.path(), &[]);
-    let environment = [("LIBPROCESS_IP", "0.0.0.0"), ("LIBPROCESS_ADVERTISE_IP", "127.0.0.7")];
-    let _job = Meseta::start_with(&["run", &format!("--master={address}"), "--", "true"], &environment);
-    wait_until("the framework has subscribed", || get(&address, "/frameworks").contains("@127.0.0.7:"));
+    let cluster = LocalCluster::start(directory.path());
+    let mark = unique_mark();
+    let mut job = run(
+        &cluster.address,
+        &["--lease=3s", &format!("--env={mark}"), "--command=sleep 4; echo alive; sleep 1000"],
+    );
+    job.wait_for("alive");
+    job.signal(Signal::SIGSTOP);
+    wait_until_gone(&mark);
+    job.signal(Signal::SIGCONT);
+    let (status, _, stderr) = job.wait();
+    assert!(status.code() == Some(143) && stderr.concat().contains("lease"), "{status} {stderr:?}");
+}
+
+#[test]
+fn run_never_changes_an_active_job_and_repeats_an_ended_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = LocalCluster::start(directory.path());
+    let mut first = run(&cluster.address, &["--name=only", "--command=sleep 1000"]);
+    first.wait_for("TASK_RUNNING");
+    let (status, _, stderr) = run(&cluster.address, &["--name=only", "--command=true"]).wait();
+    assert_eq!(status.code(), Some(65), "{stderr:?}");
+    first.signal(Signal::SIGINT);
+    assert_eq!(first.wait().0.code(), Some(130));
+    for _ in 0..2 {
+        assert_eq!(run(&cluster.address, &["--name=only", "--command=echo again"]).wait().1, ["again"]);
+    }
+}
+
+#[test]
+fn run_explains_that_it_needs_the_scheduler_of_jobs() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master_with(directory.path(), &["--no-jobs"]);
+    let _agent = start_agent(directory.path(), &address);
+    let (status, _, stderr) = run(&address, &["--", "true"]).wait();
+    assert!(status.code() == Some(65) && stderr.concat().contains("--scheduler"), "{status} {stderr:?}");
+    let mut scheduler = Meseta::start(&["jobs", &format!("--master={address}"), "--port=0"]);
+    let flag = format!("--scheduler={}", scheduler.wait_for("listening on jobs@"));
+    let (_, stdout, stderr) = run(&address, &[&flag, "--", "echo", "apart"]).wait();
+    assert_eq!(stdout, ["apart"], "{stderr:?}");
 }

@@ -8,6 +8,7 @@ mod benchmarks;
 mod cluster;
 mod command_line;
 mod configuration;
+mod drivers;
 mod errors;
 mod hosts;
 mod jobs;

@@ -109,22 +109,3 @@ fn agent_that_cannot_join_names_its_expired_certificate() {
     let mut agent = Meseta::start(&["agent", &work_dir, &master, &token, "--ip=127.0.0.1", "--port=0"]);
     agent.wait_for("the certificate of this node expired 10 days ago, according to the clock of this host");
 }
-
-#[test]
-fn logins_of_scheduler_drivers_are_audited_and_rejections_explained() {
-    let directory = tempfile::tempdir().unwrap();
-    let (_master, address) = start_master(directory.path());
-    let master = format!("--master={address}");
-    let (_, token, _) =
-        Meseta::start(&["token", "create", &master, "--principal=ada", "--role=framework"]).wait();
-    let run = |token: &str| Meseta::start_with(&["run", &master, "--", "true"], &[("MESETA_TOKEN", token)]);
-    let is_audited = |text: &str| {
-        let log = std::fs::read_to_string(directory.path().join("master/audit.log")).unwrap();
-        log.lines().any(|line| line.contains(r#""call":"JOIN""#) && line.contains(text))
-    };
-    let _accepted = run(&token[0]);
-    wait_until("the login is audited", || is_audited(r#""principal":"ada""#));
-    let (_, secret) = token[0].split_once('.').unwrap();
-    run(&format!("aaaaaaaa.{secret}")).wait_for("the token is not valid");
-    wait_until("the rejection is audited", || is_audited(r#""status":401"#));
-}

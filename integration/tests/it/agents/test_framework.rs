@@ -64,8 +64,18 @@ pub(crate) struct TestFramework {
 
 impl TestFramework {
     pub(crate) fn start(cluster: &TestCluster, name: &str, checkpoint: bool) -> Self {
+        Self::start_in_role(cluster, name, checkpoint, protocol::Role::default())
+    }
+
+    pub(crate) fn start_in_role(
+        cluster: &TestCluster,
+        name: &str,
+        checkpoint: bool,
+        role: protocol::Role,
+    ) -> Self {
         let shared = SharedInner::default();
         let framework = FrameworkInfo {
+            roles: [role].into(),
             failover_timeout: Duration::from_secs(3600),
             checkpoint,
             capabilities: [Capability::PartitionAware, Capability::GpuResources].into(),

@@ -6,82 +6,70 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::leader::{CONNECTION_FLAGS, client, load_flags};
-use super::{Command, CommandError, print_progress};
-use crate::exit::{self, usage};
-use crate::flags::FlagGroup;
-use crate::master_client::{FileEntry, SandboxClient, TaskSandbox};
-use crate::output::{Progress, units};
-use crate::runtime;
-use crate::tasks::{self, FRAMEWORK_FLAG, TaskEntry};
+use anyhow::{anyhow, bail};
+use api::sandboxes::FileEntry;
+use clap::{Args, ValueHint};
+use client::{SandboxClient, TaskSandbox};
 
-pub const COMMAND: Command = Command {
-    name: "cp",
-    synopsis: "TASK:PATH [FILE|DIR|-] [flags]",
-    actions: &[],
-    summary: "copy files from the sandbox of a task",
-    flags: &[FlagGroup { title: "Tasks", flags: &[FRAMEWORK_FLAG] }, CONNECTION_FLAGS],
-    hidden: false,
-    run,
-};
+use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
+use super::scheduler::SchedulerArgs;
+use crate::exit::{self, usage};
+use crate::output::{Progress, print_progress, units};
 
 /// Maximum depth of directories. Links within a sandbox are followed, and may form a cycle.
 const MAX_DEPTH: usize = 32;
 const BUFFER_BYTES: usize = 64 << 10;
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    let (source, destination) = match flags.words()[..] {
-        [source] => (source, "."),
-        [source, destination] => (source, destination),
-        _ => return Err(usage("expected TASK:PATH and a destination, such as 'meseta cp build:out.tar .'")),
-    };
-    // IDs of tasks may contain colons, but no slashes.
-    let colon = source.split('/').next().and_then(|start| start.rfind(':'));
-    let colon = colon.ok_or_else(|| {
-        usage("expected TASK:PATH first; files get into a sandbox with 'meseta run --file'")
-    })?;
-    let (name, path) = (&source[..colon], source[colon + 1..].trim_end_matches('/'));
-    if path.starts_with('/') {
-        return Err(usage("the path must be relative to the sandbox of the task"));
-    }
-    let mut client = client(&flags)?;
-    let found = runtime::block_on(tasks::find(&mut client, name, flags.text("framework"), true))?;
-    let tasks = sources(name, found)?;
-    let mut transfer = SandboxCopy {
-        files: SandboxClient::new(client),
-        sandbox: tasks[0].sandbox(),
-        progress: Progress::transient(),
-        status: ExitCode::SUCCESS,
-    };
-    if tasks.len() == 1 {
-        transfer.copy_to(path, destination)?;
-    } else if destination == "-" || Path::new(destination).is_file() {
-        let advice = "or a directory as the destination, to copy from all of them";
-        return Err(usage(format!("{}, {advice}", tasks::ambiguity(name, &tasks))));
-    } else {
-        transfer.copy_from_all(&tasks, path, Path::new(destination));
-    }
-    Ok(transfer.status)
+/// The arguments of `meseta cp`.
+#[derive(Debug, Args)]
+pub struct CopyArgs {
+    /// A task or a job, and a path within its sandbox
+    #[arg(value_name = "TASK:PATH")]
+    source: String,
+    /// A local file or directory; '-' is the standard output
+    #[arg(value_name = "FILE|DIR|-", default_value = ".", value_hint = ValueHint::AnyPath)]
+    destination: String,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
 }
 
-/// Returns the tasks to copy from: the newest one of each instance of a job, or else the only one with the name.
-fn sources(name: &str, mut tasks: Vec<TaskEntry>) -> Result<Vec<TaskEntry>, CommandError> {
-    let is_job = tasks.iter().any(TaskEntry::is_of_current_job);
-    let has_active = tasks.iter().any(TaskEntry::is_active);
-    if is_job {
-        tasks.retain(TaskEntry::is_of_current_job);
-    } else if has_active {
-        tasks.retain(TaskEntry::is_active);
+impl CopyArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let Self { source, destination, .. } = &self;
+        // IDs of tasks may contain colons, but no slashes.
+        let colon = source.split('/').next().and_then(|start| start.rfind(':'));
+        let colon = colon.ok_or_else(|| {
+            usage("expected TASK:PATH first; files get into a sandbox with 'meseta run --file'")
+        })?;
+        let name = &source[..colon];
+        let path = source[colon + 1..].trim_end_matches('/');
+        if path.starts_with('/') {
+            return Err(usage("the path must be relative to the sandbox of the task"));
+        }
+
+        let client = self.scheduler.connect()?;
+        let named = NamedTasks::find(&client, name, self.framework.framework.as_deref())?;
+        // Only the tasks of a job have indices, which name the directories of their copies.
+        let mut tasks = if named.is_of_job() { named.instances()? } else { vec![named.only()?] };
+        tasks.sort_by_key(|entry| entry.slot().index);
+        let mut transfer = SandboxCopy {
+            files: SandboxClient::new(client),
+            sandbox: tasks[0].sandbox(),
+            progress: Progress::transient(),
+            status: ExitCode::SUCCESS,
+        };
+        if tasks.len() == 1 {
+            transfer.copy_to(path, destination)?;
+        } else if destination == "-" || Path::new(destination).is_file() {
+            let advice = "or a directory as the destination, to copy from all of them";
+            return Err(usage(format!("{}, {advice}", named.ambiguity(&tasks))));
+        } else {
+            transfer.copy_from_all(&tasks, path, Path::new(destination));
+        }
+        Ok(transfer.status)
     }
-    if is_job || !has_active {
-        tasks = tasks::newest_of_each_instance(tasks);
-    }
-    if !is_job && tasks.len() > 1 {
-        return Err(usage(tasks::ambiguity(name, &tasks)));
-    }
-    tasks.sort_by_key(|task| task.instance().index);
-    Ok(tasks)
 }
 
 struct SandboxCopy {
@@ -94,10 +82,10 @@ struct SandboxCopy {
 
 impl SandboxCopy {
     /// Copies a path of the sandbox to a file, into a directory, or to standard output.
-    fn copy_to(&mut self, path: &str, destination: &str) -> Result<(), CommandError> {
+    fn copy_to(&mut self, path: &str, destination: &str) -> anyhow::Result<()> {
         let entry = self.describe(path)?;
         if destination == "-" {
-            let is_closed_pipe = |error: &CommandError| {
+            let is_closed_pipe = |error: &anyhow::Error| {
                 error
                     .downcast_ref::<io::Error>()
                     .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
@@ -114,38 +102,38 @@ impl SandboxCopy {
         self.copy(path, &entry, target, 0)
     }
 
-    fn copy_into(&mut self, path: &str, entry: &FileEntry, directory: &Path) -> Result<(), CommandError> {
+    fn copy_into(&mut self, path: &str, entry: &FileEntry, directory: &Path) -> anyhow::Result<()> {
         fs::create_dir_all(directory).map_err(|error| cannot_write(directory, &error))?;
         self.copy(path, entry, &directory.join(plain_name(entry)?), 0)
     }
 
     /// Copies a path of each task into a subdirectory with the task's index. A failure does not affect the other tasks.
-    fn copy_from_all(&mut self, tasks: &[TaskEntry], path: &str, directory: &Path) {
+    fn copy_from_all(&mut self, tasks: &[&TaskEntry], path: &str, directory: &Path) {
         let mut copied = 0;
         for task in tasks {
             self.sandbox = task.sandbox();
-            let own = directory.join(task.instance().index.to_string());
+            let own = directory.join(task.slot().index.to_string());
             match self.describe(path).and_then(|entry| self.copy_into(path, &entry, &own)) {
                 Ok(()) => copied += 1,
                 Err(error) => {
                     self.status = exit::status_of(&error).into();
-                    self.report_skipped(&format!("{}: {error}", task.id));
+                    self.report_skipped(&format!("{}: {error:#}", task.task.id));
                 }
             }
         }
         self.progress.erase();
         let pattern = directory.join("INDEX");
         print_progress(
-            COMMAND.name,
+            "cp",
             &format!("copied from {copied} of {} tasks to {}", tasks.len(), pattern.display()),
         );
     }
 
     /// Returns the entry of a path. The sandbox itself has the name of its task.
-    fn describe(&mut self, path: &str) -> Result<FileEntry, CommandError> {
+    fn describe(&mut self, path: &str) -> anyhow::Result<FileEntry> {
         if matches!(path, "" | ".") {
             return Ok(FileEntry {
-                name: self.sandbox.task_id.clone(),
+                name: self.sandbox.task_id.to_string(),
                 mode: "d".to_owned(),
                 ..FileEntry::default()
             });
@@ -155,19 +143,11 @@ impl SandboxCopy {
         Ok(entries.into_iter().find(|entry| entry.name == name).ok_or_else(|| self.sandbox.missing(path))?)
     }
 
-    fn copy(
-        &mut self,
-        path: &str,
-        entry: &FileEntry,
-        target: &Path,
-        depth: usize,
-    ) -> Result<(), CommandError> {
+    fn copy(&mut self, path: &str, entry: &FileEntry, target: &Path, depth: usize) -> anyhow::Result<()> {
         let special = || format!("{path} is a special file, or a link that leaves the sandbox");
         match entry.mode.chars().next() {
             Some('-') => return self.copy_file(path, entry, target),
-            Some('d') if depth == MAX_DEPTH => {
-                return Err(format!("{path} is nested too deeply; do links form a cycle?").into());
-            }
+            Some('d') if depth == MAX_DEPTH => bail!("{path} is nested too deeply; do links form a cycle?"),
             Some('d') if depth > 0 && target.is_symlink() => {
                 return Err(cannot_write(target, &"it is a link"));
             }
@@ -180,13 +160,13 @@ impl SandboxCopy {
                     match self.copy(path.trim_start_matches('/'), &child, &target.join(name), depth + 1) {
                         Err(error) if exit::status_of(&error) == exit::DENIED => {
                             self.status = exit::DENIED.into();
-                            self.report_skipped(&error.to_string());
+                            self.report_skipped(&format!("{error:#}"));
                         }
                         copied => copied?,
                     }
                 }
             }
-            _ if depth == 0 => return Err(special().into()),
+            _ if depth == 0 => bail!(special()),
             _ => self.report_skipped(&special()),
         }
         Ok(())
@@ -194,11 +174,11 @@ impl SandboxCopy {
 
     fn report_skipped(&mut self, reason: &str) {
         self.progress.erase();
-        print_progress(COMMAND.name, &format!("skipped: {reason}"));
+        print_progress("cp", &format!("skipped: {reason}"));
     }
 
     /// Replaces the target only by a complete file.
-    fn copy_file(&mut self, path: &str, entry: &FileEntry, target: &Path) -> Result<(), CommandError> {
+    fn copy_file(&mut self, path: &str, entry: &FileEntry, target: &Path) -> anyhow::Result<()> {
         if target.is_symlink() || (target.exists() && !target.is_file()) {
             return Err(cannot_write(
                 target,
@@ -220,18 +200,14 @@ impl SandboxCopy {
         copied
     }
 
-    fn download(
-        &mut self,
-        path: &str,
-        entry: &FileEntry,
-        output: &mut impl Write,
-    ) -> Result<(), CommandError> {
+    fn download(&mut self, path: &str, entry: &FileEntry, output: &mut impl Write) -> anyhow::Result<()> {
         let mut content = self.files.download(&self.sandbox, path, entry.size)?;
-        let (mut buffer, mut done) = (vec![0; BUFFER_BYTES], 0);
+        let mut buffer = vec![0; BUFFER_BYTES];
+        let mut done = 0;
         loop {
             let count = content
                 .read(&mut buffer)
-                .map_err(|error| format!("the transfer of {path} was interrupted: {error}"))?;
+                .map_err(|error| anyhow!("the transfer of {path} was interrupted: {error}"))?;
             if count == 0 {
                 return Ok(output.flush()?);
             }
@@ -247,17 +223,17 @@ impl SandboxCopy {
 }
 
 /// Returns the name of an entry, unless it could lead out of the destination: the agent may be compromised.
-fn plain_name(entry: &FileEntry) -> Result<&str, String> {
+fn plain_name(entry: &FileEntry) -> anyhow::Result<&str> {
     match entry.name.as_str() {
         name if matches!(name, "" | "." | "..") || name.contains('/') => {
-            Err(format!("the agent lists the invalid name '{name}'"))
+            Err(anyhow!("the agent lists the invalid name '{name}'"))
         }
         name => Ok(name),
     }
 }
 
-fn cannot_write(path: &Path, error: &dyn std::fmt::Display) -> CommandError {
-    format!("cannot write {}: {error}", path.display()).into()
+fn cannot_write(path: &Path, error: &dyn std::fmt::Display) -> anyhow::Error {
+    anyhow!("cannot write {}: {error}", path.display())
 }
 
 #[cfg(test)]

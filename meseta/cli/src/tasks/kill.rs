@@ -1,155 +1,166 @@
-//! `meseta kill`: kills tasks of any framework.
+//! `meseta kill`: kills tasks of any framework, and stops jobs.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
-use serde_json::json;
+use anyhow::Context as _;
+use api::jobs::JobId;
+use api::tasks::{FoundTask, KillTaskRequest, TaskQuery};
+use clap::Args;
+use client::Client;
+use protocol::TaskState;
+use protocol::notation::Span;
 
-use super::job::{self, JobsClient};
-use super::leader::{CONNECTION_FLAGS, client, get, load_flags, post};
-use super::{Command, CommandError, print, print_error, printable};
-use crate::exit::{self, usage};
-use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
-use crate::master_client::{MasterClient, query};
-use crate::output::Progress;
-use crate::runtime;
-use crate::tasks::{self, FRAMEWORK_FLAG, TaskEntry};
-
-pub const COMMAND: Command = Command {
-    name: "kill",
-    synopsis: "TASK|JOB... [flags]",
-    actions: &[],
-    summary: "kill tasks, which their frameworks may start again, or stop jobs",
-    flags: &[KILL, CONNECTION_FLAGS],
-    hidden: false,
-    run,
-};
-
-const KILL: FlagGroup = FlagGroup {
-    title: "Kill",
-    flags: &[
-        Flag::new(
-            "grace_period",
-            FlagKind::Duration,
-            "Time between SIGTERM and SIGKILL (default: that of the task)",
-        ),
-        Flag::new("all", FlagKind::Switch, "Kill all tasks that a name matches").short('a'),
-        Flag::new("wait", FlagKind::Switch, "Wait until the tasks have ended").default_value("true"),
-        FRAMEWORK_FLAG,
-    ],
-};
+use super::job;
+use super::lookup::{FrameworkArg, NamedTasks, is_active, search, short_state};
+use super::scheduler::SchedulerArgs;
+use crate::exit::{self, invalid_flag, usage};
+use crate::output::{Format, Progress, print, print_error, printable};
 
 /// Interval at which a kill is repeated while its task is active, because a leader may fail before it forwards it.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    if flags.arguments.is_empty() {
-        return Err(usage("expected one or more tasks; 'meseta ps' lists them"));
-    }
-    runtime::block_on(kill_all(&flags, &mut client(&flags)?))
+/// The arguments of `meseta kill`.
+#[derive(Debug, Args)]
+pub struct KillArgs {
+    /// Tasks to kill, or jobs to stop; 'meseta ps' lists them
+    #[arg(value_name = "TASK|JOB", required = true)]
+    names: Vec<String>,
+    /// Time between SIGTERM and SIGKILL (default: that of the task)
+    #[arg(long, value_name = "DURATION")]
+    grace_period: Option<Span>,
+    /// Kill all tasks that a name matches
+    #[arg(short, long)]
+    all: bool,
+    /// Wait until the tasks have ended
+    #[arg(long, default_value_t = true)]
+    wait: bool,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
 }
 
-/// All names are resolved before the first kill, and a rejected kill does not stop the others.
-async fn kill_all(flags: &Flags, client: &mut MasterClient) -> Result<ExitCode, CommandError> {
-    let (mut selected, mut stopped, mut jobs) = (Vec::new(), Vec::new(), JobsClient::from(client.clone()));
-    for name in &flags.arguments {
-        if !flags.is_set("framework") && means_job(&mut jobs, name).await? {
-            if flags.is_set("grace_period") {
-                return Err(flags
-                    .invalid("grace_period", "it applies to tasks; a job has 'kill_grace' in its file")
-                    .into());
-            }
-            stopped.push(name.as_str());
-            continue;
+/// Everything that the arguments name.
+#[derive(Default)]
+struct Victims {
+    jobs: Vec<JobId>,
+    tasks: Vec<FoundTask>,
+}
+
+impl KillArgs {
+    /// All names are resolved before the first kill, and a rejected kill does not stop the others.
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let client = self.scheduler.connect()?;
+        let victims = self.resolve(&client)?;
+        for name in &victims.jobs {
+            job::stop(&client, name, self.wait, Format::Table)?;
         }
-        let tasks = tasks::find(client, name, flags.text("framework"), false).await?;
-        if !tasks[0].is_active() {
-            print(&printable(&format!(
-                "task {} has already ended: {}\n",
-                tasks[0].id,
-                tasks[0].short_state()
-            )));
-        } else if tasks.len() > 1 && !flags.switch("all") {
-            return Err(usage(format!("{}, or kill them all with --all", tasks::ambiguity(name, &tasks))));
-        } else {
-            selected.extend(tasks);
-        }
-    }
-    job::stop(flags, &mut jobs, &stopped).await?;
-    let (mut code, mut killed) = (ExitCode::SUCCESS, Vec::new());
-    for task in selected {
-        match kill(flags, client, &task).await {
-            Ok(()) => killed.push(task),
-            Err(error) => {
-                print_error(COMMAND.name, &error.to_string());
-                code = exit::status_of(&error).into();
+        let mut status = ExitCode::SUCCESS;
+        let mut killed = Vec::new();
+        for task in victims.tasks {
+            match self.kill(&client, &task) {
+                Ok(()) => killed.push(task),
+                Err(error) => {
+                    print_error("kill", &format!("{error:#}"));
+                    status = exit::status_of(&error).into();
+                }
             }
         }
+        for task in killed {
+            let outcome =
+                if self.wait { self.wait_for_end(&client, &task)? } else { "is being killed".to_owned() };
+            print(&printable(&format!("task {} {outcome}\n", task.id)));
+        }
+        Ok(status)
     }
-    for task in killed {
-        let outcome = if flags.switch("wait") {
-            wait(flags, client, &task).await?
-        } else {
-            "is being killed".to_owned()
+
+    fn resolve(&self, client: &Client) -> anyhow::Result<Victims> {
+        let framework = self.framework.framework.as_deref();
+        let mut victims = Victims::default();
+        for name in &self.names {
+            if framework.is_none() && means_job(client, name)? {
+                if let Some(period) = self.grace_period {
+                    let problem = "it applies to tasks; a job has 'kill_grace' in its file";
+                    return Err(invalid_flag("grace_period", period.to_string(), problem));
+                }
+                victims.jobs.push(name.as_str().into());
+                continue;
+            }
+            let named = NamedTasks::find(client, name, framework)?;
+            let tasks = named.active_or_last()?;
+            if !tasks[0].is_active() {
+                let FoundTask { id, state, .. } = &tasks[0].task;
+                print(&printable(&format!("task {id} has already ended: {}\n", short_state(*state))));
+            } else if tasks.len() > 1 && !self.all {
+                return Err(usage(format!("{}, or kill them all with --all", named.ambiguity(&tasks))));
+            } else {
+                victims.tasks.extend(tasks.into_iter().map(|entry| entry.task.clone()));
+            }
+        }
+        Ok(victims)
+    }
+
+    fn kill(&self, client: &Client, task: &FoundTask) -> anyhow::Result<()> {
+        let request = KillTaskRequest {
+            framework_id: task.framework_id.clone(),
+            task_id: task.id.clone(),
+            grace_period_secs: self.grace_period.map(|period| period.0.as_secs_f64().ceil() as u32),
         };
-        print(&printable(&format!("task {} {outcome}\n", task.id)));
+        let Err(error) = client.kill_task(&request) else { return Ok(()) };
+        // The master also rejects the kill of a task that has ended since the lookup.
+        if outcome(client, task)?.is_some() {
+            return Ok(());
+        }
+        Err(error).with_context(|| format!("cannot kill task {}", task.id))
     }
-    Ok(code)
+
+    fn wait_for_end(&self, client: &Client, task: &FoundTask) -> anyhow::Result<String> {
+        let mut progress = Progress::transient();
+        let mut sent_at = client.clock().now();
+        loop {
+            if let Some(outcome) = outcome(client, task)? {
+                return Ok(outcome);
+            }
+            if client.clock().now().since(sent_at) >= REPEAT_INTERVAL {
+                self.kill(client, task)?;
+                sent_at = client.clock().now();
+            }
+            progress.update(&format!("waiting for the end of task {}", task.id), 0, 0);
+            client.pause();
+        }
+    }
 }
 
 /// Returns whether a name is that of a job. A job that has ended does not hide an active task with this ID.
-async fn means_job(jobs: &mut JobsClient, name: &str) -> Result<bool, CommandError> {
-    let Some(job) = jobs.find(name).await? else { return Ok(false) };
-    let selector = tasks::TaskSelector { name: Some(name), ..Default::default() };
-    Ok(job.ended_at.is_none()
-        || tasks::search(&mut jobs.masters, selector).await?.iter().all(|task| task.id != name))
-}
-
-async fn kill(flags: &Flags, client: &mut MasterClient, task: &TaskEntry) -> Result<(), CommandError> {
-    let seconds = flags.duration("grace_period").map(|period| period.as_secs_f64().ceil() as u32);
-    let body = json!({ "framework_id": task.framework_id, "task_id": task.id, "grace_period_secs": seconds });
-    match post(client, "/tasks/kill", &body, &format!("cannot kill task {}", task.id)).await {
-        Err(error) if outcome(client, task).await?.is_none() => Err(error),
-        _ => Ok(()),
+fn means_job(client: &Client, name: &str) -> anyhow::Result<bool> {
+    let Some(job) = client.find_job(&name.into())? else { return Ok(false) };
+    if job.ended_at.is_none() {
+        return Ok(true);
     }
-}
-
-async fn wait(flags: &Flags, client: &mut MasterClient, task: &TaskEntry) -> Result<String, CommandError> {
-    let (mut progress, mut sent) = (Progress::transient(), client.clock.now());
-    loop {
-        if let Some(outcome) = outcome(client, task).await? {
-            return Ok(outcome);
-        }
-        if client.clock.now().since(sent) >= REPEAT_INTERVAL {
-            kill(flags, client, task).await?;
-            sent = client.clock.now();
-        }
-        progress.update(&format!("waiting for the end of task {}", task.id), 0, 0);
-        client.pause().await;
-    }
+    let query = TaskQuery { name: Some(name.to_owned()), ..TaskQuery::default() };
+    Ok(search(client, &query)?.iter().all(|task| task.id.as_str() != name))
 }
 
 /// Describes the end of a task, or returns `None` while it is active.
-async fn outcome(client: &mut MasterClient, task: &TaskEntry) -> Result<Option<String>, CommandError> {
-    // Asked first: a new leader lists the task only after its agent has reregistered.
-    let agents =
-        get(client, &query("/slaves", &[("slave_id", &task.agent_id)]), "cannot read the agent").await?;
-    let selector = tasks::TaskSelector {
-        name: Some(&task.id),
-        framework: Some(&task.framework_id),
+fn outcome(client: &Client, task: &FoundTask) -> anyhow::Result<Option<String>> {
+    // A new leader lists the task only after its agent has reregistered, so the agent is checked first.
+    let is_registered = client.is_agent_registered(&task.agent_id).context("cannot read the agent")?;
+    let query = TaskQuery {
+        name: Some(task.id.to_string()),
+        framework: Some(task.framework_id.to_string()),
         all: true,
-        ..Default::default()
+        ..TaskQuery::default()
     };
-    let Some(now) = tasks::search(client, selector).await?.into_iter().find(|now| now.id == task.id) else {
-        return Ok(agents["slaves"][0].is_object().then(|| "has ended".to_owned()));
+    let Some(now) = search(client, &query)?.into_iter().find(|now| now.id == task.id) else {
+        return Ok(is_registered.then(|| "has ended".to_owned()));
     };
-    let is_replaced =
-        !task.container_id.is_null() && !now.container_id.is_null() && now.container_id != task.container_id;
-    Ok(match now.state.as_str() {
-        _ if is_replaced => Some("has ended, and its framework has started it again".to_owned()),
-        _ if now.is_active() => None,
-        "TASK_KILLED" => Some("is killed".to_owned()),
-        _ => Some(format!("has ended: {}", now.short_state())),
+    if task.container_id.is_some() && now.container_id.is_some() && now.container_id != task.container_id {
+        return Ok(Some("has ended, and its framework has started it again".to_owned()));
+    }
+    Ok(match now.state {
+        state if is_active(state) => None,
+        TaskState::Killed => Some("is killed".to_owned()),
+        state => Some(format!("has ended: {}", short_state(state))),
     })
 }

@@ -1,306 +1,327 @@
 //! Finds the tasks of all frameworks by the names that people type.
+//!
+//! [`NamedTasks::current`] is the one rule for the tasks that a name stands for. Commands only narrow it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jobs::report::TaskReport;
-use protocol::AgentId;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use anyhow::Context as _;
+use api::ErrorCode;
+use api::jobs::{JobId, JobTasks, TaskReport};
+use api::mesos::Amounts;
+use api::tasks::{FoundTask, TaskQuery};
+use clap::Args;
+use client::{Client, TaskSandbox};
+use protocol::{AgentId, FrameworkId, TaskId, TaskState};
 
-use crate::commands::CommandError;
-use crate::commands::job::JobsClient;
-use crate::commands::leader::get;
-use crate::exit::{self, not_found, usage};
-use crate::flags::{Flag, FlagKind};
-use crate::master_client::{MasterClient, TaskSandbox, query};
-use crate::output::Listing;
-use crate::output::units::{age, cell, date, megabytes, resources};
+use crate::exit::{not_found, usage};
 
-pub const FRAMEWORK_FLAG: Flag =
-    Flag::new("framework", FlagKind::Text("FRAMEWORK"), "Only tasks of this framework");
+/// Number of IDs that a message lists as examples.
+const EXAMPLES: usize = 5;
 
-/// States of tasks that may still be running.
-const ACTIVE_STATES: [&str; 5] =
-    ["TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING", "TASK_UNREACHABLE"];
+/// The flag that tells apart tasks of several frameworks with the same ID.
+#[derive(Clone, Debug, Args)]
+pub struct FrameworkArg {
+    /// Only tasks of this framework
+    #[arg(long, value_name = "FRAMEWORK")]
+    pub(super) framework: Option<String>,
+}
 
-/// A task as `/tasks/find` describes it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct TaskEntry {
-    pub id: String,
-    pub state: String,
-    /// Name of the job that has launched the task.
-    pub job: Option<String>,
-    pub framework_id: String,
-    pub executor_id: String,
-    pub agent_id: String,
-    /// Address of the agent as `ip:port`, while it is registered.
-    pub agent_address: Option<String>,
-    /// ID of the container with its parents, as the agent's API expects it. Null until the task has started.
-    pub container_id: Value,
-    /// Virtual path of the sandbox on the agent.
-    sandbox: String,
-    /// Fields that are only shown.
-    #[serde(flatten)]
-    pub details: Value,
-    /// Absent if no job lists the task, or the jobs were not asked.
-    #[serde(skip)]
-    pub history: Option<TaskHistory>,
+/// Returns whether a task in this state may still be running.
+pub(super) fn is_active(state: TaskState) -> bool {
+    matches!(
+        state,
+        TaskState::Staging
+            | TaskState::Starting
+            | TaskState::Running
+            | TaskState::Killing
+            | TaskState::Unreachable
+    )
+}
+
+/// Returns a state as tables show it, such as `running`.
+pub(super) fn short_state(state: TaskState) -> String {
+    state.name().trim_start_matches("TASK_").to_lowercase()
+}
+
+/// Returns the virtual path of the sandbox of a job's task. In a pod, `member` selects one of the containers.
+pub(super) fn sandbox_path(framework_id: &FrameworkId, task_id: &TaskId, member: Option<&TaskId>) -> String {
+    let below = member.map(|id| format!("/tasks/{id}")).unwrap_or_default();
+    format!("/frameworks/{framework_id}/executors/{task_id}/runs/latest{below}")
+}
+
+/// A task, with the facts that the master and its job have about it.
+#[derive(Clone, Debug)]
+pub(super) struct TaskEntry {
+    pub(super) task: FoundTask,
+    /// Absent if no job with the requested name lists the task.
+    pub(super) history: Option<TaskHistory>,
 }
 
 /// The facts about a task that only its job has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TaskHistory {
+pub(super) struct TaskHistory {
     /// Number of the service's instance, or index in the array.
-    pub index: u32,
-    pub failed: bool,
+    pub(super) index: u32,
+    pub(super) failed: bool,
     /// Whether the task belongs to the job or run that the name stands for now, and not to an earlier one.
-    pub is_current: bool,
+    pub(super) is_current: bool,
 }
 
 /// The place in a job that successive tasks fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Instance<'a> {
-    pub index: u32,
+pub(super) struct TaskSlot<'a> {
+    pub(super) index: u32,
     /// Empty for the main task of a job. Otherwise it distinguishes the tasks with this index.
-    pub member: &'a str,
+    member: &'a str,
 }
 
 impl TaskEntry {
-    pub fn is_of_current_job(&self) -> bool {
-        self.history.is_some_and(|history| history.is_current)
+    /// Describes a task that the master has forgotten. Its job does not record all fields.
+    fn of_report(job: &JobId, report: TaskReport) -> Self {
+        let member = (!report.sidecars.is_empty()).then_some(&report.id);
+        let task = FoundTask {
+            sandbox: sandbox_path(&report.framework_id, &report.id, member),
+            executor_id: report.id.as_str().into(),
+            id: report.id,
+            name: job.task_name(),
+            job: Some(job.to_string()),
+            state: report.state,
+            exit_status: report.exit_status,
+            healthy: None,
+            message: Some(report.message),
+            reason: report.reason.map(|reason| reason.name().to_owned()),
+            started_at: report.started_at,
+            ended_at: report.ended_at,
+            framework_id: report.framework_id,
+            framework: String::new(),
+            role: String::new(),
+            user: String::new(),
+            agent_id: report.agent_id,
+            host: Some(report.host),
+            agent_address: None,
+            container_id: None,
+            resources: Amounts::default(),
+            labels: BTreeMap::new(),
+        };
+        Self { task, history: None }
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        is_active(self.task.state)
     }
 
     /// Returns the place of the task. Tasks without a job share one only if they have the same ID.
-    pub fn instance(&self) -> Instance<'_> {
+    pub(super) fn slot(&self) -> TaskSlot<'_> {
+        let id = self.task.id.as_str();
         match &self.history {
-            // The ID of a sidecar starts with that of its main task, which is also that of the executor.
-            Some(history) => Instance {
-                index: history.index,
-                member: self.id.strip_prefix(&self.executor_id).unwrap_or(&self.id),
-            },
-            None => Instance { index: 0, member: &self.id },
+            Some(history) => {
+                let member = id.strip_prefix(self.task.executor_id.as_str()).unwrap_or(id);
+                TaskSlot { index: history.index, member }
+            }
+            None => TaskSlot { index: 0, member: id },
         }
     }
 
-    pub fn is_active(&self) -> bool {
-        ACTIVE_STATES.contains(&self.state.as_str())
+    pub(super) fn sandbox(&self) -> TaskSandbox {
+        TaskSandbox::of(&self.task)
+    }
+
+    /// The executor of a job's task has the ID of that task, and the IDs of its sidecars are longer.
+    fn is_sidecar(&self) -> bool {
+        self.task.job.is_some() && self.task.id.as_str() != self.task.executor_id.as_str()
     }
 
     fn is_named(&self, name: &str) -> bool {
-        self.id == name || self.job.as_deref() == Some(name) || self.details["name"] == name
+        self.task.id.as_str() == name || self.task.job.as_deref() == Some(name) || self.task.name == name
     }
-
-    fn of_history(job: &str, task: TaskReport) -> Self {
-        let TaskReport { id, state, framework_id, agent_id, host, message, started_at, ended_at, .. } = task;
-        Self {
-            sandbox: format!("/frameworks/{framework_id}/executors/{id}/runs/latest"),
-            details: json!({ "host": host, "message": message, "started_at": started_at, "ended_at": ended_at }),
-            executor_id: id.clone(),
-            job: Some(job.to_owned()),
-            agent_address: None,
-            container_id: Value::Null,
-            history: None,
-            id,
-            state,
-            framework_id,
-            agent_id,
-        }
-    }
-
-    /// Returns the state as tables show it.
-    pub fn short_state(&self) -> String {
-        match self.state.as_str() {
-            "TASK_RUNNING" if self.details["healthy"] == false => "unhealthy".to_owned(),
-            state => state.trim_start_matches("TASK_").to_lowercase(),
-        }
-    }
-
-    /// Returns the location of the task's files. An agent lists only recent sandboxes, but finds all for the master.
-    pub fn sandbox(&self) -> TaskSandbox {
-        TaskSandbox {
-            framework_id: self.framework_id.clone(),
-            task_id: self.id.clone(),
-            agent_id: self.agent_id.clone(),
-            agent: self.agent_address.clone().filter(|_| self.is_active()),
-            path: self.sandbox.clone(),
-        }
-    }
-}
-
-/// Selects tasks. Absent fields select all.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct TaskSelector<'a> {
-    /// ID, job or name of tasks, or the start of their IDs.
-    pub name: Option<&'a str>,
-    pub framework: Option<&'a str>,
-    pub agent: Option<&'a str>,
-    /// Whether tasks that have ended are included.
-    pub all: bool,
-    pub limit: Option<usize>,
 }
 
 /// Returns the selected tasks, the newest first.
-pub async fn search(
-    client: &mut MasterClient,
-    selector: TaskSelector<'_>,
-) -> Result<Vec<TaskEntry>, CommandError> {
-    let TaskSelector { name, framework, agent, all, limit } = selector;
-    let limit = limit.map(|limit| limit.to_string());
-    let parameters = [
-        ("name", name),
-        ("framework", framework),
-        ("agent", agent),
-        ("all", all.then_some("true")),
-        ("limit", limit.as_deref()),
-    ];
-    let parameters: Vec<_> =
-        parameters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-    let mut page = get(client, &query("/tasks/find", &parameters), "cannot list the tasks").await?;
-    let tasks = serde_json::from_value(page.get_mut("tasks").map(Value::take).unwrap_or_default());
-    let tasks: Vec<TaskEntry> =
-        tasks.map_err(|error| format!("cannot list the tasks: {error}; upgrade the masters"))?;
-    if let Some(name) = agent {
+///
+/// # Errors
+/// The master does not answer, or the name of the agent is ambiguous.
+pub(crate) fn search(client: &Client, query: &TaskQuery) -> anyhow::Result<Vec<FoundTask>> {
+    let tasks = client.find_tasks(query).context("cannot list the tasks")?.tasks;
+    if let Some(name) = &query.agent {
         check_agent_name(name, tasks.iter().map(|task| task.agent_id.as_str()))?;
     }
     Ok(tasks)
 }
 
-/// Returns the tasks that a name means, the newest first. An ID has precedence over the names of other tasks. Without `all`,
-/// tasks that have ended count only if none is active, and not if they belong to an earlier job of this name.
-///
-/// # Errors
-/// No task has this name.
-pub async fn find(
-    client: &mut MasterClient,
-    name: &str,
-    framework: Option<&str>,
-    all: bool,
-) -> Result<Vec<TaskEntry>, CommandError> {
-    if name.is_empty() {
-        return Err(usage("the name of the task is empty"));
-    }
-    let mut tasks =
-        search(client, TaskSelector { name: Some(name), framework, all: true, ..TaskSelector::default() })
-            .await?;
-    if all || !tasks.iter().any(|task| task.is_active() && task.is_named(name)) {
-        add_history(client, name, framework, &mut tasks).await?;
-    }
-    if !all && tasks.iter().any(TaskEntry::is_active) {
-        tasks.retain(TaskEntry::is_active);
-    } else if !all && tasks.iter().any(TaskEntry::is_of_current_job) {
-        tasks.retain(TaskEntry::is_of_current_job);
-    }
-    if tasks.iter().any(|task| task.id == name) {
-        tasks.retain(|task| task.id == name);
-    }
-    match tasks.is_empty() {
-        true => Err(not_found(format!("unknown task '{name}'; 'meseta ps --all' lists all tasks"))),
-        false => Ok(tasks),
-    }
+/// All tasks that a name matches, including those that have ended.
+#[derive(Clone, Debug)]
+pub(super) struct NamedTasks {
+    pub(super) name: String,
+    /// The newest first.
+    pub(super) all: Vec<TaskEntry>,
 }
 
-/// Adds the tasks that only the history of jobs has: a master forgets ended tasks sooner, and does not know the names of runs.
-async fn add_history(
-    client: &MasterClient,
-    name: &str,
-    framework: Option<&str>,
-    tasks: &mut Vec<TaskEntry>,
-) -> Result<(), CommandError> {
-    // The tasks of other frameworks must not depend on the scheduler of jobs.
-    let mut jobs = JobsClient::from(if tasks.is_empty() { client.clone() } else { client.without_retries() });
-    let history: BTreeMap<String, Vec<TaskReport>> = match jobs.get("/jobs/tasks", name).await {
-        Err(error) if !tasks.is_empty() || exit::status_of(&error) == exit::NOT_FOUND => return Ok(()),
-        history => history?,
-    };
-    if history.contains_key(name) && framework.is_none() {
-        // The name of a job does not stand for the start of other jobs' tasks.
-        tasks.retain(|task| task.is_named(name));
+impl NamedTasks {
+    /// Looks up the ID, job or name of tasks, or the start of their IDs. An ID has precedence over the names of
+    /// other tasks. The result may be empty.
+    ///
+    /// # Errors
+    /// The name is empty, or the master does not answer.
+    pub(super) fn find(client: &Client, name: &str, framework: Option<&str>) -> anyhow::Result<Self> {
+        if name.is_empty() {
+            return Err(usage("the name of the task is empty"));
+        }
+        let query = TaskQuery {
+            name: Some(name.to_owned()),
+            framework: framework.map(str::to_owned),
+            all: true,
+            ..TaskQuery::default()
+        };
+        let all = search(client, &query)?.into_iter().map(|task| TaskEntry { task, history: None }).collect();
+        let mut named = Self { name: name.to_owned(), all };
+
+        // A master forgets ended tasks sooner than their jobs do, and does not know the names of runs. But the
+        // tasks of other frameworks must not depend on the scheduler of jobs.
+        let is_only_source = named.all.is_empty();
+        let scheduler = if is_only_source { client.clone() } else { client.without_retries() };
+        match scheduler.job_tasks(name) {
+            Ok(history) => named.add_history(history, framework),
+            Err(error)
+                if is_only_source && !error.is_not_found() && error.code() != ErrorCode::UnknownEndpoint =>
+            {
+                return Err(error).context("cannot list the tasks of jobs");
+            }
+            Err(error) => tracing::debug!(%error, "the tasks of jobs are not available"),
+        }
+        if named.is_id() {
+            named.all.retain(|entry| entry.task.id.as_str() == name);
+        }
+        Ok(named)
     }
-    // A scheduled job lists the tasks of its last run, and each run its own.
-    let of_last_run: Option<BTreeSet<String>> =
-        history.get(name).map(|reports| reports.iter().map(|report| report.id.clone()).collect());
-    let mut listed: BTreeSet<String> = tasks.iter().map(|task| task.id.clone()).collect();
-    let mut histories = BTreeMap::new();
-    for (job, reports) in history {
-        for report in reports.into_iter().filter(|task| framework.is_none_or(|id| task.framework_id == id)) {
-            let is_current =
-                !report.earlier && of_last_run.as_ref().is_none_or(|ids| ids.contains(&report.id));
-            histories.insert(
-                report.id.clone(),
-                TaskHistory { index: report.index, failed: report.failed, is_current },
-            );
-            if listed.insert(report.id.clone()) {
-                tasks.push(TaskEntry::of_history(&job, report));
+
+    fn add_history(&mut self, JobTasks { jobs }: JobTasks, framework: Option<&str>) {
+        let of_job = jobs.get(self.name.as_str());
+        if of_job.is_some() && framework.is_none() {
+            // The name of a job does not stand for the start of other jobs' tasks.
+            self.all.retain(|entry| entry.is_named(&self.name));
+        }
+        // A scheduled job lists the tasks of its last run, and each run its own.
+        let of_last_run: Option<BTreeSet<TaskId>> =
+            of_job.map(|reports| reports.iter().map(|report| report.id.clone()).collect());
+        let mut listed: BTreeSet<TaskId> = self.all.iter().map(|entry| entry.task.id.clone()).collect();
+        let mut histories = BTreeMap::new();
+        for (job, mut reports) in jobs {
+            reports.retain(|report| framework.is_none_or(|id| report.framework_id.as_str() == id));
+            for report in reports {
+                let is_current =
+                    !report.earlier && of_last_run.as_ref().is_none_or(|ids| ids.contains(&report.id));
+                let history = TaskHistory { index: report.index, failed: report.failed, is_current };
+                histories.insert(report.id.to_string(), history);
+                if listed.insert(report.id.clone()) {
+                    self.all.push(TaskEntry::of_report(&job, report));
+                }
             }
         }
+        for entry in &mut self.all {
+            entry.history = histories.get(entry.task.executor_id.as_str()).copied();
+        }
+        let start = |entry: &TaskEntry| entry.task.started_at.or(entry.task.ended_at).unwrap_or(f64::MAX);
+        self.all.sort_by(|one, other| start(other).total_cmp(&start(one)));
     }
-    for task in tasks.iter_mut() {
-        task.history = histories.get(&task.executor_id).copied();
-    }
-    let start = |task: &TaskEntry| task.details["started_at"].as_f64().unwrap_or(f64::MAX);
-    tasks.sort_by(|one, other| start(other).total_cmp(&start(one)));
-    Ok(())
-}
 
-/// Returns the only active task that a name means, or else the newest one that has ended.
-///
-/// # Errors
-/// No task has this name, several active ones have it, or it means several instances that have ended.
-pub async fn find_one(
-    client: &mut MasterClient,
-    name: &str,
-    framework: Option<&str>,
-) -> Result<TaskEntry, CommandError> {
-    let mut tasks = find(client, name, framework, false).await?;
-    if !tasks[0].is_active() {
-        tasks = newest_of_each_instance(tasks);
+    /// Returns whether the name is the whole ID of a task.
+    pub(super) fn is_id(&self) -> bool {
+        self.all.iter().any(|entry| entry.task.id.as_str() == self.name)
     }
-    if tasks.len() > 1 {
-        return Err(usage(ambiguity(name, &tasks)));
+
+    /// Returns whether the name stands for a job, or for a part of one.
+    pub(super) fn is_of_job(&self) -> bool {
+        !self.is_id() && self.all.iter().any(|entry| entry.history.is_some())
     }
-    Ok(tasks.swap_remove(0))
-}
 
-/// Removes the tasks that newer ones have replaced, and the sidecars of jobs. `tasks` has the newest first.
-pub fn newest_of_each_instance(tasks: Vec<TaskEntry>) -> Vec<TaskEntry> {
-    let is_sidecar = |task: &TaskEntry| task.history.is_some() && !task.instance().member.is_empty();
-    let has_others = !tasks.iter().all(is_sidecar);
-    let mut instances = BTreeSet::new();
-    let newest =
-        tasks.iter().filter(|task| !(has_others && is_sidecar(task)) && instances.insert(task.instance()));
-    newest.cloned().collect()
-}
+    /// Returns the tasks that the name stands for now, the newest first. These are the active tasks, and:
+    ///
+    /// - for a job, the ended tasks of its present submission or its last run;
+    /// - for other names, the ended tasks if none is active.
+    pub(super) fn current(&self) -> Vec<&TaskEntry> {
+        let is_of_job = self.is_of_job();
+        let has_active = self.all.iter().any(TaskEntry::is_active);
+        let counts_if_ended = |entry: &TaskEntry| {
+            if is_of_job { entry.history.is_some_and(|history| history.is_current) } else { !has_active }
+        };
+        self.all.iter().filter(|entry| entry.is_active() || counts_if_ended(entry)).collect()
+    }
 
-/// Explains that a name means several tasks.
-pub fn ambiguity(name: &str, tasks: &[TaskEntry]) -> String {
-    let same_id = tasks.iter().all(|task| task.id == name);
-    let names: Vec<&str> =
-        tasks.iter().take(5).map(|task| if same_id { &*task.framework_id } else { &*task.id }).collect();
-    let (count, more) = (tasks.len(), if tasks.len() > names.len() { ", ..." } else { "" });
-    match same_id {
-        true => format!(
-            "{count} frameworks have a task '{name}' ({}{more}); select one with --framework",
-            names.join(", ")
-        ),
-        false => {
-            format!("'{name}' matches {count} tasks ({}{more}); give one of these IDs", names.join(", "))
+    /// Returns the error for a name without a current task.
+    pub(super) fn missing(&self) -> anyhow::Error {
+        let name = &self.name;
+        if self.all.is_empty() {
+            return not_found(format!("unknown task '{name}'; 'meseta ps --all' lists all tasks"));
+        }
+        not_found(format!("'{name}' has only tasks of an earlier job; 'meseta logs --all' shows them"))
+    }
+
+    /// Returns the current tasks without their sidecars. The result is not empty.
+    fn main_tasks(&self) -> anyhow::Result<Vec<&TaskEntry>> {
+        let mut tasks = self.current();
+        if tasks.is_empty() {
+            return Err(self.missing());
+        }
+        if !tasks.iter().all(|entry| entry.is_sidecar()) {
+            tasks.retain(|entry| !entry.is_sidecar());
+        }
+        Ok(tasks)
+    }
+
+    /// Returns the newest current task of each instance. The result is not empty.
+    pub(super) fn instances(&self) -> anyhow::Result<Vec<&TaskEntry>> {
+        let mut slots = BTreeSet::new();
+        Ok(self.main_tasks()?.into_iter().filter(|entry| slots.insert(entry.slot())).collect())
+    }
+
+    /// Returns the active tasks, or else the last one of each instance. The result is not empty.
+    pub(super) fn active_or_last(&self) -> anyhow::Result<Vec<&TaskEntry>> {
+        let mut active = self.main_tasks()?;
+        active.retain(|entry| entry.is_active());
+        if active.is_empty() { self.instances() } else { Ok(active) }
+    }
+
+    /// Returns the only active task, or else the newest one that has ended.
+    ///
+    /// # Errors
+    /// The name has no current task, several active ones, or several instances that have ended.
+    pub(super) fn only(&self) -> anyhow::Result<&TaskEntry> {
+        let tasks = self.active_or_last()?;
+        match tasks[..] {
+            [task] => Ok(task),
+            _ => Err(usage(self.ambiguity(&tasks))),
         }
     }
+
+    /// Explains that the name means several tasks.
+    pub(super) fn ambiguity(&self, tasks: &[&TaskEntry]) -> String {
+        let name = &self.name;
+        let count = tasks.len();
+        let examples = |id: fn(&FoundTask) -> &str| {
+            let ids: Vec<&str> = tasks.iter().take(EXAMPLES).map(|entry| id(&entry.task)).collect();
+            ids.join(", ") + if count > EXAMPLES { ", ..." } else { "" }
+        };
+        if self.is_id() {
+            let frameworks = examples(|task| task.framework_id.as_str());
+            return format!(
+                "{count} frameworks have a task '{name}' ({frameworks}); select one with --framework"
+            );
+        }
+        format!(
+            "'{name}' matches {count} tasks ({}); give one of these IDs",
+            examples(|task| task.id.as_str())
+        )
+    }
 }
 
-/// Returns the short form of an agent's ID, which commands accept in its place.
-pub fn short_agent_id(id: &str) -> String {
-    AgentId::from(id).abbreviated()
-}
-
-/// Checks that a name such as `S0` does not stand for several of these agents. Agents from Mesos or from older versions can have
-/// the same number.
-pub fn check_agent_name<'a>(name: &str, ids: impl Iterator<Item = &'a str>) -> Result<(), CommandError> {
+/// Checks that a name such as `S0` does not stand for several of these agents. Agents from Mesos or from older
+/// versions can have the same number.
+pub(crate) fn check_agent_name<'a>(name: &str, ids: impl Iterator<Item = &'a str>) -> anyhow::Result<()> {
     let named: BTreeSet<AgentId> = ids.map(AgentId::from).filter(|id| id.is_named(name)).collect();
     if named.len() < 2 {
         return Ok(());
     }
-    let examples: Vec<String> = named.iter().take(5).map(AgentId::abbreviated).collect();
+    let examples: Vec<String> = named.iter().take(EXAMPLES).map(AgentId::abbreviated).collect();
     Err(usage(format!(
         "'{name}' matches {} agents, such as {}; give more of the ID",
         named.len(),
@@ -308,46 +329,58 @@ pub fn check_agent_name<'a>(name: &str, ids: impl Iterator<Item = &'a str>) -> R
     )))
 }
 
-pub fn listing(tasks: &[TaskEntry]) -> Listing {
-    let wide = ["JOB", "ROLE", "USER", "RESOURCES", "STARTED", "ENDED", "MESSAGE"];
-    let mut listing =
-        Listing::new(&["ID", "STATE", "AGE", "HOST", "AGENT", "CPUS", "MEM", "FRAMEWORK"], &wide);
-    for task in tasks {
-        let json = json!(task);
-        let (text, time) = (|name: &str| cell(&json[name]), |name: &str| json[name].as_f64());
-        let amounts = &json["resources"];
-        let cells = [
-            text("id"),
-            task.short_state(),
-            age(time("started_at")),
-            text("host"),
-            short_agent_id(&task.agent_id),
-            cell(&amounts["cpus"]),
-            megabytes(&amounts["mem"]),
-            text("framework"),
-            text("job"),
-            text("role"),
-            text("user"),
-            resources(amounts),
-            date(time("started_at")),
-            date(time("ended_at")),
-            text("message"),
-        ];
-        listing.push(cells, json);
-    }
-    listing
-}
-
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    /// Parses tasks such as `a:0:running`, the newest first: the ID, the index in a job, and the state.
+    pub(in crate::tasks) fn named(name: &str, text: &str) -> NamedTasks {
+        let parse = |word: &str| {
+            let [id, index, state] = word.split(':').collect::<Vec<_>>()[..] else { panic!("{word}") };
+            let index = index.parse().ok();
+            let task = json!({
+                "id": id, "name": name, "job": index.map(|_: u32| name), "executor_id": id.split('+').next(),
+                "state": if state == "running" { "TASK_RUNNING" } else { "TASK_KILLED" }, "sandbox": id,
+                "framework_id": "F", "framework": "f", "role": "*", "user": "u", "agent_id": "A",
+                "resources": {}, "labels": {},
+            });
+            let history =
+                |index| TaskHistory { index, failed: state == "failed", is_current: state != "earlier" };
+            TaskEntry { task: serde_json::from_value(task).unwrap(), history: index.map(history) }
+        };
+        NamedTasks { name: name.to_owned(), all: text.split(' ').map(parse).collect() }
+    }
+
+    pub(in crate::tasks) fn ids(tasks: &[&TaskEntry]) -> String {
+        tasks.iter().map(|entry| entry.task.id.as_str()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn all_selections_are_parts_of_the_current_tasks() {
+        for (name, all, [current, instances, active_or_last]) in [
+            ("job", "d:1:running c:0:ended b:1:failed a:0:earlier", ["d c b", "d c", "d"]),
+            ("job", "b+s:0:running b:0:running a:0:failed", ["b+s b a", "b", "b"]),
+            ("job", "c:1:ended b:0:ended a:0:failed", ["c b a", "c b", "c b"]),
+            ("job", "a:0:earlier", ["", "", ""]),
+            ("a", "a:0:earlier", ["a", "a", "a"]),
+            ("other", "b:-:running a:-:ended", ["b", "b", "b"]),
+            ("a", "a:-:ended a:-:ended", ["a a", "a", "a"]),
+        ] {
+            let tasks = named(name, all);
+            assert_eq!(ids(&tasks.current()), current, "{all}");
+            assert_eq!(ids(&tasks.instances().unwrap_or_default()), instances, "{all}");
+            assert_eq!(ids(&tasks.active_or_last().unwrap_or_default()), active_or_last, "{all}");
+        }
+    }
 
     #[test]
     fn number_of_two_agents_is_rejected() {
         let ids = ["6a9d0d6e-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0", "3f9d808c-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0"];
         let error = check_agent_name("S0", ids.into_iter()).unwrap_err().to_string();
         assert!(error.contains("2 agents, such as 3f9d808c-S0, 6a9d0d6e-S0"), "{error}");
-        check_agent_name(&short_agent_id(ids[0]), ids.into_iter()).unwrap();
+        check_agent_name("6a9d0d6e-S0", ids.into_iter()).unwrap();
         check_agent_name("S0", [ids[0], ids[0]].into_iter()).unwrap();
     }
 }

@@ -2,58 +2,88 @@
 
 use std::process::ExitCode;
 
-use super::leader::{CLUSTER_FLAGS, client, load_flags};
-use super::{Command, CommandError};
-use crate::exit::usage;
-use crate::flags::{Flag, FlagGroup, FlagKind};
-use crate::output::{self, LIST_FLAGS};
-use crate::runtime;
-use crate::tasks::{self, FRAMEWORK_FLAG, TaskSelector};
+use api::tasks::{FoundTask, TaskQuery};
+use clap::Args;
+use protocol::TaskState;
 
-pub const COMMAND: Command = Command {
-    name: "ps",
-    synopsis: "[TASK] [flags]",
-    actions: &[],
-    summary: "list tasks, the newest first",
-    flags: &[SELECTION, LIST_FLAGS, CLUSTER_FLAGS],
-    hidden: false,
-    run,
-};
+use super::lookup::{FrameworkArg, search, short_state};
+use crate::connection::ConnectionArgs;
+use crate::output::units::{age, date, megabytes, optional, pairs};
+use crate::output::{ListArgs, Listing, is_terminal};
 
-const SELECTION: FlagGroup = FlagGroup {
-    title: "Tasks",
-    flags: &[
-        Flag::new("all", FlagKind::Switch, "Also tasks that have ended; a filter state=VALUE implies it")
-            .short('a'),
-        FRAMEWORK_FLAG,
-        Flag::new("agent", FlagKind::Text("AGENT"), "Only tasks on this agent or host"),
-        Flag::new("last", FlagKind::Number, "Only this number of the newest tasks, before --filter")
-            .short('n'),
-    ],
-};
+/// The arguments of `meseta ps`.
+#[derive(Debug, Args)]
+pub struct PsArgs {
+    /// ID, job or name of tasks, or the start of their IDs
+    #[arg(value_name = "TASK")]
+    name: Option<String>,
+    /// Also tasks that have ended; a filter state=VALUE implies it
+    #[arg(short, long)]
+    all: bool,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    /// Only tasks on this agent or host
+    #[arg(long, value_name = "AGENT")]
+    agent: Option<String>,
+    /// Only this number of the newest tasks, before --filter
+    #[arg(short = 'n', long, value_name = "N")]
+    last: Option<usize>,
+    #[command(flatten)]
+    list: ListArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    if flags.arguments.len() > 1 {
-        return Err(usage("expected at most one name of a task or a job"));
+impl PsArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let asks_for_state =
+            self.list.filter.iter().any(|filter| filter.to_lowercase().starts_with("state="));
+        let query = TaskQuery {
+            name: self.name,
+            framework: self.framework.framework,
+            agent: self.agent,
+            all: self.all || asks_for_state,
+            limit: self.last,
+        };
+        let client = self.connection.connect()?;
+        self.list.show(|| {
+            let mut listing = task_listing(&search(&client, &query)?);
+            if listing.rows.is_empty() && !query.all && is_terminal() {
+                listing
+                    .notes
+                    .push("No task is active. 'meseta ps -a' also lists those that have ended.".to_owned());
+            }
+            Ok(listing)
+        })
     }
-    let asks_for_state =
-        flags.list("filter").iter().any(|filter| filter.to_lowercase().starts_with("state="));
-    let selector = TaskSelector {
-        name: flags.arguments.first().map(String::as_str),
-        framework: flags.text("framework"),
-        agent: flags.text("agent"),
-        all: flags.switch("all") || asks_for_state,
-        limit: flags.parsed("last"),
-    };
-    let mut client = client(&flags)?;
-    runtime::block_on(output::show(&flags, async || {
-        let mut listing = tasks::listing(&tasks::search(&mut client, selector).await?);
-        if listing.rows.is_empty() && !selector.all && output::is_terminal() {
-            listing
-                .notes
-                .push("No task is active. 'meseta ps -a' also lists those that have ended.".to_owned());
-        }
-        Ok(listing)
-    }))
+}
+
+/// Returns the table of `meseta ps`.
+pub(crate) fn task_listing(tasks: &[FoundTask]) -> Listing {
+    let wide = ["JOB", "ROLE", "USER", "RESOURCES", "STARTED", "ENDED", "MESSAGE"];
+    let mut listing =
+        Listing::new(&["ID", "STATE", "AGE", "HOST", "AGENT", "CPUS", "MEM", "FRAMEWORK"], &wide);
+    for task in tasks {
+        let is_unhealthy = task.state == TaskState::Running && task.healthy == Some(false);
+        let used = task.resources.0.iter().filter(|(name, _)| task.resources.number(name) != Some(0.0));
+        let cells = [
+            task.id.to_string(),
+            if is_unhealthy { "unhealthy".to_owned() } else { short_state(task.state) },
+            age(task.started_at),
+            optional(task.host.as_ref()),
+            task.agent_id.abbreviated(),
+            optional(task.resources.number("cpus")),
+            optional(task.resources.number("mem").map(megabytes)),
+            task.framework.clone(),
+            optional(task.job.as_ref()),
+            task.role.clone(),
+            task.user.clone(),
+            pairs(used),
+            date(task.started_at),
+            date(task.ended_at),
+            optional(task.message.as_ref()),
+        ];
+        listing.push(cells, task);
+    }
+    listing
 }

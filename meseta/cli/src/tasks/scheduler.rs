@@ -1,87 +1,75 @@
-//! Requests to the scheduler of jobs.
+//! The connection to the scheduler of jobs.
 
-use jobs::report::JobSummary;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+use std::time::Duration;
 
-use crate::commands::shared_flags::{CONTEXT_FLAG, LEADER_TIMEOUT_FLAG, MASTER_FLAG};
-use crate::commands::{CommandError, leader, random_seed};
-use crate::exit::{self, ExitError};
-use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
-use crate::master_client::{MasterClient, Request, query, send_to_scheduler};
+use api::job_file::JobSpec;
+use api::jobs::{JobId, JobUpdate, SubmitRequest, WatchQuery};
+use clap::Args;
+use client::{Client, ClientError};
+use nix::unistd::{Uid, User};
 
-/// Flags that select the scheduler.
-pub const SCHEDULER_FLAGS: FlagGroup = FlagGroup {
-    title: "Cluster",
-    flags: &[
-        MASTER_FLAG,
-        CONTEXT_FLAG,
-        Flag::new(
-            "scheduler",
-            FlagKind::Text("HOST:PORT"),
-            "Address of 'meseta jobs', if the scheduler runs apart from the masters",
-        ),
-        LEADER_TIMEOUT_FLAG,
-    ],
-};
+use crate::connection::ConnectionArgs;
+use crate::exit::usage;
 
-/// A client of the scheduler in the leading master, or of one that runs apart.
-#[derive(Clone, Debug)]
-pub struct JobsClient {
-    pub masters: MasterClient,
-    apart: Option<String>,
+/// The flags that select a cluster and its scheduler.
+#[derive(Clone, Debug, Args)]
+pub struct SchedulerArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    /// Address of 'meseta jobs', if the scheduler runs apart from the masters
+    #[arg(long, value_name = "HOST:PORT", help_heading = "Cluster")]
+    scheduler: Option<String>,
 }
 
-impl From<MasterClient> for JobsClient {
-    fn from(masters: MasterClient) -> Self {
-        Self { masters, apart: None }
+impl SchedulerArgs {
+    pub(super) fn connect(&self) -> anyhow::Result<Client> {
+        Ok(self.connection.connect()?.with_scheduler(self.scheduler.clone()))
     }
 }
 
-impl JobsClient {
-    pub fn new(flags: &Flags) -> Result<Self, CommandError> {
-        Ok(Self { masters: leader::client(flags)?, apart: flags.text("scheduler").map(Into::into) })
+/// Returns the request for a job, whose tasks run as the user of this process unless it names another one.
+///
+/// # Errors
+/// The job names no user, and that of this process has no name.
+pub(super) fn submission(job: JobSpec) -> anyhow::Result<SubmitRequest> {
+    let mut request = SubmitRequest::new(job);
+    if request.job.user.is_empty() {
+        let advice = "set --user to a user of the agents' hosts";
+        let unnamed = || usage(format!("your user ID {} has no name; {advice}", Uid::effective()));
+        request.default_user = Some(own_user().ok_or_else(unnamed)?);
+    }
+    Ok(request)
+}
+
+/// Returns the name of the user that runs this process, if it has one.
+pub(super) fn own_user() -> Option<String> {
+    Some(User::from_uid(Uid::effective()).ok()??.name)
+}
+
+/// Receives the changes of one job as they happen.
+pub(super) struct JobWatch {
+    client: Client,
+    query: WatchQuery,
+}
+
+impl JobWatch {
+    /// Creates a watch that reports the job at least once per `interval`, because the reason why a job waits also
+    /// changes with the agents.
+    pub(super) fn new(client: Client, name: JobId, interval: Duration) -> Self {
+        let timeout_ms = interval.as_millis().try_into().unwrap_or(u64::MAX);
+        Self { client, query: WatchQuery { name, after: None, timeout_ms, tasks: false } }
     }
 
-    async fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> Result<T, CommandError> {
-        let response = match &self.apart {
-            Some(address) => send_to_scheduler(address, request)
-                .await
-                .map_err(|error| ExitError::new(exit::UNREACHABLE, format!("{address}: {error}")))?,
-            None => self.masters.ask_leader(request).await?,
-        };
-        match (response.status, response.body.trim()) {
-            (200, body) => {
-                Ok(serde_json::from_str(body)
-                    .map_err(|error| format!("cannot read the response: {error}"))?)
-            }
-            (404, "404 Not Found.") => Err(exit::not_found(
-                "the master runs no jobs; remove its flag --no-jobs, or name the scheduler with --scheduler",
-            )),
-            (status, reason) => Err(ExitError::of_http(status, reason).into()),
-        }
+    /// Makes each update list the tasks that have changed.
+    pub(super) fn with_tasks(mut self) -> Self {
+        self.query.tasks = true;
+        self
     }
 
-    /// Reads an endpoint, for one job or, without a name, for all.
-    pub async fn get<T: DeserializeOwned>(&mut self, path: &str, name: &str) -> Result<T, CommandError> {
-        self.ask(&Request::Query(query(path, &[("name", name)]))).await
-    }
-
-    /// Requests a change. It takes effect once, although the request is repeated after a failover.
-    pub async fn post<T: DeserializeOwned>(
-        &mut self,
-        path: &'static str,
-        mut body: Value,
-    ) -> Result<T, CommandError> {
-        body["token"] = format!("{:016x}", random_seed()?).into();
-        self.ask(&Request::Post { path, body: body.to_string() }).await
-    }
-
-    /// Returns the job with a name that may also be that of a task or framework.
-    pub async fn find(&mut self, name: &str) -> Result<Option<JobSummary>, CommandError> {
-        match self.get("/jobs/summary", name).await {
-            Err(error) if exit::status_of(&error) == exit::NOT_FOUND => Ok(None),
-            result => result,
-        }
+    /// Waits for the next update. The first one arrives at once.
+    pub(super) fn next(&mut self) -> Result<JobUpdate, ClientError> {
+        let update = self.client.watch_job(&self.query)?;
+        self.query.after = Some(update.revision.clone());
+        Ok(update)
     }
 }

@@ -1,62 +1,105 @@
-//! `meseta task`: describes a task and lists its files. [`grammar`](super::grammar) passes its other actions to their commands.
+//! `meseta task`: describes a task and lists its files. Its other verbs are also commands of their own.
 
 use std::process::ExitCode;
 
-use serde_json::json;
+use clap::{Args, Subcommand};
+use client::SandboxClient;
 
-use super::leader::{CLUSTER_FLAGS, client, load_flags};
-use super::{Command, CommandError};
-use crate::exit::usage;
-use crate::flags::FlagGroup;
-use crate::master_client::SandboxClient;
-use crate::output::{self, LIST_FLAGS, Listing, units};
-use crate::runtime;
-use crate::tasks::{self, FRAMEWORK_FLAG};
+use super::lookup::{FrameworkArg, NamedTasks};
+use super::{cp, exec, kill, logs, ps, run, why};
+use crate::connection::ConnectionArgs;
+use crate::output::{ListArgs, Listing, units};
 
-pub const COMMAND: Command = Command {
-    name: "task",
-    synopsis: "[ACTION] [flags]",
-    actions: &[
-        ("list [TASK]", "List tasks, as 'meseta ps'; this is the default"),
-        ("show TASK", "Describe a task, with the reason of its end"),
-        ("files TASK [PATH]", "List a directory of its sandbox"),
-        ("logs TASK...", "Print output, as 'meseta logs'"),
-        ("cp TASK:PATH [FILE]", "Copy files, as 'meseta cp'"),
-        ("kill TASK...", "Kill tasks, as 'meseta kill'"),
-        ("exec TASK PROGRAM", "Run a command in its container, as 'meseta exec'"),
-        ("attach TASK", "Connect to its terminal, as 'meseta attach'"),
-        ("run PROGRAM", "Run a task, as 'meseta run'"),
-        ("why TASK", "Explain its state, as 'meseta why'"),
-    ],
-    summary: "list, describe or kill tasks, and read their files",
-    flags: &[FlagGroup { title: "Tasks", flags: &[FRAMEWORK_FLAG] }, LIST_FLAGS, CLUSTER_FLAGS],
-    hidden: false,
-    run,
-};
+/// The verbs of `meseta task`.
+#[derive(Debug, Subcommand)]
+pub enum TaskVerb {
+    /// List tasks, as 'meseta ps'; this is the default
+    List(ps::PsArgs),
+    /// Describe a task, with the reason of its end
+    Show(ShowTaskArgs),
+    /// List a directory of its sandbox
+    Files(FilesArgs),
+    /// Print output, as 'meseta logs'
+    Logs(logs::LogsArgs),
+    /// Copy files, as 'meseta cp'
+    Cp(cp::CopyArgs),
+    /// Kill tasks, as 'meseta kill'
+    Kill(kill::KillArgs),
+    /// Run a command in its container, as 'meseta exec'
+    Exec(exec::ExecArgs),
+    /// Connect to its terminal, as 'meseta attach'
+    Attach(exec::AttachArgs),
+    /// Run a task, as 'meseta run'
+    Run(Box<run::RunArgs>),
+    /// Explain its state, as 'meseta why'
+    Why(why::WhyArgs),
+}
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    let (name, directory) = match flags.words()[..] {
-        ["show", name] => (name, None),
-        ["files", name] => (name, Some("")),
-        ["files", name, directory] => (name, Some(directory)),
-        _ => return Err(usage(COMMAND.expected(&flags))),
-    };
-    let mut client = client(&flags)?;
-    runtime::block_on(output::show(&flags, async || {
-        let task = tasks::find_one(&mut client, name, flags.text("framework")).await?;
-        let Some(directory) = directory.map(str::to_owned) else {
-            return Ok(tasks::listing(std::slice::from_ref(&task)).only(&task.id));
-        };
-        let mut files = SandboxClient::new(client.clone());
-        let mut listing = Listing::new(&["NAME", "SIZE", "AGE", "MODE"], &[]);
-        for file in tokio::task::spawn_blocking(move || files.browse(&task.sandbox(), &directory)).await?? {
-            let json = json!(file);
-            listing.push(
-                [file.name, units::size(file.size), units::age(Some(file.mtime as f64)), file.mode],
-                json,
-            );
+/// The arguments of `meseta task show`.
+#[derive(Debug, Args)]
+pub struct ShowTaskArgs {
+    /// ID, job or name of the task, or the start of its ID
+    #[arg(value_name = "TASK")]
+    name: String,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    #[command(flatten)]
+    list: ListArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// The arguments of `meseta task files`.
+#[derive(Debug, Args)]
+pub struct FilesArgs {
+    #[command(flatten)]
+    task: ShowTaskArgs,
+    /// Directory within the sandbox
+    #[arg(value_name = "PATH")]
+    directory: Option<String>,
+}
+
+impl TaskVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(arguments) => arguments.run(),
+            Self::Show(arguments) => arguments.run(),
+            Self::Files(arguments) => arguments.run(),
+            Self::Logs(arguments) => arguments.run(),
+            Self::Cp(arguments) => arguments.run(),
+            Self::Kill(arguments) => arguments.run(),
+            Self::Exec(arguments) => arguments.run(),
+            Self::Attach(arguments) => arguments.run(),
+            Self::Run(arguments) => arguments.run(),
+            Self::Why(arguments) => arguments.run(),
         }
-        Ok(listing)
-    }))
+    }
+}
+
+impl ShowTaskArgs {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let client = self.connection.connect()?;
+        self.list.show(|| {
+            let named = NamedTasks::find(&client, &self.name, self.framework.framework.as_deref())?;
+            let task = &named.only()?.task;
+            Ok(ps::task_listing(std::slice::from_ref(task)).only(task.id.as_str()))
+        })
+    }
+}
+
+impl FilesArgs {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let ShowTaskArgs { name, framework, list, connection } = self.task;
+        let client = connection.connect()?;
+        let mut sandboxes = SandboxClient::new(client.clone());
+        list.show(|| {
+            let sandbox = NamedTasks::find(&client, &name, framework.framework.as_deref())?.only()?.sandbox();
+            let mut listing = Listing::new(&["NAME", "SIZE", "AGE", "MODE"], &[]);
+            for file in sandboxes.browse(&sandbox, self.directory.as_deref().unwrap_or_default())? {
+                let age = units::age(Some(file.mtime as f64));
+                listing.push([file.name.clone(), units::size(file.size), age, file.mode.clone()], &file);
+            }
+            Ok(listing)
+        })
+    }
 }

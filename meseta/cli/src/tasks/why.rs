@@ -1,127 +1,146 @@
-//! `meseta why`: explains why a framework, a role or a task gets no resources.
+//! `meseta why`: explains why a job, a framework, a role or a task gets no resources.
 
-use std::fmt::Write;
 use std::process::ExitCode;
 
-use serde_json::{Value, json};
+use anyhow::Context as _;
+use api::explain::{ExplainQuery, OfferExplanation, OfferExplanations, OfferObstacle};
+use api::jobs::{JobSummary, WantedOffer};
+use api::tasks::FoundTask;
+use clap::Args;
+use client::Client;
+use serde::Serialize;
 
-use super::job::{self, JobsClient};
-use super::leader::{CLUSTER_FLAGS, client, get, post};
-use super::run::{RESOURCES_LABEL, framework_name};
-use super::shared_flags::CLIENT_LOGGING;
-use super::table::printable;
-use super::{Command, CommandError, daemon, print};
-use crate::exit::{self, not_found, usage};
-use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
-use crate::master_client::{MasterClient, query};
-use crate::output::units::{cell, items};
-use crate::{runtime, tasks};
+use super::job::headline;
+use super::lookup::NamedTasks;
+use super::scheduler::SchedulerArgs;
+use crate::exit::{not_found, usage};
+use crate::output::{JsonArgs, print, print_json, single_line};
 
-pub const COMMAND: Command = Command {
-    name: "why",
-    synopsis: "JOB|TASK|JOB|FRAMEWORK|ROLE [flags]",
-    actions: &[],
-    summary: "explain why a task, a job or a framework waits",
-    flags: FLAGS,
-    hidden: false,
-    run,
-};
-
-const FLAGS: &[FlagGroup] = &[
-    FlagGroup {
-        title: "Question",
-        flags: &[
-            Flag::new(
-                "resources",
-                FlagKind::Text("NAME:AMOUNT;..."),
-                "Resources that one offer must contain",
-            ),
-            Flag::new("role", FlagKind::Text("ROLE"), "Role of the framework (default: all of its roles)"),
-        ],
-    },
-    CLUSTER_FLAGS,
-    CLIENT_LOGGING,
-];
-
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = Flags::load("why", FLAGS, Positional::Anywhere, arguments, &FlagSources::of_process())?;
-    let [about] = &flags.arguments[..] else {
-        return Err(usage("expected a framework, a role or a task, such as 'meseta why marathon'"));
-    };
-    let mut question = json!({ "about": about });
-    for name in ["resources", "role"] {
-        if let Some(value) = flags.text(name) {
-            question[name] = value.into();
-        }
-    }
-    let mut client = client(&flags)?;
-    daemon::start_log(&flags, "why", "ERROR")?;
-    if let Some(job) = runtime::block_on(JobsClient::from(client.clone()).find(about))? {
-        print(&if flags.switch("json") { format!("{:#}\n", json!(job)) } else { job::headline(&job) + "\n" });
-        return Ok(ExitCode::SUCCESS);
-    }
-    let answer = runtime::block_on(explain(&mut client, about, question))?;
-    print(&if flags.switch("json") { format!("{answer:#}\n") } else { text(&answer) });
-    Ok(ExitCode::SUCCESS)
+/// The arguments of `meseta why`.
+#[derive(Debug, Args)]
+pub struct WhyArgs {
+    /// Name of a job, a framework or a role, or the ID of a task or a framework
+    #[arg(value_name = "JOB|TASK|FRAMEWORK|ROLE")]
+    about: String,
+    /// Resources that one offer must contain (default for a job: those of one task)
+    #[arg(long, value_name = "NAME:AMOUNT;...")]
+    resources: Option<String>,
+    /// Role of the framework (default: all of its roles)
+    #[arg(long, value_name = "ROLE")]
+    role: Option<String>,
+    #[command(flatten)]
+    output: JsonArgs,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
 }
 
-/// Asks the master. It knows neither the tasks that `meseta run` has not launched yet, nor those of removed frameworks.
-async fn explain(client: &mut MasterClient, about: &str, mut question: Value) -> Result<Value, CommandError> {
-    const FAILURE: &str = "no explanation";
-    match post(client, "/explain", &question, FAILURE).await {
-        Err(error) if error.to_string().contains("No framework, subscribed role or task") => {}
-        answer => return answer,
+/// The reasons of the scheduler, and those of the master while the job waits for resources.
+#[derive(Serialize)]
+struct JobReasons {
+    #[serde(flatten)]
+    job: JobSummary,
+    #[serde(flatten)]
+    offers: OfferExplanations,
+}
+
+/// Returns the question for the master about the offer that a job waits for.
+pub(super) fn question_about(offer: &WantedOffer) -> ExplainQuery {
+    ExplainQuery {
+        about: offer.framework_id.to_string(),
+        role: Some(offer.role.to_string()),
+        resources: Some(offer.resources.clone()),
     }
-    let task = match tasks::find(client, about, None, false).await {
-        Ok(mut tasks) => Some(tasks.swap_remove(0)),
-        Err(error) if exit::status_of(&error) == exit::NOT_FOUND => None,
-        Err(error) => return Err(error),
-    };
-    let frameworks = super::framework::listing(client).await?.rows;
-    if let Some(run) = frameworks.iter().find(|row| row.json["name"] == framework_name(about)) {
-        let page = get(client, &query("/frameworks", &[("framework_id", &run.cells[0])]), FAILURE).await?;
-        let label =
-            items(&page["frameworks"][0]["labels"]).iter().find(|label| label["key"] == RESOURCES_LABEL);
-        if let Some(label) = label.filter(|_| question["resources"].is_null()) {
-            question["resources"] = label["value"].clone();
+}
+
+impl WhyArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let client = self.scheduler.connect()?;
+        if let Some(job) = client.find_job(&self.about.as_str().into())? {
+            self.explain_job(&client, job)?;
+        } else {
+            let offers = self.explain_other(&client)?;
+            if self.output.json {
+                print_json(&offers);
+            } else {
+                print(&text(&offers));
+            }
         }
-        question["about"] = run.json["id"].clone();
-        return post(client, "/explain", &question, FAILURE).await;
+        Ok(ExitCode::SUCCESS)
     }
-    let task = task.ok_or_else(|| {
-        not_found(format!("no task, job, framework or subscribed role has the name '{about}'"))
-    })?;
-    let text = format!(
-        "The task {} is {} on agent {}. {}",
-        task.id,
-        task.state,
-        task.agent_id,
-        cell(&task.details["message"])
-    );
-    Ok(json!({ "explanations": [{
-        "framework_id": task.framework_id, "framework_name": task.details["framework"], "role": task.details["role"],
-        "causes": [{ "cause": "TASK_STATE", "text": text.trim_end() }],
-    }] }))
+
+    fn explain_job(&self, client: &Client, job: JobSummary) -> anyhow::Result<()> {
+        if self.role.is_some() {
+            return Err(usage(format!("the job {} has only one role; remove --role", job.name)));
+        }
+        // The reasons of the scheduler are useful even if the master then fails to give its own.
+        if !self.output.json {
+            print(&(headline(&job) + "\n"));
+        }
+        let mut offers = OfferExplanations::default();
+        if let Some(offer) = &job.wanted_offer {
+            let mut question = question_about(offer);
+            question.resources = self.resources.clone().or(question.resources);
+            offers = client.explain(&question).context("the master has no explanation")?;
+        }
+        if self.output.json {
+            print_json(&JobReasons { job, offers });
+        } else {
+            print(&text(&offers));
+        }
+        Ok(())
+    }
+
+    fn explain_other(&self, client: &Client) -> anyhow::Result<OfferExplanations> {
+        let about = &self.about;
+        let question =
+            ExplainQuery { about: about.clone(), role: self.role.clone(), resources: self.resources.clone() };
+        match client.explain(&question) {
+            Err(error) if error.is_not_found() => {}
+            answer => return answer.context("no explanation"),
+        }
+        // The master explains only whole IDs, and no tasks of frameworks that were removed.
+        let named = NamedTasks::find(client, about, None)?;
+        let current = named.current();
+        let Some(newest) = current.first() else {
+            return Err(not_found(format!(
+                "no task, job, framework or subscribed role has the name '{about}'"
+            )));
+        };
+        Ok(OfferExplanations { explanations: vec![state_of(&newest.task)] })
+    }
+}
+
+fn state_of(task: &FoundTask) -> OfferExplanation {
+    let message = task.message.as_deref().unwrap_or_default();
+    let text = format!("The task {} is {} on agent {}. {message}", task.id, task.state, task.agent_id);
+    OfferExplanation {
+        framework_id: task.framework_id.clone(),
+        framework_name: task.framework.clone(),
+        role: task.role.as_str().into(),
+        causes: vec![OfferObstacle {
+            cause: "TASK_STATE".to_owned(),
+            text: text.trim_end().to_owned(),
+            seconds: None,
+            agents: 0,
+            examples: Vec::new(),
+        }],
+    }
 }
 
 /// Formats explanations, with one paragraph for each role of a framework.
-fn text(answer: &Value) -> String {
-    let mut text = String::new();
-    let word = |value: &Value| printable(value.as_str().unwrap_or_default());
-    for explanation in answer["explanations"].as_array().into_iter().flatten() {
-        let [id, name, role] =
-            ["framework_id", "framework_name", "role"].map(|field| word(&explanation[field]));
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{name} ({id}), role {role}:");
-        for cause in explanation["causes"].as_array().into_iter().flatten() {
-            let seconds = cause["seconds"].as_u64().map(|seconds| format!(" ({seconds} s)"));
-            let agents = match cause["agents"].as_u64().unwrap_or_default() {
-                0 => String::new(),
-                1 => format!("1 agent ({}): ", word(&cause["examples"][0])),
-                agents => format!("{agents} agents: "),
+fn text(offers: &OfferExplanations) -> String {
+    let mut lines = Vec::new();
+    for OfferExplanation { framework_id, framework_name, role, causes } in &offers.explanations {
+        lines.push(format!("{framework_name} ({framework_id}), role {role}:"));
+        for cause in causes {
+            let seconds = cause.seconds.map(|seconds| format!(" ({seconds} s)")).unwrap_or_default();
+            let agents = match cause.examples.first() {
+                Some(agent) if cause.agents == 1 => format!("1 agent ({agent}): "),
+                _ if cause.agents == 0 => String::new(),
+                _ => format!("{} agents: ", cause.agents),
             };
-            let _ = writeln!(text, "  {agents}{}{}", word(&cause["text"]), seconds.unwrap_or_default());
+            lines.push(format!("  {agents}{}{seconds}", cause.text));
         }
     }
-    text
+    lines.iter().map(|line| single_line(line) + "\n").collect()
 }

@@ -82,6 +82,11 @@ impl Workplace {
         job
     }
 
+    /// Returns the ID of the newest task of a job.
+    fn task_id(&self, job: &str) -> String {
+        self.succeed(&format!("ps --all --last=1 -o name {job}"))
+    }
+
     /// Adds a context with the name of a new principal.
     fn log_in(&self, principal: &str, role: &str) -> String {
         let token = self.succeed(&format!("token create --principal={principal} --role={role}"));

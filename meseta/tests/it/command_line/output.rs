@@ -191,7 +191,7 @@ fn task_whose_logger_is_killed_fails_with_the_reason() {
         !status.success() && errors.concat().contains("the process that stores its output"),
         "{errors:?}"
     );
-    place.fail("logs deaf", 0, "the last output of deaf may be missing");
+    place.fail("logs deaf", 0, " may be missing: the process that stored it");
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn task_gets_files_a_directory_and_a_time_limit() {
     place.fail(&format!("run --file {data} true"), 64, "larger than 64KB");
     assert_eq!(place.succeed("run --cwd=/usr pwd"), "/usr");
     place.fail("run --cwd=/missing --command=pwd", 73, "/missing");
-    place.fail("run --timeout=0.2s sleep 1000", 124, "max_completion_time");
+    place.fail("run --time_limit=0.2s sleep 1000", 124, "timed out");
 }
 
 #[test]
@@ -39,10 +39,47 @@ fn quota_is_named_as_the_reason_of_a_wait() {
     let place = Workplace::start();
     place.succeed("quota set batch --limit=cpus:1");
     let mut limited = place.spawn("run --name=big --role=batch --cpus=2 true", &[]);
-    place.spawn("run --gpus=1 true", &[]).wait_for("no agent has any gpus");
+    place.spawn("run --gpus=1 true", &[]).wait_for("can never fit here: gpus: 1 needed, 0 available");
     limited.wait_for("The role 'batch' would exceed the limit of its quota");
-    assert!(place.succeed("why big").contains("limit of its quota"));
+    let reasons = place.succeed("why big");
+    let (of_scheduler, of_master) = reasons.split_once('\n').unwrap();
+    assert!(
+        of_scheduler.contains("waits for an offer") && of_master.contains("limit of its quota"),
+        "{reasons}"
+    );
     place.succeed("quota rm batch");
     assert!(limited.wait().0.success());
-    assert!(place.succeed("why big").contains("TASK_FINISHED"));
+    assert!(place.succeed("why big").contains("succeeded"));
+    assert!(place.succeed("why big.0").contains("TASK_FINISHED"));
+}
+
+#[test]
+fn run_and_submit_read_their_flags_in_the_same_way() {
+    let place = Workplace::start();
+    for command in ["run", "submit --wait"] {
+        place.fail(&format!("{command} --timeout=5secs -- true"), 64, "--time_limit");
+        place.succeed(&format!("{command} --mem=0.5GB --time_limit=1h30m -- true"));
+        place.succeed(&format!("{command} --mem=64 --time_limit=2mins -- true"));
+        assert_eq!(
+            place.spawn(&format!("{command} --time_limit=0.2s -- sleep 1000"), &[]).wait().0.code(),
+            Some(124)
+        );
+    }
+    place.fail("run --instances=2 true", 64, "--array=");
+    place.fail("run --publish=31000:80 true", 64, "--host_port=");
+}
+
+#[test]
+fn commas_belong_to_the_values_of_flags() {
+    let place = Workplace::start();
+    for value in ["0,1", "cn=admin,dc=example", "-agentlib:jdwp=transport=dt_socket,server=y"] {
+        assert_eq!(place.succeed(&format!("run -e V={value} printenv V")), value);
+    }
+    fs::write(place.path("a,b"), "content").unwrap();
+    assert_eq!(place.succeed(&format!("run --file={} cat a,b", place.path("a,b"))), "content");
+    let (status, _, stderr) =
+        place.spawn("plan", &["--constraint=hostname LIKE node[0-9]{1,2}", "--", "true"]).wait();
+    assert!(status.success(), "{stderr:?}");
+    let _job = place.task("host", "sleep 1000");
+    assert_eq!(place.succeed("exec -e V=a=1,b=2 host printenv V"), "a=1,b=2");
 }

@@ -16,7 +16,7 @@ fn failed_task_is_found_and_read_after_a_crash_of_its_agent() {
     place.task("nightly", script).wait();
     place.restart_agent(&[]);
     assert_eq!(place.succeed("ps --no-headers"), "");
-    assert_eq!(place.succeed("task ls --filter state=failed -o name"), "nightly");
+    assert_eq!(place.succeed("task ls --filter state=failed -o name"), place.task_id("nightly"));
     assert!(place.succeed("task show night").contains("status 3"));
     assert!(place.succeed("ps -aoyaml").contains("\n  host: node1\n"));
     let (_, stdout, stderr) = place.spawn("logs -fn2 night", &[]).wait();
@@ -42,20 +42,21 @@ fn several_tasks_are_followed_until_they_are_killed() {
     let mut watch = place.spawn("ps --watch", &[]);
     logs.wait_for("| hello");
     logs.wait_for("| hello");
-    watch.wait_for("web-10 ");
+    watch.wait_for("web-10.0.");
     let _later = place.task("web-2", script);
-    logs.wait_for("web-2 | hello");
-    watch.wait_for("web-2 ");
+    let [one, ten, two] = ["web-1", "web-10", "web-2"].map(|job| place.task_id(job));
+    logs.wait_for(&format!("{two} | hello"));
+    watch.wait_for(&two);
     let top: Value = serde_json::from_str(&place.succeed("top tasks -o json")).unwrap();
     assert!(top[2]["usage"]["mem_rss_bytes"].as_u64() > Some(0), "{top}");
     place.fail("kill web", 64, "'web' matches 3 tasks");
-    assert_eq!(place.succeed("kill web-1 --grace-period=1m"), "task web-1 is killed");
-    assert_eq!(place.succeed("kill web-1"), "task web-1 has already ended: killed");
-    assert_eq!(place.succeed("ps -o name --sort-by=id --agent=node1"), "web-2\nweb-10");
+    assert_eq!(place.succeed(&format!("kill {one} --grace-period=1m")), format!("task {one} is killed"));
+    assert_eq!(place.succeed(&format!("kill {one}")), format!("task {one} has already ended: killed"));
+    assert_eq!(place.succeed("ps -o name --sort-by=id --agent=node1"), format!("{two}\n{ten}"));
     place.succeed("kill --all web --grace-period=1m");
     let (status, mut lines, _) = logs.wait();
     lines.sort();
-    let expected = ["web-1", "web-10", "web-2"].map(|id| [format!("{id} | bye"), format!("{id} | hello")]);
+    let expected = [one, ten, two].map(|id| [format!("{id} | bye"), format!("{id} | hello")]);
     assert_eq!((status.code(), lines), (Some(0), expected.concat()));
 }
 
@@ -83,9 +84,9 @@ fn files_and_kills_need_the_permission_of_master_and_agent() {
     let job = place.task("private --context=owner", "echo secret; sleep 1000");
     wait_until("the task has written", || place.succeed("logs private --context=owner") == "secret");
     for other in ["mia", "al"] {
-        place.fail(&format!("kill private --context={other}"), 77, "teardown_frameworks");
+        place.fail(&format!("kill private.0 --context={other}"), 77, "teardown_frameworks");
     }
-    place.succeed("--context owner kill private");
+    place.succeed("--context owner kill private.0");
     job.wait();
     for other in ["mia", "al"] {
         place.fail(&format!("logs private --context={other}"), 77, "access_sandboxes");
@@ -151,8 +152,8 @@ fn logs_continue_after_a_crash_of_the_master() {
     logs.wait_for("lost connection to the master");
     let port = format!("--port={}", place.address.rsplit(':').next().unwrap());
     place.master = start_master_with(place.directory.path(), &["--ip=127.0.18.3", &port]).0;
-    wait_until("the agent is back", || place.succeed("ps -o name") == "steady");
-    place.succeed("kill steady --grace-period=1m");
+    wait_until("the agent is back", || place.succeed("ps -o name").starts_with("steady.0."));
+    place.succeed("kill steady.0 --grace-period=1m");
     let (status, lines, errors) = logs.wait();
     assert_eq!((status.code(), lines.join(" ")), (Some(0), "before after".into()), "{errors:?}");
 }
@@ -168,7 +169,7 @@ fn detached_task_is_a_job_for_all_commands() {
     assert!(place.succeed("__complete -- job stop a").starts_with("away"));
     assert_eq!(place.succeed("kill away"), "job away has ended");
     let _namesake = place.task("away", "sleep 1000");
-    assert_eq!(place.succeed("kill away"), "task away is killed");
+    assert!(place.succeed("kill away.0").ends_with(" is killed"));
 }
 
 #[test]
@@ -190,7 +191,7 @@ fn tasks_that_the_master_has_forgotten_are_read_by_the_history_of_their_job() {
 #[test]
 fn kill_succeeds_if_the_master_forgets_the_task_at_once() {
     let place = Workplace::start_with(&["--max_completed_tasks_per_framework=1"], &[]);
-    let mut job = place.task("pair --instances=2", "sleep 1000");
+    let mut job = place.task("pair --array=0-1", "sleep 1000");
     job.wait_for("TASK_RUNNING");
-    assert_eq!(place.succeed("kill --all pair").lines().count(), 2);
+    assert_eq!(place.succeed("kill --all pair.").lines().count(), 2);
 }

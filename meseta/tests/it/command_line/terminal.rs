@@ -66,7 +66,7 @@ fn shells_complete_commands_flags_and_live_ids() {
     ] {
         let window = TmuxWindow::open(&place, shell);
         window.press(&format!("{setup}; echo rea''dy\r"), "ready");
-        window.press("meseta tas\tsh\tni\t--outp\tya\t\r", "id: nightly");
+        window.press("meseta tas\tsh\tni\t--outp\tya\t\r", "id: nightly.0.");
         window.press("meseta cp ni\tstdo\t", "meseta cp nightly:stdout");
         let agent = place.succeed("agents -o name");
         window.press(&format!("\x15meseta agent dr\t{}\t", &agent[..8]), &format!("drain {agent}"));
@@ -82,18 +82,19 @@ fn full_screen_view_browses_reads_kills_and_drains() {
     let window = TmuxWindow::open(&place, "bash --norc");
     window.press("meseta top; meseta tui; echo status $?\r", "0.2/4");
     window.press("q", "Tasks: 2");
-    window.press("/id=web\r", "Tasks: 1, matching");
+    window.press("/id=web*\r", "Tasks: 1, matching");
     window.press("\r", "99\n100\n");
     window.press("e", "oops");
     window.press("qs", "echo status");
     window.press("cat stderr\r", "oops");
     window.press("exit\r", "Tasks: 1");
-    window.press("x", "Kill task web?");
-    window.press("y", "task web is killed");
+    window.press("x", "Kill task web.0.");
+    window.press("y", " is killed");
     window.press("2", "Agents: 1");
     window.press("dy", "drained");
     place.succeed("submit --name=later -- true");
-    window.press("3", "Jobs: 1");
+    window.press("3", "Jobs: 3");
+    window.press("/later\r", "Jobs: 1, matching");
     window.press("xy", "job later is being stopped");
     window.press("q", "status 0");
 }

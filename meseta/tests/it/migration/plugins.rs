@@ -42,7 +42,7 @@ fn plugins_take_part_in_containers_and_their_failures_spare_the_agent() {
     }
     let (_, output, errors) = run("good");
     assert_eq!(output, ["19"], "{errors:?}");
-    agent.wait_for("task-good stdout: '19'");
+    agent.wait_for(" stdout: '19'");
 }
 
 #[test]

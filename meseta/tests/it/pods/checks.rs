@@ -10,28 +10,28 @@ fn checks_run_in_the_container_of_their_task_and_gate_its_group() {
         r#"{SLEEPER}env = {{ FILE = "ready" }}
         ready = {{ command = "echo >> $DIR/probes; test -e $FILE", interval = 0.1 }}
         health = {{ command = "test ! -e sick", interval = 0.1, failures = 1 }}
-        [[task]]
+        [[sidecars]]
         name = "b"
+        main = true
         command = "sleep 600"
-        ready = {{ tcp = {} }}"#,
+        ready = {{ port = {} }}"#,
         server.local_addr().unwrap().port()
     );
     let mut run = cluster.run("p", &group, &[]);
     run.wait_for("| up");
     server.accept().unwrap();
     eventually(true, || fs::read(cluster.path("probes")).unwrap_or_default().len() > 3);
-    assert_eq!(cluster.task("p.b")["state"], "TASK_STARTING");
-    cluster.exec("p.a", "touch ready");
-    cluster.running("p.b");
-    cluster.meseta(&["exec", "p.a", "touch", "sick"]).wait();
+    assert_eq!(cluster.task("b.p")["state"], "TASK_STARTING");
+    cluster.exec("p", "touch ready");
+    cluster.running("b.p");
+    cluster.meseta(&["exec", "p", "touch", "sick"]).wait();
     assert_eq!(run.wait().0.code(), Some(143));
-    assert_eq!(cluster.task("p.a")["healthy"], false);
+    assert_eq!(cluster.task("p")["healthy"], false);
 
-    let slow = format!(
-        "{SLEEPER}health = {{ command = 'sleep 600', timeout = 0.2, failures = 1, grace_period = 0 }}"
-    );
+    let slow =
+        format!("{SLEEPER}health = {{ command = 'sleep 600', timeout = 0.2, failures = 1, grace = 0 }}");
     cluster.run("slow", &slow, &[]).wait();
-    assert!(cluster.task("slow.a")["message"].as_str().unwrap().contains("no response within"));
+    assert!(cluster.task("slow")["message"].as_str().unwrap().contains("no response within"));
     assert_eq!(cluster.processes(), [0; 0]);
 }
 
@@ -40,10 +40,9 @@ fn health_checks_have_no_rights_at_daemons() {
     let cluster = PodCluster::start(&[]);
     // The executor runs as the user of the master, whose own requests need no login.
     let (_, port) = cluster.address.split_once(':').unwrap();
-    let group =
-        format!("{SLEEPER}health = {{ http = {port}, path = '/flags', failures = 1, grace_period = 0 }}");
+    let group = format!("{SLEEPER}health = {{ http = '/flags', port = {port}, failures = 1, grace = 0 }}");
     cluster.run("p", &group, &[]).wait();
-    let task = cluster.task("p.a");
+    let task = cluster.task("p");
     assert!(task["message"].as_str().unwrap().contains("401"), "{task}");
 }
 
@@ -61,5 +60,5 @@ fn output_of_checks_is_rotated() {
 fn input_of_a_check_is_empty() {
     let cluster = PodCluster::start(&[]);
     let _run = cluster.run("p", &format!("{SLEEPER}ready = {{ command = 'cat' }}"), &[]);
-    cluster.running("p.a");
+    cluster.running("p");
 }

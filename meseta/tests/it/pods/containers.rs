@@ -23,9 +23,9 @@ fn nested_containers_are_launched_signaled_awaited_and_removed() {
     assert_eq!([kill(1000), kill(10)], [400, 200]);
     assert_eq!(cluster.wait(&id)["exit_status"], 10);
     assert_eq!([kill(9), cluster.on("WAIT_NESTED_CONTAINER", &id)], [404, 200]);
-    assert_eq!(cluster.exec("p.a", "ls containers/one"), "stderr\nstdout");
+    assert_eq!(cluster.exec("p", "ls containers/one"), "stderr\nstdout");
     assert_eq!([cluster.on("REMOVE_NESTED_CONTAINER", &id), cluster.on("WAIT_CONTAINER", &id)], [200, 404]);
-    assert_eq!(cluster.exec("p.a", "ls containers"), "");
+    assert_eq!(cluster.exec("p", "ls containers"), "");
 
     cluster.launch(&id, "exit 137");
     assert_eq!(cluster.wait(&id)["exit_status"], 137 << 8);

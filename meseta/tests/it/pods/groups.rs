@@ -17,24 +17,32 @@ fn pod_runs_init_tasks_and_sidecars_with_a_shared_directory_in_a_pid_namespace()
 
 fn run_group_with_all_kinds_of_tasks(flags: &[&'static str]) {
     let group = r#"
-        scratch = "shared"
-        task = [
-            { name = "first", kind = "init", command = "cat input > shared/file" },
-            { name = "optional", on_failure = "continue", command = ["no-such-program"] },
-            { name = "helper", kind = "sidecar", command = "echo $MESOS_TASK_ID; touch shared/up; sleep 600" },
-            { name = "main", command = "until [ -e shared/up ]; do sleep 0.05; done; cat shared/file" },
-        ]"#;
+        command = "until [ -e shared/up ]; do sleep 0.05; done; cat input shared/file"
+        volumes = [{ path = "shared", shared = "s" }]
+        [[sidecars]]
+        name = "first"
+        init = true
+        command = "echo prepared > shared/file"
+        volumes = [{ path = "shared", shared = "s" }]
+        [[sidecars]]
+        name = "optional"
+        main = true
+        may_fail = true
+        command = ["no-such-program"]
+        [[sidecars]]
+        name = "helper"
+        command = "echo ${MESOS_TASK_ID#*+}; touch shared/up; sleep 600"
+        volumes = [{ path = "shared", shared = "s" }]"#;
 
     let cluster = PodCluster::start(flags);
-    fs::write(cluster.path("input"), "prepared\n").unwrap();
-    let (status, mut stdout, stderr) =
+    fs::write(cluster.path("input"), "sent\n").unwrap();
+    let (status, stdout, stderr) =
         cluster.run("p", group, &[&format!("--file={}", cluster.path("input").display())]).wait();
-    stdout.sort();
     assert!(status.success(), "{flags:?}: {stderr:#?}");
-    assert_eq!(stdout, ["p.helper | p.helper", "p.main | prepared"]);
-    assert_eq!(cluster.task("p.optional")["reason"], "REASON_CONTAINER_LAUNCH_FAILED");
-    assert_eq!(cluster.meseta(&["logs", "p.main"]).wait().1, ["prepared"]);
-    assert_eq!(cluster.meseta(&["cp", "p.main:shared/file", "-"]).wait().1, ["prepared"]);
+    assert_eq!(by_container(&stdout), ["helper | helper", "own | prepared", "own | sent"]);
+    assert_eq!(cluster.task("optional.p")["reason"], "REASON_CONTAINER_LAUNCH_FAILED");
+    assert_eq!(cluster.meseta(&["logs", "helper.p"]).wait().1, ["helper"]);
+    assert_eq!(cluster.meseta(&["cp", "p:shared/file", "-"]).wait().1, ["prepared"]);
     eventually(vec![], || cluster.processes());
 }
 
@@ -69,13 +77,17 @@ fn volumes_can_be_copied_only_if_they_are_part_of_the_sandbox() {
 #[test]
 fn failure_of_one_task_kills_the_others_after_their_grace_period() {
     let cluster = PodCluster::start(&[]);
-    let group = r#"task = [
-        { name = "stubborn", command = "trap '' TERM; setsid sleep 600 & touch $DIR/up; wait" },
-        { name = "failing", command = "until [ -e $DIR/up ]; do sleep 0.05; done; exit 7" },
-    ]"#;
+    let group = r#"command = "trap '' TERM; setsid sleep 600 & touch $DIR/up; wait"
+        [[sidecars]]
+        name = "failing"
+        main = true
+        command = "until [ -e $DIR/up ]; do sleep 0.05; done; exit 7""#;
     assert_eq!(cluster.run("p", group, &["--kill_grace_period=100ms"]).wait().0.code(), Some(7));
-    let message = "Task killed because task 'p.failing' of its group failed or was killed. Command terminated with signal Killed";
-    assert_eq!(cluster.task("p.stubborn")["message"], message);
+    let message = format!(
+        "Task killed because task '{}' of its group failed or was killed. Command terminated with signal Killed",
+        cluster.task("failing.p")["id"].as_str().unwrap()
+    );
+    assert_eq!(cluster.task("p")["message"], message);
     assert_eq!(cluster.processes(), [0; 0]);
 }
 
@@ -115,22 +127,48 @@ fn executor_shares_its_volumes_with_several_groups_and_exits_after_the_last() {
 fn memory_limits_apply_to_single_tasks_or_to_the_whole_pod() {
     assert_root();
     let cluster = PodCluster::start(&[]);
-    let greedy = "[[task]]\nname = 'greedy'\ncommand = 'dd if=/dev/zero of=/dev/null bs=400M count=1'\nresources = 'cpus:1;mem:32'\n";
-    let limited =
-        format!("{SLEEPER}resources = 'cpus:1;mem:1024'\n{greedy}limits = 'mem:64'\non_failure = 'continue'");
+    let greedy = "[[sidecars]]\nname = 'greedy'\nmain = true\nresources = { cpus = 1, mem = 32 }\n\
+                  command = 'dd if=/dev/zero of=/dev/null bs=400M count=1'\n";
+    let limited = format!(
+        "{SLEEPER}resources = {{ cpus = 1, mem = 1024 }}\n{greedy}limits = {{ mem = 64 }}\nmay_fail = true"
+    );
     let _run = cluster.run("own", &limited, &[]);
-    eventually(json!("REASON_CONTAINER_LIMITATION_MEMORY"), || cluster.task("own.greedy")["reason"].take());
-    cluster.running("own.a");
-    cluster.exec("own.a", "dd if=/dev/zero of=/dev/null bs=200M count=1");
+    eventually(json!("REASON_CONTAINER_LIMITATION_MEMORY"), || cluster.task("greedy.own")["reason"].take());
+    cluster.running("own");
+    cluster.exec("own", "dd if=/dev/zero of=/dev/null bs=200M count=1");
 
     assert_eq!(cluster.run("shared", &format!("{SLEEPER}{greedy}"), &[]).wait().0.code(), Some(137));
-    assert_eq!(cluster.task("shared.greedy")["reason"], "REASON_CONTAINER_LIMITATION_MEMORY");
+    assert_eq!(cluster.task("greedy.shared")["reason"], "REASON_CONTAINER_LIMITATION_MEMORY");
+}
+
+#[test]
+fn imported_task_group_runs_all_its_tasks_to_their_end() {
+    let cluster = PodCluster::start(&[]);
+    let task = |name: &str, script: &str| {
+        json!({
+            "name": name, "task_id": { "value": name }, "agent_id": { "value": "" }, "resources": resources(32),
+            "command": { "value": script },
+        })
+    };
+    let late = format!("until [ -e {} ]; do sleep 0.05; done; echo $A; exit 5", cluster.path("go").display());
+    let mut group = json!({ "tasks": [task("a", "echo $A"), task("b", &late)] });
+    let run = cluster.meseta(&["run", "--name=p", "--env=A=1", &format!("--task_group={group}")]);
+    eventually(json!("TASK_FINISHED"), || cluster.task("p")["state"].take());
+    fs::write(cluster.path("go"), "").unwrap();
+    let (status, stdout, stderr) = run.wait();
+    assert_eq!(status.code(), Some(5), "{stderr:#?}");
+    assert_eq!(by_container(&stdout), ["b | 1", "own | 1"]);
+
+    group["tasks"][1]["data"] = json!("AA==");
+    let (status, _, stderr) = cluster.meseta(&["run", &format!("--task_group={group}")]).wait();
+    assert!(status.code() == Some(64) && stderr.concat().contains("data"), "{stderr:?}");
 }
 
 #[test]
 fn sandboxes_of_ended_tasks_are_not_charged_to_their_pod_and_are_removed() {
     let group = format!(
-        "{SLEEPER}[[task]]\nname = 'big'\nkind = 'init'\nresources = 'cpus:0.1;mem:128;disk:50'\ncommand = 'head -c 40000000 /dev/zero > big'"
+        "{SLEEPER}resources = {{ disk = 32 }}\n[[sidecars]]\nname = 'big'\ninit = true\nresources = {{ disk = 50 }}\n\
+         command = 'head -c 40000000 /dev/zero > big'"
     );
     let flags = [
         "--enforce_container_disk_quota",
@@ -139,24 +177,24 @@ fn sandboxes_of_ended_tasks_are_not_charged_to_their_pod_and_are_removed() {
     ];
     let mut cluster = PodCluster::start(&flags);
     let _run = cluster.run("p", &group, &[]);
-    cluster.running("p.a");
-    cluster.exec("p.a", "head -c 1000000 /dev/zero > small");
+    cluster.running("p");
+    cluster.exec("p", "head -c 1000000 /dev/zero > small");
     eventually(true, || {
         let listed: Value = serde_json::from_str(&cluster.call("GET_CONTAINERS", json!({})).1).unwrap();
         let used = &listed["get_containers"]["containers"][0]["resource_statistics"]["disk_used_bytes"];
         used.as_u64().is_some_and(|used| (1_000_000..2_000_000).contains(&used))
     });
     let left = |cluster: &PodCluster| {
-        cluster
-            .shell("find agent/slaves -name big -o -name small -o -name 'p.*' | sed 's,.*/,,' | sort | xargs")
+        let find = "find agent/slaves -name big -o -name small -o -path '*/tasks/p.*'";
+        cluster.shell(&format!("{find} | sed 's,.*/,,; s,^p[^+]*,p,' | sort | xargs"))
     };
-    assert_eq!(left(&cluster), "big p.a p.big small");
+    assert_eq!(left(&cluster), "big p p+big small");
 
     cluster.agent = None;
     cluster.flags.push("--gc_delay=1secs");
     cluster.start_agent();
-    eventually("p.a small".to_owned(), || left(&cluster));
-    cluster.exec("p.a", "test -e small");
-    let (status, _, stderr) = cluster.meseta(&["logs", "p.big"]).wait();
+    eventually("p small".to_owned(), || left(&cluster));
+    cluster.exec("p", "test -e small");
+    let (status, _, stderr) = cluster.meseta(&["logs", "big.p"]).wait();
     assert!(status.code() == Some(66) && stderr.concat().contains("was removed"), "{stderr:?}");
 }

@@ -26,8 +26,10 @@ use serde_json::{Value, json};
 use crate::support::{Meseta, TIMEOUT, start_agent_with, start_master};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_meseta");
-/// A group with one task that prints a line and continues.
-const SLEEPER: &str = "[[task]]\nname = 'a'\ncommand = 'echo up; exec sleep 600'\n";
+/// The fields of a container that prints a line and continues.
+const SLEEPER: &str = "command = 'echo up; exec sleep 600'\n";
+/// A container that ends at once. A job without a further container would be no pod.
+const FIRST_CONTAINER: &str = "[[sidecars]]\nname = 'first'\ninit = true\ncommand = 'true'\n";
 
 #[track_caller]
 fn assert_root() {
@@ -106,28 +108,25 @@ impl PodCluster {
         )
     }
 
-    /// Runs a group, whose tasks find the directory of the test in `$DIR`.
-    fn run(&self, name: &str, group: &str, flags: &[&str]) -> Meseta {
+    /// Runs a job file as a pod. `$DIR` stands for the directory of the test.
+    fn run(&self, name: &str, fields: &str, flags: &[&str]) -> Meseta {
+        let fields = fields.replace("$DIR", self.directory.path().to_str().unwrap());
+        let further = if fields.contains("sidecars") { "" } else { FIRST_CONTAINER };
         let file = self.path(&format!("{name}.toml"));
-        fs::write(&file, group).unwrap();
-        let (name, file) = (format!("--name={name}"), format!("--task_group={}", file.display()));
-        self.meseta(
-            &[&["run", &name, &file, &format!("--env=DIR={}", self.directory.path().display())], flags]
-                .concat(),
-        )
+        fs::write(&file, format!("name = '{name}'\nshare_cgroups = true\n{fields}\n{further}")).unwrap();
+        self.meseta(&[&["run", &format!("--job_file={}", file.display())], flags].concat())
     }
 
-    /// Runs [`SLEEPER`] as the task `p.a`, and returns its container.
+    /// Runs [`SLEEPER`] as the task `p`, and returns its container.
     fn sleeper(&self, flags: &[&str]) -> (Meseta, Value) {
-        (self.run("p", SLEEPER, flags), self.running("p.a"))
+        (self.run("p", SLEEPER, flags), self.running("p"))
     }
 
-    /// Runs the task `p.a` as `nobody` in user and mount namespaces of its own, and waits until it has run `setup` there.
+    /// Runs the task `p` as `nobody` in user and mount namespaces of its own, and waits until it has run `setup` there.
     fn sleeper_in_own_mounts(&self, setup: &str) -> Meseta {
         let inside = format!("unshare -Urm sh -ec '{setup}; echo started with; sleep 600'");
         let script = format!("unshare -Urm true || echo started without; exec {inside}");
-        let mut run =
-            self.run("p", &format!("task = [{{ name = 'a', command = \"{script}\" }}]"), &["--user=nobody"]);
+        let mut run = self.run("p", &format!("command = \"{script}\""), &["--user=nobody"]);
         assert_eq!(
             run.wait_for("| started "),
             "with",
@@ -136,8 +135,11 @@ impl PodCluster {
         run
     }
 
-    fn task(&self, id: &str) -> Value {
-        self.page(&format!("/tasks/find?all=true&name={id}"))["tasks"][0].clone()
+    /// Returns the newest task with a name: `JOB` for the container of a job, and `SIDECAR.JOB` for the others.
+    fn task(&self, name: &str) -> Value {
+        let page = self.page(&format!("/tasks/find?all=true&name={name}"));
+        let mut tasks = page["tasks"].as_array().unwrap().iter();
+        tasks.find(|task| task["name"] == name || task["id"] == name).cloned().unwrap_or_default()
     }
 
     /// Waits until a task runs, and returns its container.
@@ -253,6 +255,17 @@ impl Drop for PodCluster {
             assert!(errors.is_empty() || std::thread::panicking(), "{errors:#?}");
         }
     }
+}
+
+/// Sorts the output of a pod, and replaces the IDs at the start of its lines by the names of sidecars, or `own`.
+fn by_container(lines: &[String]) -> Vec<String> {
+    let rename = |line: &String| {
+        let (id, text) = line.split_once(" | ").expect(line);
+        format!("{} | {text}", id.split_once('+').map_or("own", |(_, name)| name))
+    };
+    let mut lines: Vec<String> = lines.iter().map(rename).collect();
+    lines.sort();
+    lines
 }
 
 fn client() -> ureq::Agent {

@@ -8,7 +8,7 @@ fn volume_above_a_sandbox_gives_no_directory_of_the_host_to_its_user() {
     assert_root();
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
-    let sandbox = cluster.exec("p.a", "pwd");
+    let sandbox = cluster.exec("p", "pwd");
     cluster.shell("mkdir -p host/victim links; ln -s $PWD/host links/containers");
     let volume = json!({ "mode": "RO", "container_path": sandbox, "host_path": cluster.path("links") });
     let container = json!({ "type": "MESOS", "volumes": [volume] });
@@ -38,7 +38,7 @@ fn session_does_not_start_in_a_directory_that_has_replaced_the_sandbox() {
     fs::set_permissions(cluster.path("private"), fs::Permissions::from_mode(0o700)).unwrap();
     let replace = "own=$PWD; cd /; mount -t tmpfs x ${own%/*}; ln -s $DIR/private/inner $own";
     let _run = cluster.sleeper_in_own_mounts(replace);
-    let output = cluster.shell("$EXEC p.a -- cat file");
+    let output = cluster.shell("$EXEC p -- cat file");
     assert!(output.contains("a mount hides the sandbox"), "{output}");
 }
 
@@ -47,19 +47,22 @@ fn session_does_not_start_in_a_directory_that_has_replaced_the_sandbox() {
 fn only_the_users_of_a_pod_can_reach_its_files() {
     assert_root();
     let cluster = PodCluster::start(&[]);
-    let group =
-        format!("scratch = 's'\n{SLEEPER}user = 'daemon'\n{}user = 'sys'", SLEEPER.replace("'a'", "'b'"));
+    let member = format!("{SLEEPER}volumes = [{{ path = 's', shared = 's' }}]\n[[sidecars]]\n");
+    let group = format!(
+        "{member}name = 'a'\nuser = 'daemon'\n{member}name = 'b'\nuser = 'sys'\n{}",
+        member.trim_end_matches("[[sidecars]]\n")
+    );
     for (name, user) in [("p", "--user=nobody"), ("q", "--user=root")] {
         let _run = cluster.run(name, &group, &[user]);
-        let [sandbox, _] = ["a", "b"].map(|task| format!("{name}.{task}")).map(|task| {
+        let [sandbox, _] = ["a", "b"].map(|task| format!("{task}.{name}")).map(|task| {
             cluster.running(&task);
-            cluster.exec(&task, "touch $PWD/s/$MESOS_TASK_ID; pwd")
+            cluster.exec(&task, &format!("touch $PWD/s/{task}; pwd"))
         });
-        let scratch = format!("{}/scratch", sandbox.rsplit_once("/containers/").unwrap().0);
+        let scratch = format!("{}/shared-s", sandbox.rsplit_once("/containers/").unwrap().0);
         let list = |user| {
             cluster.shell(&format!("setpriv --reuid={user} --regid={user} --clear-groups ls {scratch}"))
         };
-        assert_eq!(list("daemon"), format!("{name}.a\n{name}.b"));
+        assert_eq!(list("daemon"), format!("a.{name}\nb.{name}"));
         assert!(list("bin").contains("Permission denied"), "{name}");
     }
 }
@@ -70,7 +73,7 @@ fn link_in_the_place_of_a_nested_sandbox_is_not_followed() {
     assert_root();
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
-    let sandbox = cluster.exec("p.a", "pwd");
+    let sandbox = cluster.exec("p", "pwd");
     cluster.launch(&child(&task, "first"), "true");
     // A default ACL, which overrides the umask, let a task do this before the agent had set the mode.
     cluster.shell(&format!("mkdir victim; ln -s $PWD/victim {sandbox}/containers/x"));
@@ -87,7 +90,7 @@ fn garbage_collection_leaves_the_directories_of_a_task_alone() {
     let cluster = PodCluster::start(&["--gc_delay=1secs", "--disk_watch_interval=1secs"]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
     // The task can rename a mount point that root has created, and replace it by a link at any time.
-    let own = format!("{}/containers/.removed", cluster.exec("p.a", "pwd"));
+    let own = format!("{}/containers/.removed", cluster.exec("p", "pwd"));
     cluster.shell(&format!("mkdir -p {own}"));
     for name in ["one", "two"] {
         cluster.launch(&child(&task["parent"], name), "true");
@@ -102,7 +105,7 @@ fn pipes_and_links_in_a_reused_sandbox_do_not_become_output_files() {
     assert_root();
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
-    let containers = format!("{}/containers", cluster.exec("p.a", "pwd"));
+    let containers = format!("{}/containers", cluster.exec("p", "pwd"));
     cluster.shell("echo intact > victim");
     for (name, plant) in [("pipe", "mkfifo -m 666"), ("link", "ln victim")] {
         for tty_info in [Value::Null, json!({})] {
@@ -130,7 +133,7 @@ fn mount_points_are_created_with_the_rights_of_the_user() {
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&["--user=nobody"]);
     // The link hides that the last mount point is in the second volume.
-    let sandbox = cluster.exec("p.a", "pwd");
+    let sandbox = cluster.exec("p", "pwd");
     cluster.shell(&format!("mkdir -m 777 open; mkdir open/closed; ln -s {sandbox}/containers/c alias"));
     let volume = |source: PathBuf, target: PathBuf| json!({ "mode": "RW", "container_path": target, "host_path": source });
     cluster.shell(&format!("mkdir -p {sandbox}/containers/c/a"));

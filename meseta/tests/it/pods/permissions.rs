@@ -22,7 +22,7 @@ fn only_operators_and_the_owner_of_a_task_can_enter_it() {
     for (token, status) in tokens.iter().zip([0, 77, 77, 0]) {
         cluster.token = token.clone();
         for via in ["--via=agent", "--via=master"] {
-            let (found, _, stderr) = cluster.meseta(&["exec", via, "p.a", "true"]).wait();
+            let (found, _, stderr) = cluster.meseta(&["exec", via, "p", "true"]).wait();
             assert_eq!(found.code(), Some(status), "{via} {stderr:?}");
         }
     }
@@ -83,11 +83,16 @@ fn executor_launches_only_within_its_container_and_with_its_privileges() {
 fn tasks_of_a_pod_have_their_own_users_and_cannot_use_the_socket_of_executors() {
     assert_root();
     let cluster = PodCluster::start(&[]);
-    let group = r#"scratch = "s"
-        task = [{ name = "a", command = "touch $HOME/a s/a; id -un" }, { name = "b", user = "daemon", command = "touch $HOME/b s/b && id -un" }]"#;
-    let (_, mut stdout, stderr) = cluster.run("p", group, &["--user=nobody"]).wait();
-    stdout.sort();
-    assert_eq!(stdout, ["p.a | nobody", "p.b | daemon"], "{stderr:#?}");
+    let group = r#"command = "touch $HOME/a s/a; id -un"
+        volumes = [{ path = "s", shared = "s" }]
+        [[sidecars]]
+        name = "b"
+        main = true
+        user = "daemon"
+        command = "touch $HOME/b s/b && id -un"
+        volumes = [{ path = "s", shared = "s" }]"#;
+    let (_, stdout, stderr) = cluster.run("p", group, &["--user=nobody"]).wait();
+    assert_eq!(by_container(&stdout), ["b | daemon", "own | nobody"], "{stderr:#?}");
     let mut socket = std::os::unix::net::UnixStream::connect(cluster.path("agent/executors.sock")).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert_eq!(socket.read(&mut [0]).unwrap(), 0);
@@ -99,7 +104,7 @@ fn session_in_mounts_that_a_user_has_made_gains_no_privileges() {
     assert_root();
     let cluster = PodCluster::start(&[]);
     let _run = cluster.sleeper_in_own_mounts("true");
-    assert_eq!(cluster.exec("p.a", "grep NoNewPrivs /proc/self/status"), "NoNewPrivs:\t1");
+    assert_eq!(cluster.exec("p", "grep NoNewPrivs /proc/self/status"), "NoNewPrivs:\t1");
 }
 
 #[test]
@@ -161,7 +166,8 @@ fn nested_containers_cannot_speak_for_their_executor() {
         cluster.meseta(&["run", "--name=t", "--user=nobody", &format!("--command={call}; sleep 600")]);
     let own = cluster.running("t");
     let framework_id = json!({ "value": cluster.task("t")["framework_id"] });
-    let body = json!({ "type": "HEARTBEAT", "framework_id": framework_id, "executor_id": { "value": "t" } });
+    let executor_id = json!({ "value": cluster.task("t")["executor_id"] });
+    let body = json!({ "type": "HEARTBEAT", "framework_id": framework_id, "executor_id": executor_id });
     fs::write(cluster.path("new"), body.to_string()).unwrap();
     fs::rename(cluster.path("new"), cluster.path("body")).unwrap();
     assert_eq!(run.wait_for("HTTP/1.0 "), "202");

@@ -7,12 +7,13 @@ use super::*;
 #[ignore = "system test: takes too long for every run"]
 fn fifty_pods_survive_their_agent_and_sessions_do_not() {
     let mut cluster = PodCluster::start(&[]);
-    let _run = cluster.run("p", &format!("{SLEEPER}{}", SLEEPER.replace("'a'", "'b'")), &["--instances=50"]);
+    let group = format!("{SLEEPER}[[sidecars]]\nname = 'b'\nmain = true\n{SLEEPER}");
+    let _run = cluster.run("p", &group, &["--array=0-49"]);
     let running = |cluster: &PodCluster| {
         cluster.page("/tasks/find?limit=200").to_string().matches("TASK_RUNNING").count()
     };
     eventually((100, 100), || (running(&cluster), cluster.processes().len()));
-    let mut exec = cluster.meseta(&["exec", "p-7.a", "--", "sh", "-c", "echo up; exec sleep 600"]);
+    let mut exec = cluster.meseta(&["exec", "p.7.", "--", "sh", "-c", "echo up; exec sleep 600"]);
     exec.wait_for("up");
     let before = cluster.processes();
 
@@ -20,10 +21,12 @@ fn fifty_pods_survive_their_agent_and_sessions_do_not() {
     assert_eq!(exec.wait().0.code(), Some(69));
     eventually(100, || cluster.processes().len());
     cluster.start_agent();
-    for id in (0..50).map(|index| format!("p-{index}.b")) {
-        cluster.session(&child(&cluster.running(&id), "again"), "echo $MESOS_TASK_ID", false).expect(&id);
+    let sidecars = cluster.page("/tasks/find?name=b.p")["tasks"].take();
+    assert_eq!(sidecars.as_array().unwrap().len(), 50);
+    for id in sidecars.as_array().unwrap().iter().map(|task| task["id"].as_str().unwrap()) {
+        cluster.session(&child(&cluster.running(id), "again"), "echo $MESOS_TASK_ID", false).expect(id);
     }
-    assert!(cluster.meseta(&["kill", "p-7.a"]).wait().0.success());
+    assert!(cluster.meseta(&["kill", "p.7."]).wait().0.success());
     eventually((98, 98), || (running(&cluster), cluster.processes().len()));
     assert!(cluster.processes().iter().all(|pid| before.contains(pid)));
 }
@@ -32,12 +35,12 @@ fn fifty_pods_survive_their_agent_and_sessions_do_not() {
 fn results_terminals_and_checks_survive_the_agent() {
     for flags in [&[][..], &["--launcher=posix", "--isolation=posix/cpu"]] {
         let mut cluster = PodCluster::start(flags);
-        let ending = "task = [{ name = 'a', command = 'until [ -e $DIR/go ]; do sleep 0.05; done; exit 9' }]";
-        let checked = "[[task]]\nname = 'a'\ncommand = ['cat', '-n']\ntty = true\n\
-                       health = { command = 'touch $DIR/probed; sleep 0.5', interval = 0.1, failures = 1, grace_period = 0 }";
+        let ending = "command = 'until [ -e $DIR/go ]; do sleep 0.05; done; exit 9'";
+        let checked = "command = ['cat', '-n']\ntty = true\n\
+                       health = { command = 'touch $DIR/probed; sleep 0.5', interval = 0.1, failures = 1, grace = 0 }";
         let (ending, _checked) = (cluster.run("ending", ending, &[]), cluster.run("checked", checked, &[]));
-        cluster.running("ending.a");
-        let (terminal, root) = (cluster.running("checked.a"), json!({ "value": "alone" }));
+        cluster.running("ending");
+        let (terminal, root) = (cluster.running("checked"), json!({ "value": "alone" }));
         let done = child(&root, "done");
         cluster.launch(&root, "exec sleep 600");
         cluster.launch(&done, "exit 4");
@@ -133,7 +136,7 @@ fn container_ends_when_its_monitor_is_killed() {
     for is_recovered in [false, true] {
         let mut cluster = PodCluster::start(&[]);
         let run = cluster.run("p", &format!("{SLEEPER}tty = true"), &[]);
-        cluster.running("p.a");
+        cluster.running("p");
         if is_recovered {
             cluster.agent = None;
             cluster.start_agent();
@@ -141,7 +144,7 @@ fn container_ends_when_its_monitor_is_killed() {
         let monitor = cluster.shell("cd agent/run/monitors; ls *.sock | cut -d- -f1");
         assert_eq!(cluster.shell(&format!("kill -9 {monitor}")), "");
         assert!(!run.wait().0.success());
-        assert_eq!(cluster.task("p.a")["state"], "TASK_FAILED");
+        assert_eq!(cluster.task("p")["state"], "TASK_FAILED");
         eventually(vec![], || cluster.processes());
     }
 }
@@ -151,6 +154,6 @@ fn task_of_a_pod_has_its_role_but_no_variable_of_the_agent() {
     let mut cluster = PodCluster::start(&[]);
     cluster.agent = None;
     cluster.start_agent_in(&[("ONLY_OF_AGENT", "leaked")]);
-    let group = "task = [{ name = 'a', command = 'echo $MESOS_ALLOCATION_ROLE $ONLY_OF_AGENT' }]";
-    assert_eq!(cluster.run("p", group, &["--role=web"]).wait().1, ["p.a | web"]);
+    let group = "command = 'echo $MESOS_ALLOCATION_ROLE $ONLY_OF_AGENT'";
+    assert_eq!(by_container(&cluster.run("p", group, &["--role=web"]).wait().1), ["own | web"]);
 }

@@ -12,7 +12,8 @@ fn exec_has_the_environment_of_the_task_and_passes_streams_signals_and_status() 
     let mut run = cluster.meseta(&[
         "run",
         "--name=t",
-        "--env=A=1,B=2",
+        "--env=A=1",
+        "--env=B=2",
         "--secret_env=C=db",
         "--command=touch mark; echo ready now; sleep 600",
     ]);
@@ -53,9 +54,9 @@ fn hundred_megabytes_pass_in_order_at_the_pace_of_the_reader() {
     let (_run, task) = cluster.sleeper(&[]);
     let _unread =
         cluster.session(&child(&task, "unread"), "head -c 100000000 /dev/zero; touch written", false);
-    let script = "head -c 100000000 /dev/urandom > data; $EXEC --via=master -i p.a cat < data | cmp - data && echo equal";
+    let script = "head -c 100000000 /dev/urandom > data; $EXEC --via=master -i p cat < data | cmp - data && echo equal";
     assert_eq!(cluster.shell(script), "equal");
-    cluster.exec("p.a", "test ! -e written");
+    cluster.exec("p", "test ! -e written");
 }
 
 /// The outer session only provides the terminal in which a user would start the command.
@@ -64,7 +65,7 @@ fn terminal_passes_its_size_and_control_keys_and_is_restored() {
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&[]);
     let id = child(&task, "window");
-    let exec = format!("{PROGRAM} exec --master={} --via=master -it -e 'PS1=ready>' p.a sh", cluster.address);
+    let exec = format!("{PROGRAM} exec --master={} --via=master -it -e 'PS1=ready>' p sh", cluster.address);
     let mut screen = cluster.session(
         &id,
         &format!("old=$(stty -g); {exec}; echo status $?; [ $old = $(stty -g) ] && echo restored"),
@@ -169,7 +170,7 @@ fn input_of_a_terminal_ends_also_within_a_line() {
     let cluster = PodCluster::start(&[]);
     let _run = cluster.sleeper(&[]);
     for input in ["abc", "ab\\n"] {
-        let output = cluster.shell(&format!("printf '{input}' | $EXEC -it p.a -- wc -c"));
+        let output = cluster.shell(&format!("printf '{input}' | $EXEC -it p -- wc -c"));
         assert!(output.ends_with('3'), "{output}");
     }
 }

@@ -32,8 +32,8 @@ fn jobs_and_pods_run_as_the_user_that_they_name() {
     let status = test.meseta("status", "pod");
     assert!(status.contains("image: app@sha256:") && status.contains("image: busybox@sha256:"), "{status}");
     assert_eq!(test.meseta("run", "--image=app --user=7:8 -- id -g"), "8");
-    write("/run/pod.toml", "[[task]]\nname = 'a'\nimage = 'app'\ncommand = 'test $(id -u) = 65534'");
-    test.meseta("run", "--user=nobody --task_group=/run/pod.toml");
+    write("/run/pod.toml", pod.replace("user = 'nobody'\n", ""));
+    test.meseta("run", "--user=nobody --job_file=/run/pod.toml");
 }
 
 #[test]

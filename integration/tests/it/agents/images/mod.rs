@@ -142,13 +142,17 @@ impl ImageCluster {
     }
 
     /// Launches a task that is given as Mesos's JSON, with these resources besides CPU and memory.
-    fn launch_with(&self, id: &str, resources: &str, mut task: Value) {
+    fn launch_with(&self, id: &str, resources: &str, task: Value) {
+        let resources = format!("cpus:0.1;mem:32;{resources}").trim_end_matches(';').parse().unwrap();
+        self.launch_using(id, resources, task);
+    }
+
+    /// Launches a task that is given as Mesos's JSON, with exactly these resources.
+    fn launch_using(&self, id: &str, resources: Resources, mut task: Value) {
         (task["name"], task["task_id"], task["agent_id"]) =
             (json!(id), json!({"value": id}), json!({"value": "a"}));
         let mut task = convert::task_info(wire::decode(Format::Json, task.to_string().as_bytes()).unwrap());
         task.command = task.command.map(|command| command.env(CLUSTER_VARIABLE, &self.cluster.name));
-        let resources: Resources =
-            format!("cpus:0.1;mem:32;{resources}").trim_end_matches(';').parse().unwrap();
         self.framework.launch_on([id], resources.clone(), move |agent_id| Operation::Launch {
             tasks: vec![TaskInfo { agent_id, resources, ..task }],
         });

@@ -120,18 +120,23 @@ fn check_working_directories(test: &ImageCluster) {
 #[ignore = "system test: needs root and tools for images"]
 fn tasks_with_and_without_an_image_own_the_same_files_in_scratch() {
     let test = ImageCluster::start("", &[]);
-    let group = r#"scratch = "s"
-        task = [
-            { name = "a", kind = "init", command = "umask 077; mkdir s/host; echo 1 > s/host/file" },
-            { name = "b", kind = "init", image = "busybox", command = "umask 077; cp -r s/host s/image" },
-            { name = "c", command = "cat s/image/file && rm -r s/image" },
-        ]"#;
+    let group = r#"command = "cat s/image/file && rm -r s/image"
+        volumes = [{ path = "s", shared = "s" }]
+        [[sidecars]]
+        name = "a"
+        init = true
+        command = "umask 077; mkdir s/host; echo 1 > s/host/file"
+        volumes = [{ path = "s", shared = "s" }]
+        [[sidecars]]
+        name = "b"
+        init = true
+        image = "busybox"
+        command = "umask 077; cp -r s/host s/image"
+        volumes = [{ path = "s", shared = "s" }]"#;
     write("/run/group.toml", group);
     for user in ["root", "nobody"] {
-        assert_eq!(
-            test.meseta("run", &format!("--name=p --user={user} --task_group=/run/group.toml")),
-            "p.c | 1"
-        );
+        let output = test.meseta("run", &format!("--name=p --user={user} --job_file=/run/group.toml"));
+        assert!(output.starts_with("p.0.") && output.ends_with(" | 1"), "{output}");
     }
 }
 
@@ -149,8 +154,11 @@ fn terminal_of_a_task_in_an_image_has_a_name() {
 fn pod_publishes_ports() {
     let test = ImageCluster::start("", &[]);
     let task = format!("{{ name = 'web', image = 'busybox', command = '{SERVER}' }}");
-    write("/run/group.toml", format!("publish = ['31080:80']\ntask = [{task}]"));
-    let run = format!("$MESETA run --master={} --task_group=/run/group.toml", test.cluster.address);
+    write("/run/group.toml", format!("command = 'sleep 600'\nsidecars = [{task}]"));
+    let run = format!(
+        "$MESETA run --master={} --host_port=31080:80 --job_file=/run/group.toml",
+        test.cluster.address
+    );
     let _run = Service::start(&run, "timeout 5 busybox wget -qO- http://127.0.0.1:31080");
 }
 

@@ -52,7 +52,7 @@ fn tasks_get_the_defaults_of_their_image_unless_they_have_their_own() {
         ),
         "1000"
     );
-    assert!(test.meseta("run", "--image=app --publish=31000:80").starts_with("default image"));
+    assert!(test.meseta("run", "--image=app --host_port=31000:80").starts_with("default image"));
     test.wait_until_clean();
 }
 

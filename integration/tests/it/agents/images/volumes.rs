@@ -54,7 +54,7 @@ fn volumes_of_all_kinds_appear_in_an_image() {
 #[test]
 #[ignore = "system test: needs root and tools for images"]
 fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
-    let test = ImageCluster::start("", &["--resources=cpus:4;mem:1024;disk(db):100"]);
+    let mut test = ImageCluster::start("", &["--resources=cpus:4;mem:1024;disk(db):100"]);
     let disk = json!({"persistence": {"id": "v"}, "volume": {"mode": "RW", "container_path": "/data"}});
     let scalar = |name: &str, value: u32| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let volume = scalar("disk", 10).with("role", "db").with("disk", disk);
@@ -65,17 +65,16 @@ fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
         test.cluster.address
     ));
     let resources = json!([scalar("cpus", 1), scalar("mem", 32), volume]);
-    let run_as = |user, script| {
-        test.meseta(
-            "run",
-            &format!(
-                "--image=busybox --user={user} --role=db --resources='{resources}' --command='{script}'"
-            ),
-        )
+    let resources = Resources::from_json(&resources.to_string()).unwrap();
+    test.framework = TestFramework::start_in_role(&test.cluster, "db", true, "db".into());
+    let run_as = |user: &str, script: &str| {
+        let id = format!("task{}", test.framework.histories().len());
+        test.launch_using(&id, resources.clone(), in_image("busybox", script).with("command.user", user));
+        test.finished(&id)
     };
     let run = |script| run_as("root", script);
     run("touch /data/a /data/b && chown 999 /data/b");
-    assert_eq!(run("stat -c %u /data/*"), "0\n999");
+    assert_eq!(run("stat -c %u /data/*"), "0 999");
     run("chown 999 /data");
     assert_eq!(run_as("nobody", "stat -c %u /data"), "999");
     assert_eq!(shell(&format!("stat -c %a {}/volumes/roles/db", test.cluster.work_dir().display())), "700");

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
+use client::ClientError;
 use protocol::wire::v1::agent::call::{AttachContainerInput, Type, attach_container_input};
 use protocol::wire::v1::agent::process_io::data;
 use protocol::wire::v1::agent::{Call, ProcessIo};
@@ -13,7 +14,6 @@ use protocol::wire::{self, Format, process_io, recordio};
 use tokio::sync::mpsc;
 
 use super::{CHUNK_BYTES, ConsoleEnd, RemoteConsole, call_of, spawn, window_size};
-use crate::exit::{self, ExitError};
 
 /// Interval of heartbeats in idle input, so that firewalls keep its connection open. Source: Mesos.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
@@ -36,7 +36,9 @@ impl InputSender {
             resized: console.has_terminal.then(|| resized.clone()),
             is_closed: false,
         };
-        let (sending, reading, sender) = (console.clone(), console.clone(), messages.clone());
+        let sending = console.clone();
+        let reading = console.clone();
+        let sender = messages.clone();
         spawn(ends, move || {
             sending.endpoint.stream(&mut body).err().and_then(|error| sending.input_failed(error))
         })?;
@@ -63,16 +65,17 @@ impl RemoteConsole {
     }
 
     /// Checks that the container accepts input from this client. A stream shows a rejection only when it ends.
-    pub fn check_input(&self) -> Result<(), ExitError> {
+    pub fn check_input(&self) -> Result<(), ClientError> {
         self.endpoint.send(&self.first_record())
     }
 
     /// Returns `None` if the input has failed only because the container has ended: the rest of its output still counts.
-    fn input_failed(&self, error: ExitError) -> Option<ConsoleEnd> {
+    fn input_failed(&self, error: ClientError) -> Option<ConsoleEnd> {
         let error = self.check_input().err().unwrap_or(error);
-        let failed =
-            || ConsoleEnd::Failed(ExitError::new(error.status, format!("cannot send the input: {error}")));
-        (error.status != exit::NOT_FOUND).then(failed)
+        if error.is_not_found() {
+            return None;
+        }
+        Some(ConsoleEnd::Failed(anyhow::Error::new(error).context("cannot send the input")))
     }
 }
 
@@ -84,18 +87,14 @@ fn record(input: AttachContainerInput) -> Vec<u8> {
 /// Reads the standard input to its end, at the pace of the container.
 fn read_input(console: &RemoteConsole, messages: &SyncSender<ProcessIo>) -> Option<ConsoleEnd> {
     let send = |bytes: Vec<u8>| messages.send(process_io::data(data::Type::Stdin, bytes.into())).ok();
-    let (mut buffer, mut held) = (vec![0; CHUNK_BYTES], None);
+    let mut buffer = vec![0; CHUNK_BYTES];
+    let mut held = None;
     loop {
         let count = match if console.has_input { io::stdin().read(&mut buffer) } else { Ok(0) } {
             Ok(0) => break,
             Ok(count) => count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => {
-                return Some(ConsoleEnd::Failed(ExitError::new(
-                    exit::FAILED,
-                    format!("cannot read the input: {error}"),
-                )));
-            }
+            Err(error) => return Some(ConsoleEnd::Failed(anyhow::anyhow!("cannot read the input: {error}"))),
         };
         let mut bytes = [held.take().as_slice(), &buffer[..count]].concat();
         if !console.is_session {

@@ -5,24 +5,21 @@
 
 mod input;
 
-use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
-use std::os::fd::AsFd;
 use std::task::Poll;
 
+use client::ContainerEndpoint;
 use nix::sys::signal::Signal;
 use protocol::wire::v1::agent::call::{self, Type};
 use protocol::wire::v1::agent::process_io::data;
 use protocol::wire::v1::agent::{Call, ProcessIo};
 use protocol::wire::v1::{ContainerId, tty_info};
 use protocol::wire::{self, Format, recordio};
-use termion::raw::IntoRawMode;
+use ratatui::crossterm::terminal;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::mpsc;
 
-use crate::commands::CommandError;
 use crate::exit::{self, ExitError};
-use crate::master_client::ContainerEndpoint;
 use input::InputSender;
 
 /// Size of a read, in bytes.
@@ -58,14 +55,33 @@ pub enum ConsoleEnd {
     /// The user has typed the keys for it.
     Detached,
     Interrupted(Signal),
-    Failed(ExitError),
+    Failed(anyhow::Error),
 }
 
 /// Returns the size of this process's terminal, if it has one.
 pub fn window_size() -> Option<tty_info::WindowSize> {
-    let (columns, rows) =
-        termion::terminal_size_fd(&io::stdout()).or_else(|_| termion::terminal_size_fd(&io::stdin())).ok()?;
-    (rows > 0).then(|| tty_info::WindowSize { rows: rows.into(), columns: columns.into() })
+    if !io::stdout().is_terminal() && !io::stdin().is_terminal() {
+        return None;
+    }
+    let size = terminal::window_size().ok().filter(|size| size.rows > 0)?;
+    Some(tty_info::WindowSize { rows: size.rows.into(), columns: size.columns.into() })
+}
+
+/// Passes all keys of the terminal to this process, until it is dropped.
+struct RawMode;
+
+impl RawMode {
+    fn enable() -> io::Result<Self> {
+        terminal::enable_raw_mode()?;
+        Ok(Self)
+    }
+}
+
+impl Drop for RawMode {
+    fn drop(&mut self) {
+        // This fails only if the terminal was closed, and then nothing is left to restore.
+        let _ = terminal::disable_raw_mode();
+    }
 }
 
 /// Returns a call without fields.
@@ -75,13 +91,11 @@ pub fn call_of(kind: Type) -> Call {
 
 impl RemoteConsole {
     /// Copies the streams until the output ends. Restores the terminal in any case.
-    pub async fn run(&self, output: impl Read + Send + 'static) -> Result<ConsoleEnd, CommandError> {
+    pub async fn run(&self, output: impl Read + Send + 'static) -> anyhow::Result<ConsoleEnd> {
         let listen = |signal| Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
         let mut signals: Vec<_> = SIGNALS.into_iter().map(listen).collect::<io::Result<_>>()?;
         let is_raw = self.has_input && self.has_terminal && io::stdin().is_terminal();
-        let _raw = is_raw
-            .then(|| File::from(io::stdin().as_fd().try_clone_to_owned()?).into_raw_mode())
-            .transpose()?;
+        let _raw = is_raw.then(RawMode::enable).transpose()?;
         let (ends, mut ended) = mpsc::channel(1);
         spawn(&ends, move || Some(copy_output(output)))?;
         let input =
@@ -100,7 +114,9 @@ impl RemoteConsole {
             };
             let interrupts = matches!(signal, Signal::SIGINT | Signal::SIGTERM);
             if signal == Signal::SIGWINCH {
-                input.iter().for_each(InputSender::resize);
+                if let Some(input) = &input {
+                    input.resize();
+                }
             } else if !self.is_session
                 || signal == Signal::SIGHUP
                 || (interrupts && (is_raw || was_interrupted))
@@ -120,7 +136,7 @@ impl RemoteConsole {
             signal: Some(signal as i32),
         });
         let error = self.endpoint.call(&Call { kill_container, ..call_of(Type::KillContainer) }).err()?;
-        (error.status != exit::NOT_FOUND).then_some(ConsoleEnd::Failed(error))
+        (!error.is_not_found()).then(|| ConsoleEnd::Failed(error.into()))
     }
 }
 
@@ -139,18 +155,20 @@ fn spawn(
 
 fn copy_output(mut output: impl Read) -> ConsoleEnd {
     let lost = |error: &dyn std::fmt::Display| {
-        ConsoleEnd::Failed(ExitError::new(
-            exit::UNREACHABLE,
-            format!("lost the connection to the container: {error}"),
-        ))
+        let message = format!("lost the connection to the container: {error}");
+        ConsoleEnd::Failed(ExitError::new(exit::UNREACHABLE, message).into())
     };
-    let (mut decoder, mut buffer) = (recordio::Decoder::new(MAX_RECORD_BYTES), vec![0; 2 * CHUNK_BYTES]);
+    let mut decoder = recordio::Decoder::new(MAX_RECORD_BYTES);
+    let mut buffer = vec![0; 2 * CHUNK_BYTES];
     loop {
-        let records = match output.read(&mut buffer).map(|count| (count, decoder.feed(&buffer[..count]))) {
-            Ok((0, _)) => return ConsoleEnd::Exited,
-            Ok((_, Ok(records))) => records,
-            Ok((_, Err(error))) => return lost(&error),
+        let count = match output.read(&mut buffer) {
+            Ok(0) => return ConsoleEnd::Exited,
+            Ok(count) => count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => return lost(&error),
+        };
+        let records = match decoder.feed(&buffer[..count]) {
+            Ok(records) => records,
             Err(error) => return lost(&error),
         };
         for record in records {
@@ -160,10 +178,7 @@ fn copy_output(mut output: impl Read) -> ConsoleEnd {
                     return ConsoleEnd::Interrupted(Signal::SIGPIPE);
                 }
                 Ok(Err(error)) => {
-                    return ConsoleEnd::Failed(ExitError::new(
-                        exit::FAILED,
-                        format!("cannot write the output: {error}"),
-                    ));
+                    return ConsoleEnd::Failed(anyhow::anyhow!("cannot write the output: {error}"));
                 }
                 Err(error) => return lost(&error),
             }

@@ -1,322 +1,433 @@
-//! The job for a file and for flags, which override its fields.
+//! The flags that describe a job. `run`, `submit` and `plan` flatten [`TaskFlags`], so each flag has one meaning.
+//!
+//! A job starts empty, as a job file, or as an imported task group. The flags then override its fields.
 
-use std::io::Read;
-use std::path::Path;
-use std::str::FromStr;
+mod files;
+mod task_group;
+#[cfg(test)]
+mod tests;
+mod values;
 
-use jobs::spec::{
-    CheckSpec, CommandLine, FetchSpec, JobKind, JobSpec, MAX_SCRIPT_BYTES, PortSpec, Schedule, VolumeSpec,
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use api::job_file::{
+    Array, CheckSpec, CommandLine, Constraint, Cron, Dependency, Interval, JobKind, JobSpec, PortSpec,
+    Schedule, VolumeSpec, Written, Zone,
 };
-use protocol::Resources;
-use protocol::resources::Value;
-use protocol::wire::v1::volume::Mode;
+use clap::{Args, ValueHint};
+use protocol::container::BRIDGE_NETWORK;
+use protocol::notation::{ByteSize, Span};
+use protocol::{Resources, Scalar};
 
-use crate::commands::environment::parse_variables;
-use crate::commands::{CommandError, random_seed, run_container, run_options};
-use crate::exit::usage;
-use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
+use self::files::JobFile;
+pub(super) use self::values::Assignments;
+use self::values::PortRoute;
+use crate::exit::{invalid_flag, usage};
 
-/// Maximum size of a job file, in bytes.
-const MAX_FILE_BYTES: usize = 1 << 20;
+const TASK: &str = "Task";
+const RESOURCES: &str = "Resources and placement";
+const CONTAINER: &str = "Container";
+const BATCH: &str = "Batch jobs";
+const SCHEDULE: &str = "Scheduled jobs";
+const SERVICE: &str = "Services";
 
-const fn flag(name: &'static str, value: &'static str, help: &'static str) -> Flag {
-    Flag::new(name, FlagKind::Text(value), help)
+/// The flags that describe the tasks of any job.
+#[derive(Clone, Debug, Default, Args)]
+pub(super) struct TaskFlags {
+    /// Name of the job (default: the name of the program and a random suffix)
+    #[arg(long, help_heading = TASK)]
+    name: Option<String>,
+    /// Shell command, instead of a program and its arguments
+    #[arg(long, value_name = "TEXT", help_heading = TASK)]
+    command: Option<String>,
+    /// Job file in TOML or JSON, whose fields the other flags override; '-' is the standard input
+    #[arg(long, value_name = "FILE", help_heading = TASK)]
+    job_file: Option<PathBuf>,
+    /// File with Mesos's TaskGroupInfo in JSON, instead of a job file
+    #[arg(long, value_name = "FILE", help_heading = TASK)]
+    task_group: Option<String>,
+    /// Set one environment variable; may be repeated
+    #[arg(short, long, alias = "environment", value_name = "NAME=VALUE", help_heading = TASK)]
+    env: Vec<Assignments>,
+    /// Set one environment variable to the value of a secret; may be repeated
+    #[arg(long, value_name = "NAME=SECRET", help_heading = TASK)]
+    secret_env: Vec<Assignments>,
+    /// Mount a secret as a file that only the task can read; may be repeated
+    #[arg(long, value_name = "PATH=SECRET", help_heading = TASK)]
+    secret_volume: Vec<Assignments>,
+    /// Put a local file of up to 64KB or a download into the sandbox; archives are extracted; may be repeated
+    #[arg(long, value_name = "FILE|URL", value_hint = ValueHint::FilePath, help_heading = TASK)]
+    file: Vec<String>,
+    /// Working directory on the agent (default: the sandbox with a copy of a ./script, or that of the image)
+    #[arg(long, value_name = "PATH", help_heading = TASK)]
+    cwd: Option<String>,
+    /// User that runs the tasks; in an image also UID:GID (default: that of the image, or your user name)
+    #[arg(long, help_heading = TASK)]
+    user: Option<String>,
+    /// Time between SIGTERM and SIGKILL when a task is killed (default: 3s)
+    #[arg(long, value_name = "DURATION", help_heading = TASK)]
+    kill_grace_period: Option<Written<Span>>,
+
+    /// CPUs of each task (default: 1 for batch jobs without a file, else 0.1)
+    #[arg(long, value_name = "N", help_heading = RESOURCES)]
+    cpus: Option<Written<Scalar>>,
+    /// Memory of each task, such as 0.5GB (default: 128MB)
+    #[arg(long, value_name = "SIZE", help_heading = RESOURCES)]
+    mem: Option<Written<ByteSize>>,
+    /// GPUs of each task
+    #[arg(long, value_name = "N", help_heading = RESOURCES)]
+    gpus: Option<u32>,
+    /// Resources of each task in the notation of Mesos: cpus, mem, disk, gpus and ports
+    #[arg(long, value_name = "NAME:AMOUNT;...", help_heading = RESOURCES)]
+    resources: Option<Resources>,
+    /// Role whose resources the job uses
+    #[arg(long, value_name = "ROLE", help_heading = RESOURCES)]
+    role: Option<String>,
+    /// Constraint on agents, such as 'rack == r1' or 'hostname UNIQUE'; may be repeated
+    #[arg(long, value_name = "TEXT", help_heading = RESOURCES)]
+    constraint: Vec<Written<Constraint>>,
+    /// Jobs to wait for
+    #[arg(long, alias = "dependency", value_name = "[ok:|failed:|any:]JOB,...", value_delimiter = ',')]
+    #[arg(help_heading = RESOURCES)]
+    after: Vec<Written<Dependency>>,
+    /// Your jobs with a higher priority start first
+    #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = RESOURCES)]
+    priority: Option<i32>,
+
+    /// Image to run in, such as python:3.12; without a command, that of the image runs
+    #[arg(long, alias = "docker_image", help_heading = CONTAINER)]
+    image: Option<String>,
+    /// Check the tag for a newer build, even if the agent has the image
+    #[arg(long, help_heading = CONTAINER)]
+    pull: bool,
+    /// Secret with a login for the registry, as Docker's config.json
+    #[arg(long, value_name = "SECRET", help_heading = CONTAINER)]
+    pull_secret: Option<String>,
+    /// Make the image read-only, except /tmp and its volumes
+    #[arg(long, help_heading = CONTAINER)]
+    read_only: bool,
+    /// Mount a path of the agent's host or of the sandbox, or 'tmpfs'; may be repeated
+    #[arg(long, value_name = "SOURCE:PATH[:ro]", value_parser = values::parse_volume, help_heading = CONTAINER)]
+    volume: Vec<VolumeSpec>,
+    /// Networks: host, bridge, none, or those of CNI (default: host; bridge with a container port)
+    #[arg(long, alias = "networks", value_name = "NAME,...", value_delimiter = ',', help_heading = CONTAINER)]
+    network: Vec<String>,
+    /// Fixed ports of the agent, each of which may lead to a port of the container
+    #[arg(long, value_name = "PORT[:CONTAINER_PORT][/udp],...", value_delimiter = ',', help_heading = CONTAINER)]
+    host_port: Vec<PortRoute>,
+
+    /// Run a task for each index in MESETA_INDEX; 0-499%20 runs at most 20 at once
+    #[arg(long, value_name = "INDICES", help_heading = BATCH)]
+    array: Option<Written<Array>>,
+    /// Start one task on each of N agents together
+    #[arg(short = 'N', long, value_name = "N", help_heading = BATCH)]
+    nodes: Option<u32>,
+    /// Further attempts after a failure
+    #[arg(long, value_name = "N", help_heading = BATCH)]
+    retries: Option<u32>,
+    /// Kill a task when it has run for this long, such as 1h30m
+    #[arg(long, value_name = "DURATION", help_heading = BATCH)]
+    time_limit: Option<Written<Span>>,
+    /// Rejected, because users expect two different things of it
+    #[arg(long, hide = true)]
+    timeout: Option<String>,
 }
 
-pub(super) const TASK: FlagGroup = FlagGroup {
-    title: "Job",
-    flags: &[
-        flag("name", "NAME", "Name of the job (default: the name of the program and a random suffix)"),
-        flag("command", "TEXT", "Shell command, instead of a program after --"),
-        flag("image", "IMAGE", "Container image"),
-        Flag::new("pull", FlagKind::Switch, "Check the tag for a newer build at each update and restart"),
-        flag("pull_secret", "SECRET", "Secret with a login for the registry, as Docker's config.json"),
-        Flag::new("read_only", FlagKind::Switch, "Make the image read-only, except /tmp and its volumes"),
-        flag("volume", "SOURCE:PATH[:ro],...", "Mount a path of the agent's host, or 'tmpfs'").repeatable(),
-        flag("network", "NAME", "Network of the container, such as bridge"),
-        flag("cpus", "N", "CPUs of each task (default: 1 for batch jobs without a file, else 0.1)"),
-        flag("mem", "SIZE", "Memory of each task (default: 128MB)"),
-        flag("gpus", "N", "GPUs of each task"),
-        Flag::new("resources", FlagKind::Resources, "Resources of each task: cpus, mem, disk, gpus"),
-        flag("env", "NAME=VALUE,...", "Environment variables").short('e').repeatable(),
-        flag("secret_env", "NAME=SECRET,...", "Environment variables with the values of secrets"),
-        flag("file", "FILE|URL,...", "Files for the sandbox: local ones of up to 64KB, or URLs").repeatable(),
-        flag(
-            "cwd",
-            "PATH",
-            "Working directory on the agent (default: the sandbox, with a copy of a ./script)",
-        ),
-        flag("constraint", "TEXT,...", "Constraints such as 'rack == r1' or 'hostname UNIQUE'").repeatable(),
-        flag("after", "[ok:|failed:|any:]JOB,...", "Jobs to wait for").aliases(&["dependency"]).repeatable(),
-        flag("priority", "N", "Your jobs with a higher priority start first"),
-        flag("role", "ROLE", "Role whose resources the job uses"),
-        flag(
-            "user",
-            "USER",
-            "User that runs the tasks; in an image also UID:GID (default: that of the image, or your user name)",
-        ),
-    ],
-};
+/// The flags that make a job a service or a scheduled job. Such a job does not end, so `run` lacks them.
+#[derive(Clone, Debug, Default, Args)]
+pub(super) struct LifetimeFlags {
+    /// Run at these times, such as '20 2 * * *'
+    #[arg(long, value_name = "EXPRESSION", help_heading = SCHEDULE)]
+    cron: Option<Written<Cron>>,
+    /// Run now, and then with this period, such as 15m
+    #[arg(long, value_name = "INTERVAL", help_heading = SCHEDULE)]
+    every: Option<Written<Interval>>,
+    /// Time zone of the schedule (default: UTC)
+    #[arg(long, value_name = "ZONE", help_heading = SCHEDULE)]
+    time_zone: Option<Written<Zone>>,
 
-pub(super) const BATCH: FlagGroup = FlagGroup {
-    title: "Batch and scheduled jobs",
-    flags: &[
-        flag(
-            "array",
-            "INDICES",
-            "Run a task for each index in MESETA_INDEX; 0-499%20 runs at most 20 at once",
-        ),
-        flag("nodes", "N", "Start one task on each of N agents together").short('N'),
-        flag("retries", "N", "Further attempts after a failure"),
-        flag("time_limit", "DURATION", "Kill a task after this time, such as 90m"),
-        flag("cron", "EXPRESSION", "Run at these times, such as '20 2 * * *'"),
-        flag("every", "INTERVAL", "Run now, and then with this period, such as 15m"),
-        flag("time_zone", "ZONE", "Time zone of the schedule (default: UTC)"),
-    ],
-};
+    /// Keep this many tasks running
+    #[arg(long, value_name = "N", help_heading = SERVICE)]
+    instances: Option<u32>,
+    /// Ports at 'meseta lb'. A task listens on $PORT, or on the container port
+    #[arg(short, long, value_name = "PORT[:CONTAINER_PORT],...", value_delimiter = ',', help_heading = SERVICE)]
+    publish: Vec<PortRoute>,
+    /// HTTP path of the health check (default with --publish: a TCP check)
+    #[arg(long, value_name = "PATH", help_heading = SERVICE)]
+    health: Option<String>,
+}
 
-pub(super) const SERVICE: FlagGroup = FlagGroup {
-    title: "Services",
-    flags: &[
-        flag("instances", "N", "Keep this many tasks running"),
-        flag(
-            "publish",
-            "PORT[:CONTAINER_PORT],...",
-            "Ports at 'meseta lb'. A task listens on $PORT, or on the container port",
-        )
-        .short('p')
-        .repeatable(),
-        flag("health", "PATH", "HTTP path of the health check (default with --publish: a TCP check)"),
-    ],
-};
-
-fn read_text(source: impl Read, max_bytes: usize) -> std::io::Result<String> {
-    let text = std::io::read_to_string(source.take(max_bytes as u64 + 1))?;
-    if text.len() > max_bytes {
-        Err(std::io::Error::other(format!("it has more than {max_bytes} bytes")))
-    } else {
-        Ok(text)
+/// Overrides a field if its flag is set.
+fn set<T: Clone>(field: &mut T, flag: &Option<T>) {
+    if let Some(value) = flag {
+        field.clone_from(value);
     }
 }
 
-/// Reads a job file; `-` is the standard input.
-pub(super) fn read(path: &str) -> Result<JobSpec, CommandError> {
-    let text = match path {
-        "-" => read_text(std::io::stdin(), MAX_FILE_BYTES),
-        _ => std::fs::File::open(path).and_then(|file| read_text(file, MAX_FILE_BYTES)),
-    };
-    let text = text.map_err(|error| {
-        usage(format!("cannot read the job file {path}: {error}; put -- before a command"))
-    })?;
-    if text.starts_with("#!") {
-        return Err(usage(format!("{path} is a script, not a job file; put -- before it")));
+/// Overrides an optional field if its flag is set.
+fn set_optional<T: Clone>(field: &mut Option<T>, flag: &Option<T>) {
+    if flag.is_some() {
+        field.clone_from(flag);
     }
-    JobSpec::parse(&text).map_err(|error| usage(format!("{path}: {error}")))
 }
 
-fn parse<T: FromStr<Err: ToString>>(flags: &Flags, name: &'static str, text: &str) -> Result<T, FlagError> {
-    text.parse().map_err(|error: T::Err| flags.invalid(name, error.to_string()))
+fn add_port(spec: &mut JobSpec, port: PortSpec) {
+    if port.container_port.is_some() {
+        spec.network.get_or_insert_with(|| BRIDGE_NETWORK.to_owned());
+    }
+    spec.ports.push(port);
 }
 
-fn set<T: FromStr<Err: ToString>>(flags: &Flags, name: &'static str, field: &mut T) -> Result<(), FlagError> {
-    flags.text(name).map_or(Ok(()), |text| parse(flags, name, text).map(|value| *field = value))
-}
-
-fn set_optional<T: FromStr<Err: ToString>>(
-    flags: &Flags,
-    name: &'static str,
-    field: &mut Option<T>,
-) -> Result<(), FlagError> {
-    flags.text(name).map_or(Ok(()), |text| parse(flags, name, text).map(|value| *field = Some(value)))
-}
-
-/// Applies the flags of `meseta submit` to a job, which is empty if there is no file.
-pub(super) fn with_flags(
-    mut spec: JobSpec,
-    flags: &Flags,
-    program: &[String],
-) -> Result<JobSpec, CommandError> {
-    set_optional(flags, "array", &mut spec.array)?;
-    set_optional(flags, "nodes", &mut spec.nodes)?;
-    set_optional(flags, "time_limit", &mut spec.time_limit)?;
-    set_optional(flags, "instances", &mut spec.instances)?;
-    set(flags, "retries", &mut spec.retries)?;
-    set(flags, "priority", &mut spec.priority)?;
-    for text in flags.list("constraint") {
-        spec.constraints.push(parse(flags, "constraint", text)?);
-    }
-    for text in flags.list("after") {
-        spec.after.push(parse(flags, "after", text)?);
-    }
-    let mut schedule = spec.schedule.take().unwrap_or_default();
-    set_optional(flags, "cron", &mut schedule.cron)?;
-    set_optional(flags, "every", &mut schedule.interval)?;
-    set_optional(flags, "time_zone", &mut schedule.time_zone)?;
-    spec.schedule = (schedule != Schedule::default()).then_some(schedule);
-    for text in flags.list("publish") {
-        let mut numbers = text.splitn(2, ':').map(|number| parse(flags, "publish", number));
-        let (service_port, container_port) = (numbers.next().transpose()?, numbers.next().transpose()?);
-        spec.network = spec.network.or(container_port.map(|_| "bridge".to_owned()));
-        spec.ports.push(PortSpec { service_port, container_port, ..PortSpec::default() });
-        spec.health.get_or_insert_default();
-    }
-    if let Some(path) = flags.text("health") {
-        spec.health = Some(CheckSpec { http: Some(path.to_owned()), ..spec.health.unwrap_or_default() });
-    }
-    complete(spec, flags, program)
-}
-
-/// Returns the batch job for the flags of `meseta run`.
-pub(super) fn of_run(flags: &Flags) -> Result<JobSpec, CommandError> {
-    let is_known = |name| TASK.flags.iter().any(|flag| flag.name == name) || RUN_FLAGS.contains(&name);
-    if let Some((name, _)) =
-        flags.all().find(|(name, _)| flags.origin(name) == Some("command line") && !is_known(*name))
-    {
-        return Err(flags
-            .invalid(name, "it does not work with --detach; use a job file and 'meseta submit'")
-            .into());
-    }
-    let seconds = |name| {
-        flags.duration(name).map(|time| parse(flags, name, &time.as_secs_f64().to_string())).transpose()
-    };
-    let count = flags.parsed::<i64>("instances").filter(|count| *count != 1);
-    let secret = |(path, name)| VolumeSpec { path, secret: Some(name), ..VolumeSpec::default() };
-    let spec = JobSpec {
-        array: count.map(|count| parse(flags, "instances", &format!("0-{}", count - 1))).transpose()?,
-        time_limit: seconds("timeout")?,
-        kill_grace: seconds("kill_grace_period")?,
-        volumes: parse_variables(flags, "secret_volume")?.into_iter().map(secret).collect(),
-        ..JobSpec::default()
-    };
-    complete(spec, flags, &flags.arguments)
-}
-
-/// The flags of `meseta run` that apply to a detached job, besides those of [`TASK`].
-const RUN_FLAGS: [&str; 9] = [
-    "detach",
-    "instances",
-    "timeout",
-    "kill_grace_period",
-    "secret_volume",
-    "master",
-    "context",
-    "master_timeout",
-    "quiet",
-];
-
-fn complete(mut spec: JobSpec, flags: &Flags, program: &[String]) -> Result<JobSpec, CommandError> {
-    if spec.kind.is_none() && (spec.instances.is_some() || !spec.ports.is_empty()) {
-        spec.kind = Some(JobKind::Service);
-    } else if spec.kind.is_none() {
-        spec.kind = Some(if spec.schedule.is_some() { JobKind::Scheduled } else { JobKind::Batch });
-        spec.resources.cpus = "1".parse()?;
-    }
-    set_container(&mut spec, flags)?;
-    set_optional(flags, "role", &mut spec.role)?;
-    set(flags, "name", &mut spec.name)?;
-    set(flags, "user", &mut spec.user)?;
-    set_resources(&mut spec, flags)?;
-    spec.env.extend(parse_variables(flags, "env")?);
-    spec.secrets.extend(parse_variables(flags, "secret_env")?);
-    for file in flags.list("file") {
-        let uri =
-            run_options::uri(file).map_err(|problem| flags.invalid("file", format!("{file}: {problem}")))?;
-        spec.fetch.push(FetchSpec {
-            uri: uri.value,
-            executable: uri.executable,
-            output_file: uri.output_file,
-            ..FetchSpec::default()
-        });
-    }
-    match (flags.text("command"), program) {
-        (Some(_), [_, ..]) => return Err(usage("use either --command or a program, not both")),
-        (Some(text), []) => spec.command = Some(CommandLine::Shell(text.to_owned())),
-        (None, [first, rest @ ..]) => {
-            spec.command = Some(CommandLine::Words([&[locate(&mut spec, first)?], rest].concat()))
+impl LifetimeFlags {
+    fn apply(&self, spec: &mut JobSpec) {
+        let mut schedule = spec.schedule.take().unwrap_or_default();
+        set_optional(&mut schedule.cron, &self.cron);
+        set_optional(&mut schedule.interval, &self.every);
+        set_optional(&mut schedule.time_zone, &self.time_zone);
+        spec.schedule = (schedule != Schedule::default()).then_some(schedule);
+        set_optional(&mut spec.instances, &self.instances);
+        for route in &self.publish {
+            add_port(spec, route.at_load_balancer());
+            spec.health.get_or_insert_default();
         }
-        (None, []) if spec.command.is_none() && spec.image.is_none() => {
-            return Err(usage("expected a job file, or -- and a command"));
+        if let Some(path) = &self.health {
+            spec.health =
+                Some(CheckSpec { http: Some(path.clone()), ..spec.health.take().unwrap_or_default() });
         }
-        (None, []) => {}
     }
-    if spec.name.is_empty() {
-        let source = program
-            .first()
-            .or(spec.image.as_ref())
-            .and_then(|path| path.rsplit('/').next())
-            .unwrap_or_default();
-        let stem = source
-            .split(|letter: char| !letter.is_ascii_alphanumeric())
-            .find(|word| !word.is_empty())
-            .unwrap_or("job");
-        spec.name = format!("{stem:.40}-{:08x}", random_seed()? as u32);
+
+    fn kind(&self) -> JobKind {
+        if self.instances.is_some() || !self.publish.is_empty() {
+            JobKind::Service
+        } else if self.cron.is_some() || self.every.is_some() || self.time_zone.is_some() {
+            JobKind::Scheduled
+        } else {
+            JobKind::Batch
+        }
     }
-    spec.validate().and_then(|()| spec.validate_effects()).map_err(usage)?;
-    Ok(spec)
 }
 
-fn set_container(spec: &mut JobSpec, flags: &Flags) -> Result<(), FlagError> {
-    for (name, field) in [
-        ("image", &mut spec.image),
-        ("network", &mut spec.network),
-        ("cwd", &mut spec.cwd),
-        ("pull_secret", &mut spec.pull_secret),
-    ] {
-        set_optional(flags, name, field)?;
+impl TaskFlags {
+    /// Returns the flags for one shell command.
+    pub(super) fn of_command(name: String, command: String, resources: Resources) -> Self {
+        Self { name: Some(name), command: Some(command), resources: Some(resources), ..Self::default() }
     }
-    spec.network.take_if(|name| name == "host");
-    spec.force_pull |= flags.switch("pull");
-    spec.read_only |= flags.switch("read_only");
-    for text in flags.list("volume") {
-        let volume = run_container::volume(text)
-            .ok_or_else(|| flags.invalid("volume", "expected SOURCE:PATH[:ro]"))?;
-        let (tmpfs, read_only) = (volume.host_path.is_none(), volume.mode() == Mode::Ro);
-        spec.volumes.push(VolumeSpec {
-            path: volume.container_path,
-            host_path: volume.host_path,
-            tmpfs,
-            read_only,
-            ..VolumeSpec::default()
-        });
+
+    /// Sets the job file, which `submit` also takes as an argument.
+    pub(super) fn set_job_file(&mut self, path: PathBuf) -> anyhow::Result<()> {
+        match self.job_file.replace(path) {
+            Some(_) => Err(usage("expected one job file, or -- and a command")),
+            None => Ok(()),
+        }
     }
+
+    /// Returns the batch job of `meseta run`. Its file needs neither a name nor a type.
+    ///
+    /// # Errors
+    /// A file cannot be read, or the job is invalid or of another type.
+    pub(super) fn batch_job(&self, program: &[String]) -> anyhow::Result<JobSpec> {
+        let mut spec = match self.read_job_file()? {
+            Some(file) => file.spec,
+            None => self.job_without_file(JobKind::Batch)?,
+        };
+        if *spec.kind.get_or_insert(JobKind::Batch) != JobKind::Batch {
+            return Err(usage("only a batch job ends; start other jobs with 'meseta submit'"));
+        }
+        self.apply(&mut spec, program)?;
+        name_if_unnamed(&mut spec)?;
+        spec.validate_new().map_err(usage)?;
+        Ok(spec)
+    }
+
+    /// Returns the job of `meseta submit`, whose type follows from its file or its flags.
+    ///
+    /// # Errors
+    /// A file cannot be read, or the job is invalid.
+    pub(super) fn job(&self, lifetime: &LifetimeFlags, program: &[String]) -> anyhow::Result<JobSpec> {
+        let file = self.read_job_file()?;
+        let mut spec = match &file {
+            Some(file) => file.spec.clone(),
+            None => self.job_without_file(lifetime.kind())?,
+        };
+        lifetime.apply(&mut spec);
+        self.apply(&mut spec, program)?;
+        // A file is submitted again to update its job, which a random name would prevent.
+        if file.is_none() {
+            name_if_unnamed(&mut spec)?;
+        }
+        let Err(error) = spec.validate_new() else { return Ok(spec) };
+        let faulty = file.filter(|file| file.spec.validate_new().as_ref() == Err(&error));
+        Err(faulty.and_then(|file| file.located_error()).unwrap_or_else(|| usage(error)))
+    }
+
+    fn read_job_file(&self) -> anyhow::Result<Option<JobFile<'_>>> {
+        if self.job_file.is_some() && self.task_group.is_some() {
+            return Err(usage("use either a job file or --task_group, not both"));
+        }
+        self.job_file.as_deref().map(JobFile::read).transpose()
+    }
+
+    fn job_without_file(&self, kind: JobKind) -> anyhow::Result<JobSpec> {
+        let mut spec = JobSpec::default();
+        if let Some(value) = &self.task_group {
+            spec = read_task_group(value).map_err(|error| usage(format!("--task_group: {error:#}")))?;
+        } else if kind != JobKind::Service {
+            spec.resources.cpus = "1".parse()?;
+        }
+        Ok(JobSpec { kind: Some(kind), ..spec })
+    }
+
+    fn apply(&self, spec: &mut JobSpec, program: &[String]) -> anyhow::Result<()> {
+        if let Some(value) = &self.timeout {
+            return Err(usage(format!(
+                "'--timeout' is ambiguous: use --time_limit={value} to limit how long a task runs, \
+                 or --master_timeout={value} to limit the search for a leading master"
+            )));
+        }
+        if let Some(name) = &self.name {
+            spec.name = name.as_str().into();
+        }
+        set(&mut spec.user, &self.user);
+        set_optional(&mut spec.kill_grace, &self.kill_grace_period);
+        set_optional(&mut spec.array, &self.array);
+        set_optional(&mut spec.nodes, &self.nodes);
+        set(&mut spec.retries, &self.retries);
+        set_optional(&mut spec.time_limit, &self.time_limit);
+        self.apply_resources(spec)?;
+        self.apply_container(spec)?;
+        self.apply_inputs(spec)?;
+        self.apply_command(spec, program)
+    }
+
+    fn apply_resources(&self, spec: &mut JobSpec) -> anyhow::Result<()> {
+        if let Some(resources) = &self.resources {
+            let invalid = |problem: String| invalid_flag("resources", resources.to_string(), problem);
+            // A misspelled name would otherwise be a custom resource that no agent has.
+            let standard = ["cpus", "mem", "disk", "gpus", "ports"];
+            if let Some(other) = resources.iter().find(|resource| !standard.contains(&&*resource.name)) {
+                return Err(invalid(format!(
+                    "unknown resource '{}': expected cpus, mem, disk, gpus or ports; a job file can name others",
+                    other.name
+                )));
+            }
+            let ports = task_group::import_resources(resources, &mut spec.resources);
+            spec.ports.extend(ports.map_err(|error| invalid(format!("{error:#}")))?);
+        }
+        set(&mut spec.resources.cpus, &self.cpus);
+        set(&mut spec.resources.mem, &self.mem);
+        set(&mut spec.resources.gpus, &self.gpus);
+        set_optional(&mut spec.role, &self.role);
+        set(&mut spec.priority, &self.priority);
+        spec.constraints.extend_from_slice(&self.constraint);
+        spec.after.extend_from_slice(&self.after);
+        Ok(())
+    }
+
+    fn apply_container(&self, spec: &mut JobSpec) -> anyhow::Result<()> {
+        set_optional(&mut spec.image, &self.image);
+        set_optional(&mut spec.pull_secret, &self.pull_secret);
+        set_optional(&mut spec.cwd, &self.cwd);
+        spec.force_pull |= self.pull;
+        spec.read_only |= self.read_only;
+        spec.volumes.extend_from_slice(&self.volume);
+        for (path, secret) in Assignments::merge(&self.secret_volume) {
+            spec.volumes.push(VolumeSpec { path, secret: Some(secret), ..VolumeSpec::default() });
+        }
+        for route in &self.host_port {
+            add_port(spec, route.at_agent());
+        }
+        if let [first, further @ ..] = &self.network[..] {
+            if !further.is_empty() && self.network.iter().any(|name| name == "host") {
+                return Err(invalid_flag(
+                    "network",
+                    self.network.join(","),
+                    "'host' excludes other networks",
+                ));
+            }
+            spec.network = (first != "host").then(|| first.clone());
+            spec.extra_networks = further.to_vec();
+        }
+        Ok(())
+    }
+
+    /// Adds variables and files to the job's own container.
+    fn apply_inputs(&self, spec: &mut JobSpec) -> anyhow::Result<()> {
+        let env = Assignments::merge(&self.env);
+        let secrets = Assignments::merge(&self.secret_env);
+        let mut fetch = Vec::new();
+        for file in &self.file {
+            fetch.push(files::fetch_of(file).map_err(|error| invalid_flag("file", file, error))?);
+        }
+        // No task of an imported group is more important than the others, so all get the same.
+        if self.task_group.is_some() {
+            for sidecar in &mut spec.sidecars {
+                sidecar.env.extend(env.clone());
+                sidecar.secrets.extend(secrets.clone());
+                sidecar.fetch.extend_from_slice(&fetch);
+            }
+        }
+        spec.env.extend(env);
+        spec.secrets.extend(secrets);
+        spec.fetch.extend(fetch);
+        Ok(())
+    }
+
+    fn apply_command(&self, spec: &mut JobSpec, program: &[String]) -> anyhow::Result<()> {
+        if self.task_group.is_some() && (self.command.is_some() || !program.is_empty()) {
+            return Err(usage("--task_group describes the commands; remove the other one"));
+        }
+        if let Some(text) = &self.command {
+            if let Some(first) = program.first() {
+                return Err(usage(format!("use either --command or a program ('{first}'), not both")));
+            }
+            if text.is_empty() {
+                return Err(invalid_flag("command", text, "the command is empty"));
+            }
+            spec.command = Some(CommandLine::Shell(text.clone()));
+        } else if let [first, arguments @ ..] = program {
+            if first.is_empty() {
+                return Err(usage("the name of the program is empty"));
+            }
+            let path = files::locate_program(spec, first)?;
+            spec.command = Some(CommandLine::Words([&[path], arguments].concat()));
+        } else if self.job_file.is_none() && spec.command.is_none() && spec.image.is_none() {
+            return Err(usage(
+                "nothing to run: expected a job file, --command=TEXT, or -- PROGRAM [ARGUMENT...]",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Reads `--task_group`, which is a path, the JSON itself, or the content of a `file://` URL.
+fn read_task_group(value: &str) -> anyhow::Result<JobSpec> {
+    if value.starts_with('{') || value.contains('\n') {
+        return task_group::import(value);
+    }
+    task_group::import(
+        &files::read_description(Path::new(value)).with_context(|| format!("cannot read {value}"))?,
+    )
+}
+
+/// Names a job after its program or its image.
+fn name_if_unnamed(spec: &mut JobSpec) -> anyhow::Result<()> {
+    if !spec.name.is_empty() {
+        return Ok(());
+    }
+    let program = match &spec.command {
+        Some(CommandLine::Words(words)) => words.first(),
+        Some(CommandLine::Shell(_)) | None => None,
+    };
+    let file_name = program.or(spec.image.as_ref()).and_then(|path| path.rsplit('/').next());
+    let mut words = file_name.unwrap_or_default().split(|letter: char| !letter.is_ascii_alphanumeric());
+    let stem = words.find(|word| !word.is_empty()).unwrap_or("job");
+    spec.name = with_random_suffix(stem)?.into();
     Ok(())
 }
 
-fn set_resources(spec: &mut JobSpec, flags: &Flags) -> Result<(), CommandError> {
-    let size = &mut spec.resources;
-    for resource in Resources::parse(flags.text("resources").unwrap_or_default())? {
-        let amount =
-            if let Value::Scalar(amount) = resource.value { amount.to_string() } else { String::new() };
-        match &*resource.name {
-            "cpus" => size.cpus = parse(flags, "resources", &amount)?,
-            "mem" => size.mem = parse(flags, "resources", &amount)?,
-            "disk" => size.disk = parse(flags, "resources", &amount)?,
-            "gpus" => size.gpus = parse(flags, "resources", &amount)?,
-            name => return Err(flags.invalid("resources", format!("unknown resource '{name}': expected cpus, mem, disk or gpus; a job file can name others")).into()),
-        }
-    }
-    set(flags, "cpus", &mut size.cpus)?;
-    set(flags, "mem", &mut size.mem)?;
-    Ok(set(flags, "gpus", &mut size.gpus)?)
-}
-
-/// Returns the path by which the task finds a program. A script with a relative path is copied now, as `sbatch` does. Another local
-/// program must be on a file system that the agents share.
-fn locate(spec: &mut JobSpec, program: &str) -> Result<String, CommandError> {
-    let path = Path::new(program);
-    if !program.contains('/') || path.is_absolute() || spec.cwd.is_some() {
-        return Ok(program.to_owned());
-    }
-    let file = match std::fs::File::open(path) {
-        Ok(file) => file,
-        Err(_) if spec.image.is_some() || !spec.fetch.is_empty() => return Ok(program.to_owned()),
-        Err(error) => return Err(usage(format!("{program}: {error}"))),
-    };
-    Ok(match (read_text(file, MAX_SCRIPT_BYTES), path.file_name().map(|name| name.to_string_lossy())) {
-        (Ok(text), Some(name)) if !text.contains('\0') => {
-            spec.scripts.insert(name.to_string(), text);
-            format!("./{name}")
-        }
-        _ => std::path::absolute(path)?.to_string_lossy().into_owned(),
-    })
+/// Returns a name that starts with `stem`, and that nothing else is likely to have.
+pub(super) fn with_random_suffix(stem: &str) -> anyhow::Result<String> {
+    let random = libactor::entropy().context("the operating system provides no random numbers")?;
+    Ok(format!("{stem:.40}-{:08x}", random as u32))
 }

@@ -4,15 +4,15 @@ use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use client::{Client, ClientError, SandboxClient, TaskSandbox};
 use libactor::{Clock, Time};
 use protocol::output::{Cursor, OutputPart, OutputRequest, OutputState, Stream};
 
 use super::presence::Presence;
 use super::printer::Printer;
 use super::{CopyOptions, CopyRequest, Reader, TaskEnd};
-use crate::exit::{self, ExitError};
-use crate::master_client::{MasterClient, SandboxClient, TaskSandbox};
-use crate::run::reporter::print_note;
+use crate::exit;
+use crate::output::print_progress;
 
 /// Shortest pause before the output is requested again. It is doubled each time that there is none.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
@@ -40,12 +40,12 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    pub(super) fn new(masters: MasterClient, options: CopyOptions) -> io::Result<Self> {
+    pub(super) fn new(client: Client, options: CopyOptions) -> io::Result<Self> {
         let is_attached = options.reader == Reader::Attached;
         Ok(Self {
-            presence: is_attached.then(|| Presence::start(masters.clone())).transpose()?,
-            clock: masters.clock.clone(),
-            client: SandboxClient::new(masters),
+            presence: is_attached.then(|| Presence::start(client.clone())).transpose()?,
+            clock: client.clock().clone(),
+            client: SandboxClient::new(client),
             options,
             tasks: Vec::new(),
             is_finishing: false,
@@ -65,7 +65,9 @@ impl Copier {
             match request {
                 Ok(request) => {
                     self.handle(request);
-                    requests.try_iter().for_each(|request| self.handle(request));
+                    for request in requests.try_iter() {
+                        self.handle(request);
+                    }
                     pause = Duration::ZERO;
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -115,7 +117,7 @@ impl Copier {
                 }
                 // A closed pipe or terminal is the user's own doing.
                 if error.kind() != io::ErrorKind::BrokenPipe && !is_hangup(&error) {
-                    print_note(&format!("cannot write the output: {error}"));
+                    print_progress("", &format!("cannot write the output: {error}"));
                     self.status = exit::FAILED;
                 }
                 if round == Round::NobodyReads {
@@ -200,7 +202,7 @@ impl FollowedTask {
             attached: options.reader == Reader::Attached,
         };
         Self {
-            printer: Printer::new(&sandbox.task_id, options),
+            printer: Printer::new(sandbox.task_id.as_str(), options),
             sandbox,
             reader: options.reader,
             request,
@@ -223,7 +225,7 @@ impl FollowedTask {
         for _ in 0..MAX_PARTS {
             let part = match client.read_output(&self.sandbox, &self.request) {
                 Ok(part) => part,
-                Err(error) => return self.failed(&error, clock),
+                Err(error) => return self.failed(error, clock),
             };
             self.print(&part);
             if part.pieces.is_empty() && part.more {
@@ -245,19 +247,25 @@ impl FollowedTask {
         let task_id = &self.sandbox.task_id;
         let needs_times = self.request.since.is_some() || self.printer.has_timestamps();
         if needs_times && part.state == OutputState::Unrecorded && !self.has_sandbox {
-            print_note(&format!(
-                "the agent of {task_id} has recorded no times; all its output is shown without them"
-            ));
+            print_progress(
+                "",
+                &format!(
+                    "the agent of {task_id} has recorded no times; all its output is shown without them"
+                ),
+            );
         }
         for (piece, bytes) in part.contents() {
             if piece.missing {
                 self.printer.flush(piece.stream);
-                print_note(&format!(
-                    "{} bytes of {} of {task_id} are missing here: its agent has removed them to limit the size of the \
+                print_progress(
+                    "",
+                    &format!(
+                        "{} bytes of {} of {task_id} are missing here: its agent has removed them to limit the size of the \
                      output, or its disk was full",
-                    piece.length,
-                    piece.stream.name()
-                ));
+                        piece.length,
+                        piece.stream.name()
+                    ),
+                );
                 if self.reader == Reader::Attached {
                     self.status = exit::FAILED;
                 }
@@ -278,18 +286,18 @@ impl FollowedTask {
 
     /// Decides whether a task is done when all its present output is copied.
     fn caught_up(&mut self, state: OutputState, clock: &Clock) -> Option<Turn> {
-        match (self.stage, state) {
-            (Stage::Running, _) => None,
-            (Stage::Terminated(_), OutputState::Interrupted) => {
+        match self.stage {
+            Stage::Running => None,
+            Stage::Terminated(_) if state == OutputState::Interrupted => {
                 let reason =
                     "the process that stored it has ended too early, or the disk of its agent was full";
                 Some(self.give_up_end(reason))
             }
             // The logger may have held back the last output for this reader.
-            (Stage::Terminated(_), OutputState::Open) if self.reader == Reader::Attached => {
+            Stage::Terminated(_) if state == OutputState::Open && self.reader == Reader::Attached => {
                 self.wait_or_give_up(clock, "its container has not ended")
             }
-            (Stage::Terminated(_) | Stage::Leaving, _) => Some(self.done()),
+            Stage::Terminated(_) | Stage::Leaving => Some(self.done()),
         }
     }
 
@@ -299,7 +307,7 @@ impl FollowedTask {
 
     fn give_up_end(&mut self, reason: &str) -> Turn {
         let turn = self.done();
-        print_note(&format!("the last output of {} may be missing: {reason}", self.sandbox.task_id));
+        print_progress("", &format!("the last output of {} may be missing: {reason}", self.sandbox.task_id));
         if self.reader == Reader::Attached {
             self.status = exit::FAILED;
         }
@@ -312,8 +320,8 @@ impl FollowedTask {
         self.stage != Stage::Running && now.since(*self.stalled_since.get_or_insert(now)) >= patience
     }
 
-    fn failed(&mut self, error: &ExitError, clock: &Clock) -> Turn {
-        let is_absent = error.status == exit::NOT_FOUND;
+    fn failed(&mut self, error: ClientError, clock: &Clock) -> Turn {
+        let is_absent = error.is_not_found();
         if is_absent && !self.has_sandbox {
             match self.stage {
                 Stage::Running => return Turn::Idle,
@@ -324,21 +332,21 @@ impl FollowedTask {
         }
         self.failures += 1;
         self.skipped = self.failures.min(FAILURES_BEFORE_NOTE);
-        let patience = match (self.stage, self.reader) {
-            (Stage::Terminated(TaskEnd::Lost), _) => Duration::ZERO,
-            (Stage::Terminated(_), Reader::Attached) => ATTACHED_PATIENCE,
+        let patience = match self.stage {
+            Stage::Terminated(TaskEnd::Lost) => Duration::ZERO,
+            Stage::Terminated(_) if self.reader == Reader::Attached => ATTACHED_PATIENCE,
             _ if is_absent => Duration::ZERO,
             _ => OBSERVER_PATIENCE,
         };
         let problem = format!("cannot read the output of {}: {error}", self.sandbox.task_id);
-        if error.status == exit::DENIED || self.has_stalled(clock, patience) {
+        if error.is_denied() || self.has_stalled(clock, patience) {
             let turn = self.done();
-            print_note(&problem);
-            self.status = error.status;
+            print_progress("", &problem);
+            self.status = exit::status_of(&error.into());
             return turn;
         }
         if self.failures == FAILURES_BEFORE_NOTE {
-            print_note(&format!("{problem}; still trying"));
+            print_progress("", &format!("{problem}; still trying"));
         }
         Turn::Idle
     }

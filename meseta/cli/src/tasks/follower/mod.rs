@@ -15,13 +15,13 @@ use std::io;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
+use client::{Client, TaskSandbox};
 use libactor::Clock;
 use protocol::UnixTime;
 use protocol::output::Stream;
 use tokio::sync::oneshot;
 
 use crate::exit;
-use crate::master_client::{MasterClient, TaskSandbox};
 use copier::Copier;
 
 /// Maximum number of queued requests. Further ones wait.
@@ -81,6 +81,7 @@ pub struct OutputFollower {
     /// Requests that did not fit into the channel, because the reader of this process's output is slow.
     queued: VecDeque<CopyRequest>,
     finished: oneshot::Receiver<u8>,
+    clock: Clock,
 }
 
 impl OutputFollower {
@@ -88,16 +89,17 @@ impl OutputFollower {
     ///
     /// # Errors
     /// The thread can't be started.
-    pub fn start(masters: MasterClient, options: CopyOptions) -> io::Result<Self> {
+    pub fn start(client: Client, options: CopyOptions) -> io::Result<Self> {
         let (requests, receiver) = sync_channel(MAX_REQUESTS);
         let (sender, finished) = oneshot::channel();
-        let copier = Copier::new(masters, options)?;
+        let clock = client.clock().clone();
+        let copier = Copier::new(client, options)?;
         std::thread::Builder::new().name("output".into()).spawn(move || {
             let status = copier.run(&receiver);
             // The job may have stopped waiting.
             let _ = sender.send(status);
         })?;
-        Ok(Self { requests, queued: VecDeque::new(), finished })
+        Ok(Self { requests, queued: VecDeque::new(), finished, clock })
     }
 
     /// Starts to copy the output of a task from its beginning, or from its last `tail` lines. Does nothing if that
@@ -131,15 +133,15 @@ impl OutputFollower {
     ///
     /// # Cancel safety
     /// Dropping the future has no effect, except that the rest of the output is lost if the process exits.
-    pub async fn finish(&mut self, clock: &Clock) -> u8 {
+    pub async fn finish(&mut self) -> u8 {
         self.send(CopyRequest::Finish);
-        self.ended(clock).await
+        self.ended().await
     }
 
     /// Waits until the thread has ended, as that of an observer does early if nobody reads its output. Cancel safe.
-    pub async fn ended(&mut self, clock: &Clock) -> u8 {
+    pub async fn ended(&mut self) -> u8 {
         while !self.send_queued() {
-            clock.sleep(QUEUE_INTERVAL).await;
+            self.clock.sleep(QUEUE_INTERVAL).await;
         }
         (&mut self.finished).await.unwrap_or(exit::FAILED)
     }

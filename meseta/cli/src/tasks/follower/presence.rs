@@ -8,10 +8,9 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use client::{Client, SandboxClient, TaskSandbox};
 use libactor::sync::lock;
 use protocol::output::{Cursor, OutputRequest, Stream};
-
-use crate::master_client::{MasterClient, SandboxClient, TaskSandbox};
 
 /// Interval between the requests for each task. Agents wait two minutes for the next one.
 const INTERVAL: Duration = Duration::from_secs(20);
@@ -23,7 +22,7 @@ pub(super) struct Presence {
 }
 
 impl Presence {
-    pub(super) fn start(masters: MasterClient) -> io::Result<Self> {
+    pub(super) fn start(client: Client) -> io::Result<Self> {
         let sandboxes = Arc::new(Mutex::new(Vec::<TaskSandbox>::new()));
         let (running, stopped) = sync_channel(0);
         let followed = sandboxes.clone();
@@ -34,13 +33,13 @@ impl Presence {
             ..OutputRequest::default()
         };
         std::thread::Builder::new().name("presence".into()).spawn(move || {
-            let mut client = SandboxClient::new(masters);
+            let mut client = SandboxClient::new(client);
             while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let current = lock(&followed).clone();
                 for sandbox in current {
                     // The copier reports the errors of its own requests.
                     if let Err(error) = client.read_output(&sandbox, &request) {
-                        tracing::debug!(task_id = sandbox.task_id, %error, "cannot reach the agent of a task");
+                        tracing::debug!(task_id = %sandbox.task_id, %error, "cannot reach the agent of a task");
                     }
                 }
             }

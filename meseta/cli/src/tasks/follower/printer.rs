@@ -2,9 +2,10 @@
 
 use std::io::{self, Write};
 
-use libactor::Time;
+use api::job_file::format_time;
 use protocol::UnixTime;
 use protocol::output::Stream;
+use ratatui::crossterm::style::{Color, Stylize as _};
 
 use super::CopyOptions;
 use crate::output::{has_colors, single_line};
@@ -91,7 +92,7 @@ impl Printer {
         }
         let mut start = self.prefix.clone();
         if let Some(time) = printed.line_time.filter(|_| self.has_timestamps) {
-            start.push_str(&jobs::spec::format_time(Time::from_nanos(time.0)));
+            start.push_str(&format_time(time));
             start.push(' ');
         }
         let pending = self.pending_of(stream);
@@ -131,8 +132,7 @@ impl Printer {
 
 /// Returns the start of a task's lines. On a terminal, its color depends on the ID.
 fn prefix(task_id: &str) -> String {
-    use termion::color::{AnsiValue, Fg, Reset};
     let prefix = format!("{} | ", single_line(task_id));
-    let color = AnsiValue(2 + task_id.bytes().fold(0, u8::wrapping_add) % 5);
-    if has_colors() { format!("{}{prefix}{}", Fg(color), Fg(Reset)) } else { prefix }
+    let color = Color::AnsiValue(2 + task_id.bytes().fold(0, u8::wrapping_add) % 5);
+    if has_colors() { prefix.with(color).to_string() } else { prefix }
 }

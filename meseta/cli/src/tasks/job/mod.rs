@@ -1,120 +1,257 @@
-//! `meseta job`: shows and changes services, batch jobs and scheduled jobs. [`submit`] creates them.
+//! `meseta job`: shows and changes services, batch jobs and scheduled jobs. `meseta submit` creates them.
 
-mod client;
-mod file;
 mod show;
-pub mod submit;
 mod wait;
 
 use std::process::ExitCode;
 
-use serde_json::{Value, json};
+use api::job_file::SCHEMA;
+use api::jobs::{JobAction, JobId};
+use clap::{Args, Subcommand, ValueEnum};
+use client::Client;
 
-pub use self::client::{JobsClient, SCHEDULER_FLAGS};
-pub use self::show::{headline, listing};
-use super::leader::load_flags;
-use super::{Command, CommandError, print};
-use crate::exit::usage;
-use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
-use crate::output::{self, LIST_FLAGS};
-use crate::runtime;
+pub use self::show::job_listing;
+pub(super) use self::show::{headline, plan_text};
+pub(super) use self::wait::wait_for_all;
+use self::wait::wait_until_stopped;
+use super::scheduler::SchedulerArgs;
+use crate::output::{Format, ListArgs, Listing, print};
 
-pub const COMMAND: Command = Command {
-    name: "job",
-    synopsis: "[ACTION] [flags]",
-    actions: &[
-        ("list", "List the jobs; this is the default"),
-        ("status [JOB]", "Describe a job with its tasks, and say why it waits"),
-        ("submit FILE", "Create or update a job; see 'meseta help submit'"),
-        ("plan FILE", "Show what a submission would change, and whether it fits"),
-        ("logs JOB...", "Print the output of its tasks, as 'meseta logs'"),
-        ("wait JOB...", "Wait until a batch job has ended, or a service is ready; exit with its result"),
-        ("scale JOB COUNT", "Set the instances of a service, or the simultaneous tasks of an array"),
-        ("restart JOB...", "Replace the instances of a service, or run an ended job again"),
-        ("promote JOB", "Continue an update after its canaries, or after its failure"),
-        ("rollback JOB [VERSION]", "Return to the previous version, or to another one"),
-        ("history [JOB]", "List the versions of a job with their changes, or the jobs that have ended"),
-        ("trigger JOB", "Start a run of a scheduled job now"),
-        ("stop JOB...", "Kill all tasks; history and volumes remain"),
-        ("rm JOB...", "Stop a job and remove its history"),
-        ("schema", "Print the JSON schema of job files"),
-    ],
-    summary: "status, wait, scale, restart, rollback, history or stop of jobs",
-    flags: &[CHANGE, LIST_FLAGS, SCHEDULER_FLAGS],
-    hidden: false,
-    run,
-};
-
-const WAIT_FLAG: Flag = Flag::new("wait", FlagKind::Switch, "Wait for the result, as 'meseta wait' does");
-const CHANGE: FlagGroup = FlagGroup {
-    title: "Changes",
-    flags: &[
-        WAIT_FLAG,
-        Flag::new("volumes", FlagKind::Switch, "Let 'rm' destroy the data in persistent volumes"),
-    ],
-};
-
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    if flags.words() == ["schema"] {
-        print(jobs::spec::SCHEMA);
-        return Ok(ExitCode::SUCCESS);
-    }
-    runtime::block_on(act(&flags, &mut JobsClient::new(&flags)?))
+/// The verbs of `meseta job` that are no commands of their own.
+#[derive(Debug, Subcommand)]
+pub enum JobCommand {
+    /// List the jobs; this is the default
+    List {
+        #[command(flatten)]
+        view: JobViewArgs,
+    },
+    /// Describe a job with its tasks, and say why it waits
+    Status {
+        /// The job to describe (default: list all)
+        #[arg(value_name = "JOB")]
+        name: Option<JobId>,
+        #[command(flatten)]
+        view: JobViewArgs,
+    },
+    /// List the versions of a job with their changes, or the jobs that have ended
+    History {
+        /// The job whose versions are listed
+        #[arg(value_name = "JOB")]
+        name: Option<JobId>,
+        #[command(flatten)]
+        view: JobViewArgs,
+    },
+    /// Wait until a batch job has ended, or a service is ready; exit with its result
+    Wait {
+        /// The jobs to wait for
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        #[command(flatten)]
+        report: JobReportArgs,
+    },
+    /// Set the instances of a service, or the simultaneous tasks of an array
+    Scale {
+        /// The job to scale
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        /// The new number of tasks
+        count: u32,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Replace the instances of a service, or run an ended job again
+    Restart {
+        /// The jobs to restart
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Continue an update after its canaries, or after its failure
+    Promote {
+        /// The service whose update continues
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Return to the previous version, or to another one
+    Rollback {
+        /// The job to roll back
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        /// A version that 'meseta history JOB' lists
+        #[arg(value_name = "VERSION")]
+        target: Option<u64>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Start a run of a scheduled job now
+    Trigger {
+        /// The scheduled job to run
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Kill all tasks; history and volumes remain
+    Stop {
+        /// The jobs to stop
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Stop a job and remove its history
+    Rm {
+        /// The jobs to remove
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        /// Destroy the data in persistent volumes
+        #[arg(long)]
+        volumes: bool,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Print the JSON schema of job files
+    Schema,
 }
 
-async fn act(flags: &Flags, client: &mut JobsClient) -> Result<ExitCode, CommandError> {
-    let words = flags.words();
-    let number = |text: &str| text.parse::<u32>().map_err(|_| usage(COMMAND.expected(flags)));
-    let (path, result, names, mut body) = match words[..] {
-        [] | ["list" | "status"] => {
-            return output::show(flags, async || show::listing(client, false).await).await;
-        }
-        ["status", name] => return show::status(flags, client, name).await,
-        ["history"] => return output::show(flags, async || show::listing(client, true).await).await,
-        ["history", name] => return output::show(flags, async || show::history(client, name).await).await,
-        ["wait", _, ..] => return wait::for_jobs(flags, client, &words[1..]).await,
-        ["scale", _, count] => {
-            ("/jobs/scale", "is being scaled", &words[1..2], json!({ "instances": number(count)? }))
-        }
-        ["rollback", _, version] => {
-            ("/jobs/rollback", "is being rolled back", &words[1..2], json!({ "version": number(version)? }))
-        }
-        ["rollback", _] => ("/jobs/rollback", "is being rolled back", &words[1..], json!({})),
-        ["restart", _, ..] => ("/jobs/restart", "is being restarted", &words[1..], json!({})),
-        ["promote", _] => ("/jobs/promote", "continues its update", &words[1..], json!({})),
-        ["trigger", _] => ("/jobs/trigger", "is started", &words[1..], json!({})),
-        ["stop", _, ..] => return stop(flags, client, &words[1..]).await,
-        ["rm", _, ..] => {
-            ("/jobs/remove", "is being removed", &words[1..], json!({ "volumes": flags.switch("volumes") }))
-        }
-        _ => return Err(usage(COMMAND.expected(flags))),
-    };
-    let mut changed = Vec::new();
-    for name in names {
-        body["name"] = (*name).into();
-        let response: Value = client.post(path, body.clone()).await?;
-        let name = response["name"].as_str().unwrap_or(name).to_owned();
-        if !flags.switch("wait") {
-            print(&output::structured(flags, &response).unwrap_or_else(|| format!("job {name} {result}\n")));
-        } else if words[0] == "rm" {
-            wait::until_ended(client, &name).await?;
-        } else {
-            changed.push(name);
-        }
-    }
-    wait::for_jobs(flags, client, &changed.iter().map(String::as_str).collect::<Vec<_>>()).await
+/// The flags of the verbs that print a list.
+#[derive(Debug, Args)]
+pub struct JobViewArgs {
+    #[command(flatten)]
+    list: ListArgs,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
 }
 
-/// Stops jobs. With `--wait`, it returns when their tasks have ended.
-pub async fn stop(flags: &Flags, client: &mut JobsClient, names: &[&str]) -> Result<ExitCode, CommandError> {
-    for name in names {
-        let response: Value = client.post("/jobs/stop", json!({ "name": name })).await?;
-        if flags.switch("wait") {
-            wait::until_ended(client, name).await?;
+/// The formats of a result that is no list.
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum ResultFormat {
+    #[default]
+    Text,
+    Json,
+    Yaml,
+}
+
+/// The flags of the verbs that print one result for each job.
+#[derive(Debug, Args)]
+pub struct JobReportArgs {
+    /// Format of the result
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", help_heading = "Output")]
+    output: ResultFormat,
+    /// The same as --output=json
+    #[arg(long, help_heading = "Output")]
+    json: bool,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
+}
+
+/// The flags of the verbs that change a job.
+#[derive(Debug, Args)]
+pub struct JobChangeArgs {
+    /// Wait for the result, as 'meseta wait' does
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    report: JobReportArgs,
+}
+
+impl JobCommand {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List { view } | Self::Status { name: None, view } => view.show(job_listing),
+            Self::Status { name: Some(name), view } => {
+                view.show(|client| show::status(client, &name, &view.list))
+            }
+            Self::History { name: None, view } => view.show(show::ended_jobs),
+            Self::History { name: Some(name), view } => view.show(|client| show::versions(client, &name)),
+            Self::Wait { names, report } => wait_for_all(&report.connect()?, &names, report.format()),
+            Self::Scale { name, count, change } => {
+                change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
+            }
+            Self::Restart { names, change } => change.apply(&names, JobAction::Restart, "is being restarted"),
+            Self::Promote { name, change } => {
+                change.apply(&[name], JobAction::Promote, "continues its update")
+            }
+            Self::Rollback { name, target, change } => {
+                change.apply(&[name], JobAction::Rollback { version: target }, "is being rolled back")
+            }
+            Self::Trigger { name, change } => change.apply(&[name], JobAction::Trigger, "is started"),
+            Self::Stop { names, change } => change.stop(&names),
+            Self::Rm { names, volumes, change } => {
+                change.apply(&names, JobAction::Remove { volumes }, "is being removed")
+            }
+            Self::Schema => {
+                print(SCHEMA);
+                Ok(ExitCode::SUCCESS)
+            }
         }
-        let state = if flags.switch("wait") { "has ended" } else { "is being stopped" };
-        print(&output::structured(flags, &response).unwrap_or_else(|| format!("job {name} {state}\n")));
     }
-    Ok(ExitCode::SUCCESS)
+}
+
+impl JobViewArgs {
+    fn show(&self, fetch: impl Fn(&Client) -> anyhow::Result<Listing>) -> anyhow::Result<ExitCode> {
+        let client = self.scheduler.connect()?;
+        self.list.show(|| fetch(&client))
+    }
+}
+
+impl JobReportArgs {
+    pub(super) fn connect(&self) -> anyhow::Result<Client> {
+        self.scheduler.connect()
+    }
+
+    pub(super) fn format(&self) -> Format {
+        match self.output {
+            _ if self.json => Format::Json,
+            ResultFormat::Text => Format::Table,
+            ResultFormat::Json => Format::Json,
+            ResultFormat::Yaml => Format::Yaml,
+        }
+    }
+}
+
+impl JobChangeArgs {
+    /// Changes each job. `effect` is the rest of a sentence about a job that is not waited for.
+    fn apply(&self, names: &[JobId], action: JobAction, effect: &str) -> anyhow::Result<ExitCode> {
+        let client = self.report.connect()?;
+        let format = self.report.format();
+        let mut awaited = Vec::new();
+        for name in names {
+            let receipt = client.change_job(name, action)?;
+            if !self.wait {
+                print(
+                    &format
+                        .structured(&receipt)
+                        .unwrap_or_else(|| format!("job {} {effect}\n", receipt.name)),
+                );
+            } else if matches!(action, JobAction::Remove { .. }) {
+                wait_until_stopped(&client, &receipt.name)?;
+            } else {
+                awaited.push(receipt.name);
+            }
+        }
+        wait_for_all(&client, &awaited, format)
+    }
+
+    fn stop(&self, names: &[JobId]) -> anyhow::Result<ExitCode> {
+        let client = self.report.connect()?;
+        for name in names {
+            stop(&client, name, self.wait, self.report.format())?;
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Stops a job and reports it. With `wait`, it returns when the tasks have ended.
+pub(super) fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
+    let receipt = client.change_job(name, JobAction::Stop)?;
+    if wait {
+        wait_until_stopped(client, name)?;
+    }
+    let state = if wait { "has ended" } else { "is being stopped" };
+    print(&format.structured(&receipt).unwrap_or_else(|| format!("job {name} {state}\n")));
+    Ok(())
 }

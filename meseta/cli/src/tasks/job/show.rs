@@ -1,25 +1,39 @@
 //! Jobs, tasks, versions and plans as text.
 
-use std::process::ExitCode;
+use api::job_file::JobKind;
+use api::jobs::{JobId, JobPlan, JobState, JobSummary, TaskReport};
+use client::Client;
+use protocol::TaskState;
 
-use jobs::report::{JobDetails, JobSummary, Plan, TaskReport};
-use jobs::spec::JobKind;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
-
-use super::JobsClient;
-use crate::commands::CommandError;
-use crate::flags::Flags;
-use crate::output::units::{age, cell, date, duration};
-use crate::output::{self, Listing, single_line};
+use crate::output::units::{age, date, duration, optional};
+use crate::output::{Format, ListArgs, Listing, has_colors, single_line};
+use crate::tasks::lookup::short_state;
 
 /// Number of active tasks in a status without `-o wide`.
 const ACTIVE_TASKS: usize = 20;
 /// Number of ended tasks, runs and events in such a status.
 const RECENT: usize = 5;
 
-fn word(value: impl Serialize) -> String {
-    cell(&json!(value))
+fn kind_name(kind: JobKind) -> &'static str {
+    match kind {
+        JobKind::Service => "service",
+        JobKind::Batch => "batch",
+        JobKind::Scheduled => "scheduled",
+    }
+}
+
+fn state_name(state: JobState) -> &'static str {
+    match state {
+        JobState::Pending => "pending",
+        JobState::Running => "running",
+        JobState::Updating => "updating",
+        JobState::Paused => "paused",
+        JobState::Scheduled => "scheduled",
+        JobState::Stopping => "stopping",
+        JobState::Succeeded => "succeeded",
+        JobState::Failed => "failed",
+        JobState::Stopped => "stopped",
+    }
 }
 
 fn counts(job: &JobSummary) -> String {
@@ -38,18 +52,21 @@ fn counts(job: &JobSummary) -> String {
 }
 
 /// Returns the state of a job in one line.
-pub fn headline(job: &JobSummary) -> String {
-    let time =
-        job.ended_at.map(|end| format!(" after {}", duration(end - job.submitted_at))).unwrap_or_default();
+pub(in crate::tasks) fn headline(job: &JobSummary) -> String {
+    let time = optional(job.ended_at.map(|end| format!(" after {}", duration(end - job.submitted_at))));
     let noun = if job.kind == JobKind::Scheduled { "runs" } else { "tasks" };
     let mut parts =
-        vec![format!("{}: {}{time}", job.name, word(job.state)), format!("{noun}: {}", counts(job))];
-    parts.extend(
-        (job.desired > 1 && !job.failed_indices.is_empty())
-            .then(|| format!("failed indices: {:.200}", job.failed_indices)),
-    );
-    parts.extend(job.update_failure.clone().filter(|failure| !job.message.contains(failure)));
-    parts.extend((!job.message.is_empty()).then(|| job.message.clone()));
+        vec![format!("{}: {}{time}", job.name, state_name(job.state)), format!("{noun}: {}", counts(job))];
+    if job.desired > 1 && !job.failed_indices.is_empty() {
+        parts.push(format!("failed indices: {:.200}", job.failed_indices));
+    }
+    // The message of a paused update repeats its failure.
+    if let Some(failure) = job.update_failure.as_ref().filter(|failure| !job.message.contains(*failure)) {
+        parts.push(failure.clone());
+    }
+    if !job.message.is_empty() {
+        parts.push(job.message.clone());
+    }
     single_line(&parts.join("; "))
 }
 
@@ -57,124 +74,119 @@ fn jobs_table<'a>(jobs: impl Iterator<Item = &'a JobSummary>) -> Listing {
     let mut listing =
         Listing::new(&["NAME", "TYPE", "STATE", "TASKS", "USER", "AGE", "MESSAGE"], &["VERSION", "ENDED"]);
     for job in jobs {
-        let JobSummary { name, user, message, .. } = job.clone();
         let cells = [
-            name,
-            word(job.kind),
-            word(job.state),
+            job.name.to_string(),
+            kind_name(job.kind).to_owned(),
+            state_name(job.state).to_owned(),
             counts(job),
-            user,
+            job.user.clone(),
             age(Some(job.submitted_at)),
-            message,
-            word(job.version),
+            job.message.clone(),
+            job.version.to_string(),
             date(job.ended_at),
         ];
-        listing.push(cells, json!(job));
+        listing.push(cells, job);
     }
     listing
 }
 
-/// Returns the list of jobs: those that have ended in that order, and then the active ones.
-pub async fn listing(client: &mut JobsClient, only_ended: bool) -> Result<Listing, CommandError> {
-    #[derive(Deserialize)]
-    struct JobList {
-        jobs: Vec<JobSummary>,
-    }
-    let JobList { mut jobs } = client.get("/jobs/list", "").await?;
+/// Returns the jobs that have ended in that order, and then the active ones.
+fn sorted_jobs(client: &Client) -> anyhow::Result<Vec<JobSummary>> {
+    let mut jobs = client.list_jobs()?.jobs;
     let end = |job: &JobSummary| job.ended_at.unwrap_or(f64::INFINITY);
     jobs.sort_by(|one, other| end(one).total_cmp(&end(other)));
-    Ok(jobs_table(jobs.iter().filter(|job| !only_ended || job.ended_at.is_some())))
+    Ok(jobs)
+}
+
+/// Returns the table of `meseta job list`.
+///
+/// # Errors
+/// The scheduler does not answer, or the cluster has none.
+pub fn job_listing(client: &Client) -> anyhow::Result<Listing> {
+    Ok(jobs_table(sorted_jobs(client)?.iter()))
+}
+
+pub(super) fn ended_jobs(client: &Client) -> anyhow::Result<Listing> {
+    Ok(jobs_table(sorted_jobs(client)?.iter().filter(|job| job.ended_at.is_some())))
 }
 
 fn tasks_table<'a>(tasks: impl Iterator<Item = &'a TaskReport>) -> Listing {
     let mut listing =
         Listing::new(&["TASK", "VERSION", "STATE", "HOST", "PORTS", "AGE", "MESSAGE"], &["EXIT", "ENDED"]);
     for task in tasks {
-        let state = match (task.state.as_str(), task.healthy) {
-            ("TASK_RUNNING", Some(false)) => "not ready".to_owned(),
-            (state, _) => state.trim_start_matches("TASK_").to_lowercase(),
-        };
-        let TaskReport { id, host, message, .. } = task.clone();
-        let ports = task.ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
-        listing.push(
-            [
-                id,
-                word(task.version),
-                state,
-                host,
-                ports,
-                age(task.started_at),
-                message,
-                word(task.exit_status),
-                date(task.ended_at),
-            ],
-            json!(task),
-        );
+        let is_unready = task.state == TaskState::Running && task.healthy == Some(false);
+        let ports: Vec<String> = task.ports.iter().map(u16::to_string).collect();
+        let cells = [
+            task.id.to_string(),
+            task.version.to_string(),
+            if is_unready { "not ready".to_owned() } else { short_state(task.state) },
+            task.host.clone(),
+            ports.join(","),
+            age(task.started_at),
+            task.message.clone(),
+            optional(task.exit_status),
+            date(task.ended_at),
+        ];
+        listing.push(cells, task);
     }
     listing
 }
 
-pub(super) async fn status(
-    flags: &Flags,
-    client: &mut JobsClient,
-    name: &str,
-) -> Result<ExitCode, CommandError> {
-    let is_brief = output::format(flags) == "table" && !flags.is_set("filter") && !flags.is_set("sort_by");
+/// Returns the tasks of a job, with its runs, events and state as notes.
+pub(super) fn status(client: &Client, name: &JobId, list: &ListArgs) -> anyhow::Result<Listing> {
+    let is_brief = list.format() == Format::Table && list.filter.is_empty() && list.sort_by.is_none();
     let limit = |count| if is_brief { count } else { usize::MAX };
-    let fetch = async || {
-        let job: JobDetails = client.get("/jobs/status", name).await?;
-        let (active, mut ended): (Vec<_>, Vec<_>) =
-            job.tasks.iter().partition(|task| task.ended_at.is_none());
-        ended.sort_by_key(|task| !task.failed);
-        let mut table = tasks_table(
-            active.into_iter().take(limit(ACTIVE_TASKS)).chain(ended.into_iter().take(limit(RECENT))),
-        );
-        let hidden = job.tasks.len() - table.rows.len();
-        table.notes.extend((hidden > 0).then(|| format!("and {hidden} more; -o wide lists them")));
-        if !job.runs.is_empty() {
-            table.notes.push(String::new());
-            table.notes.extend(
-                jobs_table(job.runs.iter().rev().take(limit(RECENT))).lines(!is_brief, output::has_colors()),
-            );
-        }
-        table.notes.push(String::new());
-        let events = &job.events[job.events.len().saturating_sub(limit(RECENT))..];
-        table.notes.extend(
-            events.iter().map(|event| single_line(&format!("{}  {}", date(Some(event.at)), event.message))),
-        );
-        table.notes.push(String::new());
-        table.notes.extend(job.service_ports.iter().map(|port| format!("service port: {port}")));
-        table.notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
-        table.notes.push(headline(&job.summary));
-        Ok(table.within(json!(job), "tasks"))
-    };
-    output::show(flags, fetch).await
+    let job = client.job(name)?;
+
+    let active = job.tasks.iter().filter(|task| task.ended_at.is_none());
+    let mut ended: Vec<_> = job.tasks.iter().filter(|task| task.ended_at.is_some()).collect();
+    ended.sort_by_key(|task| !task.failed);
+    let mut table =
+        tasks_table(active.take(limit(ACTIVE_TASKS)).chain(ended.into_iter().take(limit(RECENT))));
+
+    let hidden = job.tasks.len() - table.rows.len();
+    let notes = &mut table.notes;
+    if hidden > 0 {
+        notes.push(format!("and {hidden} more; -o wide lists them"));
+    }
+    if !job.runs.is_empty() {
+        notes.push(String::new());
+        notes.extend(jobs_table(job.runs.iter().rev().take(limit(RECENT))).lines(!is_brief, has_colors()));
+    }
+    notes.push(String::new());
+    for event in &job.events[job.events.len().saturating_sub(limit(RECENT))..] {
+        notes.push(single_line(&format!("{}  {}", date(Some(event.at)), event.message)));
+    }
+    notes.push(String::new());
+    notes.extend(job.service_ports.iter().map(|port| format!("service port: {port}")));
+    notes.extend(job.images.iter().map(|image| single_line(&format!("image: {image}"))));
+    notes.push(headline(&job.summary));
+    Ok(table.within(&job, "tasks"))
 }
 
-pub(super) async fn history(client: &mut JobsClient, name: &str) -> Result<Listing, CommandError> {
+pub(super) fn versions(client: &Client, name: &JobId) -> anyhow::Result<Listing> {
     let mut listing = Listing::new(&["VERSION", "TIME", "ACTION", "CHANGES"], &["IMAGES"]);
-    for version in client.get::<JobDetails>("/jobs/status", name).await?.versions {
-        let changes = format!("{:.200}", version.changes.join("; "));
-        listing.push(
-            [
-                word(version.version),
-                date(Some(version.submitted_at)),
-                version.note.clone(),
-                changes,
-                version.images.join(" "),
-            ],
-            json!(version),
-        );
+    for version in client.job(name)?.versions {
+        let cells = [
+            version.version.to_string(),
+            date(Some(version.submitted_at)),
+            version.note.clone(),
+            format!("{:.200}", version.changes.join("; ")),
+            version.images.join(" "),
+        ];
+        listing.push(cells, &version);
     }
     Ok(listing)
 }
 
-pub(super) fn plan(plan: &Plan) -> String {
-    let Plan { name, keep, stop, start, .. } = plan;
-    let effect = match (plan.exists, plan.changes.is_empty()) {
-        (false, _) => "would be created",
-        (true, true) => "is unchanged",
-        (true, false) => "would change:",
+pub(in crate::tasks) fn plan_text(plan: &JobPlan) -> String {
+    let JobPlan { name, keep, stop, start, .. } = plan;
+    let effect = if !plan.exists {
+        "would be created"
+    } else if plan.changes.is_empty() {
+        "is unchanged"
+    } else {
+        "would change:"
     };
     let mut lines = vec![format!("job {name} {effect}")];
     lines.extend(plan.changes.iter().map(|change| format!("  {change}")));
@@ -182,11 +194,11 @@ pub(super) fn plan(plan: &Plan) -> String {
     lines.extend(
         plan.placements.iter().take(ACTIVE_TASKS).map(|(host, count)| format!("  {count} on {host}")),
     );
-    let placed: usize = plan.placements.values().sum();
-    lines.push(if plan.fits {
-        "the job fits now".to_owned()
+    if plan.fits {
+        lines.push("the job fits now".to_owned());
     } else {
-        format!("{placed} fit now; the next one {}", plan.message)
-    });
+        let placed: usize = plan.placements.values().sum();
+        lines.push(format!("{placed} fit now; the next one {}", plan.message));
+    }
     lines.iter().map(|line| single_line(line) + "\n").collect()
 }

@@ -2,171 +2,241 @@
 
 mod selection;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
-use jobs::report::JobSummary;
-use jobs::spec::{JobKind, Period, parse_time};
-use protocol::UnixTime;
+use api::job_file::{JobKind, parse_time};
+use api::jobs::JobSummary;
+use clap::Args;
+use client::Client;
+use libactor::Clock;
+use protocol::notation::Span;
 use protocol::output::Stream;
+use protocol::{AgentId, FrameworkId, TaskId, TaskState, UnixTime};
 
-use super::job::{self, JobsClient};
-use super::leader::{CONNECTION_FLAGS, client, load_flags};
-use super::{Command, CommandError, print_progress};
-use crate::exit::{self, usage};
-use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
-use crate::master_client::MasterClient;
-use crate::output::{Progress, REFRESH_INTERVAL};
-use crate::run::output::{CopyOptions, OutputFollower, Reader, TaskEnd};
-use crate::runtime;
-use crate::tasks::{self, FRAMEWORK_FLAG, TaskEntry};
-use selection::Wanted;
-
-pub const COMMAND: Command = Command {
-    name: "logs",
-    synopsis: "TASK|JOB... [flags]",
-    actions: &[],
-    summary: "print or follow the output of tasks or jobs",
-    flags: &[OUTPUT, CONNECTION_FLAGS],
-    hidden: false,
-    run,
-};
-
-const OUTPUT: FlagGroup = FlagGroup {
-    title: "Output",
-    flags: &[
-        Flag::new(
-            "follow",
-            FlagKind::Switch,
-            "Continue until all tasks have ended, also with new tasks of these names",
-        )
-        .short('f'),
-        Flag::new("tail", FlagKind::Number, "Start with this number of last lines of each stream").short('n'),
-        Flag::new(
-            "since",
-            FlagKind::Text("TIME"),
-            "Only output that is newer than a duration such as 10m, or a time such as 2030-01-31T08:00:00Z",
-        ),
-        Flag::new("timestamps", FlagKind::Switch, "Start lines with the time of their arrival, in UTC")
-            .short('t'),
-        Flag::new("previous", FlagKind::Switch, "The task that each instance has had before its newest one")
-            .short('p'),
-        Flag::new("stdout", FlagKind::Switch, "Only the standard output of the tasks"),
-        Flag::new("stderr", FlagKind::Switch, "Only the standard error of the tasks"),
-        Flag::new(
-            "prefix",
-            FlagKind::Switch,
-            "Start lines with the ID of their task (default: if there are several)",
-        ),
-        Flag::new(
-            "all",
-            FlagKind::Switch,
-            "All tasks with this name, also those that were replaced, and those of earlier jobs",
-        )
-        .short('a'),
-        FRAMEWORK_FLAG,
-    ],
-};
+use self::selection::Wanted;
+use super::follower::{CopyOptions, OutputFollower, Reader, TaskEnd};
+use super::job::headline;
+use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
+use super::scheduler::SchedulerArgs;
+use crate::exit::{self, not_found, usage};
+use crate::output::{Progress, REFRESH_INTERVAL, print_progress};
 
 /// Number of requests for which a followed task may be unknown, as it is after a failover.
 const MAX_MISSES: u32 = 60;
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    if flags.arguments.is_empty() {
-        return Err(usage("expected one or more tasks or jobs; 'meseta ps --all' lists the tasks"));
-    }
-    runtime::block_on(copy(&flags, client(&flags)?)).map(ExitCode::from)
+/// The arguments of `meseta logs`.
+#[derive(Debug, Args)]
+pub struct LogsArgs {
+    /// Tasks or jobs; 'meseta ps --all' lists the tasks
+    #[arg(value_name = "TASK|JOB", required = true)]
+    names: Vec<String>,
+    /// Continue until all tasks have ended, also with new tasks of these names
+    #[arg(short, long)]
+    follow: bool,
+    /// Start with this number of last lines of each stream
+    #[arg(short = 'n', long, value_name = "N")]
+    tail: Option<u64>,
+    /// Only output that is newer than a duration such as 10m, or a time such as 2030-01-31T08:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    since: Option<UnixTime>,
+    /// Start lines with the time of their arrival, in UTC
+    #[arg(short, long)]
+    timestamps: bool,
+    /// The task that each instance has had before its newest one
+    #[arg(short, long)]
+    previous: bool,
+    /// Only the standard output of the tasks
+    #[arg(long)]
+    stdout: bool,
+    /// Only the standard error of the tasks
+    #[arg(long)]
+    stderr: bool,
+    /// Start lines with the ID of their task (default: if there are several)
+    #[arg(long)]
+    prefix: Option<bool>,
+    /// All tasks with this name, also those that were replaced, and those of earlier jobs
+    #[arg(short, long)]
+    all: bool,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
 }
 
-async fn copy(flags: &Flags, mut client: MasterClient) -> Result<u8, CommandError> {
-    let wanted = wanted(flags)?;
-    let since = since(flags, &client)?;
-    let follows = flags.switch("follow");
-    let names = first_names(flags, &mut client, wanted).await?;
-    let mut followed = Followed::new(&names);
-    let tasks = followed.add(names.iter().flat_map(|named| named.select(wanted)));
-    let are_several = tasks.len() > 1 || (follows && tasks.iter().any(|task| task.job.is_some()));
-    let options = CopyOptions {
-        streams: match (flags.switch("stdout"), flags.switch("stderr")) {
-            (true, false) => &[Stream::Stdout],
-            (false, true) => &[Stream::Stderr],
-            _ => &Stream::ALL,
-        },
-        since,
-        whole_lines: are_several,
-        has_prefix: if flags.is_set("prefix") { flags.switch("prefix") } else { are_several },
-        has_timestamps: flags.switch("timestamps"),
-        reader: Reader::Observer,
-    };
-    let mut output = OutputFollower::start(client.clone(), options)?;
-    for task in &tasks {
-        output.follow(task.sandbox(), flags.parsed("tail"));
+fn parse_since(text: &str) -> anyhow::Result<UnixTime> {
+    if let Some(time) = parse_time(text) {
+        return Ok(time);
     }
-    followed.report_ended(&names, &mut output);
-    let mut last = names;
-    if follows {
-        match follow(flags, client.without_retries(), &mut output, &mut followed).await? {
-            FollowEnd::TasksEnded(names) => last = names,
-            FollowEnd::OutputEnded(status) => return Ok(status),
+    let Ok(Span(age)) = Span::parse_or_seconds(text) else {
+        anyhow::bail!(
+            "expected a duration such as 10m, or a time with its zone such as 2030-01-31T08:00:00Z"
+        );
+    };
+    Ok(UnixTime((Clock::real().now() - age).as_nanos()))
+}
+
+impl LogsArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let wanted = self.wanted()?;
+        let client = self.scheduler.connect()?;
+        let mut names = self.first_names(&client, wanted)?;
+        let mut followed = Followed::new(&names);
+        let tasks = followed.add(names.iter().flat_map(|named| named.select(wanted)));
+        let are_several =
+            tasks.len() > 1 || (self.follow && tasks.iter().any(|entry| entry.task.job.is_some()));
+        let options = CopyOptions {
+            streams: self.streams(),
+            since: self.since,
+            whole_lines: are_several,
+            has_prefix: self.prefix.unwrap_or(are_several),
+            has_timestamps: self.timestamps,
+            reader: Reader::Observer,
+        };
+        let mut output = OutputFollower::start(client.clone(), options)?;
+        for entry in &tasks {
+            output.follow(entry.sandbox(), self.tail);
+        }
+        followed.report_ended(&names, &mut output);
+        crate::block_on(async {
+            if self.follow {
+                match self.follow(&client.without_retries(), &mut output, &mut followed).await? {
+                    FollowEnd::TasksEnded(last) => names = last,
+                    FollowEnd::OutputEnded(status) => return Ok(status.into()),
+                }
+            }
+            let status = output.finish().await;
+            if wanted != Wanted::Previous {
+                for named in &names {
+                    followed.report_omitted(named);
+                }
+            }
+            Ok(status.into())
+        })
+    }
+
+    fn wanted(&self) -> anyhow::Result<Wanted> {
+        if !self.previous {
+            return Ok(if self.all { Wanted::All } else { Wanted::Current });
+        }
+        if self.all || self.follow {
+            return Err(usage("--previous cannot be combined with --all or --follow"));
+        }
+        Ok(Wanted::Previous)
+    }
+
+    fn streams(&self) -> &'static [Stream] {
+        if self.stdout == self.stderr {
+            &Stream::ALL
+        } else if self.stdout {
+            &[Stream::Stdout]
+        } else {
+            &[Stream::Stderr]
         }
     }
-    let status = output.finish(&client.clock).await;
-    if wanted != Wanted::Previous {
-        last.iter().for_each(|named| followed.report_omitted(named));
-    }
-    Ok(status)
-}
 
-fn wanted(flags: &Flags) -> Result<Wanted, CommandError> {
-    if !flags.switch("previous") {
-        return Ok(if flags.switch("all") { Wanted::All } else { Wanted::Current });
+    fn find_all(&self, client: &Client) -> anyhow::Result<Vec<Named>> {
+        let framework = self.framework.framework.as_deref();
+        self.names.iter().map(|name| Named::find(client, name, framework)).collect()
     }
-    match ["all", "follow"].into_iter().find(|other| flags.switch(other)) {
-        Some(other) => Err(flags.invalid("previous", format!("it cannot be combined with --{other}")).into()),
-        None => Ok(Wanted::Previous),
-    }
-}
 
-fn since(flags: &Flags, client: &MasterClient) -> Result<Option<UnixTime>, CommandError> {
-    let Some(text) = flags.text("since") else { return Ok(None) };
-    let ago = || text.parse().ok().map(|Period(duration)| client.clock.now() - duration);
-    let expected = "expected a duration such as 10m, or a time with its zone such as 2030-01-31T08:00:00Z";
-    let time = parse_time(text).or_else(ago).ok_or_else(|| flags.invalid("since", expected))?;
-    Ok(Some(UnixTime(time.as_nanos())))
+    /// Looks up all arguments. With `--follow`, it waits for the first task of a job.
+    fn first_names(&self, client: &Client, wanted: Wanted) -> anyhow::Result<Vec<Named>> {
+        let mut progress = Progress::transient();
+        loop {
+            let names = self.find_all(client)?;
+            let without_tasks: Vec<&Named> =
+                names.iter().filter(|named| named.select(wanted).is_empty()).collect();
+            if let Some(named) =
+                without_tasks.iter().find(|named| named.unfinished_job().is_none() || !self.follow)
+            {
+                return Err(named.missing(wanted));
+            }
+            if without_tasks.len() < names.len() {
+                return Ok(names);
+            }
+            if let Some(job) = without_tasks.iter().find_map(|named| named.unfinished_job()) {
+                progress.update(&headline(job), 0, 0);
+            }
+            client.pause();
+        }
+    }
+
+    /// Reports new and ended tasks to `output` until none is active. The requests block the runtime, on which
+    /// nothing else runs.
+    async fn follow(
+        &self,
+        client: &Client,
+        output: &mut OutputFollower,
+        followed: &mut Followed,
+    ) -> anyhow::Result<FollowEnd> {
+        let mut misses = 0;
+        loop {
+            match self.find_all(client) {
+                Ok(names) => {
+                    let new = followed.take_new(&names);
+                    for entry in followed.add(new) {
+                        output.follow(entry.sandbox(), None);
+                    }
+                    followed.report_ended(&names, output);
+                    if !names.iter().any(Named::is_active) {
+                        return Ok(FollowEnd::TasksEnded(names));
+                    }
+                    misses = 0;
+                }
+                Err(error) => {
+                    misses += 1;
+                    match exit::status_of(&error) {
+                        exit::UNREACHABLE if misses == 1 => {
+                            print_progress("logs", "lost connection to the master; reconnecting");
+                        }
+                        exit::UNREACHABLE => misses = 1,
+                        exit::NOT_FOUND if misses < MAX_MISSES => {}
+                        _ => return Err(error),
+                    }
+                }
+            }
+            tokio::select! {
+                status = output.ended() => return Ok(FollowEnd::OutputEnded(status)),
+                () = client.clock().sleep(REFRESH_INTERVAL) => {}
+            }
+        }
+    }
 }
 
 /// Everything that one argument stands for.
 struct Named {
-    name: String,
     /// The job with this name.
     job: Option<JobSummary>,
-    /// The newest first.
-    tasks: Vec<TaskEntry>,
+    tasks: NamedTasks,
 }
 
 impl Named {
     /// Looks up a name. A job need not have any task.
-    async fn find(flags: &Flags, client: &mut MasterClient, name: &str) -> Result<Self, CommandError> {
-        // Asked first: a job may launch and end its last task between the two requests.
-        let mut job = JobsClient::from(client.clone()).find(name).await?;
-        let tasks = match tasks::find(client, name, flags.text("framework"), true).await {
-            Err(error) if job.is_some() && exit::status_of(&error) == exit::NOT_FOUND => Vec::new(),
-            tasks => tasks?,
-        };
-        // The ID of a task has precedence.
-        if tasks.iter().any(|task| task.id == name) {
-            job = None;
+    fn find(client: &Client, name: &str, framework: Option<&str>) -> anyhow::Result<Self> {
+        // A job may launch and end its last task between the two requests, so its state is read first.
+        let job = client.find_job(&name.into())?;
+        let tasks = NamedTasks::find(client, name, framework)?;
+        if job.is_none() && tasks.all.is_empty() {
+            return Err(tasks.missing());
         }
-        Ok(Self { name: name.to_owned(), job, tasks })
+        Ok(Self { job: job.filter(|_| !tasks.is_id()), tasks })
     }
 
     fn select(&self, wanted: Wanted) -> Vec<TaskEntry> {
-        if wanted == Wanted::Current && self.tasks.iter().any(|task| task.id == self.name) {
-            // Of tasks with the same ID, the newest one counts.
-            return self.tasks[..1].to_vec();
+        let kind = self.job.as_ref().map(|job| job.kind);
+        selection::select(&self.tasks, wanted, kind).into_iter().cloned().collect()
+    }
+
+    /// Returns the error for a name without a wanted task.
+    fn missing(&self, wanted: Wanted) -> anyhow::Error {
+        if wanted == Wanted::Previous {
+            return not_found(format!("'{}' has no previous task", self.tasks.name));
         }
-        selection::select(&self.tasks, wanted, self.job.as_ref().map(|job| job.kind))
+        match &self.job {
+            Some(job) => not_found(format!("no task has started yet ({})", headline(job))),
+            None => self.tasks.missing(),
+        }
     }
 
     /// Returns the job, if it may launch further tasks.
@@ -175,62 +245,43 @@ impl Named {
     }
 
     fn is_active(&self) -> bool {
-        self.unfinished_job().is_some() || self.tasks.iter().any(TaskEntry::is_active)
-    }
-}
-
-async fn find_all(flags: &Flags, client: &mut MasterClient) -> Result<Vec<Named>, CommandError> {
-    let mut names = Vec::new();
-    for name in &flags.arguments {
-        names.push(Named::find(flags, client, name).await?);
-    }
-    Ok(names)
-}
-
-/// Looks up all arguments. With `--follow`, it waits for the first task of a job.
-async fn first_names(
-    flags: &Flags,
-    client: &mut MasterClient,
-    wanted: Wanted,
-) -> Result<Vec<Named>, CommandError> {
-    let mut progress = Progress::transient();
-    loop {
-        let names = find_all(flags, client).await?;
-        let without_tasks: Vec<&Named> =
-            names.iter().filter(|named| named.select(wanted).is_empty()).collect();
-        let is_hopeless = |named: &&&Named| named.unfinished_job().is_none() || !flags.switch("follow");
-        if let Some(named) = without_tasks.iter().find(is_hopeless) {
-            return Err(exit::not_found(match (&named.job, wanted) {
-                (_, Wanted::Previous) => format!("'{}' has no previous task", named.name),
-                (Some(job), _) => format!("no task has started yet ({})", job::headline(job)),
-                (None, _) => format!("'{}' has only tasks of an earlier job; --all shows them", named.name),
-            }));
-        }
-        if without_tasks.len() < names.len() {
-            return Ok(names);
-        }
-        if let Some(job) = without_tasks.iter().find_map(|named| named.unfinished_job()) {
-            progress.update(&job::headline(job), 0, 0);
-        }
-        client.pause().await;
+        self.unfinished_job().is_some() || self.tasks.all.iter().any(TaskEntry::is_active)
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TaskKey {
-    agent_id: String,
-    framework_id: String,
-    task_id: String,
+    agent_id: AgentId,
+    framework_id: FrameworkId,
+    task_id: TaskId,
 }
 
 impl TaskKey {
-    fn of(task: &TaskEntry) -> Self {
+    fn of(TaskEntry { task, .. }: &TaskEntry) -> Self {
         Self {
             agent_id: task.agent_id.clone(),
             framework_id: task.framework_id.clone(),
             task_id: task.id.clone(),
         }
     }
+}
+
+/// The sandbox into which a task writes. The tasks of a custom executor share one.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct OutputPlace<'a> {
+    agent_id: &'a AgentId,
+    sandbox: &'a str,
+}
+
+impl<'a> OutputPlace<'a> {
+    fn of(entry: &'a TaskEntry) -> Self {
+        Self { agent_id: &entry.task.agent_id, sandbox: &entry.task.sandbox }
+    }
+}
+
+/// Returns the name of a job without the number of a run.
+fn scheduled_name(job: &str) -> &str {
+    job.split_once(':').map_or(job, |(parent, _)| parent)
 }
 
 /// Tracks which tasks are shown.
@@ -240,31 +291,28 @@ struct Followed {
     shown: BTreeSet<TaskKey>,
     /// Shown tasks whose end has not been reported to the copier.
     open: Vec<TaskEntry>,
-    /// Jobs and indices of the shown tasks.
-    indices: BTreeSet<(String, u32)>,
+    /// The indices of the shown tasks, by their job.
+    indices: BTreeMap<String, BTreeSet<u32>>,
 }
 
 impl Followed {
     fn new(names: &[Named]) -> Self {
-        let listed = names.iter().flat_map(|named| &named.tasks).map(TaskKey::of).collect();
-        Self { listed, shown: BTreeSet::new(), open: Vec::new(), indices: BTreeSet::new() }
+        let listed = names.iter().flat_map(|named| &named.tasks.all).map(TaskKey::of).collect();
+        Self { listed, shown: BTreeSet::new(), open: Vec::new(), indices: BTreeMap::new() }
     }
 
     /// Adds tasks, and returns those whose output must be copied. Tasks of a custom executor share its output.
     fn add(&mut self, tasks: impl IntoIterator<Item = TaskEntry>) -> Vec<TaskEntry> {
         let first_added = self.open.len();
-        for task in tasks {
-            let path = task.sandbox().path;
-            let shares_output = |other: &TaskEntry| {
-                other.executor_id == task.executor_id
-                    && other.agent_id == task.agent_id
-                    && other.sandbox().path == path
-            };
-            if self.shown.insert(TaskKey::of(&task)) && !self.open.iter().any(shares_output) {
-                if let (Some(job), Some(history)) = (&task.job, task.history) {
-                    self.indices.insert((job.clone(), history.index));
+        for entry in tasks {
+            let shares_output = |other: &TaskEntry| OutputPlace::of(other) == OutputPlace::of(&entry);
+            if self.shown.insert(TaskKey::of(&entry)) && !self.open.iter().any(shares_output) {
+                if let Some(job) = &entry.task.job
+                    && let Some(history) = entry.history
+                {
+                    self.indices.entry(scheduled_name(job).to_owned()).or_default().insert(history.index);
                 }
-                self.open.push(task);
+                self.open.push(entry);
             }
         }
         self.open[first_added..].to_vec()
@@ -272,7 +320,7 @@ impl Followed {
 
     /// Returns the tasks that have appeared since the last list, the oldest first.
     fn take_new(&mut self, names: &[Named]) -> Vec<TaskEntry> {
-        let tasks = || names.iter().flat_map(|named| named.tasks.iter().rev());
+        let tasks = || names.iter().flat_map(|named| named.tasks.all.iter().rev());
         let new = tasks().filter(|task| !self.listed.contains(&TaskKey::of(task))).cloned().collect();
         // Never reduced to the present list: a new leader lists a task again only when its agent has reregistered.
         self.listed.extend(tasks().map(TaskKey::of));
@@ -281,16 +329,16 @@ impl Followed {
 
     /// Reports the shown tasks that have ended. A task that is not listed has not ended: see [`take_new`](Self::take_new).
     fn report_ended(&mut self, names: &[Named], output: &mut OutputFollower) {
-        let tasks = || names.iter().flat_map(|named| &named.tasks);
-        let place = |task: &TaskEntry| (task.agent_id.clone(), task.sandbox().path);
-        let in_use: BTreeSet<_> = tasks().filter(|task| task.is_active()).map(place).collect();
+        let tasks = || names.iter().flat_map(|named| &named.tasks.all);
+        let in_use: BTreeSet<_> = tasks().filter(|task| task.is_active()).map(OutputPlace::of).collect();
         let ended: BTreeSet<TaskKey> = tasks().filter(|task| !task.is_active()).map(TaskKey::of).collect();
-        let has_ended =
-            |task: &mut TaskEntry| ended.contains(&TaskKey::of(task)) && !in_use.contains(&place(task));
-        for task in self.open.extract_if(.., has_ended) {
-            let never_started = task.details["started_at"].is_null() || task.state == "TASK_DROPPED";
+        let has_ended = |task: &mut TaskEntry| {
+            ended.contains(&TaskKey::of(task)) && !in_use.contains(&OutputPlace::of(task))
+        };
+        for entry in self.open.extract_if(.., has_ended) {
+            let never_started = entry.task.started_at.is_none() || entry.task.state == TaskState::Dropped;
             let end = if never_started { TaskEnd::MaybeBeforeStart } else { TaskEnd::AfterStart };
-            output.terminated(task.sandbox(), end);
+            output.terminated(entry.sandbox(), end);
         }
     }
 
@@ -301,22 +349,21 @@ impl Followed {
             let has_failed = task.history.is_some_and(|history| history.failed && history.is_current);
             has_failed && !self.shown.contains(&TaskKey::of(task))
         };
-        let hidden = named.tasks.iter().filter(is_hidden_failure).count();
+        let hidden = named.tasks.all.iter().filter(is_hidden_failure).count();
         if hidden > 0 {
             print_progress(
-                COMMAND.name,
+                "logs",
                 &format!("{hidden} older tasks of {} have failed too; --all shows them", job.name),
             );
         }
-        let shown =
-            self.indices.iter().filter(|(name, _)| job.name.split(':').next() == name.split(':').next());
-        let forgotten = (job.succeeded + job.failed).saturating_sub(shown.count() as u64);
+        let shown = self.indices.get(scheduled_name(&job.name)).map_or(0, BTreeSet::len);
+        let forgotten = (job.succeeded + job.failed).saturating_sub(shown as u64);
         if job.kind == JobKind::Batch && forgotten > 0 {
             let message = format!(
                 "the output of {forgotten} tasks of {} is not shown: the job no longer lists them",
                 job.name
             );
-            print_progress(COMMAND.name, &message);
+            print_progress("logs", &message);
         }
     }
 }
@@ -326,44 +373,4 @@ enum FollowEnd {
     TasksEnded(Vec<Named>),
     /// The copier has ended before, with this exit status.
     OutputEnded(u8),
-}
-
-/// Reports new and ended tasks to `output` until none is active.
-async fn follow(
-    flags: &Flags,
-    mut client: MasterClient,
-    output: &mut OutputFollower,
-    followed: &mut Followed,
-) -> Result<FollowEnd, CommandError> {
-    let mut misses = 0;
-    loop {
-        match find_all(flags, &mut client).await {
-            Ok(names) => {
-                let new = followed.take_new(&names);
-                for task in followed.add(new) {
-                    output.follow(task.sandbox(), None);
-                }
-                followed.report_ended(&names, output);
-                if !names.iter().any(Named::is_active) {
-                    return Ok(FollowEnd::TasksEnded(names));
-                }
-                misses = 0;
-            }
-            Err(error) => {
-                misses += 1;
-                match exit::status_of(&error) {
-                    exit::UNREACHABLE if misses == 1 => {
-                        print_progress(COMMAND.name, "lost connection to the master; reconnecting")
-                    }
-                    exit::UNREACHABLE => misses = 1,
-                    exit::NOT_FOUND if misses < MAX_MISSES => {}
-                    _ => return Err(error),
-                }
-            }
-        }
-        tokio::select! {
-            status = output.ended(&client.clock) => return Ok(FollowEnd::OutputEnded(status)),
-            () = client.clock.sleep(REFRESH_INTERVAL) => {}
-        }
-    }
 }

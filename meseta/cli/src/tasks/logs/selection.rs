@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use jobs::spec::JobKind;
+use api::job_file::JobKind;
 
-use crate::tasks::TaskEntry;
+use crate::tasks::lookup::{NamedTasks, TaskEntry};
 
 /// The tasks that the user has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,76 +18,46 @@ pub(super) enum Wanted {
     All,
 }
 
-/// Returns the wanted tasks, ordered by their index and then by their start. `tasks` has the newest first. `job` is the kind
-/// of the job that has the name.
-pub(super) fn select(tasks: &[TaskEntry], wanted: Wanted, job: Option<JobKind>) -> Vec<TaskEntry> {
+/// Returns the wanted tasks, ordered by their index and then by their start. `job` is the kind of the job that has
+/// the name.
+pub(super) fn select(tasks: &NamedTasks, wanted: Wanted, job: Option<JobKind>) -> Vec<&TaskEntry> {
     let mut selected = match wanted {
-        Wanted::All => tasks.iter().collect(),
-        Wanted::Current => current(tasks, job),
-        Wanted::Previous => previous(tasks),
+        Wanted::All => tasks.all.iter().collect(),
+        // Of tasks with the same ID, the newest one counts.
+        Wanted::Current if tasks.is_id() => tasks.current().into_iter().take(1).collect(),
+        Wanted::Current if job == Some(JobKind::Service) => without_old_crashes(tasks.current()),
+        Wanted::Current => tasks.current(),
+        Wanted::Previous => previous(&tasks.all),
     };
     selected.reverse();
-    selected.sort_by_key(|task| match &task.history {
-        Some(history) => (history.index, ""),
-        None => (0, task.id.as_str()),
-    });
-    selected.into_iter().cloned().collect()
+    selected
+        .sort_by_key(|entry| (entry.slot().index, entry.history.is_none().then(|| entry.task.id.clone())));
+    selected
 }
 
-fn current(tasks: &[TaskEntry], job: Option<JobKind>) -> Vec<&TaskEntry> {
-    let has_history = job.is_some() || tasks.iter().any(|task| task.history.is_some());
-    let has_active = tasks.iter().any(TaskEntry::is_active);
-    let mut selected: Vec<&TaskEntry> = tasks.iter().collect();
-    if !has_history {
-        selected.retain(|task| task.is_active() || !has_active);
-        return selected;
-    }
-    selected.retain(|task| task.is_active() || task.is_of_current_job());
-    if job == Some(JobKind::Service) {
-        let mut crashed = BTreeSet::new();
-        selected.retain(|task| match &task.history {
-            Some(history) if !task.is_active() => {
-                (history.failed || !has_active) && crashed.insert(task.instance())
-            }
-            _ => true,
-        });
-    }
-    selected
+/// A service may have ended many tasks. Only the last crash of each instance explains its present state.
+fn without_old_crashes(tasks: Vec<&TaskEntry>) -> Vec<&TaskEntry> {
+    let has_active = tasks.iter().any(|entry| entry.is_active());
+    let has_failed = |entry: &TaskEntry| entry.history.is_some_and(|history| history.failed);
+    let mut crashed = BTreeSet::new();
+    tasks
+        .into_iter()
+        .filter(|entry| {
+            entry.is_active() || ((has_failed(entry) || !has_active) && crashed.insert(entry.slot()))
+        })
+        .collect()
 }
 
 fn previous(tasks: &[TaskEntry]) -> Vec<&TaskEntry> {
     let mut newest = BTreeSet::new();
     let mut before_newest = BTreeSet::new();
-    tasks
-        .iter()
-        .filter(|task| !newest.insert(task.instance()) && before_newest.insert(task.instance()))
-        .collect()
+    tasks.iter().filter(|entry| !newest.insert(entry.slot()) && before_newest.insert(entry.slot())).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::tasks::TaskHistory;
-
-    /// Parses tasks such as `a:0:running`, the newest first: the ID, the index and the state.
-    fn tasks(text: &str) -> Vec<TaskEntry> {
-        let parse = |word: &str| {
-            let [id, index, state] = word.split(':').collect::<Vec<_>>()[..] else { panic!("{word}") };
-            let name = if state == "running" { "TASK_RUNNING" } else { "TASK_KILLED" };
-            let mut task: TaskEntry = serde_json::from_value(json!({
-                "id": id, "state": name, "framework_id": "F", "executor_id": id, "agent_id": "A", "container_id": null,
-                "sandbox": id,
-            }))
-            .unwrap();
-            let history =
-                |index| TaskHistory { index, failed: state == "failed", is_current: state != "earlier" };
-            task.history = index.parse().ok().map(history);
-            task
-        };
-        text.split(' ').map(parse).collect()
-    }
+    use crate::tasks::lookup::tests::{ids, named};
 
     #[test]
     fn tasks_are_selected_by_the_kind_of_their_job() {
@@ -106,8 +76,7 @@ mod tests {
             ("b:-:running a:-:ended", Wanted::Current, None, "b"),
             ("b:-:ended a:-:ended", Wanted::Current, None, "a b"),
         ] {
-            let ids: Vec<String> = select(&tasks(all), wanted, job).into_iter().map(|task| task.id).collect();
-            assert_eq!(ids.join(" "), expected, "{all} {wanted:?} {job:?}");
+            assert_eq!(ids(&select(&named("job", all), wanted, job)), expected, "{all} {wanted:?} {job:?}");
         }
     }
 }

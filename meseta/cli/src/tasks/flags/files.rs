@@ -1,0 +1,103 @@
+//! Local files that become a part of a job.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use api::job_file::limits::MAX_SCRIPT_BYTES;
+use api::job_file::{FetchSpec, JobSpec};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
+use crate::exit::usage;
+
+/// Maximum size of a job file, in bytes.
+const MAX_JOB_FILE_BYTES: usize = 1 << 20;
+/// Maximum size of a file for the sandbox, which travels within the description of the task, in bytes.
+const MAX_SENT_FILE_BYTES: u64 = 64 << 10;
+
+fn read_text(source: impl Read, max_bytes: usize) -> io::Result<String> {
+    let text = io::read_to_string(source.take(max_bytes as u64 + 1))?;
+    if text.len() > max_bytes {
+        return Err(io::Error::other(format!("it has more than {max_bytes} bytes")));
+    }
+    Ok(text)
+}
+
+/// Reads the description of a job in any format. The path `-` is the standard input.
+pub(super) fn read_description(path: &Path) -> io::Result<String> {
+    if path == Path::new("-") {
+        read_text(io::stdin(), MAX_JOB_FILE_BYTES)
+    } else {
+        read_text(File::open(path)?, MAX_JOB_FILE_BYTES)
+    }
+}
+
+/// The content of a job file, which flags may still complete.
+pub(super) struct JobFile<'a> {
+    path: &'a Path,
+    text: String,
+    pub(super) spec: JobSpec,
+}
+
+impl<'a> JobFile<'a> {
+    pub(super) fn read(path: &'a Path) -> anyhow::Result<Self> {
+        let shown = path.display();
+        let text = read_description(path).map_err(|error| {
+            usage(format!("cannot read the job file {shown}: {error}; put -- before a command"))
+        })?;
+        if text.starts_with("#!") {
+            return Err(usage(format!("{shown} is a script, not a job file; put -- before it")));
+        }
+        let spec = JobSpec::parse_incomplete(&text).map_err(|error| usage(format!("{shown}: {error}")))?;
+        Ok(Self { path, text, spec })
+    }
+
+    /// Returns the mistake of the file by itself, with its line.
+    pub(super) fn located_error(&self) -> Option<anyhow::Error> {
+        let error = JobSpec::parse(&self.text).err()?;
+        Some(usage(format!("{}: {error}", self.path.display())))
+    }
+}
+
+/// Returns the download for a URL, or for the content of a local file.
+pub(super) fn fetch_of(file: &str) -> io::Result<FetchSpec> {
+    if file.contains("://") {
+        return Ok(FetchSpec { uri: file.to_owned(), ..FetchSpec::default() });
+    }
+    let opened = File::open(file)?;
+    let mut content = Vec::new();
+    if (&opened).take(MAX_SENT_FILE_BYTES + 1).read_to_end(&mut content)? as u64 > MAX_SENT_FILE_BYTES {
+        return Err(io::Error::other("larger than 64KB; put it on a web server and give its URL"));
+    }
+    Ok(FetchSpec {
+        uri: format!("data:;base64,{}", BASE64_STANDARD.encode(content)),
+        executable: opened.metadata()?.permissions().mode() & 0o100 != 0,
+        output_file: Path::new(file).file_name().map(|name| name.to_string_lossy().into_owned()),
+        ..FetchSpec::default()
+    })
+}
+
+/// Returns the path by which the task finds a program. A script with a relative path is copied into the job, as
+/// `sbatch` does. Another local program must be on a file system that the agents share.
+pub(super) fn locate_program(spec: &mut JobSpec, program: &str) -> anyhow::Result<String> {
+    let path = Path::new(program);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_sent = program.strip_prefix("./") == Some(&name)
+        && spec.fetch.iter().any(|file| file.output_file.as_deref() == Some(&name));
+    if !program.contains('/') || path.is_absolute() || spec.cwd.is_some() || is_sent {
+        return Ok(program.to_owned());
+    }
+    let file = match File::open(path) {
+        Ok(file) => file,
+        Err(_) if spec.image.is_some() || !spec.fetch.is_empty() => return Ok(program.to_owned()),
+        Err(error) => return Err(usage(format!("{program}: {error}"))),
+    };
+    match read_text(file, MAX_SCRIPT_BYTES) {
+        Ok(text) if !text.contains('\0') => {
+            spec.scripts.insert(name.to_string(), text);
+            Ok(format!("./{name}"))
+        }
+        _ => Ok(std::path::absolute(path)?.to_string_lossy().into_owned()),
+    }
+}

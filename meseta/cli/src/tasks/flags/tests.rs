@@ -1,0 +1,91 @@
+//! The flags of `run` and `submit` describe the same job.
+
+use clap::Parser;
+
+use super::*;
+use crate::arguments::spelling::for_parsing;
+
+#[derive(Parser)]
+#[command(no_binary_name = true)]
+struct Line {
+    #[command(flatten)]
+    task: TaskFlags,
+    #[command(flatten)]
+    lifetime: LifetimeFlags,
+}
+
+fn parse(words: &[&str]) -> Line {
+    let matches = for_parsing(<Line as clap::CommandFactory>::command()).try_get_matches_from(words).unwrap();
+    clap::FromArgMatches::from_arg_matches(&matches).unwrap()
+}
+
+/// Returns the job of both commands, or the error of both.
+fn job(words: &[&str]) -> Result<JobSpec, String> {
+    let line = parse(&[&["--name=a", "--command=true"], words].concat());
+    let of_run = line.task.batch_job(&[]).map_err(|error| error.to_string());
+    assert_eq!(of_run, line.task.job(&line.lifetime, &[]).map_err(|error| error.to_string()));
+    of_run
+}
+
+fn file(fields: &str) -> JobSpec {
+    JobSpec::parse(&format!("name = 'a'\ntype = 'batch'\ncommand = 'true'\n{fields}")).unwrap()
+}
+
+#[test]
+fn flags_set_the_fields_of_the_file() {
+    for (words, fields) in [
+        (&["--mem=0.5GB", "--cpus=2"][..], "resources = { cpus = 2, mem = 512 }"),
+        (&["--resources=cpus:2;mem:9", "--mem=64"], "resources = { cpus = 2, mem = '64MB' }"),
+        (&["--cpus=0.1", "--time_limit=1h30m"], "time_limit = 5400"),
+        (&["--cpus=0.1", "-e", "A=0,1", "-e", "B=c=d,e=f"], "env = { A = '0,1', B = 'c=d,e=f' }"),
+        (
+            &["--cpus=0.1", "--constraint=hostname LIKE n[0-9]{1,2}"],
+            "constraints = ['hostname LIKE n[0-9]{1,2}']",
+        ),
+        (&["--cpus=0.1", "--volume=/a,b:c"], "volumes = [{ path = 'c', host_path = '/a,b' }]"),
+        (&["--cpus=0.1", "--file=http://h/?a=1,2"], "fetch = [{ uri = 'http://h/?a=1,2' }]"),
+        (&["--cpus=0.1", "--secret_volume=a,b=s"], "volumes = [{ path = 'a,b', secret = 's' }]"),
+        (&["--cpus=0.1", "--network=a,b"], "network = 'a'\nextra_networks = ['b']"),
+        (
+            &["--cpus=0.1", "--host_port=31000:80"],
+            "network = 'bridge'\nports = [{ host_port = 31000, container_port = 80 }]",
+        ),
+    ] {
+        assert_eq!(job(words), Ok(file(fields)), "{words:?}");
+    }
+}
+
+#[test]
+fn mistakes_are_rejected_with_advice() {
+    for (flag, advice) in [
+        ("--timeout=5secs", "--time_limit=5secs"),
+        ("--resources=cpu:1", "unknown resource 'cpu'"),
+        ("--resources=cpus(db):1", "use --role"),
+        ("--pull_secret=login", "needs an image"),
+        ("--network=host,a", "excludes other networks"),
+        ("--task_group=name = 'a'\n", "--job_file"),
+    ] {
+        let error = job(&[flag]).unwrap_err();
+        assert!(error.contains(advice), "{flag}: {error}");
+    }
+}
+
+#[test]
+fn only_flags_of_services_make_a_service() {
+    for (flag, kind) in [
+        ("--instances=2", JobKind::Service),
+        ("--publish=8080", JobKind::Service),
+        ("--every=1h", JobKind::Scheduled),
+        ("--host_port=31000", JobKind::Batch),
+    ] {
+        let line = parse(&[flag, "--command=true"]);
+        assert_eq!(line.task.job(&line.lifetime, &[]).unwrap().kind(), kind, "{flag}");
+    }
+}
+
+#[test]
+fn documented_pod_is_valid() {
+    let page = include_str!("../../../../../docs/pods.md");
+    let (_, rest) = page.split_once("```toml\n").unwrap();
+    JobSpec::parse(rest.split_once("```").unwrap().0).unwrap();
+}

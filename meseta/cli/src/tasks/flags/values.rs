@@ -1,0 +1,139 @@
+//! The notations of flags that set a part of a job. Each occurrence of a flag has one value, which may contain
+//! commas.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use api::job_file::{PortSpec, VolumeSpec};
+
+/// The reason why a text is not a value of its flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FlagValueError {
+    #[error("expected NAME=VALUE, or a JSON object of strings")]
+    Assignment,
+    #[error("expected SOURCE:PATH, or SOURCE:PATH:ro")]
+    Volume,
+    #[error("expected PORT or PORT:CONTAINER_PORT, which may be followed by /udp")]
+    Port,
+}
+
+/// The value of `--env` and similar flags: one `NAME=VALUE`, or a JSON object as `mesos-execute` takes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Assignments(BTreeMap<String, String>);
+
+impl Assignments {
+    /// Returns the names and values of all occurrences of a flag. The last value of a name counts.
+    pub(crate) fn merge(all: &[Self]) -> BTreeMap<String, String> {
+        all.iter().flat_map(|one| one.0.clone()).collect()
+    }
+}
+
+impl FromStr for Assignments {
+    type Err = FlagValueError;
+
+    fn from_str(text: &str) -> Result<Self, FlagValueError> {
+        let values: BTreeMap<String, String> = if text.trim_start().starts_with('{') {
+            serde_json::from_str(text).map_err(|_| FlagValueError::Assignment)?
+        } else {
+            let (name, value) = text.split_once('=').ok_or(FlagValueError::Assignment)?;
+            BTreeMap::from([(name.to_owned(), value.to_owned())])
+        };
+        for (name, value) in &values {
+            if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
+                return Err(FlagValueError::Assignment);
+            }
+        }
+        Ok(Self(values))
+    }
+}
+
+/// Parses `SOURCE:PATH[:ro]`, where the source is a path of the agent or `tmpfs`.
+pub(super) fn parse_volume(text: &str) -> Result<VolumeSpec, FlagValueError> {
+    let parts: Vec<&str> = text.split(':').collect();
+    let ([source, path] | [source, path, "rw" | "ro"]) = parts[..] else {
+        return Err(FlagValueError::Volume);
+    };
+    let tmpfs = source == "tmpfs";
+    Ok(VolumeSpec {
+        path: path.to_owned(),
+        host_path: (!tmpfs).then(|| source.to_owned()),
+        tmpfs,
+        read_only: parts.get(2) == Some(&"ro"),
+        ..VolumeSpec::default()
+    })
+}
+
+/// A port that clients connect to, and the port in the container that it leads to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PortRoute {
+    outer: u16,
+    container: Option<u16>,
+    protocol: Option<String>,
+}
+
+impl PortRoute {
+    /// Returns the port of a task for clients that connect to its agent.
+    pub(super) fn at_agent(&self) -> PortSpec {
+        PortSpec { host_port: Some(self.outer), ..self.inner() }
+    }
+
+    /// Returns the port of a task for clients that connect to a load balancer.
+    pub(super) fn at_load_balancer(&self) -> PortSpec {
+        PortSpec { service_port: Some(self.outer), ..self.inner() }
+    }
+
+    fn inner(&self) -> PortSpec {
+        PortSpec { container_port: self.container, protocol: self.protocol.clone(), ..PortSpec::default() }
+    }
+}
+
+impl FromStr for PortRoute {
+    type Err = FlagValueError;
+
+    fn from_str(text: &str) -> Result<Self, FlagValueError> {
+        let mut parts = text.splitn(2, '/');
+        let numbers = parts.next().unwrap_or_default();
+        let mut ports = numbers.splitn(2, ':').map(|number| number.parse().map_err(|_| FlagValueError::Port));
+        Ok(Self {
+            outer: ports.next().ok_or(FlagValueError::Port)??,
+            container: ports.next().transpose()?,
+            protocol: parts.next().map(str::to_owned),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn variables(values: &[&str]) -> Result<Vec<String>, FlagValueError> {
+        let all: Vec<Assignments> = values.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+        Ok(Assignments::merge(&all).iter().map(|(name, value)| format!("{name} is {value}")).collect())
+    }
+
+    #[test]
+    fn one_value_sets_one_variable_unless_it_is_json() {
+        assert_eq!(variables(&["A=cn=admin,dc=example"]).unwrap(), ["A is cn=admin,dc=example"]);
+        assert_eq!(variables(&["A=1", "B=", "A=0,1"]).unwrap(), ["A is 0,1", "B is "]);
+        assert_eq!(variables(&[r#"{"B": "", "A": "1=2"}"#]).unwrap(), ["A is 1=2", "B is "]);
+        for invalid in
+            ["A", "=1", r#"{"A": 1}"#, r#"{"": "1"}"#, r#"{"A=B": "1"}"#, r#"{"A": "\u0000"}"#, "{"]
+        {
+            assert!(variables(&[invalid]).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn volumes_and_ports_have_optional_parts() {
+        let volume = parse_volume("/a,b:c:ro").unwrap();
+        assert!(volume.read_only && volume.host_path.as_deref() == Some("/a,b") && volume.path == "c");
+        assert!(!parse_volume("tmpfs:ro").unwrap().read_only);
+        assert_eq!(parse_volume("a:b:c"), Err(FlagValueError::Volume));
+
+        let port = "31000:53/udp".parse::<PortRoute>().unwrap().at_agent();
+        assert_eq!([port.host_port, port.container_port], [Some(31000), Some(53)]);
+        assert_eq!(port.protocol.as_deref(), Some("udp"));
+        assert_eq!("80".parse::<PortRoute>().unwrap().at_load_balancer().service_port, Some(80));
+        assert_eq!("80:".parse::<PortRoute>(), Err(FlagValueError::Port));
+    }
+}

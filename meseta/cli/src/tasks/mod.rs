@@ -1,0 +1,102 @@
+//! The commands that run and inspect jobs and tasks.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `flags` | the flags that describe a job, shared by `run`, `submit` and `plan` |
+//! | `scheduler` | the connection to the scheduler of jobs |
+//! | `lookup` | which tasks a name stands for |
+//! | `follower` | copies the output of tasks, for `run` and `logs` |
+//! | `console` | connects a terminal to a container, for `exec` and `attach` |
+//! | all others | one command each |
+
+mod console;
+mod cp;
+mod exec;
+mod flags;
+mod follower;
+mod job;
+mod kill;
+mod logs;
+mod lookup;
+mod ps;
+mod run;
+mod scheduler;
+mod submit;
+mod task;
+mod why;
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+
+pub use self::job::job_listing;
+pub(crate) use self::lookup::{check_agent_name, search};
+pub(crate) use self::ps::task_listing;
+pub use self::run::{EXIT_STATUSES, JobSignals, LocalRun, run_local};
+
+/// The commands for jobs and tasks.
+#[derive(Debug, Subcommand)]
+pub enum TaskCommand {
+    /// Run a command as a task on a cluster, and exit with its status
+    Run(Box<run::RunArgs>),
+    /// Create or update a service, batch job or scheduled job
+    Submit(Box<submit::SubmitArgs>),
+    /// Show what a submission would change; fail unless it fits now
+    Plan(Box<submit::PlanArgs>),
+    /// Status, wait, scale, restart, rollback, history or stop of jobs
+    #[command(subcommand)]
+    Job(JobVerb),
+    /// List tasks, the newest first
+    Ps(ps::PsArgs),
+    /// List, describe or kill tasks, and read their files
+    #[command(subcommand)]
+    Task(task::TaskVerb),
+    /// Print or follow the output of tasks or jobs
+    Logs(logs::LogsArgs),
+    /// Copy files from the sandbox of a task
+    Cp(cp::CopyArgs),
+    /// Run a command in the container of a task, and exit with its status
+    Exec(exec::ExecArgs),
+    /// Connect to the output or the terminal of a task
+    Attach(exec::AttachArgs),
+    /// Kill tasks, which their frameworks may start again, or stop jobs
+    Kill(kill::KillArgs),
+    /// Explain why a task, a job or a framework waits
+    Why(why::WhyArgs),
+}
+
+/// The verbs of `meseta job`, some of which are also commands of their own.
+#[derive(Debug, Subcommand)]
+pub enum JobVerb {
+    #[command(flatten)]
+    Own(job::JobCommand),
+    /// Create or update a job, as 'meseta submit'
+    Submit(Box<submit::SubmitArgs>),
+    /// Show what a submission would change, as 'meseta plan'
+    Plan(Box<submit::PlanArgs>),
+    /// Print the output of its tasks, as 'meseta logs'
+    Logs(logs::LogsArgs),
+}
+
+impl TaskCommand {
+    /// Executes the command, and returns its exit status.
+    ///
+    /// # Errors
+    /// The arguments are invalid, or the cluster cannot be reached or rejects a request.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Run(arguments) => arguments.run(),
+            Self::Submit(arguments) | Self::Job(JobVerb::Submit(arguments)) => arguments.run(),
+            Self::Plan(arguments) | Self::Job(JobVerb::Plan(arguments)) => arguments.run(),
+            Self::Job(JobVerb::Own(command)) => command.run(),
+            Self::Ps(arguments) => arguments.run(),
+            Self::Task(verb) => verb.run(),
+            Self::Logs(arguments) | Self::Job(JobVerb::Logs(arguments)) => arguments.run(),
+            Self::Cp(arguments) => arguments.run(),
+            Self::Exec(arguments) => arguments.run(),
+            Self::Attach(arguments) => arguments.run(),
+            Self::Kill(arguments) => arguments.run(),
+            Self::Why(arguments) => arguments.run(),
+        }
+    }
+}

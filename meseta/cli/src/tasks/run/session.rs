@@ -1,0 +1,210 @@
+//! The requests for an attached job. They block, so they have two threads, and the command can always handle
+//! signals. One thread submits and watches the job. The other renews its lease and sends it commands.
+
+use std::io;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::thread;
+use std::time::Duration;
+
+use api::jobs::{JobAction, JobId, JobSummary, JobUpdate, SubmitRequest, WaitReason};
+use client::{Client, ClientError};
+use tokio::sync::mpsc;
+
+use crate::connection::DEFAULT_MASTER_TIMEOUT;
+use crate::output::print_progress;
+use crate::tasks::scheduler::JobWatch;
+use crate::tasks::why::question_about;
+
+/// Time without a task after which the user is told why.
+const NO_TASK_DELAY: Duration = Duration::from_secs(5);
+/// Interval at which the reason is determined again, because agents come and go.
+const EXPLANATION_INTERVAL: Duration = Duration::from_secs(30);
+/// Number of renewals within one lease. The job survives the failure of all but one.
+const RENEWALS_PER_LEASE: u32 = 5;
+/// Maximum number of unread events, and of actions that wait for the scheduler.
+const MAX_QUEUED: usize = 16;
+/// Maximum number of the master's causes in an explanation.
+const MAX_CAUSES: usize = 3;
+
+/// Something that has happened to an attached job.
+#[derive(Debug)]
+pub(super) enum SessionEvent {
+    /// The scheduler has stored the job.
+    Submitted,
+    /// The job was not submitted. No further event follows.
+    Rejected(ClientError),
+    Update(Box<JobUpdate>),
+    /// A message for the user.
+    Note(String),
+    /// The scheduler has stored the request to stop the job.
+    Stopping,
+    /// The job can no longer be watched.
+    Failed(ClientError),
+}
+
+/// The connection between a command and its job. The threads end when it is dropped.
+pub(super) struct JobSession {
+    events: mpsc::Receiver<SessionEvent>,
+    actions: SyncSender<JobAction>,
+}
+
+impl JobSession {
+    /// Starts to submit a job.
+    pub(super) fn start(client: &Client, request: SubmitRequest, lease: Duration) -> io::Result<Self> {
+        let (event_sender, events) = mpsc::channel(MAX_QUEUED);
+        let (actions, action_receiver) = sync_channel(MAX_QUEUED);
+        let (submitted, is_submitted) = sync_channel(1);
+        let link = JobLink { client: client.clone(), name: request.job.name.clone(), events: event_sender };
+        let for_control = link.clone();
+        thread::Builder::new().name("watch".into()).spawn(move || {
+            if let Err(error) = link.submit(request.with_lease(lease)) {
+                link.report(SessionEvent::Rejected(error));
+            } else if submitted.send(()).is_ok() && link.report(SessionEvent::Submitted) {
+                link.watch();
+            }
+        })?;
+        thread::Builder::new().name("lease".into()).spawn(move || {
+            // If the submission fails, the name may belong to the job of someone else, which must not be touched.
+            if is_submitted.recv().is_ok() {
+                for_control.control(&action_receiver, lease / RENEWALS_PER_LEASE);
+            }
+        })?;
+        Ok(Self { events, actions })
+    }
+
+    /// Waits for the next event. Returns `None` if the threads have ended. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<SessionEvent> {
+        self.events.recv().await
+    }
+
+    /// Requests a change of the job, once it is submitted. Returns whether there was room for the request.
+    pub(super) fn request(&self, action: JobAction) -> bool {
+        self.actions.try_send(action).is_ok()
+    }
+}
+
+/// The part of a session that its threads have.
+#[derive(Clone)]
+struct JobLink {
+    client: Client,
+    name: JobId,
+    events: mpsc::Sender<SessionEvent>,
+}
+
+impl JobLink {
+    /// Returns whether the command still reads events.
+    fn report(&self, event: SessionEvent) -> bool {
+        self.events.blocking_send(event).is_ok()
+    }
+
+    fn submit(&self, request: SubmitRequest) -> Result<(), ClientError> {
+        let error = match self.client.submit_job(request.clone()) {
+            Err(error @ ClientError::NoMaster(_)) => error,
+            result => return result.map(drop),
+        };
+        // Other commands give up if no master runs. Scripts start this one together with their cluster.
+        print_progress("", &format!("{error}; still trying"));
+        self.client
+            .without_retries()
+            .with_leader_timeout(DEFAULT_MASTER_TIMEOUT)
+            .submit_job(request)
+            .map(drop)
+    }
+
+    /// Reports the changes of the job until it has ended.
+    fn watch(&self) {
+        let client = self.client.without_retries();
+        let mut watch = JobWatch::new(client.clone(), self.name.clone(), NO_TASK_DELAY).with_tasks();
+        let mut is_connected = true;
+        let mut explain_at = client.clock().now() + NO_TASK_DELAY;
+        let mut explained = String::new();
+        while !self.events.is_closed() {
+            let update = match watch.next() {
+                Ok(update) => update,
+                Err(error) if error.is_unreachable() => {
+                    if std::mem::take(&mut is_connected) {
+                        self.report(SessionEvent::Note(
+                            "lost connection to the master; reconnecting".to_owned(),
+                        ));
+                    }
+                    client.pause();
+                    continue;
+                }
+                Err(error) => {
+                    self.report(SessionEvent::Failed(error));
+                    return;
+                }
+            };
+            is_connected = true;
+            let job = update.summary.clone();
+            self.report(SessionEvent::Update(Box::new(update)));
+            if job.state.has_ended() {
+                return;
+            }
+            if !is_stalled(&job) {
+                explain_at = client.clock().now() + NO_TASK_DELAY;
+            } else if client.clock().now() >= explain_at {
+                explain_at = client.clock().now() + EXPLANATION_INTERVAL;
+                let explanation = explain(&client, &job);
+                if explanation != explained {
+                    explained.clone_from(&explanation);
+                    self.report(SessionEvent::Note(explanation));
+                }
+            }
+        }
+    }
+
+    /// Sends actions to the scheduler, and renews the lease between them.
+    fn control(&self, actions: &Receiver<JobAction>, interval: Duration) {
+        loop {
+            match actions.recv_timeout(interval) {
+                Ok(action) => self.apply(action),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            match self.client.without_retries().renew_job(&self.name) {
+                // The other thread reports a lost connection and a removed job. A new leader grants a whole lease.
+                Err(error) if !error.is_unreachable() && !error.is_not_found() => {
+                    self.report(SessionEvent::Note(format!("cannot renew the lease of the job: {error}")));
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+    }
+
+    fn apply(&self, action: JobAction) {
+        let event = loop {
+            match self.client.change_job(&self.name, action) {
+                Ok(_) if action == JobAction::Stop => break SessionEvent::Stopping,
+                Ok(_) => return,
+                Err(error) if error.is_unreachable() && !self.events.is_closed() => self.client.pause(),
+                Err(error) if action == JobAction::Stop => break SessionEvent::Failed(error),
+                Err(error) => break SessionEvent::Note(format!("cannot forward the signal: {error}")),
+            }
+        };
+        self.report(event);
+    }
+}
+
+/// Returns whether nothing of a job runs, for a reason that the states of its tasks do not show.
+fn is_stalled(job: &JobSummary) -> bool {
+    let is_visible = matches!(job.waiting, None | Some(WaitReason::Starting | WaitReason::UnreachableAgent));
+    job.running == 0 && !is_visible
+}
+
+/// Returns the scheduler's reason why a job waits, and the master's if it withholds free resources.
+fn explain(client: &Client, job: &JobSummary) -> String {
+    let of_scheduler = format!("{}: {}", job.name, job.message);
+    let Some(offer) = job.wanted_offer.as_ref().filter(|_| job.waiting == Some(WaitReason::Offer)) else {
+        return of_scheduler;
+    };
+    let answer = match client.explain(&question_about(offer)) {
+        Ok(answer) => answer,
+        Err(error) => return format!("{of_scheduler}. The master has no explanation: {error}"),
+    };
+    let causes = answer.explanations.iter().flat_map(|explanation| &explanation.causes);
+    // Agents that are too small or busy are no news.
+    let causes = causes.filter(|cause| !matches!(cause.cause.as_str(), "AGENT_TOO_SMALL" | "IN_USE"));
+    let texts: Vec<&str> = causes.take(MAX_CAUSES).map(|cause| cause.text.as_str()).collect();
+    format!("{of_scheduler}. {}", texts.join(" "))
+}

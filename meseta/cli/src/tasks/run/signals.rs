@@ -1,0 +1,91 @@
+//! The signals that a command handles while its job runs.
+
+use std::io;
+
+use api::jobs::TaskSignal;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::output::print_progress;
+
+/// The meaning of a signal for a job.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SignalEffect {
+    /// The job is stopped. Holds the number of the signal.
+    Interrupt(i32),
+    /// The tasks get the signal.
+    Forward(TaskSignal),
+}
+
+/// The handlers of the signals that concern an attached job.
+#[derive(Debug)]
+pub struct JobSignals {
+    interrupt: Signal,
+    terminate: Signal,
+    hangup: Signal,
+    /// Whether the process was started with SIGHUP ignored, as `nohup` does.
+    expects_hangup: bool,
+    quit: Signal,
+    user1: Signal,
+    user2: Signal,
+}
+
+impl JobSignals {
+    /// Installs the handlers, so that the signals no longer kill the process. Needs a runtime of tokio.
+    ///
+    /// # Errors
+    /// A handler cannot be installed.
+    pub fn listen() -> io::Result<Self> {
+        let expects_hangup = is_ignored(SignalKind::hangup());
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            hangup: signal(SignalKind::hangup())?,
+            expects_hangup,
+            quit: signal(SignalKind::quit())?,
+            user1: signal(SignalKind::user_defined1())?,
+            user2: signal(SignalKind::user_defined2())?,
+        })
+    }
+
+    /// Waits for a signal that has an effect. SIGHUP has none: a job outlives its terminal, as batch jobs do.
+    pub(super) async fn next(&mut self) -> SignalEffect {
+        loop {
+            tokio::select! {
+                biased;
+                _ = self.interrupt.recv() => return SignalEffect::Interrupt(SignalKind::interrupt().as_raw_value()),
+                _ = self.terminate.recv() => return SignalEffect::Interrupt(SignalKind::terminate().as_raw_value()),
+                _ = self.quit.recv() => return SignalEffect::Forward(TaskSignal::Quit),
+                _ = self.user1.recv() => return SignalEffect::Forward(TaskSignal::User1),
+                _ = self.user2.recv() => return SignalEffect::Forward(TaskSignal::User2),
+                _ = self.hangup.recv() => {}
+            }
+            if !self.expects_hangup {
+                let pid = std::process::id();
+                print_progress(
+                    "",
+                    &format!("the terminal was closed (SIGHUP); the job continues, and 'kill {pid}' ends it"),
+                );
+            }
+        }
+    }
+
+    /// Waits for an interrupt while no task runs, and returns its number.
+    pub(super) async fn next_interrupt(&mut self) -> i32 {
+        loop {
+            match self.next().await {
+                SignalEffect::Interrupt(number) => return number,
+                SignalEffect::Forward(signal) => {
+                    print_progress("", &format!("{} is not forwarded, because no task runs", signal.name()));
+                }
+            }
+        }
+    }
+}
+
+/// Returns whether this process ignores a signal. If that is unknown, it does not.
+fn is_ignored(kind: SignalKind) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
+    mask >> (kind.as_raw_value() - 1) & 1 == 1
+}

@@ -1,0 +1,211 @@
+//! Turns the scheduler's reports of tasks into changes of their containers, each of which occurs once.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+
+use api::jobs::TaskReport;
+use client::TaskSandbox;
+use protocol::{Reason, TaskId, TaskState};
+
+use crate::tasks::follower::TaskEnd;
+use crate::tasks::lookup::{is_active, sandbox_path};
+
+/// Number of ended containers that are remembered. A new leader reports all tasks that it retains again: at most
+/// 1,000, with 65 containers each.
+const MAX_ENDED: usize = 100_000;
+
+/// The new state of a container.
+#[derive(Clone, Debug)]
+pub(super) struct ContainerChange {
+    pub(super) sandbox: TaskSandbox,
+    state: TaskState,
+    reason: Option<Reason>,
+    message: String,
+    /// Present if the container writes nothing more.
+    pub(super) end: Option<TaskEnd>,
+}
+
+impl ContainerChange {
+    /// Returns the states of a task's own container and of its sidecars.
+    fn of(report: &TaskReport) -> Vec<Self> {
+        let is_pod = !report.sidecars.is_empty();
+        let change = |id: &TaskId, state, reason, message: &str| Self {
+            sandbox: TaskSandbox {
+                framework_id: report.framework_id.clone(),
+                task_id: id.clone(),
+                agent_id: report.agent_id.clone(),
+                agent: report.agent_address.clone(),
+                path: sandbox_path(&report.framework_id, &report.id, is_pod.then_some(id)),
+            },
+            state,
+            reason,
+            message: message.to_owned(),
+            end: end_of(state, report.ended_at.is_some()),
+        };
+        let own = change(&report.id, report.state, report.reason, &report.message);
+        let sidecars = report.sidecars.iter().map(|one| change(&one.id, one.state, one.reason, &one.message));
+        std::iter::once(own).chain(sidecars).collect()
+    }
+
+    /// Returns whether the container may have a sandbox on an agent that answers.
+    pub(super) fn may_have_output(&self) -> bool {
+        self.end.is_some() || !matches!(self.state, TaskState::Staging | TaskState::Unreachable)
+    }
+
+    /// Returns whether the user sees the change. Without `all_states`, these are only the problems.
+    pub(super) fn is_shown(&self, all_states: bool) -> bool {
+        let is_offer_rescinded =
+            matches!(self.reason, Some(Reason::InvalidOffers | Reason::MasterDisconnected));
+        match self.state {
+            // Agents report the progress of a pull in the messages of this state.
+            TaskState::Staging => all_states && !self.message.is_empty(),
+            TaskState::Starting | TaskState::Running | TaskState::Killing | TaskState::Finished => all_states,
+            TaskState::Dropped | TaskState::Lost => !is_offer_rescinded,
+            TaskState::Failed
+            | TaskState::Killed
+            | TaskState::Error
+            | TaskState::Unreachable
+            | TaskState::Gone
+            | TaskState::GoneByOperator
+            | TaskState::Unknown => true,
+        }
+    }
+}
+
+fn end_of(state: TaskState, has_task_ended: bool) -> Option<TaskEnd> {
+    match state {
+        TaskState::Finished => Some(TaskEnd::AfterStart),
+        TaskState::Lost | TaskState::Gone | TaskState::GoneByOperator | TaskState::Unknown => {
+            Some(TaskEnd::Lost)
+        }
+        // The scheduler has given the task up without a last update of this container.
+        state if is_active(state) => has_task_ended.then_some(TaskEnd::Lost),
+        _ => Some(TaskEnd::MaybeBeforeStart),
+    }
+}
+
+impl fmt::Display for ContainerChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} on {}", self.sandbox.task_id, self.state, self.sandbox.agent_id)?;
+        if let Some(reason) = self.reason {
+            write!(f, " ({})", reason.name())?;
+        }
+        if self.state == TaskState::Unreachable {
+            f.write_str(": the agent does not answer, but the task may still be running")?;
+            f.write_str("; waiting for the agent, interrupt to give up")?;
+        } else if !self.message.is_empty() {
+            write!(f, ": {}", self.message)?;
+        }
+        Ok(())
+    }
+}
+
+/// The last known states of the containers of a job.
+#[derive(Debug, Default)]
+pub(super) struct ContainerStates {
+    active: BTreeMap<TaskId, ContainerChange>,
+    ended: BTreeSet<TaskId>,
+    /// The elements of `ended`, the oldest first.
+    order_of_ends: VecDeque<TaskId>,
+    /// Number of tasks whose own container has ended.
+    ended_tasks: u64,
+}
+
+impl ContainerStates {
+    /// Records a report, and returns what is new in it.
+    pub(super) fn update(&mut self, report: &TaskReport) -> Vec<ContainerChange> {
+        let mut changes = ContainerChange::of(report);
+        changes.retain(|change| self.is_new(change));
+        for change in &changes {
+            let id = change.sandbox.task_id.clone();
+            if change.end.is_none() {
+                self.active.insert(id, change.clone());
+                continue;
+            }
+            self.active.remove(&id);
+            self.ended_tasks += u64::from(id == report.id);
+            self.ended.insert(id.clone());
+            self.order_of_ends.push_back(id);
+        }
+        let excess = self.order_of_ends.len().saturating_sub(MAX_ENDED);
+        for id in self.order_of_ends.drain(..excess) {
+            self.ended.remove(&id);
+        }
+        changes
+    }
+
+    fn is_new(&self, change: &ContainerChange) -> bool {
+        let Some(known) = self.active.get(&change.sandbox.task_id) else {
+            return !self.ended.contains(&change.sandbox.task_id);
+        };
+        if change.end.is_some() {
+            return true;
+        }
+        if change.state == known.state {
+            return change.state == TaskState::Staging && change.message != known.message;
+        }
+        // A new leader reports a running task as staging until it has reconciled the task.
+        known.state.may_become(change.state)
+    }
+
+    pub(super) fn ended_tasks(&self) -> u64 {
+        self.ended_tasks
+    }
+
+    /// Returns whether no task has been launched yet.
+    pub(super) fn is_empty(&self) -> bool {
+        self.active.is_empty() && self.ended.is_empty()
+    }
+
+    /// Returns whether containers are active, and all of them have this state.
+    pub(super) fn are_all(&self, state: TaskState) -> bool {
+        !self.active.is_empty() && self.active.values().all(|container| container.state == state)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn report(state: TaskState, sidecar: Option<TaskState>) -> TaskReport {
+        let sidecars = sidecar
+            .map(|state| json!({ "id": "t+s", "name": "s", "state": state.name(), "started": true, "message": "" }));
+        let report = json!({
+            "id": "t", "index": 0, "version": 1, "state": state.name(), "framework_id": "F", "agent_id": "A",
+            "host": "h", "ports": [], "failed": false, "earlier": false, "message": "",
+            "sidecars": Vec::from_iter(sidecars),
+        });
+        serde_json::from_value(report).unwrap()
+    }
+
+    #[test]
+    fn reports_that_a_new_leader_repeats_are_no_changes() {
+        let mut states = ContainerStates::default();
+        for (state, is_new) in [
+            (TaskState::Running, true),
+            (TaskState::Staging, false),
+            (TaskState::Running, false),
+            (TaskState::Unreachable, true),
+            (TaskState::Running, true),
+            (TaskState::Finished, true),
+            (TaskState::Finished, false),
+        ] {
+            assert_eq!(states.update(&report(state, None)).len(), usize::from(is_new), "{state}");
+        }
+        assert_eq!(states.ended_tasks(), 1);
+    }
+
+    #[test]
+    fn containers_of_a_pod_have_their_own_sandboxes_and_end_with_their_task() {
+        let mut states = ContainerStates::default();
+        let changes = states.update(&report(TaskState::Running, Some(TaskState::Running)));
+        assert_eq!(changes[1].sandbox.path, "/frameworks/F/executors/t/runs/latest/tasks/t+s");
+        assert!(states.are_all(TaskState::Running));
+        let lost = TaskReport { ended_at: Some(1.0), ..report(TaskState::Gone, Some(TaskState::Running)) };
+        let ends: Vec<_> = states.update(&lost).iter().map(|change| change.end).collect();
+        assert_eq!(ends, [Some(TaskEnd::Lost); 2]);
+        assert_eq!(states.ended_tasks(), 1);
+    }
+}

@@ -1,0 +1,70 @@
+//! The scheduler driver against a master in a process of its own.
+
+use std::process::Command;
+
+use protocol::{FrameworkInfo, Offer, TaskStatus};
+use scheduler_driver::{Scheduler, SchedulerDriver};
+
+use crate::support::{Meseta, get, start_master, wait_until};
+
+/// Variable with the address of a master. It makes a test the framework of its parent process.
+const MASTER_VARIABLE: &str = "MESETA_TEST_MASTER";
+
+/// A framework that only subscribes.
+struct IdleScheduler;
+
+impl Scheduler for IdleScheduler {
+    fn resource_offers(&mut self, _driver: &SchedulerDriver, _offers: Vec<Offer>) {}
+
+    fn status_update(&mut self, _driver: &SchedulerDriver, _status: &TaskStatus) {}
+}
+
+#[test]
+fn scheduler_driver_advertises_the_address_in_its_environment() {
+    // The tests of a process share its environment, so the driver runs in a copy of this program.
+    if let Ok(address) = std::env::var(MASTER_VARIABLE) {
+        SchedulerDriver::new(IdleScheduler, FrameworkInfo::new("idle"), &address).unwrap().run();
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let _framework = Meseta::start_as(
+        Command::new(std::env::current_exe().unwrap()),
+        &["--exact", "drivers::scheduler_driver_advertises_the_address_in_its_environment"],
+        &[
+            (MASTER_VARIABLE, &address),
+            ("LIBPROCESS_IP", "0.0.0.0"),
+            ("LIBPROCESS_ADVERTISE_IP", "127.0.0.7"),
+        ],
+    );
+    wait_until("the framework has subscribed", || get(&address, "/frameworks").contains("@127.0.0.7:"));
+}
+
+#[test]
+fn logins_of_scheduler_drivers_are_audited_and_rejections_explained() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_master, address) = start_master(directory.path());
+    let master = format!("--master={address}");
+    let (_, token, _) =
+        Meseta::start(&["token", "create", &master, "--principal=ada", "--role=framework"]).wait();
+    let start = |token: &str| {
+        let builder = SchedulerDriver::builder(IdleScheduler, FrameworkInfo::new("idle"), &address);
+        let driver = builder.token(token.parse().unwrap()).build().unwrap();
+        driver.start();
+        driver
+    };
+    let is_audited = |text: &str| {
+        let log = std::fs::read_to_string(directory.path().join("master/audit.log")).unwrap();
+        log.lines().any(|line| line.contains(r#""call":"JOIN""#) && line.contains(text))
+    };
+    let accepted = start(&token[0]);
+    wait_until("the login is audited", || is_audited(r#""principal":"ada""#));
+    let (_, secret) = token[0].split_once('.').unwrap();
+    let invalid = format!("aaaaaaaa.{secret}");
+    Meseta::start_with(&["run", &master, "--", "true"], &[("MESETA_TOKEN", &invalid)])
+        .wait_for("the token is not valid");
+    let rejected = start(&invalid);
+    wait_until("the rejection is audited", || is_audited(r#""status":401"#));
+    accepted.abort();
+    rejected.abort();
+}
