@@ -22,9 +22,9 @@ use libactor::http::{Method, StatusCode};
 use libactor::security::join::Admitted;
 use libactor::security::{Exchange, open_private};
 use protocol::UnixTime;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::realm::Realm;
+use crate::realm::Realm;
 
 /// Size from which on the log continues in a new file, in bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
@@ -34,6 +34,26 @@ const INPUT_INTERVAL: Duration = Duration::from_secs(60);
 const ROTATED_FILES: u32 = 4;
 /// Maximum number of lines that wait for the disk. Further ones are lost, and counted in the next line.
 const MAX_WAITING_LINES: usize = 16_384;
+
+/// One line of the log.
+#[derive(Serialize)]
+struct AuditRecord<'a> {
+    /// Seconds since 1970.
+    time: f64,
+    client: SocketAddr,
+    principal: Option<&'a str>,
+    role: &'a str,
+    /// Absent if the client requests a certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    method: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    path: Option<&'a str>,
+    call: Option<&'a str>,
+    status: u16,
+    /// Number of lines that were lost since the previous one, because the disk was too slow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lines_lost_before: Option<u64>,
+}
 
 /// Writes the audit log on a thread of its own, so that a slow disk delays no client.
 #[derive(Debug)]
@@ -71,33 +91,40 @@ impl AuditLog {
         if is_input && self.continues_input(exchange.identity.principal(), now) {
             return;
         }
-        let line = json!({
-            "client": exchange.client.address.to_string(),
-            "principal": exchange.identity.principal(),
-            "role": exchange.identity.role(),
-            "method": exchange.method.as_str(),
-            "path": exchange.path,
-            "call": exchange.call,
-            "status": exchange.status.as_u16(),
+        self.append(AuditRecord {
+            time: seconds(now),
+            client: exchange.client.address,
+            principal: exchange.identity.principal(),
+            role: exchange.identity.role(),
+            method: Some(exchange.method.as_str()),
+            path: Some(exchange.path),
+            call: exchange.call,
+            status: exchange.status.as_u16(),
+            lines_lost_before: None,
         });
-        self.append(line, now);
     }
 
     /// Records the decision about a request for a certificate, which is the login of a node or a scheduler driver.
     pub fn record_join(&self, client: SocketAddr, decision: &Admitted, now: Time) {
-        let (role, principal, status) = match decision {
-            Admitted::Yes { role, principal, .. } => (role.as_str(), principal.as_deref(), StatusCode::OK),
-            Admitted::No(_) => ("", None, StatusCode::UNAUTHORIZED),
-            Admitted::Elsewhere(_) | Admitted::Later(_) => return,
+        let rejection = AuditRecord {
+            time: seconds(now),
+            client,
+            principal: None,
+            role: "",
+            method: None,
+            path: None,
+            call: Some("JOIN"),
+            status: StatusCode::UNAUTHORIZED.as_u16(),
+            lines_lost_before: None,
         };
-        let line = json!({
-            "client": client.to_string(),
-            "principal": principal,
-            "role": role,
-            "call": "JOIN",
-            "status": status.as_u16(),
-        });
-        self.append(line, now);
+        match decision {
+            Admitted::Yes { role, principal, .. } => {
+                let status = StatusCode::OK.as_u16();
+                self.append(AuditRecord { role, principal: principal.as_deref(), status, ..rejection });
+            }
+            Admitted::No(_) => self.append(rejection),
+            Admitted::Elsewhere(_) | Admitted::Later(_) => {}
+        }
     }
 
     fn continues_input(&self, principal: Option<&str>, now: Time) -> bool {
@@ -108,16 +135,18 @@ impl AuditLog {
         inputs.len() == before
     }
 
-    fn append(&self, mut line: Value, now: Time) {
-        line["time"] = UnixTime(now.as_nanos()).as_secs_f64().into();
+    fn append(&self, mut record: AuditRecord<'_>) {
         let lost = self.lost.swap(0, Ordering::Relaxed);
-        if lost > 0 {
-            line["lines_lost_before"] = lost.into();
-        }
+        record.lines_lost_before = (lost > 0).then_some(lost);
+        let line = serde_json::to_string(&record).expect("a record must serialize");
         if self.lines.try_send(format!("{line}\n")).is_err() {
             self.lost.fetch_add(lost + 1, Ordering::Relaxed);
         }
     }
+}
+
+fn seconds(time: Time) -> f64 {
+    UnixTime(time.as_nanos()).as_secs_f64()
 }
 
 fn is_recorded(method: &Method, status: StatusCode, realm: Option<Realm>) -> bool {

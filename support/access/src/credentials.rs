@@ -44,8 +44,11 @@ pub enum CredentialsError {
     Empty { path: PathBuf },
 }
 
-/// Line number and description of a mistake.
-type Mistake = (usize, String);
+/// A mistake in a file, described without its content.
+struct Mistake {
+    line: usize,
+    problem: String,
+}
 
 /// Reads the file of `--credentials` or `--http_credentials`, given as `/PATH` or `file:///PATH`. Logs a warning if other
 /// users can access it.
@@ -59,6 +62,9 @@ pub fn read_credentials(location: &str) -> Result<Vec<Credential>, CredentialsEr
 }
 
 /// Reads the file of `--credential`, whose JSON has no list around the principal.
+///
+/// # Errors
+/// See [`CredentialsError`].
 pub fn read_credential(location: &str) -> Result<Vec<Credential>, CredentialsError> {
     read(location, |text| Ok(vec![serde_json::from_str(text).map_err(|error| json_mistake(&error))?]))
 }
@@ -73,7 +79,7 @@ fn read(
 ) -> Result<Vec<Credential>, CredentialsError> {
     let path = path(location);
     let text = read_text(path).map_err(|error| CredentialsError::Unreadable { path: path.into(), error })?;
-    let invalid = |(line, problem)| CredentialsError::Invalid { path: path.into(), line, problem };
+    let invalid = |Mistake { line, problem }| CredentialsError::Invalid { path: path.into(), line, problem };
     let is_json = text.trim_start().starts_with(['{', '[']);
     let credentials = if is_json { parse_json(&text) } else { parse_lines(&text) }.map_err(invalid)?;
     if credentials.is_empty() {
@@ -89,7 +95,7 @@ fn read(
             let name = format!("\"{}\"", credential.principal);
             let line = text.lines().position(|line| line.contains(&name)).map_or(1, |index| index + 1);
             let problem = format!("the principal {name} needs a name and a secret, or anybody could log in");
-            Err(invalid((line, problem)))
+            Err(invalid(Mistake { line, problem }))
         }
     }
 }
@@ -117,7 +123,8 @@ fn parse_lines(text: &str) -> Result<Vec<Credential>, Mistake> {
             _ => {
                 let count = words.len();
                 let remedy = "a secret with spaces needs the JSON format";
-                Err((index + 1, format!("expected 'PRINCIPAL SECRET', found {count} words; {remedy}")))
+                let problem = format!("expected 'PRINCIPAL SECRET', found {count} words; {remedy}");
+                Err(Mistake { line: index + 1, problem })
             }
         }
     };
@@ -128,7 +135,7 @@ fn parse_lines(text: &str) -> Result<Vec<Credential>, Mistake> {
 fn json_mistake(error: &serde_json::Error) -> Mistake {
     let expected = r#"expected {"credentials": [{"principal": "...", "secret": "..."}]}"#;
     let kind = if error.is_data() { "unexpected JSON" } else { "invalid JSON" };
-    (error.line().max(1), format!("{kind} at column {}; {expected}", error.column()))
+    Mistake { line: error.line().max(1), problem: format!("{kind} at column {}; {expected}", error.column()) }
 }
 
 impl fmt::Debug for Credential {

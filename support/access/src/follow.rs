@@ -4,42 +4,41 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::AccessState;
-use access::login::TokenAccount;
 use libactor::security::Revocations;
 use libactor::{Node, Time};
 use tokio::sync::watch;
 
-use super::policy::DaemonPolicy;
-use super::tokens::token_accounts;
+use crate::login::{Accounts, SecretHash, TokenAccount};
+use crate::{AccessState, AccessToken};
 
 /// Time until the next check if no token expires sooner.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Follows the state until the node shuts down. Open nodes need no tokens. The state may lack valid tokens until `complete` resolves.
+/// Keeps the accounts and the revocations of a node current, on the thread of the runtime, until the node shuts
+/// down. The state may lack valid tokens until `complete` resolves.
 pub fn follow(
     node: &Node,
-    policy: Option<Arc<DaemonPolicy>>,
+    accounts: Arc<Accounts>,
     mut access: watch::Receiver<Arc<AccessState>>,
     complete: impl Future<Output = ()> + 'static,
 ) {
-    let Some(policy) = policy else { return };
-    let (security, clock) = (node.security().clone(), node.clock().clone());
+    let security = node.security().clone();
+    let clock = node.clock().clone();
     tokio::task::spawn_local(async move {
         let mut complete = std::pin::pin!(complete);
         let mut is_complete = false;
         loop {
             let state = access.borrow_and_update().clone();
-            let accounts = token_accounts(&state);
+            let tokens = token_accounts(&state);
             let now = clock.now();
-            let (logins, next) = valid_logins(&accounts, now.time_of_day());
+            let (logins, next) = valid_logins(&tokens, now.time_of_day());
             // Before the accounts, or a new token would be rejected as revoked.
             security.set_revoked(Revocations {
                 nodes: state.revoked_nodes.keys().cloned().collect(),
                 logins: Some(logins),
             });
-            policy.accounts.set_tokens(accounts);
-            policy.accounts.set_tokens_complete(is_complete);
+            accounts.set_tokens(tokens);
+            accounts.set_tokens_complete(is_complete);
             tokio::select! {
                 changed = access.changed() => match changed {
                     Ok(()) => {}
@@ -54,6 +53,18 @@ pub fn follow(
     });
 }
 
+/// Returns the tokens with which people and frameworks log in. Tokens that admit nodes are none of them.
+fn token_accounts(access: &AccessState) -> BTreeMap<String, TokenAccount> {
+    let account = |token: &AccessToken| TokenAccount {
+        hash: SecretHash::from_bytes(token.hash.0),
+        principal: token.principal.clone(),
+        role: token.role.clone(),
+        expires: token.expires.map(|expires| Time::from_nanos(expires.0)),
+    };
+    let logins = access.tokens.iter().filter(|(_, token)| !token.admits_nodes());
+    logins.map(|(id, token)| (id.clone(), account(token))).collect()
+}
+
 /// Returns the IDs of the tokens that have not expired, and the time until the next check.
 fn valid_logins(accounts: &BTreeMap<String, TokenAccount>, now: Time) -> (BTreeSet<String>, Duration) {
     let valid = accounts.iter().filter(|(_, account)| account.expires.is_none_or(|expires| expires > now));
@@ -64,9 +75,36 @@ fn valid_logins(accounts: &BTreeMap<String, TokenAccount>, now: Time) -> (BTreeS
 
 #[cfg(test)]
 mod tests {
-    use libactor::login::Token;
+    use std::net::{IpAddr, Ipv4Addr};
+
+    use libactor::login::{LoginError, Token};
+    use protocol::UnixTime;
 
     use super::*;
+    use crate::TokenHash;
+
+    #[test]
+    fn join_tokens_are_no_logins() {
+        let (person, node) = (Token::generate().unwrap(), Token::generate().unwrap());
+        let token = |token: &Token, role: &str| AccessToken {
+            hash: TokenHash(*token.secret_hash().as_bytes()),
+            principal: "p".into(),
+            role: role.into(),
+            created: UnixTime(1),
+            expires: Some(UnixTime(100)),
+            remaining_uses: None,
+        };
+        let tokens = [(&person, "viewer"), (&node, "master")];
+        let tokens = tokens.map(|(secret, role)| (secret.id().to_owned(), token(secret, role))).into();
+        let accounts = Accounts::default();
+        accounts.set_tokens(token_accounts(&AccessState { tokens, ..AccessState::default() }));
+        let log_in = |token: &Token| {
+            let source = IpAddr::V4(Ipv4Addr::LOCALHOST);
+            accounts.log_in(&format!("Bearer {token}"), source, Time::from_nanos(50))
+        };
+        assert_eq!(log_in(&person).map(|identity| identity.role().to_owned()), Ok("viewer".to_owned()));
+        assert_eq!(log_in(&node), Err(LoginError::Rejected));
+    }
 
     #[test]
     fn expired_tokens_are_no_valid_logins() {

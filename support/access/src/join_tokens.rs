@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use access::AccessState;
-use access::messages::{AGENT, MASTER};
 use libactor::login::{Fingerprint, Token};
 use libactor::security::{Authority, write_private};
 use tokio::sync::watch;
+
+use crate::AccessState;
+use crate::messages::{AGENT, MASTER};
 
 /// File with the generation of the tokens. Without it, they are the first ones.
 const GENERATION: &str = "join_generation";

@@ -15,18 +15,27 @@
 //! | [`change`] | changes of reservations and volumes |
 //! | [`login`] | accounts, passwords, tokens of executors, and the encryption of secrets |
 //! | [`messages`] | roles that may send the messages between nodes |
-//! | `tokens` | tokens and revoked nodes |
+//! | `tokens`, [`follow`] | tokens and revoked nodes, and their effect on a running node |
+//! | [`join_tokens`] | tokens with which nodes of other hosts join |
+//! | [`credentials`] | password files of Mesos |
+//! | [`realm`] | the parts of the HTTP API that have their own login |
+//! | [`audit`] | the log of changes and rejected requests |
 
 pub mod acls;
 pub mod action;
+pub mod audit;
 pub mod change;
+pub mod credentials;
 pub mod decision;
 pub mod endpoint;
+pub mod follow;
+pub mod join_tokens;
 pub mod launch;
 pub mod level;
 pub mod login;
 pub mod messages;
 mod parse;
+pub mod realm;
 #[cfg(test)]
 mod tests;
 mod tokens;

@@ -53,6 +53,7 @@ impl Realm {
                 ..,
             ]
             | ["reserve" | "unreserve" | "create-volumes" | "destroy-volumes", ..]
+            | ["meseta", "v1", "tokens" | "nodes" | "secrets", ..]
             | ["maintenance", "schedule", ..] => Some(Self::ReadWrite),
             _ if !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS) => Some(Self::ReadWrite),
             _ => Some(Self::ReadOnly),
@@ -83,6 +84,8 @@ mod tests {
                 "/api/v1 /master/api/v1 /teardown /weights /master/machine/down /logging/toggle /tokens",
                 "readwrite",
             ),
+            ("/meseta/v1/tokens /master/meseta/v1/secrets /meseta/v1/nodes/revoke", "readwrite"),
+            ("/meseta/v1/jobs /meseta/v1/health", "readonly"),
             ("/index.html /ui/main.js /ui/api/login /master/ui/api/link", ""),
             ("/ui/api/watch /ui/api/session", "readonly"),
             ("/api/v1/scheduler /master/api/v1/scheduler", "scheduler"),
