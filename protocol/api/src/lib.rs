@@ -1,1 +1,45 @@
-//! Requests and responses of Meseta's own HTTP API, and the job file.
+//! Requests and responses of Meseta's own HTTP API, which servers and clients share.
+//!
+//! All paths start with [`PREFIX`]. Bodies are JSON, and a rejected request is answered with an [`ApiError`].
+//! Points in time are seconds since 1970. `docs/openapi.json` is generated from these types.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`tasks`] | finding and killing the tasks of all frameworks |
+//! | [`sandboxes`] | files, output and resource usage of tasks, read through the master |
+//! | [`explain`] | why a framework gets no offers |
+//! | [`tokens`], [`secrets`], [`permissions`] | access to the cluster |
+//! | [`images`] | images that an agent has stored |
+//! | [`masters`] | the members of the cluster |
+//! | [`mesos`] | Mesos's objects: agents, frameworks and roles |
+//!
+//! ```
+//! use api::{ApiError, ErrorCode};
+//!
+//! let error = ApiError::from_response(404, br#"{"code": "not_found", "message": "there is no job 'web'"}"#);
+//! assert_eq!(error.code, ErrorCode::NotFound);
+//! ```
+
+#![warn(missing_docs)]
+
+mod error;
+pub mod explain;
+pub mod images;
+pub mod masters;
+pub mod mesos;
+pub mod permissions;
+pub mod sandboxes;
+pub mod secrets;
+pub mod tasks;
+pub mod text;
+pub mod tokens;
+
+pub use error::{ApiError, ErrorCode};
+
+/// Start of all paths of this version of the API. `/api/v1` belongs to Mesos.
+pub const PREFIX: &str = "/meseta/v1";
+
+/// Body of a request without parameters, or of a response without a result: `{}`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+pub struct Empty {}

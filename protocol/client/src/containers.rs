@@ -1,113 +1,109 @@
-//! Calls on containers, to their agent or through the leading master. All methods block.
+//! Calls on containers, to their agent or through the leading master.
 
 use std::io::Read;
 use std::time::Duration;
 
+use api::sandboxes::{self, AgentQuery};
+use protocol::AgentId;
 use protocol::wire::negotiate::RECORDIO;
 use protocol::wire::v1::agent::{Call, call};
 use protocol::wire::{self, Format};
-use ureq::http::Response;
+use ureq::http::header;
 use ureq::typestate::WithBody;
 use ureq::{AsSendBody, Body, RequestBuilder, SendBody};
 
-use super::http::{ServerConnection, describe};
-use super::login::Server;
-use super::{HttpError, MasterClient, query};
-use crate::exit::{self, ExitError};
+use crate::http::{MAX_PART_BYTES, OpenResponse, ServerConnection, describe};
+use crate::login::Server;
+use crate::mesos::API_V1;
+use crate::{Client, ClientError, Request, Response};
 
 const PROTOBUF: &str = Format::Protobuf.content_type();
 /// Time for an agent to show that it can be used directly.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The API of one agent. Clones share their connections.
+/// The API of one agent, for sessions in its containers. Clones share their connections.
 #[derive(Clone, Debug)]
 pub struct ContainerEndpoint {
     connection: ServerConnection,
-    path: String,
+    /// The path with its parameters.
+    target: String,
 }
 
 impl ContainerEndpoint {
     /// Connects to the agent at `host:port`.
     ///
     /// # Errors
-    /// The agent cannot be reached, or does not accept the login.
-    pub fn direct(address: &str) -> Result<Self, ExitError> {
-        let endpoint = Self::new(address, Server::Agent, "/api/v1".to_owned())?;
-        let probe = Call { r#type: Some(call::Type::GetHealth.into()), ..Default::default() };
-        let request = endpoint.connection.post(&endpoint.path).content_type(PROTOBUF);
-        let mut body = accepted(request.send(wire::encode(Format::Protobuf, &probe)))?;
-        // The next call can then use the same connection.
-        body.read_to_vec().map_err(|error| unreachable(describe(error, PROBE_TIMEOUT)))?;
+    /// The agent cannot be reached, or does not accept the login. [`Client::log_in_at`] may help then.
+    pub fn direct(client: &Client, address: &str) -> Result<Self, ClientError> {
+        let endpoint = Self::new(client, address, Server::Agent, API_V1.to_owned())?;
+        let health = Call { r#type: Some(call::Type::GetHealth.into()), ..Call::default() };
+        let probe = Request::post_message(API_V1, &health)
+            .with_timeout(PROBE_TIMEOUT)
+            .with_max_response_bytes(MAX_PART_BYTES);
+        endpoint.connection.exchange(&probe).map_err(|error| error.at(address))?.accepted()?;
         Ok(endpoint)
     }
 
-    /// Uses the master that has served the last request of a client.
+    /// Uses the leading master, which relays the calls to an agent.
     ///
     /// # Errors
-    /// The master cannot be reached.
-    pub fn through_master(client: &MasterClient, agent_id: &str) -> Result<Self, ExitError> {
-        let leader =
-            client.leader.as_deref().ok_or_else(|| ExitError::new(exit::UNREACHABLE, "no master leads"))?;
-        Self::new(leader, Server::Master, query("/agents/containers", &[("agent_id", agent_id)]))
+    /// No master leads.
+    pub fn through_master(client: &Client, agent_id: &AgentId) -> Result<Self, ClientError> {
+        let relay = Request::get(sandboxes::CONTAINERS).with_query(&AgentQuery { agent_id: agent_id.clone() });
+        Self::new(client, &client.leader()?, Server::Master, relay.target)
     }
 
-    fn new(address: &str, server: Server, path: String) -> Result<Self, ExitError> {
-        Ok(Self {
-            connection: ServerConnection::new(address, server, PROTOBUF, PROBE_TIMEOUT)
-                .map_err(unreachable)?,
-            path,
-        })
-    }
-
-    fn request(&self) -> RequestBuilder<WithBody> {
-        self.connection.post(&self.path).config().timeout_global(None).build()
+    fn new(client: &Client, address: &str, server: Server, target: String) -> Result<Self, ClientError> {
+        let connection =
+            ServerConnection::new(address, server, client.login()).map_err(|error| error.at(address))?;
+        Ok(Self { connection, target })
     }
 
     /// Makes a call, and returns the body of its response, which may be a stream.
     ///
     /// # Errors
     /// The call is rejected, or the connection fails.
-    pub fn call(&self, call: &Call) -> Result<impl Read + Send + use<>, ExitError> {
-        accepted(self.request().content_type(PROTOBUF).send(wire::encode(Format::Protobuf, call)))
-            .map(Body::into_reader)
+    pub fn call(&self, call: &Call) -> Result<impl Read + Send + use<>, ClientError> {
+        let response = self.request().content_type(PROTOBUF).send(wire::encode(Format::Protobuf, call));
+        self.accepted(response).map(Body::into_reader)
     }
 
     /// Sends records of calls as they become available.
     ///
     /// # Errors
     /// As for [`Self::call`].
-    pub fn stream(&self, records: &mut dyn Read) -> Result<(), ExitError> {
+    pub fn stream(&self, records: &mut dyn Read) -> Result<(), ClientError> {
         self.send_records(SendBody::from_reader(records))
     }
 
-    /// Sends records of calls at once. The server reads them all before it responds, so a rejection is never lost.
+    /// Sends records of calls at once. The server reads them all before it responds, so a rejection is never
+    /// lost.
     ///
     /// # Errors
     /// As for [`Self::call`].
-    pub fn send(&self, records: &[u8]) -> Result<(), ExitError> {
+    pub fn send(&self, records: &[u8]) -> Result<(), ClientError> {
         self.send_records(records)
     }
 
-    fn send_records(&self, records: impl AsSendBody) -> Result<(), ExitError> {
+    fn send_records(&self, records: impl AsSendBody) -> Result<(), ClientError> {
         let request = self.request().content_type(RECORDIO).header("message-content-type", PROTOBUF);
-        // A server that responds before the end of the body closes the connection.
-        accepted(request.header("connection", "close").send(records)).map(drop)
+        // A server that responds before the end of the body closes the connection, so it must not be reused.
+        self.accepted(request.header(header::CONNECTION, "close").send(records)).map(drop)
     }
-}
 
-fn unreachable(error: HttpError) -> ExitError {
-    ExitError::new(exit::UNREACHABLE, error.to_string())
-}
-
-fn accepted(response: Result<Response<Body>, ureq::Error>) -> Result<Body, ExitError> {
-    let (head, mut body) =
-        response.map_err(|error| unreachable(describe(error, PROBE_TIMEOUT)))?.into_parts();
-    if head.status.is_success() {
-        return Ok(body);
+    /// Starts a request without a timeout, because a session lasts as long as its user wants.
+    fn request(&self) -> RequestBuilder<WithBody> {
+        self.connection.post(&self.target, None).header(header::ACCEPT, PROTOBUF)
     }
-    let text = body.read_to_string().ok().filter(|text| !text.is_empty());
-    Err(ExitError::of_http(
-        head.status.as_u16(),
-        text.unwrap_or_else(|| head.status.to_string()).trim().to_owned(),
-    ))
+
+    fn accepted(&self, response: Result<OpenResponse, ureq::Error>) -> Result<Body, ClientError> {
+        let response = response.map_err(|error| describe(error, PROBE_TIMEOUT).at(&self.connection.address))?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response.into_body());
+        }
+        // The server may close the connection after the head. The status alone still names the failure.
+        let rejection = Response::read(response, MAX_PART_BYTES).unwrap_or(Response { status, body: Vec::new() });
+        Err(rejection.error().into())
+    }
 }

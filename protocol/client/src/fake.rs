@@ -1,102 +1,144 @@
 //! HTTP server for tests that answers as a master does.
 
-use std::sync::{Arc, Mutex};
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
-use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinHandle, JoinSet};
+use api::masters::{MasterStatus, Member, MemberId, MemberRole};
 
-pub struct FakeMaster {
-    pub address: String,
-    pub state: Arc<Mutex<FakeState>>,
-    server: JoinHandle<()>,
+use crate::status::tests::status;
+use crate::{Client, Cluster};
+
+pub(crate) struct FakeMaster {
+    pub(crate) address: String,
+    pub(crate) state: Arc<Mutex<FakeState>>,
+    /// Signals each request other than for the status.
+    requested: Arc<Condvar>,
+    server: Mutex<Option<JoinHandle<()>>>,
 }
 
-#[derive(Clone, Default)]
-pub struct FakeState {
-    pub id: u64,
-    pub term: u64,
-    /// Master that leads, as this one reports.
-    pub leader: Option<u64>,
-    /// Members as the status page lists them.
-    pub members: Vec<Value>,
-    /// Change of members that is in progress.
-    pub change: Option<String>,
-    /// Status codes and bodies of the responses to further requests; the last is repeated. If there is none, the
-    /// requests are never answered.
-    pub responses: Vec<(u16, String)>,
+pub(crate) struct FakeState {
+    pub(crate) status: MasterStatus,
+    /// Status codes and bodies of the responses to further requests; the last is repeated. If there is none,
+    /// the requests are never answered.
+    responses: Vec<(u16, String)>,
+    /// Number of these requests.
+    requests: usize,
+    unanswered: Vec<TcpStream>,
+    is_stopped: bool,
 }
 
 impl FakeMaster {
-    pub async fn start(id: u64, leader: Option<u64>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    pub(crate) fn start(id: u64, leader: Option<u64>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let members = vec![member(id, &address, "follower")];
-        let state = FakeState { id, term: 1, leader, members, ..FakeState::default() };
-        let state = Arc::new(Mutex::new(state));
-        let server = tokio::spawn(serve(listener, state.clone()));
-        Self { address, state, server }
+        let state = Arc::new(Mutex::new(FakeState {
+            status: status(id, 1, leader, 10, vec![member(id, &address, MemberRole::Follower)]),
+            responses: Vec::new(),
+            requests: 0,
+            unanswered: Vec::new(),
+            is_stopped: false,
+        }));
+        let requested = Arc::new(Condvar::new());
+        let server = thread::spawn({
+            let state = state.clone();
+            let requested = requested.clone();
+            move || serve(&listener, &state, &requested)
+        });
+        Self { address, state, requested, server: Mutex::new(Some(server)) }
     }
 
     /// Starts masters that know each other. The first one leads.
-    pub async fn start_cluster(count: u64) -> Vec<Self> {
-        let mut masters = Vec::new();
-        for id in 1..=count {
-            masters.push(Self::start(id, Some(1)).await);
-        }
-        let members: Vec<Value> =
-            masters.iter().flat_map(|master| master.state.lock().unwrap().members.clone()).collect();
+    pub(crate) fn start_cluster(count: u64) -> Vec<Self> {
+        let masters: Vec<_> = (1..=count).map(|id| Self::start(id, Some(1))).collect();
+        let members: Vec<_> =
+            masters.iter().flat_map(|master| master.state.lock().unwrap().status.masters.clone()).collect();
         for master in &masters {
-            master.state.lock().unwrap().members = members.clone();
+            master.state.lock().unwrap().status.masters = members.clone();
         }
         masters
     }
 
-    pub fn respond(&self, responses: &[(u16, &str)]) {
+    pub(crate) fn respond(&self, responses: &[(u16, &str)]) {
         let responses = responses.iter().map(|(code, body)| (*code, (*body).to_owned())).collect();
         self.state.lock().unwrap().responses = responses;
     }
 
+    /// Lets this master report another leader.
+    pub(crate) fn elect(&self, id: u64, term: u64) {
+        let status = &mut self.state.lock().unwrap().status;
+        status.leader = Some(MemberId(id));
+        status.term = term;
+    }
+
+    /// Waits for a request other than for the status.
+    pub(crate) fn wait_for_request(&self) {
+        drop(self.requested.wait_while(self.state.lock().unwrap(), |state| state.requests == 0).unwrap());
+    }
+
     /// Closes the port and all connections.
-    pub fn stop(&self) {
-        self.server.abort();
+    pub(crate) fn stop(&self) {
+        let Some(server) = self.server.lock().unwrap().take() else { return };
+        self.state.lock().unwrap().is_stopped = true;
+        // The server only reads the flag after a connection. Another one may have ended it already.
+        TcpStream::connect(&self.address).ok();
+        server.join().unwrap();
+        self.state.lock().unwrap().unanswered.clear();
+    }
+}
+
+impl Drop for FakeMaster {
+    fn drop(&mut self) {
+        self.stop();
     }
 }
 
 /// Returns a member as the status page describes it.
-pub fn member(id: u64, address: &str, role: &str) -> Value {
-    json!({ "id": id, "address": address, "role": role, "matched": null, "active": null })
+pub(crate) fn member(id: u64, address: &str, role: MemberRole) -> Member {
+    Member { id: MemberId(id), address: address.to_owned(), disk: None, role, matched: None, active: None }
 }
 
-async fn serve(listener: TcpListener, state: Arc<Mutex<FakeState>>) {
-    let mut connections = JoinSet::new();
-    while let Ok((stream, _)) = listener.accept().await {
-        connections.spawn(answer(stream, state.clone()));
-    }
+/// Returns a client without a login.
+pub(crate) fn client(masters: &[&str], leader_timeout: Duration) -> Client {
+    let masters = masters.iter().map(ToString::to_string).collect();
+    Client::new(Cluster { masters, token: None }).with_leader_timeout(leader_timeout)
 }
 
-async fn answer(mut stream: TcpStream, state: Arc<Mutex<FakeState>>) {
-    let (mut request, mut buffer) = (String::new(), [0; 4096]);
+/// Reads a request whose body, if it has one, is a JSON object. Returns `None` if the client has left.
+pub(crate) fn read_request(stream: &mut TcpStream) -> Option<String> {
+    let mut request = String::new();
+    let mut buffer = [0; 4096];
     while !(request.contains("\r\n\r\n") && (request.starts_with("GET") || request.ends_with('}'))) {
-        match stream.read(&mut buffer).await {
-            Ok(length) if length > 0 => request.push_str(std::str::from_utf8(&buffer[..length]).unwrap()),
-            _ => return,
-        }
+        let length = stream.read(&mut buffer).ok().filter(|length| *length > 0)?;
+        request.push_str(std::str::from_utf8(&buffer[..length]).unwrap());
     }
-    let response = if request.starts_with("GET /masters/status ") {
-        let FakeState { id, term, leader, members, change, .. } = state.lock().unwrap().clone();
-        let status = json!({
-            "cluster": null, "id": id, "leader": leader, "term": term, "commit": 10, "applied": 10,
-            "masters": members, "change": change,
-        });
-        Some((200, status.to_string()))
-    } else {
-        let responses = &mut state.lock().unwrap().responses;
-        if responses.len() > 1 { Some(responses.remove(0)) } else { responses.first().cloned() }
-    };
-    let Some((code, body)) = response else { return std::future::pending().await };
-    let response = format!("HTTP/1.1 {code} x\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    // The client may have closed the connection.
-    stream.write_all(response.as_bytes()).await.ok();
+    Some(request)
+}
+
+fn serve(listener: &TcpListener, state: &Mutex<FakeState>, requested: &Condvar) {
+    for mut stream in listener.incoming().flatten() {
+        let request = read_request(&mut stream);
+        let mut state = state.lock().unwrap();
+        if state.is_stopped {
+            return;
+        }
+        let Some(request) = request else { continue };
+        let response = if request.starts_with("GET /masters/status ") {
+            Some((200, serde_json::to_string(&state.status).unwrap()))
+        } else {
+            state.requests += 1;
+            requested.notify_all();
+            let responses = &mut state.responses;
+            if responses.len() > 1 { Some(responses.remove(0)) } else { responses.first().cloned() }
+        };
+        let Some((code, body)) = response else {
+            state.unanswered.push(stream);
+            continue;
+        };
+        let response = format!("HTTP/1.1 {code} x\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        // The client may have closed the connection.
+        stream.write_all(response.as_bytes()).ok();
+    }
 }

@@ -1,249 +1,428 @@
-//! Client for the masters of a cluster, over HTTP. All commands find the leading master with it.
+//! The search for the leading master, and requests to it.
 //!
-//! The user names one or more masters. [`MasterClient`] asks them for their status at `/masters/status`; each answer
-//! names all members of the cluster, and one of them says that it leads.
-
-mod containers;
-#[cfg(test)]
-pub mod fake;
-mod http;
-mod login;
-mod mesos_output;
-mod sandbox;
-mod status;
+//! The user names one or more masters. The client asks them for their status; each answer names all members
+//! of the cluster, and one of them reports that it leads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::Duration;
 
+use api::masters::MasterStatus;
 use libactor::Clock;
-use tokio::task::JoinSet;
+use libactor::login::Token;
+use libactor::security::NodeCertificate;
+use libactor::sync::lock;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use ureq::http::StatusCode;
 
-pub use self::containers::ContainerEndpoint;
-pub use self::http::{BlockingClient, HttpError, Request, Response, query, send, send_to_scheduler};
-pub use self::login::{certificate_for_driver, token, use_token};
-pub use self::sandbox::{FileEntry, SandboxClient, TaskSandbox};
-#[cfg(test)]
-pub use self::status::tests as status_tests;
-pub use self::status::{ClusterStatus, MasterStatus, Member, MemberRole};
-use crate::commands::{CommandError, print_error};
-use crate::exit::{self, ExitError};
+use crate::http::ServerConnection;
+use crate::login::{Login, Server};
+use crate::{ClientError, Cluster, ClusterStatus, ConnectionError, Request, Response};
 
 /// Time for a master to report its status, which it does without asking others.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1800);
-/// Time for the leader to execute a request, which may have to wait for the disks of a majority.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before masters are asked again.
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Time after which a client that fails fast reports why it still waits.
+const REPORTED_DELAY: Duration = Duration::from_millis(1500);
+/// Number of addresses from which on no further ones are learned. Asking a master takes a thread.
+const MAX_ADDRESSES: usize = 256;
+/// Start of the paths that a scheduler of jobs serves.
+const JOBS_PREFIX: &str = "/meseta/v1/jobs";
 
-/// Reason why no master serves a request.
-#[derive(Debug, thiserror::Error)]
-enum NotServed {
-    /// Masters exist, but none leads, or they are slow.
-    #[error("{0}")]
-    Unavailable(String),
-    /// No address accepts a connection, or belongs to a master.
-    #[error("{0}")]
-    Unreachable(String),
-    /// All masters reject the login, so a retry is of no use.
-    #[error("{0}")]
-    Denied(String),
-}
-
-impl NotServed {
-    fn into_error(self) -> CommandError {
-        let advice = "start a master, or name others with --master or 'meseta context'";
-        Box::new(match self {
-            Self::Denied(problem) => ExitError::new(exit::DENIED, problem),
-            problem => ExitError::new(exit::UNREACHABLE, format!("{problem}; {advice}")),
-        })
-    }
-}
-
+/// A client of one cluster. Its methods block.
 #[derive(Clone, Debug)]
-pub struct MasterClient {
-    pub clock: Clock,
-    /// Masters as `host:port`: those that the user named, and further members of the cluster.
-    addresses: Vec<String>,
-    /// Address of the leader, once it is known.
-    leader: Option<String>,
-    /// Time for which [`MasterClient::ask_leader`] retries.
+pub struct Client {
+    shared: Arc<SharedKnowledge>,
+    clock: Clock,
+    /// Time for which a request is repeated while no master serves it.
     leader_timeout: Duration,
-    /// Whether the first request fails at once if no master can be reached, and says why it waits otherwise.
-    pub fails_fast: bool,
+    /// Present if the client fails fast. Receives the reason of a delay.
+    on_delay: Option<fn(&str)>,
+    /// Address of a scheduler of jobs that runs apart from the masters.
+    scheduler: Option<String>,
 }
 
-impl MasterClient {
-    pub fn new(addresses: Vec<String>, leader_timeout: Duration) -> Self {
-        Self { clock: Clock::real(), addresses, leader: None, leader_timeout, fails_fast: false }
+/// Facts about the cluster that all clones of a client share.
+#[derive(Debug)]
+struct SharedKnowledge {
+    login: Login,
+    /// Masters as `host:port`: those that the user has named, and further members of the cluster.
+    addresses: Mutex<Vec<String>>,
+    /// Address of the master that has served the last request.
+    leader: Mutex<Option<String>>,
+    /// Whether a leader has ever served a request.
+    was_served: AtomicBool,
+}
+
+/// The answers of masters to requests for their status.
+#[derive(Default)]
+struct Survey {
+    status: ClusterStatus,
+    /// The reasons why masters have not answered, by address.
+    errors: BTreeMap<String, ConnectionError>,
+}
+
+/// The answer of one master to a request for its status.
+struct StatusAnswer {
+    address: String,
+    result: Result<MasterStatus, ConnectionError>,
+}
+
+impl Client {
+    /// Creates a client that sends each request once, and does not wait for a leader.
+    pub fn new(cluster: Cluster) -> Self {
+        let shared = SharedKnowledge {
+            login: Login::new(cluster.token),
+            addresses: Mutex::new(cluster.masters),
+            leader: Mutex::default(),
+            was_served: AtomicBool::new(false),
+        };
+        Self {
+            shared: Arc::new(shared),
+            clock: Clock::real(),
+            leader_timeout: Duration::ZERO,
+            on_delay: None,
+            scheduler: None,
+        }
     }
 
-    /// Returns a client for the same masters that does not wait for a leader.
+    /// Sets the time for which a request is repeated while no master leads.
+    pub fn with_leader_timeout(self, leader_timeout: Duration) -> Self {
+        Self { leader_timeout, ..self }
+    }
+
+    /// Lets the first request fail at once if no master can be reached at all. If masters answer but none
+    /// leads, the request waits as usual, and `on_delay` receives a sentence about the reason.
+    pub fn failing_fast(self, on_delay: fn(&str)) -> Self {
+        Self { on_delay: Some(on_delay), ..self }
+    }
+
+    /// Sends the requests for jobs to a scheduler at `host:port` that runs apart from the masters.
+    pub fn with_scheduler(self, scheduler: Option<String>) -> Self {
+        Self { scheduler, ..self }
+    }
+
+    /// Returns a client for the same cluster that does not wait for a leader.
     pub fn without_retries(&self) -> Self {
-        Self { leader_timeout: Duration::ZERO, fails_fast: false, ..self.clone() }
+        Self { leader_timeout: Duration::ZERO, on_delay: None, ..self.clone() }
     }
 
-    /// Waits before masters are asked again.
-    pub async fn pause(&self) {
-        self.clock.sleep(RETRY_INTERVAL).await;
+    /// Returns the clock by which the client measures its timeouts.
+    pub fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    /// Returns the masters as `host:port`: those that the user has named, then those that were learned.
+    pub fn masters(&self) -> Vec<String> {
+        lock(&self.shared.addresses).clone()
+    }
+
+    /// Returns the token with which the client logs in, if it has one.
+    pub fn token(&self) -> Option<&Token> {
+        self.login().token()
+    }
+
+    /// Waits for half a second, before the masters are asked again.
+    #[allow(clippy::disallowed_methods, reason = "the masters are polled, and the client has no runtime")]
+    pub fn pause(&self) {
+        thread::sleep(RETRY_INTERVAL);
+    }
+
+    /// Requests a JSON document.
+    ///
+    /// # Errors
+    /// As for [`Self::send`], or the response does not have this type.
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        self.send(&Request::get(path))?.json()
+    }
+
+    /// Requests a JSON document, with the fields of `query` as parameters.
+    ///
+    /// # Errors
+    /// As for [`Self::get`].
+    pub fn get_with<T: DeserializeOwned>(&self, path: &str, query: &impl Serialize) -> Result<T, ClientError> {
+        self.send(&Request::get(path).with_query(query))?.json()
+    }
+
+    /// Posts a JSON document, and returns that of the response.
+    ///
+    /// # Errors
+    /// As for [`Self::get`].
+    pub fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, ClientError> {
+        self.send(&Request::post(path, body))?.json()
+    }
+
+    /// Sends a request to the leading master, and returns its successful response. If a response is lost, the
+    /// request is sent again, so it must be idempotent.
+    ///
+    /// # Errors
+    /// The master rejects the request, or no master leads for too long.
+    pub fn send(&self, request: &Request) -> Result<Response, ClientError> {
+        let response = match &self.scheduler {
+            // The scheduler has no certificate of a master, and could not verify the token.
+            Some(address) if request.target.starts_with(JOBS_PREFIX) => {
+                ServerConnection::without_login(address).exchange(request).map_err(|error| error.at(address))?
+            }
+            _ => self.ask_leader(request)?,
+        };
+        response.accepted_for(request, Server::Master)
     }
 
     /// Returns the status of every master that answers.
     ///
     /// # Errors
     /// No master answers.
-    pub async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
-        let status = self.survey(|_| false).await;
-        status.map_err(NotServed::into_error)
+    pub fn status(&self) -> Result<ClusterStatus, ClientError> {
+        self.survey(|_| false)
+    }
+
+    /// Asks the master at `host:port` for its status.
+    ///
+    /// # Errors
+    /// The server does not answer, or is not a master of Meseta.
+    pub fn status_of(&self, address: &str) -> Result<MasterStatus, ConnectionError> {
+        let (sender, answers) = sync_channel(1);
+        self.request_status(address, sender)?;
+        answers.recv_timeout(STATUS_TIMEOUT).map_err(|_| ConnectionError::Timeout(STATUS_TIMEOUT))?.result
     }
 
     /// Explains why no master accepts connections, if that is so.
-    pub async fn unreachable_reason(&mut self) -> Option<CommandError> {
-        let problem = self.survey(|_| true).await.err()?;
-        matches!(problem, NotServed::Unreachable(_)).then(|| problem.into_error())
+    pub fn unreachable_reason(&self) -> Option<ClientError> {
+        self.survey(|_| true).err().filter(|error| matches!(error, ClientError::NoMaster(_)))
     }
 
-    /// Sends a request to the leading master and returns its response. If the response is lost, the request is sent
-    /// again, so it must be idempotent.
+    /// Returns the address of the master that has served the last request, or else looks for the leader once.
     ///
     /// # Errors
-    /// No master leads for too long.
-    pub async fn ask_leader(&mut self, request: &Request) -> Result<Response, CommandError> {
-        let (start, fails_fast) = (self.clock.now(), std::mem::take(&mut self.fails_fast));
-        let mut reports_delay = fails_fast;
+    /// No master answers, or none leads.
+    pub fn leader(&self) -> Result<String, ClientError> {
+        let known = lock(&self.shared.leader).clone();
+        if let Some(leader) = known {
+            return Ok(leader);
+        }
+        let status = self.survey(|status| status.leader().is_some())?;
+        match status.leader() {
+            Some(leader) => Ok(leader.answered_at.clone()),
+            None => Err(ClientError::NoLeader(status.leaderless_reason().unwrap_or_default())),
+        }
+    }
+
+    /// Requests a login from a master of this host, for masters or agents that have demanded one. Returns
+    /// whether the client has such a login now.
+    pub fn log_in_at(&self, servers: &[String]) -> bool {
+        self.login().log_in_locally(servers, &self.masters())
+    }
+
+    /// Returns a certificate for a scheduler driver, if there is no token, none of `masters` is on this host,
+    /// and another master of the same cluster is.
+    pub fn certificate_for_driver(&self, masters: &[String]) -> Option<NodeCertificate> {
+        self.login().certificate_for_driver(masters)
+    }
+
+    pub(crate) fn login(&self) -> &Login {
+        &self.shared.login
+    }
+
+    /// Records whether a master has served a request as the leader.
+    pub(crate) fn record_leader(&self, address: &str, has_served: bool) {
+        let mut leader = lock(&self.shared.leader);
+        if has_served {
+            *leader = Some(address.to_owned());
+            self.shared.was_served.store(true, Ordering::Relaxed);
+        } else {
+            leader.take_if(|known| known == address);
+        }
+    }
+
+    /// Sends a request to a master or agent over a connection of its own. A server that demands a login gets
+    /// the request again if a master of this host issues one.
+    pub(crate) fn exchange(
+        &self,
+        address: &str,
+        server: Server,
+        request: &Request,
+    ) -> Result<Response, ConnectionError> {
+        let had_login = self.login().is_local();
+        let send = || ServerConnection::new(address, server, self.login())?.exchange(request);
+        let response = send()?;
+        if response.status == StatusCode::UNAUTHORIZED && !had_login && self.log_in_at(&[address.to_owned()]) {
+            return send();
+        }
+        Ok(response)
+    }
+
+    /// Repeats a request until a leader responds, with any status.
+    fn ask_leader(&self, request: &Request) -> Result<Response, ClientError> {
+        let start = self.clock.now();
+        let mut on_delay = self.on_delay.filter(|_| !self.shared.was_served.load(Ordering::Relaxed));
+        let fails_fast = on_delay.is_some();
         loop {
-            let problem = match self.find_leader().await {
-                Ok(leader) => match send(&leader, request, REQUEST_TIMEOUT).await {
-                    Ok(Response { status: 307, .. }) => format!("{leader}: another master leads now"),
-                    // The status of masters needs no login with `--no-authenticate_http_readonly`.
-                    Ok(Response { status: 401, .. })
-                        if self.log_in_at(std::slice::from_ref(&leader)).await =>
-                    {
-                        continue;
-                    }
-                    // The master has just been elected, or deposed.
-                    Ok(Response { status: 503, body }) => format!("{leader}: {body}"),
-                    Ok(response) => {
-                        self.leader = Some(leader);
-                        return Ok(response);
-                    }
-                    Err(error) => format!("{leader}: {error}"),
-                },
-                Err(NotServed::Unavailable(problem)) => problem,
-                Err(NotServed::Unreachable(problem)) if !fails_fast => problem,
-                Err(problem) => return Err(problem.into_error()),
+            let problem = match self.ask_leader_once(request) {
+                Err(ClientError::NoLeader(problem)) => problem,
+                Err(ClientError::NoMaster(problem)) if !fails_fast => problem,
+                result => return result,
             };
             let waited = self.clock.now().since(start);
             if waited >= self.leader_timeout {
-                return Err(NotServed::Unavailable(problem).into_error());
+                return Err(ClientError::NoLeader(problem));
             }
-            if waited >= 3 * RETRY_INTERVAL && std::mem::take(&mut reports_delay) {
-                print_error("", &format!("{problem}; still trying, 'meseta master list' shows the masters"));
+            if waited >= REPORTED_DELAY
+                && let Some(report) = on_delay.take()
+            {
+                report(&format!("{problem}; still trying, 'meseta master list' shows the masters"));
             }
-            self.pause().await;
+            self.pause();
         }
     }
 
-    /// Requests a login from a master of this host, for masters or agents that have demanded one. Returns whether there is a new one.
-    pub async fn log_in_at(&self, servers: &[String]) -> bool {
-        !servers.is_empty() && login::log_in_locally(servers, &self.addresses).await
+    fn ask_leader_once(&self, request: &Request) -> Result<Response, ClientError> {
+        let leader = self.leader()?;
+        let problem = match self.exchange(&leader, Server::Master, request) {
+            Ok(response) if response.status == StatusCode::TEMPORARY_REDIRECT => {
+                "another master leads now".to_owned()
+            }
+            // The master has just been elected, or deposed.
+            Ok(response) if response.status == StatusCode::SERVICE_UNAVAILABLE => response.error().message,
+            Ok(response) => {
+                self.record_leader(&leader, true);
+                return Ok(response);
+            }
+            Err(error) => error.to_string(),
+        };
+        self.record_leader(&leader, false);
+        Err(ClientError::NoLeader(format!("{leader}: {problem}")))
     }
 
-    /// Returns the address of the leader, or explains why there is none.
-    async fn find_leader(&mut self) -> Result<String, NotServed> {
-        if let Some(leader) = self.leader.take() {
-            return Ok(leader);
+    /// Collects the statuses of the masters. If some require a login, requests one from a master of this host.
+    fn survey(&self, is_enough: fn(&ClusterStatus) -> bool) -> Result<ClusterStatus, ClientError> {
+        let had_login = self.login().is_local();
+        let mut survey = self.ask_all(is_enough);
+        let is_complete = !survey.status.0.is_empty() && is_enough(&survey.status);
+        if !is_complete && !had_login && self.log_in_at(&survey.closed_masters()) {
+            survey = self.ask_all(is_enough);
         }
-        let status = self.survey(|status| status.leader().is_some()).await?;
-        match status.leader() {
-            Some(leader) => Ok(leader.answered_at.clone()),
-            None => Err(NotServed::Unavailable(status.leaderless_reason().unwrap_or_default())),
-        }
+        survey.into_status()
     }
 
-    /// Collects the statuses of the masters. If some require a login, requests one from the master of this host.
-    async fn survey(&mut self, enough: fn(&ClusterStatus) -> bool) -> Result<ClusterStatus, NotServed> {
-        let (mut status, mut errors) = self.ask_all(enough).await;
-        let needs_login = |error: &HttpError| *error == HttpError::NoLogin;
-        let closed: Vec<String> = errors
-            .iter()
-            .filter(|(_, error)| needs_login(error))
-            .map(|(address, _)| address.clone())
-            .collect();
-        if !enough(&status) && self.log_in_at(&closed).await {
-            (status, errors) = self.ask_all(enough).await;
-        }
-        if !status.0.is_empty() {
-            return Ok(status);
-        }
-        if errors.values().all(needs_login) {
-            return Err(NotServed::Denied(HttpError::NoLogin.to_string()));
-        }
-        let list: Vec<_> = errors.iter().map(|(address, error)| format!("{address}: {error}")).collect();
-        let (list, any) = (list.join("; "), |is: fn(&HttpError) -> bool| errors.values().any(is));
-        Err(if any(|error| matches!(error, HttpError::Login(_) | HttpError::NoLogin)) {
-            NotServed::Denied(list)
-        } else if any(|error| matches!(error, HttpError::Timeout(_) | HttpError::Unavailable(_))) {
-            NotServed::Unavailable(format!("no master answers ({list})"))
-        } else {
-            NotServed::Unreachable(format!("no master answers ({list})"))
-        })
-    }
-
-    /// Asks all masters for their status at the same time, until `enough` have answered. Also returns the errors by address.
-    async fn ask_all(
-        &mut self,
-        enough: fn(&ClusterStatus) -> bool,
-    ) -> (ClusterStatus, BTreeMap<String, HttpError>) {
-        let mut status = ClusterStatus::default();
-        let mut errors = BTreeMap::new();
+    /// Asks all masters for their status at the same time, until enough have answered.
+    fn ask_all(&self, is_enough: fn(&ClusterStatus) -> bool) -> Survey {
+        let mut survey = Survey::default();
         let mut asked = BTreeSet::new();
-        let mut pending = JoinSet::new();
+        let mut pending = BTreeSet::new();
+        let mut deadline = self.clock.now();
+        let (sender, answers) = sync_channel(1);
         loop {
-            for address in self.addresses.iter().filter(|address| asked.insert((*address).clone())) {
-                let address = address.clone();
-                pending.spawn(async move { (status_of(&address).await, address) });
+            for address in self.masters() {
+                if !asked.insert(address.clone()) {
+                    continue;
+                }
+                if let Err(error) = self.request_status(&address, sender.clone()) {
+                    survey.errors.insert(address, error);
+                    continue;
+                }
+                pending.insert(address);
+                deadline = self.clock.now() + STATUS_TIMEOUT;
             }
-            match pending.join_next().await {
-                Some(Ok((Ok(master), _))) => {
-                    let members = master.masters.iter().map(|member| &member.address);
-                    let unknown = members.filter(|address| !self.addresses.contains(address)).cloned();
-                    self.addresses.extend(unknown.collect::<BTreeSet<_>>());
-                    status.0.insert(master.id, master);
-                    if enough(&status) {
-                        break;
+            if pending.is_empty() {
+                return survey;
+            }
+            // The timeout of a request does not cover the verification of the authority.
+            let Ok(answer) = answers.recv_timeout(deadline.since(self.clock.now())) else {
+                let timeout = ConnectionError::Timeout(STATUS_TIMEOUT);
+                survey.errors.extend(pending.into_iter().map(|address| (address, timeout.clone())));
+                return survey;
+            };
+            pending.remove(&answer.address);
+            match answer.result {
+                Ok(master) => {
+                    self.learn_members(&master);
+                    survey.status.0.insert(master.id, master);
+                    if is_enough(&survey.status) {
+                        return survey;
                     }
                 }
-                Some(Ok((Err(error), address))) => {
-                    errors.insert(address, error);
+                Err(error) => {
+                    survey.errors.insert(answer.address, error);
                 }
-                Some(Err(_)) => {}
-                None => break,
             }
         }
-        (status, errors)
+    }
+
+    fn learn_members(&self, master: &MasterStatus) {
+        let mut addresses = lock(&self.shared.addresses);
+        for member in &master.masters {
+            if addresses.len() < MAX_ADDRESSES && !addresses.contains(&member.address) {
+                addresses.push(member.address.clone());
+            }
+        }
+    }
+
+    /// Requests the status of a master on a thread of its own, which does not delay the end of the process.
+    fn request_status(&self, address: &str, answers: SyncSender<StatusAnswer>) -> Result<(), ConnectionError> {
+        let shared = self.shared.clone();
+        let address = address.to_owned();
+        in_background(answers, move || StatusAnswer { result: read_status(&address, &shared.login), address })
     }
 }
 
-/// Asks the master at `host:port` for its status.
-///
-/// # Errors
-/// The server does not answer, or is not a master of Meseta.
-pub async fn status_of(address: &str) -> Result<MasterStatus, HttpError> {
-    // The timeout of the request does not cover the verification of the authority.
-    let request = Request::Get("/masters/status");
-    let response = tokio::time::timeout(STATUS_TIMEOUT, send(address, &request, STATUS_TIMEOUT)).await;
-    let response = response.unwrap_or(Err(HttpError::Timeout(STATUS_TIMEOUT)))?;
-    let status = serde_json::from_str::<MasterStatus>(&response.body);
-    match (response.status, status) {
-        (200, Ok(status)) => Ok(MasterStatus { answered_at: address.to_owned(), ..status }),
-        (200, Err(error)) => Err(HttpError::Disconnected(format!("its status can't be read: {error}"))),
-        (503, _) => Err(HttpError::Unavailable(response.body.trim().to_owned())),
-        (401 | 403, _) if login::token()?.is_none() => Err(HttpError::NoLogin),
-        (401 | 403 | 429, _) => {
-            Err(HttpError::Login("the token is not valid, or has expired or been revoked".to_owned()))
+/// Runs a request on a new thread, and sends its result.
+pub(crate) fn in_background<T: Send + 'static>(
+    results: SyncSender<T>,
+    request: impl FnOnce() -> T + Send + 'static,
+) -> Result<(), ConnectionError> {
+    let thread = thread::Builder::new().name("http".into()).spawn(move || {
+        // An error means that the caller no longer waits for the result.
+        let _ = results.send(request());
+    });
+    thread.map(drop).map_err(|error| ConnectionError::Disconnected(format!("cannot start a thread: {error}")))
+}
+
+fn read_status(address: &str, login: &Login) -> Result<MasterStatus, ConnectionError> {
+    let request = Request::get(api::masters::STATUS).with_timeout(STATUS_TIMEOUT);
+    let response = ServerConnection::new(address, Server::Master, login)?.exchange(&request)?;
+    match response.status.as_u16() {
+        200 => match serde_json::from_slice(&response.body) {
+            Ok(status) => Ok(MasterStatus { answered_at: address.to_owned(), ..status }),
+            Err(error) => Err(ConnectionError::Disconnected(format!("its status can't be read: {error}"))),
+        },
+        503 => Err(ConnectionError::Unavailable(response.error().message)),
+        401 | 403 if login.token().is_none() => Err(ConnectionError::NoLogin),
+        401 | 403 | 429 => Err(ConnectionError::Login("the token is not valid, or has expired or been revoked")),
+        code => Err(ConnectionError::Disconnected(format!("it answers with {code}; is it a master of Meseta?"))),
+    }
+}
+
+impl Survey {
+    /// Returns the masters that have demanded a login.
+    fn closed_masters(&self) -> Vec<String> {
+        let closed = self.errors.iter().filter(|(_, error)| **error == ConnectionError::NoLogin);
+        closed.map(|(address, _)| address.clone()).collect()
+    }
+
+    /// Returns the statuses, or explains why there is none.
+    fn into_status(self) -> Result<ClusterStatus, ClientError> {
+        if !self.status.0.is_empty() {
+            return Ok(self.status);
         }
-        (code, _) => {
-            Err(HttpError::Disconnected(format!("it answers with {code}; is it a master of Meseta?")))
+        if self.errors.values().all(|error| *error == ConnectionError::NoLogin) {
+            return Err(ClientError::NoLogin);
+        }
+        let reasons: Vec<_> = self.errors.iter().map(|(address, error)| format!("{address}: {error}")).collect();
+        let reasons = reasons.join("; ");
+        if self.errors.values().any(ConnectionError::is_about_login) {
+            return Err(ClientError::LoginRejected(reasons));
+        }
+        let problem = format!("no master answers ({reasons})");
+        let is_slow = |error| matches!(error, &ConnectionError::Timeout(_) | &ConnectionError::Unavailable(_));
+        if self.errors.values().any(is_slow) {
+            Err(ClientError::NoLeader(problem))
+        } else {
+            Err(ClientError::NoMaster(problem))
         }
     }
 }

@@ -1,1 +1,54 @@
-//! The typed client of a Meseta cluster.
+//! The client of a Meseta cluster. All commands use it, and it imports neither the master nor the agent.
+//!
+//! A [`Client`] finds the leading master, logs in, and repeats a request while the masters fail over. Its
+//! methods block. It can be cloned and used by several threads, and its clones share what they have learned.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`contexts`] | which cluster a command means, and the clusters that a user has stored |
+//! | `leader`, `status` | the search for the leading master, and requests of any kind |
+//! | `calls`, `mesos` | one method for each call of Meseta's and of Mesos's API |
+//! | [`membership`] | adding, replacing and removing masters |
+//! | `agents`, `containers` | calls to agents: images, and sessions in containers |
+//! | `sandbox`, `mesos_output` | files and output of tasks |
+//! | `http`, `login` | connections, with a token or a certificate |
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use api::tasks::TaskQuery;
+//! use client::{Client, Cluster, Selection};
+//!
+//! let cluster = Cluster::select(Selection::default())?;
+//! let client = Client::new(cluster).with_leader_timeout(Duration::from_secs(30));
+//! for task in client.find_tasks(&TaskQuery::default())?.tasks {
+//!     println!("{} is {}", task.id, task.state);
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+#![warn(missing_docs)]
+
+mod agents;
+mod calls;
+mod containers;
+pub mod contexts;
+mod error;
+#[cfg(test)]
+mod fake;
+mod http;
+mod leader;
+mod login;
+pub mod membership;
+mod mesos;
+mod mesos_output;
+mod sandbox;
+mod status;
+
+pub use containers::ContainerEndpoint;
+pub use contexts::{Cluster, ContextError, Selection};
+pub use error::{ClientError, ConnectionError};
+pub use http::{Request, Response};
+pub use leader::Client;
+pub use sandbox::{SandboxClient, TaskSandbox};
+pub use status::ClusterStatus;

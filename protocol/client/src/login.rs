@@ -1,37 +1,53 @@
-//! Connections with a token: encrypted, and only to servers whose certificate is of the authority that the token names.
-//! On the host of a master, a certificate from that master replaces the token.
+//! The login of a client. With a token, connections are encrypted, and only go to servers whose certificate
+//! is of the authority that the token names. On the host of a master, a certificate from that master replaces
+//! the token.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::sync::OnceLock;
 use std::time::Duration;
+use std::{io, thread};
 
 use access::messages::CLIENT;
 use libactor::login::{Fingerprint, Token};
 use libactor::security::join::{self, authority_of};
 use libactor::security::{NodeCertificate, NodeRole};
-use scheduler_driver::find_token;
 use tokio::task::JoinSet;
-use ureq::config::Config;
-use ureq::http::Uri;
+use tokio::time::timeout;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
-use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
-use ureq::{Agent, Error};
 
-use super::HttpError;
-use super::http::CONNECT_TIMEOUT;
-use crate::runtime;
+use crate::http::CONNECT_TIMEOUT;
+use crate::{ConnectionError, contexts};
+
+/// Time for the masters of this host to issue a certificate, and for another server to show that it has the
+/// same authority.
+const LOCAL_LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Kind of the server, which its certificate proves: an agent must not pose as a master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Server {
+pub(crate) enum Server {
     Master,
     Agent,
 }
 
-/// Time for the masters of this host to issue a certificate, and for another server to show that it has the same authority.
-const LOCAL_LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+impl Server {
+    /// Returns the name that only the certificates of this kind of server contain.
+    pub(crate) fn name_in_certificates(self) -> &'static str {
+        match self {
+            Self::Master => "master.libactor.internal",
+            Self::Agent => "agent.libactor.internal",
+        }
+    }
+}
+
+/// The means by which a client proves its identity, and verifies that of servers.
+#[derive(Default)]
+pub(crate) struct Login {
+    token: Option<Token>,
+    /// Settings that trust the authority of the token, once a server has presented it.
+    verified: OnceLock<TlsConfig>,
+    local: OnceLock<LocalLogin>,
+}
 
 /// A certificate that a master of this host has issued to this process.
 struct LocalLogin {
@@ -39,58 +55,106 @@ struct LocalLogin {
     tls: TlsConfig,
 }
 
-static LOCAL_LOGIN: OnceLock<LocalLogin> = OnceLock::new();
-
-/// Returns the certificate that [`log_in_locally`] has received.
-pub fn local_certificate() -> Option<&'static NodeCertificate> {
-    LOCAL_LOGIN.get().map(|login| &login.certificate)
+impl std::fmt::Debug for Login {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Login").field("token", &self.token.as_ref().map(Token::id)).finish_non_exhaustive()
+    }
 }
 
-/// Requests a certificate for all further connections, because `servers` demand a login and this process has no token. Returns
-/// whether there is a new one.
-///
-/// A master issues it only to root and to its own user on its own host. The masters in `known` that are on this host are asked, and
-/// all others that run here. They may belong to other clusters, so one of the servers must have the same authority.
-pub async fn log_in_locally(servers: &[String], known: &[String]) -> bool {
-    if LOCAL_LOGIN.get().is_some() || !matches!(token(), Ok(None)) {
-        return false;
+impl Login {
+    pub(crate) fn new(token: Option<Token>) -> Self {
+        Self { token, ..Self::default() }
     }
-    let mut issuers: BTreeSet<String> = known.iter().cloned().collect();
-    issuers.extend(crate::contexts::local::running_masters());
-    issuers.retain(|issuer| !servers.contains(issuer));
-    let mut attempts = JoinSet::new();
-    for issuer in issuers {
-        attempts.spawn(request_certificate(issuer, servers.to_vec()));
+
+    pub(crate) fn token(&self) -> Option<&Token> {
+        self.token.as_ref()
     }
-    let first = async {
-        while let Some(attempt) = attempts.join_next().await {
-            if let Ok(Some(login)) = attempt {
-                return LOCAL_LOGIN.set(login).is_ok();
-            }
+
+    /// Returns whether [`Self::log_in_locally`] has received a certificate.
+    pub(crate) fn is_local(&self) -> bool {
+        self.local.get().is_some()
+    }
+
+    /// Requests a certificate for all further connections, because `servers` demand a login and there is no
+    /// token. Returns whether there is a certificate now.
+    ///
+    /// A master issues it only to root and to its own user on its own host. The masters in `known` that are
+    /// on this host are asked, and all others that run here. They may belong to other clusters, so one of the
+    /// servers must have the same authority.
+    pub(crate) fn log_in_locally(&self, servers: &[String], known: &[String]) -> bool {
+        if self.token.is_some() || servers.is_empty() {
+            return false;
         }
-        false
-    };
-    tokio::time::timeout(LOCAL_LOGIN_TIMEOUT, first).await.unwrap_or(false)
+        if self.is_local() {
+            return true;
+        }
+        let mut issuers: BTreeSet<String> = known.iter().cloned().collect();
+        issuers.extend(contexts::local::running_masters());
+        issuers.retain(|issuer| !servers.contains(issuer));
+        match block_on(async { timeout(LOCAL_LOGIN_TIMEOUT, first_certificate(issuers, servers)).await }) {
+            Ok(Ok(Some(login))) => {
+                self.local.get_or_init(|| login);
+            }
+            Ok(Ok(None) | Err(_)) => tracing::debug!("no master of this host has issued a certificate"),
+            Err(error) => tracing::warn!(%error, "cannot request a certificate"),
+        }
+        self.is_local()
+    }
+
+    /// Returns a certificate for a scheduler whose masters are all on other hosts. A driver requests its
+    /// certificate only from the masters that it is given.
+    pub(crate) fn certificate_for_driver(&self, masters: &[String]) -> Option<NodeCertificate> {
+        if self.token.is_some() {
+            return None;
+        }
+        let has_local_master = block_on(async { timeout(CONNECT_TIMEOUT, is_any_local(masters)).await });
+        if matches!(has_local_master, Ok(Ok(true))) {
+            return None;
+        }
+        self.log_in_locally(masters, &[]);
+        self.local.get().map(|login| login.certificate.clone())
+    }
+
+    /// Returns the TLS settings for the server at `host:port`, or `None` if there is no login.
+    ///
+    /// # Errors
+    /// The server cannot be reached, uses no TLS, or has another authority.
+    pub(crate) fn tls_for(&self, address: &str) -> Result<Option<TlsConfig>, ConnectionError> {
+        let Some(token) = &self.token else { return Ok(self.local.get().map(|login| login.tls.clone())) };
+        // The token names one authority, so the first server that presents it is enough.
+        if let Some(tls) = self.verified.get() {
+            return Ok(Some(tls.clone()));
+        }
+        let incomplete = "the token does not name the cluster's authority; copy the whole token";
+        let fingerprint = token.fingerprint().ok_or(ConnectionError::Login(incomplete))?;
+        let resolved = address.to_socket_addrs().ok().and_then(|mut all| all.next());
+        let resolved = resolved.ok_or_else(|| disconnected("unknown host"))?;
+        // The handshake would wait far longer for a host that is down.
+        TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT).map_err(disconnected)?;
+        let authority =
+            block_on(authority_of(resolved, fingerprint)).map_err(disconnected)?.map_err(disconnected)?;
+        Ok(Some(self.verified.get_or_init(|| tls_config(&authority, None)).clone()))
+    }
 }
 
-/// Prepares the login of a scheduler at masters of which none is on this host. A driver asks only the masters that it is given.
-pub async fn certificate_for_driver(masters: &[String]) -> Option<&'static NodeCertificate> {
-    if !matches!(token(), Ok(None)) {
-        return None;
-    }
-    let is_any_local = async {
-        for master in masters {
-            if local_address(master).await.is_some() {
-                return true;
-            }
-        }
-        false
+fn disconnected(problem: impl std::fmt::Display) -> ConnectionError {
+    ConnectionError::Disconnected(problem.to_string())
+}
+
+/// Runs a handshake of libactor. The caller's thread may belong to a runtime already, so the handshake gets
+/// a thread of its own.
+fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> io::Result<T> {
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let output = runtime.block_on(future);
+        // Dropping the runtime would wait for lookups of names whose time is over.
+        runtime.shutdown_background();
+        Ok(output)
     };
-    if tokio::time::timeout(CONNECT_TIMEOUT, is_any_local).await.unwrap_or(false) {
-        return None;
-    }
-    log_in_locally(masters, &[]).await;
-    local_certificate()
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("login".into()).spawn_scoped(scope, run)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
 async fn resolve(address: &str) -> Option<SocketAddr> {
@@ -102,13 +166,36 @@ async fn local_address(address: &str) -> Option<SocketAddr> {
     resolve(address).await.filter(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
 }
 
+async fn is_any_local(addresses: &[String]) -> bool {
+    for address in addresses {
+        if local_address(address).await.is_some() {
+            return true;
+        }
+    }
+    false
+}
+
+async fn first_certificate(issuers: BTreeSet<String>, servers: &[String]) -> Option<LocalLogin> {
+    let mut attempts = JoinSet::new();
+    for issuer in issuers {
+        attempts.spawn(request_certificate(issuer, servers.to_vec()));
+    }
+    loop {
+        if let Ok(Some(login)) = attempts.join_next().await? {
+            return Some(login);
+        }
+    }
+}
+
 async fn request_certificate(issuer: String, servers: Vec<String>) -> Option<LocalLogin> {
     let role = NodeRole { role: CLIENT.to_owned(), token: None, names: Vec::new(), directory: None };
-    let joined = join::request(local_address(&issuer).await?, &role).await;
-    let certificate = joined
-        .inspect_err(|error| tracing::debug!(issuer, %error, "no certificate received"))
-        .ok()?
-        .certificate;
+    let certificate = match join::request(local_address(&issuer).await?, &role).await {
+        Ok(joined) => joined.certificate,
+        Err(error) => {
+            tracing::debug!(issuer, %error, "no certificate received");
+            return None;
+        }
+    };
     let mut checks = JoinSet::new();
     for server in servers {
         let fingerprint = Fingerprint::of_certificate(certificate.authority());
@@ -121,73 +208,7 @@ async fn request_certificate(issuer: String, servers: Vec<String>) -> Option<Loc
     Some(LocalLogin { tls: tls_config(certificate.authority(), Some(own)), certificate })
 }
 
-/// Login of this process, or the reason why it is invalid.
-static TOKEN: OnceLock<Result<Option<Token>, String>> = OnceLock::new();
-
-/// Uses the token of a context in place of this user's own. Call it before the first request.
-pub fn use_token(text: &str) {
-    TOKEN
-        .get_or_init(|| text.parse().map(Some).map_err(|error| format!("the token of the context: {error}")));
-}
-
-/// Returns the token of this user, if there is one.
-///
-/// # Errors
-/// The variable or file contains no valid token.
-pub fn token() -> Result<Option<&'static Token>, HttpError> {
-    let token = TOKEN.get_or_init(find_token).as_ref();
-    token.map(Option::as_ref).map_err(|problem| HttpError::Login(problem.clone()))
-}
-
-/// Returns the TLS settings for the server at `host:port`, or `None` if this process has no login. Blocks.
-///
-/// # Errors
-/// The server cannot be reached, uses no TLS, or has another authority.
-pub fn tls_for(address: &str) -> Result<Option<TlsConfig>, HttpError> {
-    let Some(token) = token()? else { return Ok(LOCAL_LOGIN.get().map(|login| login.tls.clone())) };
-    // The token names one authority, so the first server that presents it is enough.
-    static VERIFIED: OnceLock<TlsConfig> = OnceLock::new();
-    if let Some(tls) = VERIFIED.get() {
-        return Ok(Some(tls.clone()));
-    }
-    let failed = |problem: String| HttpError::Login(problem);
-    let incomplete =
-        || failed("the token does not name the cluster's authority; copy the whole token".to_owned());
-    let fingerprint = token.fingerprint().ok_or_else(incomplete)?;
-    let unknown = || HttpError::Disconnected("unknown host".to_owned());
-    let resolved = address.to_socket_addrs().ok().and_then(|mut all| all.next()).ok_or_else(unknown)?;
-    // A server that cannot be reached says nothing about the token.
-    TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT)
-        .map_err(|error| HttpError::Disconnected(error.to_string()))?;
-    let authority =
-        runtime::block_on(async { authority_of(resolved, fingerprint).await.map_err(std::io::Error::other) });
-    let authority = authority.map_err(|error| HttpError::Disconnected(error.to_string()))?;
-    Ok(Some(VERIFIED.get_or_init(|| tls_config(&authority, None)).clone()))
-}
-
 fn tls_config(authority: &[u8], own: Option<ClientCert>) -> TlsConfig {
     let roots = RootCerts::new_with_certs(&[Certificate::from_der(authority).to_owned()]);
     TlsConfig::builder().root_certs(roots).client_cert(own).build()
-}
-
-/// Prepares encrypted connections to the server at `host:port`. Returns the client and the start of all URLs.
-pub fn connect(address: &str, server: Server, config: Config) -> (Agent, String) {
-    let agent = Agent::with_parts(config, DefaultConnector::default(), FixedAddress(address.to_owned()));
-    // The names that only the certificates of masters, or of agents, contain.
-    let name = match server {
-        Server::Master => "master.libactor.internal",
-        Server::Agent => "agent.libactor.internal",
-    };
-    (agent, format!("https://{name}"))
-}
-
-/// Resolves every host name to the address of one server.
-#[derive(Debug)]
-struct FixedAddress(String);
-
-impl Resolver for FixedAddress {
-    fn resolve(&self, _: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
-        let address = format!("http://{}/", self.0).parse::<Uri>().map_err(|_| Error::HostNotFound)?;
-        DefaultResolver::default().resolve(&address, config, timeout)
-    }
 }

@@ -1,139 +1,223 @@
-//! Changes the members of a cluster: asks the leader, reports progress, and continues with the next leader after a
-//! failover.
+//! Changes the members of a cluster: asks the leader, reports progress, and continues with the next leader
+//! after a failover.
 
+use std::fmt;
+use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use libactor::Time;
-use registry::MemberId;
-use registry::replication::NO_DISK;
-
-use super::super::CommandError;
-use super::arguments::Change;
-use crate::master_client::{
-    ClusterStatus, MasterClient, MasterStatus, Member, MemberRole, Request, Response, send, status_of,
+use api::ApiError;
+use api::masters::{
+    AddMaster, MasterStatus, Member, MemberId, MemberRole, MembersChange, NO_DISK, RemoveMaster, ReplaceMaster,
+    TransferLeadership,
 };
+use libactor::Time;
+use ureq::http::StatusCode;
+
+use crate::leader::{RETRY_INTERVAL, in_background};
+use crate::login::Server;
+use crate::{Client, ClientError, ClusterStatus, Request, Response};
 
 /// Number of status requests that the leader may leave unanswered in a row before another leader is looked for.
 const MAX_MISSED_STATUSES: u32 = 3;
 
-/// Point at which the command stops waiting for a change.
+/// Change of the cluster's members or its leader. Its text describes the completed change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Adds a master that was started with `--join`.
+    Add {
+        /// The number of the new master.
+        id: MemberId,
+        /// Its address as `host:port`.
+        address: String,
+    },
+    /// Removes a master for good.
+    Remove {
+        /// The number of the master.
+        id: MemberId,
+    },
+    /// Adds `new` and removes `old` in one step. The same ID with an empty work directory is allowed.
+    Replace {
+        /// The master that is removed.
+        old: MemberId,
+        /// The master that is added.
+        new: MemberId,
+        /// Address of the new master as `host:port`.
+        address: String,
+    },
+    /// Lets another master lead.
+    Transfer {
+        /// Master that shall lead; `None` lets the leader choose.
+        to: Option<MemberId>,
+    },
+}
+
+impl Change {
+    /// Returns the request for this change. `disk` is the one that is replaced.
+    fn request(&self, disk: Option<&str>) -> Request {
+        let body = match self.clone() {
+            Self::Add { id, address } => MembersChange::Add(AddMaster { id, address }),
+            Self::Remove { id } => MembersChange::Remove(RemoveMaster { id }),
+            Self::Replace { old, new, address } => {
+                let disk = disk.filter(|_| old == new).map(str::to_owned);
+                MembersChange::Replace(ReplaceMaster { old, new, address, disk })
+            }
+            Self::Transfer { to } => MembersChange::Transfer(TransferLeadership { to }),
+        };
+        Request::post(body.path(), &body)
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Add { id, address } => write!(f, "added master {id} at {address}"),
+            Self::Remove { id } => write!(f, "removed master {id}"),
+            Self::Replace { old, new, address } => {
+                write!(f, "replaced master {old} by master {new} at {address}")
+            }
+            Self::Transfer { to: Some(id) } => write!(f, "transferred leadership to master {id}"),
+            Self::Transfer { to: None } => write!(f, "transferred leadership"),
+        }
+    }
+}
+
+/// Point at which the client stops waiting for a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// The new master is a member. The leader completes the change without the command.
+    /// The new master is a member. The leader completes the change without the client.
     Started,
+    /// The change is complete.
     Done,
+}
+
+/// Reason why a change of the members is not known to be complete.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MembershipError {
+    /// No master answers.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The leader has rejected the change.
+    #[error(transparent)]
+    Rejected(ApiError),
+    /// A later leader has rejected the change, of which the first one may have made a part.
+    #[error("{0} (the request was repeated, because the first leader was lost)")]
+    RejectedAfterFailover(ApiError),
+    /// The time is over, and the leader may still complete the change.
+    #[error("timed out: the cluster has not yet {0}, but may still do so; see 'meseta masters'")]
+    TimedOut(Change),
 }
 
 /// Outcome of one request to a leader.
 enum Attempt {
     Done,
+    Rejected(ApiError),
     /// The master does not lead and has done nothing.
     NotLeading,
     /// The response is lost. The leader may have completed the change, or a part of it.
     Interrupted,
 }
 
-/// Asks the leader for a change and waits for it. `report` receives the progress.
-///
-/// # Errors
-/// The leader rejects the change, no master answers, or the change takes longer than `timeout`.
-pub async fn change(
-    client: &mut MasterClient,
-    change: &Change,
-    timeout: Duration,
-    until: Until,
-    report: fn(&str),
-) -> Result<(), CommandError> {
-    let end = client.clock.now() + timeout;
-    let mut progress = ChangeProgress { report, last: String::new(), until };
-    let mut interrupted = false;
-    // Master that led at first, and disk that is replaced.
-    let (mut first_leader, mut disk) = (None, None);
-    loop {
-        let cluster = client.status().await?;
-        let remaining = match interrupted {
-            true => remaining_change(&cluster, change, first_leader),
-            false => Some(change.clone()),
-        };
-        let Some(remaining) = remaining else { return Ok(()) };
-        match cluster.leader() {
-            None => progress.report(cluster.leaderless_reason().unwrap_or_default()),
-            Some(leader) => {
+impl Attempt {
+    fn of(response: &Response) -> Self {
+        match response.status {
+            StatusCode::OK => Self::Done,
+            StatusCode::TEMPORARY_REDIRECT => Self::NotLeading,
+            // The master was deposed during the change, or is shutting down.
+            StatusCode::SERVICE_UNAVAILABLE => Self::Interrupted,
+            _ => Self::Rejected(response.error()),
+        }
+    }
+}
+
+impl Client {
+    /// Asks the leader for a change of the members, and waits for it. `report` receives the progress.
+    ///
+    /// # Errors
+    /// The leader rejects the change, no master answers, or the change takes longer than `timeout`.
+    pub fn change_members(
+        &self,
+        change: &Change,
+        timeout: Duration,
+        until: Until,
+        report: fn(&str),
+    ) -> Result<(), MembershipError> {
+        let end = self.clock().now() + timeout;
+        let mut progress = ChangeProgress { report, last: String::new(), until };
+        let mut was_interrupted = false;
+        let mut first_leader = None;
+        let mut disk = None;
+        loop {
+            let cluster = self.status()?;
+            let remaining = if was_interrupted {
+                remaining_change(&cluster, change, first_leader)
+            } else {
+                Some(change.clone())
+            };
+            let Some(remaining) = remaining else { return Ok(()) };
+            if let Some(leader) = cluster.leader() {
                 if first_leader.is_none() {
-                    (first_leader, disk) = (Some(leader.id), replaced_disk(leader, change));
+                    first_leader = Some(leader.id);
+                    disk = replaced_disk(leader, change);
                 }
-                let request = remaining.request(disk.as_deref());
-                let attempt =
-                    attempt(client, leader, (&remaining, &request), end, interrupted, &mut progress);
-                match attempt.await? {
+                match self.attempt(&leader.answered_at, &remaining, disk.as_deref(), end, &mut progress)? {
                     Attempt::Done => return Ok(()),
+                    Attempt::Rejected(error) if was_interrupted => {
+                        return Err(MembershipError::RejectedAfterFailover(error));
+                    }
+                    Attempt::Rejected(error) => return Err(MembershipError::Rejected(error)),
                     Attempt::NotLeading => {}
-                    Attempt::Interrupted => interrupted = true,
+                    Attempt::Interrupted => was_interrupted = true,
                 }
+            } else {
+                progress.report(cluster.leaderless_reason().unwrap_or_default());
+            }
+            if self.clock().now() >= end {
+                return Err(MembershipError::TimedOut(change.clone()));
+            }
+            self.pause();
+        }
+    }
+
+    /// Sends the change to the master at `host:port`, and reports its status until it responds.
+    fn attempt(
+        &self,
+        address: &str,
+        change: &Change,
+        disk: Option<&str>,
+        end: Time,
+        progress: &mut ChangeProgress,
+    ) -> Result<Attempt, MembershipError> {
+        let request = change.request(disk).with_timeout(end.since(self.clock().now()));
+        let client = self.clone();
+        let leader = address.to_owned();
+        let (sender, responses) = sync_channel(1);
+        in_background(sender, move || client.exchange(&leader, Server::Master, &request))
+            .map_err(|error| error.at(address))?;
+        let mut missed = 0;
+        loop {
+            match responses.recv_timeout(RETRY_INTERVAL) {
+                Ok(Ok(response)) => return Ok(Attempt::of(&response)),
+                _ if self.clock().now() >= end => return Err(MembershipError::TimedOut(change.clone())),
+                Ok(Err(_)) => {
+                    progress.report("connection to the leader lost; looking for the next one".to_owned());
+                    return Ok(Attempt::Interrupted);
+                }
+                Err(_) if missed >= MAX_MISSED_STATUSES => {
+                    progress.report("the leader does not answer; looking for the next one".to_owned());
+                    return Ok(Attempt::Interrupted);
+                }
+                Err(_) => {}
+            }
+            let Ok(status) = self.status_of(address) else {
+                missed += 1;
+                continue;
+            };
+            missed = 0;
+            if progress.update(&status, change) {
+                return Ok(Attempt::Done);
             }
         }
-        if client.clock.now() >= end {
-            return Err(timed_out(change));
-        }
-        client.pause().await;
     }
-}
-
-/// Sends the change to one master, and reports its status until it responds.
-async fn attempt(
-    client: &MasterClient,
-    leader: &MasterStatus,
-    (change, request): (&Change, &Request),
-    end: Time,
-    repeated: bool,
-    progress: &mut ChangeProgress,
-) -> Result<Attempt, CommandError> {
-    let address = &leader.answered_at;
-    let mut response = std::pin::pin!(send(address, request, end.since(client.clock.now())));
-    let mut missed = 0;
-    loop {
-        let status = async {
-            client.pause().await;
-            status_of(address).await
-        };
-        tokio::select! {
-            biased;
-            response = &mut response => return match response {
-                Ok(Response { status: 200, .. }) => Ok(Attempt::Done),
-                Ok(Response { status: 307, .. }) => Ok(Attempt::NotLeading),
-                // The master was deposed during the change, or is shutting down.
-                Ok(Response { status: 503, .. }) => Ok(Attempt::Interrupted),
-                Ok(Response { body, .. }) if repeated => {
-                    Err(format!("{body} (the request was repeated, because the first leader was lost)").into())
-                }
-                Ok(Response { body, .. }) => Err(body.into()),
-                Err(_) if client.clock.now() >= end => Err(timed_out(change)),
-                Err(_) => {
-                    progress.report("connection to the leader lost; looking for the next one".to_owned());
-                    Ok(Attempt::Interrupted)
-                }
-            },
-            status = status => match status {
-                Ok(status) => {
-                    missed = 0;
-                    if progress.update(&status, change) {
-                        return Ok(Attempt::Done);
-                    }
-                }
-                Err(_) => {
-                    missed += 1;
-                    if missed >= MAX_MISSED_STATUSES {
-                        progress.report("the leader does not answer; looking for the next one".to_owned());
-                        return Ok(Attempt::Interrupted);
-                    }
-                }
-            },
-        }
-    }
-}
-
-fn timed_out(change: &Change) -> CommandError {
-    format!("timed out: the cluster has not yet {change}, but may still do so; see 'meseta masters'").into()
 }
 
 /// Returns the disk that a change replaces, so that the masters recognise a repeated request.
@@ -190,7 +274,7 @@ impl ChangeProgress {
         }
     }
 
-    /// Reports the progress that the leader's status shows. Returns whether the command can stop waiting.
+    /// Reports the progress that the leader's status shows. Returns whether the client can stop waiting.
     fn update(&mut self, status: &MasterStatus, change: &Change) -> bool {
         let Some(in_progress) = &status.change else { return false };
         let new = match change {

@@ -1,19 +1,21 @@
-//! Reads the output of a task from an agent that only serves plain files: one of Apache Mesos, or an older one of Meseta.
+//! Reads the output of a task from an agent that only serves plain files: one of Apache Mesos, or an older one
+//! of Meseta.
 
 use protocol::output::{OutputPart, OutputRequest, OutputState, Piece, Stream, start_of_last_lines};
 use protocol::wire::v1::agent::{Call, Response, call, response};
-use protocol::wire::{self, Format};
+use protocol::wire::Format;
 
-use super::http::BlockingClient;
-use crate::exit::{self, ExitError};
+use crate::http::ServerConnection;
+use crate::mesos::API_V1;
+use crate::sandbox::ask_agent;
+use crate::{ClientError, Request};
 
-/// Answers a request with the call READ_FILE to the agent at `host:port`. `sandbox` is a virtual path.
-pub(super) fn read(
-    http: &BlockingClient,
-    agent: &str,
+/// Answers a request with the call READ_FILE of an agent. `sandbox` is a virtual path.
+pub(crate) fn read(
+    agent: &ServerConnection,
     sandbox: &str,
     request: &OutputRequest,
-) -> Result<OutputPart, ExitError> {
+) -> Result<OutputPart, ClientError> {
     let mut pieces = Vec::new();
     let mut data = Vec::new();
     let mut next = request.cursor;
@@ -23,7 +25,7 @@ pub(super) fn read(
             continue;
         };
         let read =
-            |offset, length| read_file(http, agent, format!("{sandbox}/{}", stream.name()), offset, length);
+            |offset, length| read_file(agent, format!("{sandbox}/{}", stream.name()), offset, length);
         if let Some(lines) = request.tail {
             let size = read(0, Some(0))?.size;
             let read_range = |start, length| read(start, Some(length)).map(|file| file.data.to_vec());
@@ -42,27 +44,17 @@ pub(super) fn read(
 }
 
 fn read_file(
-    http: &BlockingClient,
-    agent: &str,
+    agent: &ServerConnection,
     path: String,
     offset: u64,
     length: Option<u64>,
-) -> Result<response::ReadFile, ExitError> {
+) -> Result<response::ReadFile, ClientError> {
     let call = Call {
         r#type: Some(call::Type::ReadFile.into()),
         read_file: Some(call::ReadFile { path, offset, length }),
         ..Default::default()
     };
-    let (status, body) = http
-        .post_protobuf(agent, "/api/v1", &wire::encode(Format::Protobuf, &call))
-        .map_err(|error| ExitError::new(exit::UNREACHABLE, error))?;
-    if status != 200 {
-        return Err(ExitError::of_http(
-            status,
-            format!("status {status}: {}", String::from_utf8_lossy(&body).trim()),
-        ));
-    }
-    let response = wire::decode::<Response>(Format::Protobuf, &body)
-        .map_err(|error| ExitError::new(exit::FAILED, error))?;
-    response.read_file.ok_or_else(|| ExitError::new(exit::FAILED, "the response has no 'read_file'"))
+    let response = ask_agent(agent, Request::post_message(API_V1, &call))?.accepted()?;
+    let response: Response = response.message(Format::Protobuf)?;
+    response.read_file.ok_or_else(|| ClientError::invalid_response("it has no 'read_file'"))
 }

@@ -1,188 +1,59 @@
-//! Reads files in the sandboxes of tasks: from their agents, which spares the master, or else through the leading master.
+//! Reads files in the sandboxes of tasks: from their agents, which spares the master, or else through the
+//! leading master.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::Duration;
 
+use api::sandboxes::{self, FileEntry, SandboxQuery};
+use api::tasks::FoundTask;
+use api::{ApiError, ErrorCode};
 use bytes::Bytes;
 use protocol::output::{OutputPart, OutputRequest};
-use serde::{Deserialize, Serialize};
-use ureq::Body;
+use protocol::{AgentId, FrameworkId, TaskId};
+use ureq::http::StatusCode;
 
-use super::http::{BlockingClient, query};
-use super::login::Server;
-use super::{MasterClient, NotServed, mesos_output};
-use crate::exit::{self, ExitError};
-use crate::runtime;
+use crate::http::{MAX_PART_BYTES, OpenResponse, ServerConnection, describe};
+use crate::login::Server;
+use crate::{Client, ClientError, Request, Response, mesos_output};
 
 /// Time for an agent to answer.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for the master to answer, which may wait ten seconds for the agent.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(12);
+/// Largest listing of a directory, or part of the output, that is read from the master, in bytes.
+const MAX_DOCUMENT_BYTES: u64 = 10 << 20;
 /// A download that is slower than this on average is given up, in bytes per second.
 const MIN_DOWNLOAD_RATE: u64 = 16 << 10;
-
-/// Entry of a directory in a sandbox.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct FileEntry {
-    pub name: String,
-    /// Size in bytes.
-    pub size: u64,
-    /// Time of the last change, in seconds since 1970.
-    pub mtime: i64,
-    /// Type and permissions, as `ls` shows them.
-    pub mode: String,
-}
 
 /// Location of a task's files.
 #[derive(Clone, Debug)]
 pub struct TaskSandbox {
-    pub framework_id: String,
-    pub task_id: String,
-    pub agent_id: String,
+    /// The framework that has launched the task.
+    pub framework_id: FrameworkId,
+    /// The task that owns the sandbox.
+    pub task_id: TaskId,
+    /// The agent that has the sandbox.
+    pub agent_id: AgentId,
     /// Address of the agent as `ip:port`. Absent: only the master is asked.
     pub agent: Option<String>,
     /// Virtual path of the sandbox on the agent.
     pub path: String,
 }
 
-/// Client for sandboxes. Its methods block, and must not be called within a runtime.
-#[derive(Debug)]
-pub struct SandboxClient {
-    http: BlockingClient,
-    masters: MasterClient,
-    /// Whether an agent has served a file, or has failed to, by its address.
-    agents: BTreeMap<String, bool>,
-}
-
-impl SandboxClient {
-    pub fn new(masters: MasterClient) -> Self {
-        Self { http: BlockingClient::new(AGENT_TIMEOUT), masters, agents: BTreeMap::new() }
-    }
-
-    /// Reads the next part of a task's output.
-    ///
-    /// # Errors
-    /// The status is [`exit::NOT_FOUND`] if the sandbox does not exist.
-    pub fn read_output(
-        &mut self,
-        sandbox: &TaskSandbox,
-        request: &OutputRequest,
-    ) -> Result<OutputPart, ExitError> {
-        let values = request.to_query();
-        let parameters: Vec<(&str, &str)> =
-            values.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        if let Some(agent) = self.direct(sandbox) {
-            match self.read_from_agent(agent, &sandbox.path, request, &parameters) {
-                Ok(part) => {
-                    self.agents.insert(agent.to_owned(), true);
-                    return Ok(part);
-                }
-                // The master finds more sandboxes. Behind a tunnel or NAT, the address may also belong to another agent.
-                Err(error) if error.status == exit::NOT_FOUND => {}
-                Err(error) => {
-                    tracing::debug!(agent, %error, "reading through the master");
-                    self.agents.insert(agent.to_owned(), false);
-                }
-            }
-        }
-        let response = self.ask_master("/sandbox/output", sandbox, &parameters, MASTER_TIMEOUT)?;
-        let mut response = response.ok_or_else(|| sandbox.missing(""))?;
-        decode(response.body_mut().read_to_vec().map_err(unreachable)?)
-    }
-
-    /// Lists a directory.
-    pub fn browse(&mut self, sandbox: &TaskSandbox, path: &str) -> Result<Vec<FileEntry>, ExitError> {
-        let response = self.ask_master("/sandbox/browse", sandbox, &[("path", path)], MASTER_TIMEOUT)?;
-        let body =
-            response.ok_or_else(|| sandbox.missing(path))?.body_mut().read_to_vec().map_err(unreachable)?;
-        serde_json::from_slice(&body).map_err(|error| ExitError::new(exit::FAILED, error))
-    }
-
-    /// Opens a file of about `size` bytes. The reader fails if the transfer is incomplete.
-    pub fn download(
-        &mut self,
-        sandbox: &TaskSandbox,
-        path: &str,
-        size: u64,
-    ) -> Result<impl Read + use<>, ExitError> {
-        let timeout = MASTER_TIMEOUT + Duration::from_secs(size / MIN_DOWNLOAD_RATE);
-        if let Some(agent) = self.direct(sandbox) {
-            let page = query("/files/download", &[("path", &format!("{}/{path}", sandbox.path))]);
-            match self.http.open(agent, Server::Agent, &page, timeout) {
-                Ok(response) if response.status() == 200 => return Ok(response.into_body().into_reader()),
-                _ => self.agents.insert(agent.to_owned(), false),
-            };
-        }
-        let response = self.ask_master("/sandbox/download", sandbox, &[("path", path)], timeout)?;
-        Ok(response.ok_or_else(|| sandbox.missing(path))?.into_body().into_reader())
-    }
-
-    /// Returns the agent of a sandbox if it is worth an attempt. A firewall that hides one agent mostly hides all.
-    fn direct<'a>(&self, sandbox: &'a TaskSandbox) -> Option<&'a str> {
-        let others_work = || self.agents.is_empty() || self.agents.values().any(|works| *works);
-        sandbox.agent.as_deref().filter(|agent| self.agents.get(*agent).copied().unwrap_or_else(others_work))
-    }
-
-    fn read_from_agent(
-        &self,
-        agent: &str,
-        sandbox: &str,
-        request: &OutputRequest,
-        parameters: &[(&str, &str)],
-    ) -> Result<OutputPart, ExitError> {
-        let page = query("/files/output", &[&[("path", sandbox)], parameters].concat());
-        let (status, body) =
-            self.http.get(agent, &page).map_err(|error| ExitError::new(exit::UNREACHABLE, error))?;
-        match status {
-            200 => decode(body),
-            // The agent has no such endpoint.
-            404 => mesos_output::read(&self.http, agent, sandbox, request),
-            _ => Err(ExitError::of_http(status, String::from_utf8_lossy(&body).trim())),
-        }
-    }
-
-    /// Returns the leader's response, or `None` if the file does not exist. After a failure, the agents are tried again.
-    fn ask_master(
-        &mut self,
-        endpoint: &str,
-        sandbox: &TaskSandbox,
-        parameters: &[(&str, &str)],
-        timeout: Duration,
-    ) -> Result<Option<ureq::http::Response<Body>>, ExitError> {
-        let task = [
-            ("framework_id", sandbox.framework_id.as_str()),
-            ("task_id", &sandbox.task_id),
-            ("agent_id", &sandbox.agent_id),
-        ];
-        let response = self.open_at_leader(&query(endpoint, &[&task, parameters].concat()), timeout);
-        response.inspect_err(|_| self.agents.retain(|_, works| *works))
-    }
-
-    fn open_at_leader(
-        &mut self,
-        page: &str,
-        timeout: Duration,
-    ) -> Result<Option<ureq::http::Response<Body>>, ExitError> {
-        let leader = match self.masters.leader.take() {
-            Some(leader) => leader,
-            None => {
-                runtime::block_on(async { self.masters.find_leader().await.map_err(NotServed::into_error) })?
-            }
-        };
-        let mut response = self.http.open(&leader, Server::Master, page, timeout).map_err(unreachable)?;
-        let status = response.status().as_u16();
-        self.masters.leader = (!matches!(status, 307 | 503)).then_some(leader);
-        if status == 200 {
-            return Ok(Some(response));
-        }
-        // The connection is reused only after its body was read.
-        let reason = response.body_mut().read_to_string().map_err(unreachable)?;
-        if status == 404 { Ok(None) } else { Err(ExitError::of_http(status, reason.trim())) }
-    }
-}
-
 impl TaskSandbox {
+    /// Returns the location of a task's files. An agent lists only recent sandboxes but finds all of them for
+    /// the master, so only the agents of active tasks are asked directly.
+    pub fn of(task: &FoundTask) -> Self {
+        Self {
+            framework_id: task.framework_id.clone(),
+            task_id: task.id.clone(),
+            agent_id: task.agent_id.clone(),
+            agent: task.agent_address.clone().filter(|_| !task.state.is_terminal()),
+            path: task.sandbox.clone(),
+        }
+    }
+
     /// Returns whether both belong to the same task.
     pub fn is_same(&self, other: &Self) -> bool {
         self.task_id == other.task_id
@@ -190,21 +61,196 @@ impl TaskSandbox {
             && self.agent_id == other.agent_id
     }
 
-    /// Returns the error for a path that does not exist.
-    pub fn missing(&self, path: &str) -> ExitError {
+    /// Returns the error for a path that does not exist. The empty path is the sandbox itself.
+    pub fn missing(&self, path: &str) -> ClientError {
         let task = &self.task_id;
-        let message = match path {
-            "" => format!("the sandbox of task {task} was removed, or has not been created"),
-            _ => format!("task {task} has no file '{path}'; 'meseta task files {task}' lists its files"),
+        let message = if path.is_empty() {
+            format!("the sandbox of task {task} was removed, or has not been created")
+        } else {
+            format!("task {task} has no file '{path}'; 'meseta task files {task}' lists its files")
         };
-        ExitError::new(exit::NOT_FOUND, message)
+        ApiError::new(ErrorCode::NotFound, message).into()
+    }
+
+    /// Returns a request to an endpoint of the master for a path in the sandbox.
+    fn request(&self, endpoint: &str, path: &str) -> Request {
+        let query = SandboxQuery {
+            framework_id: self.framework_id.clone(),
+            task_id: self.task_id.clone(),
+            agent_id: Some(self.agent_id.clone()),
+            path: (!path.is_empty()).then(|| path.to_owned()),
+        };
+        Request::get(endpoint).with_query(&query).with_timeout(MASTER_TIMEOUT)
     }
 }
 
-fn decode(body: Vec<u8>) -> Result<OutputPart, ExitError> {
-    OutputPart::decode(&Bytes::from(body)).map_err(|error| ExitError::new(exit::FAILED, error))
+/// Client for sandboxes. It keeps its connections open, and does not wait for a leader.
+#[derive(Debug)]
+pub struct SandboxClient {
+    client: Client,
+    /// Connections by the address of the server.
+    connections: BTreeMap<String, ServerConnection>,
+    /// Whether an agent has served a file, or has failed to, by its address.
+    agents: BTreeMap<String, bool>,
 }
 
-fn unreachable(error: impl std::fmt::Display) -> ExitError {
-    ExitError::new(exit::UNREACHABLE, format!("the master does not answer: {error}"))
+impl SandboxClient {
+    /// Creates a client that uses the masters and the login of another one.
+    pub fn new(client: Client) -> Self {
+        Self { client, connections: BTreeMap::new(), agents: BTreeMap::new() }
+    }
+
+    /// Reads the next part of a task's output.
+    ///
+    /// # Errors
+    /// [`ClientError::is_not_found`] if the sandbox does not exist.
+    pub fn read_output(
+        &mut self,
+        sandbox: &TaskSandbox,
+        request: &OutputRequest,
+    ) -> Result<OutputPart, ClientError> {
+        if let Some(agent) = self.direct(sandbox) {
+            match self.read_from_agent(agent, &sandbox.path, request) {
+                Ok(part) => {
+                    self.agents.insert(agent.to_owned(), true);
+                    return Ok(part);
+                }
+                // The master finds more sandboxes. Behind a tunnel or NAT, the address may also belong to
+                // another agent.
+                Err(error) if error.is_not_found() => {}
+                Err(error) => {
+                    tracing::debug!(agent, %error, "reading through the master");
+                    self.agents.insert(agent.to_owned(), false);
+                }
+            }
+        }
+        let page = sandbox.request(sandboxes::OUTPUT, "").with_query(&request.to_query());
+        decode(self.open_at_master(sandbox, "", &page)?.read()?)
+    }
+
+    /// Lists a directory.
+    ///
+    /// # Errors
+    /// [`ClientError::is_not_found`] if the directory does not exist.
+    pub fn browse(&mut self, sandbox: &TaskSandbox, path: &str) -> Result<Vec<FileEntry>, ClientError> {
+        self.open_at_master(sandbox, path, &sandbox.request(sandboxes::BROWSE, path))?.read()?.json()
+    }
+
+    /// Opens a file of about `size` bytes. The reader fails if the transfer is incomplete.
+    ///
+    /// # Errors
+    /// [`ClientError::is_not_found`] if the file does not exist.
+    pub fn download(
+        &mut self,
+        sandbox: &TaskSandbox,
+        path: &str,
+        size: u64,
+    ) -> Result<impl Read + use<>, ClientError> {
+        let timeout = MASTER_TIMEOUT + Duration::from_secs(size / MIN_DOWNLOAD_RATE);
+        if let Some(agent) = self.direct(sandbox) {
+            let file = [("path", format!("{}/{path}", sandbox.path))];
+            let page = Request::get("/files/download").with_query(&file).with_timeout(timeout);
+            if let Ok(opened) = self.open(agent, Server::Agent, &page)
+                && opened.response.status() == StatusCode::OK
+            {
+                return Ok(opened.response.into_body().into_reader());
+            }
+            self.agents.insert(agent.to_owned(), false);
+        }
+        let page = sandbox.request(sandboxes::DOWNLOAD, path).with_timeout(timeout);
+        Ok(self.open_at_master(sandbox, path, &page)?.response.into_body().into_reader())
+    }
+
+    /// Returns the agent of a sandbox if it is worth an attempt. A firewall that hides one agent mostly hides
+    /// all of them.
+    fn direct<'a>(&self, sandbox: &'a TaskSandbox) -> Option<&'a str> {
+        let others_work = || self.agents.is_empty() || self.agents.values().any(|works| *works);
+        sandbox.agent.as_deref().filter(|agent| self.agents.get(*agent).copied().unwrap_or_else(others_work))
+    }
+
+    fn connection(&mut self, address: &str, server: Server) -> Result<ServerConnection, ClientError> {
+        if let Some(connection) = self.connections.get(address) {
+            return Ok(connection.clone());
+        }
+        let connection =
+            ServerConnection::new(address, server, self.client.login()).map_err(|error| error.at(address))?;
+        self.connections.insert(address.to_owned(), connection.clone());
+        Ok(connection)
+    }
+
+    fn open(&mut self, address: &str, server: Server, page: &Request) -> Result<OpenPage, ClientError> {
+        let response = self.connection(address, server)?.open(page).map_err(|error| error.at(address))?;
+        Ok(OpenPage { address: address.to_owned(), response })
+    }
+
+    fn read_from_agent(
+        &mut self,
+        agent: &str,
+        sandbox: &str,
+        request: &OutputRequest,
+    ) -> Result<OutputPart, ClientError> {
+        let agent = self.connection(agent, Server::Agent)?;
+        let page = Request::get("/files/output").with_query(&[("path", sandbox)]).with_query(&request.to_query());
+        let response = ask_agent(&agent, page)?;
+        if response.status == StatusCode::NOT_FOUND {
+            // The agent may lack this endpoint, and still serve plain files.
+            return mesos_output::read(&agent, sandbox, request);
+        }
+        decode(response.accepted()?)
+    }
+
+    /// Returns the leader's successful response for a path in a sandbox.
+    fn open_at_master(
+        &mut self,
+        sandbox: &TaskSandbox,
+        path: &str,
+        page: &Request,
+    ) -> Result<OpenPage, ClientError> {
+        match self.open_at_leader(page) {
+            Ok(opened) => Ok(opened),
+            Err(error) if error.code() == ErrorCode::NotFound => Err(sandbox.missing(path)),
+            Err(error) => {
+                // The master is of no help, so the agents that have failed get another attempt.
+                self.agents.retain(|_, works| *works);
+                Err(error)
+            }
+        }
+    }
+
+    fn open_at_leader(&mut self, page: &Request) -> Result<OpenPage, ClientError> {
+        let leader = self.client.leader()?;
+        let opened = self.open(&leader, Server::Master, page);
+        let not_leading = [StatusCode::TEMPORARY_REDIRECT, StatusCode::SERVICE_UNAVAILABLE];
+        let has_served = opened.as_ref().is_ok_and(|opened| !not_leading.contains(&opened.response.status()));
+        self.client.record_leader(&leader, has_served);
+        let opened = opened?;
+        if opened.response.status() == StatusCode::OK {
+            return Ok(opened);
+        }
+        let response = opened.read()?.accepted_for(page, Server::Master)?;
+        Err(ClientError::invalid_response(format_args!("it has the status {}", response.status)))
+    }
+}
+
+/// A response whose body has not been read, with the address of its server.
+struct OpenPage {
+    address: String,
+    response: OpenResponse,
+}
+
+impl OpenPage {
+    fn read(self) -> Result<Response, ClientError> {
+        Response::read(self.response, MAX_DOCUMENT_BYTES)
+            .map_err(|error| describe(error, MASTER_TIMEOUT).at(&self.address))
+    }
+}
+
+/// Requests a part of a file from an agent, and returns the response with any status.
+pub(crate) fn ask_agent(agent: &ServerConnection, request: Request) -> Result<Response, ClientError> {
+    let request = request.with_timeout(AGENT_TIMEOUT).with_max_response_bytes(MAX_PART_BYTES);
+    agent.exchange(&request).map_err(|error| error.at(&agent.address))
+}
+
+fn decode(response: Response) -> Result<OutputPart, ClientError> {
+    OutputPart::decode(&Bytes::from(response.body)).map_err(ClientError::invalid_response)
 }

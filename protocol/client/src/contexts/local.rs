@@ -1,4 +1,5 @@
-//! Finds the cluster of this host, for commands that name none.
+//! Finds the cluster of this host, for commands that name none. It reads `/proc`, and finds no master on
+//! systems without that directory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,21 +7,19 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use nix::unistd::Uid;
+use super::ContextError;
 
-use crate::commands::{CommandError, configured_masters};
-use crate::exit::usage;
-
+/// Port of a master whose address names none. Source: Mesos.
 pub const DEFAULT_PORT: u16 = 5050;
 /// State of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 
-/// Returns the first of these that exists: a server on the default port, the masters in the configuration of this host's agent,
-/// and a master that this user runs on another port.
+/// Returns the first of these that exists: a server on the default port, the masters in the configuration of
+/// this host's agent, and a master that this user runs on another port.
 ///
 /// # Errors
 /// This user runs several masters, which may belong to different clusters.
-pub fn masters() -> Result<Vec<String>, CommandError> {
+pub(super) fn masters(configured_masters: fn() -> Option<Vec<String>>) -> Result<Vec<String>, ContextError> {
     let listeners = listeners();
     if let Some(address) = on_default_port(&listeners) {
         return Ok(vec![address]);
@@ -32,15 +31,12 @@ pub fn masters() -> Result<Vec<String>, CommandError> {
     match found.len() {
         0 => Ok(vec![format!("127.0.0.1:{DEFAULT_PORT}")]),
         1 => Ok(found),
-        _ => Err(usage(format!(
-            "several masters run on this host ({}); select one with --master",
-            found.join(", ")
-        ))),
+        _ => Err(ContextError::SeveralMasters(found)),
     }
 }
 
 /// Returns the server on the default port, and the masters that this user runs on this host.
-pub fn running_masters() -> Vec<String> {
+pub(crate) fn running_masters() -> Vec<String> {
     let listeners = listeners();
     let mut found = own_masters(&listeners);
     found.extend(on_default_port(&listeners));
@@ -60,8 +56,12 @@ fn on_default_port(listeners: &BTreeMap<u64, SocketAddr>) -> Option<String> {
 }
 
 fn own_masters(listeners: &BTreeMap<u64, SocketAddr>) -> Vec<String> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    processes.filter_map(|process| own_master(&process.path(), listeners)).collect()
+    // The directory of a process belongs to its effective user.
+    let owner = |process: &Path| Some(process.metadata().ok()?.uid());
+    let Some(user) = owner(Path::new("/proc/self")) else { return Vec::new() };
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.path());
+    let own = processes.filter(|process| owner(process) == Some(user));
+    own.filter_map(|process| master_address(&process, listeners)).collect()
 }
 
 /// Parses a line of `/proc/net/tcp`. Returns the inode of a listening socket, and an address at which it is reachable.
@@ -79,9 +79,8 @@ fn listener(line: &str) -> Option<(u64, SocketAddr)> {
     Some((inode.parse().ok()?, SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?)))
 }
 
-/// Returns the address of a process if it is a master of this user. A master opens its socket before those of local agents.
-fn own_master(process: &Path, listeners: &BTreeMap<u64, SocketAddr>) -> Option<String> {
-    process.metadata().ok().filter(|metadata| metadata.uid() == Uid::effective().as_raw())?;
+/// Returns the address of a process if it is a master. A master opens its socket before those of local agents.
+fn master_address(process: &Path, listeners: &BTreeMap<u64, SocketAddr>) -> Option<String> {
     let command_line = fs::read_to_string(process.join("cmdline")).ok()?;
     let mut words = command_line.split('\0');
     if !words.next()?.ends_with("meseta") || !matches!(words.next()?, "master" | "local") {

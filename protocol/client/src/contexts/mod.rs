@@ -1,6 +1,7 @@
-//! Contexts: named clusters with their logins, stored in `~/.config/meseta/contexts.toml`.
+//! Selects the cluster of a command. Contexts are named clusters with their logins, which are stored in
+//! `~/.config/meseta/contexts.toml`.
 
-pub mod local;
+pub(crate) mod local;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -8,37 +9,143 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use libactor::login::Token;
+use scheduler_driver::{TOKEN_VARIABLE, find_token};
 use serde::{Deserialize, Serialize};
 
-use crate::commands::CommandError;
-use crate::exit::not_found;
+pub use local::DEFAULT_PORT;
 
 /// Environment variable that selects a context for one shell.
 pub const VARIABLE: &str = "MESETA_CONTEXT";
 
+/// Reason why no cluster can be selected, or the contexts cannot be changed.
+#[derive(Debug, thiserror::Error)]
+pub enum ContextError {
+    /// No context has this name.
+    #[error("unknown context '{0}'; 'meseta context list' shows all contexts")]
+    Unknown(String),
+    /// This user runs masters at these addresses, which may belong to different clusters.
+    #[error("several masters run on this host ({}); select one with --master", .0.join(", "))]
+    SeveralMasters(Vec<String>),
+    /// The variable, file or context that the text names contains no valid token.
+    #[error("{0}")]
+    InvalidToken(String),
+    /// The file of the contexts cannot be read or parsed.
+    #[error("cannot read {}: {problem}; correct or remove it", path.display())]
+    Read {
+        /// The location of the file.
+        path: PathBuf,
+        /// The message of the system or of the parser.
+        problem: String,
+    },
+    /// The file of the contexts cannot be replaced.
+    #[error("cannot write {}: {error}", path.display())]
+    Write {
+        /// The location of the file.
+        path: PathBuf,
+        /// The message of the system.
+        error: io::Error,
+    },
+    /// The environment names no directory for the file.
+    #[error("cannot store contexts: set HOME or XDG_CONFIG_HOME")]
+    NoHome,
+}
+
+/// The flags by which a user names a cluster.
+#[derive(Clone, Debug)]
+pub struct Selection {
+    /// The value of `--master`, as `host:port`. It replaces the masters of `context`.
+    pub masters: Option<Vec<String>>,
+    /// The value of `--context`.
+    pub context: Option<String>,
+    /// Returns the masters in the configuration of this host's agent. It is only called if nothing else
+    /// names a cluster.
+    pub configured_masters: fn() -> Option<Vec<String>>,
+}
+
+impl Default for Selection {
+    fn default() -> Self {
+        Self { masters: None, context: None, configured_masters: || None }
+    }
+}
+
+/// The masters of a cluster, and the login for them.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    /// Addresses as `host:port`. One is enough to find the others.
+    pub masters: Vec<String>,
+    /// Absent: the client requests a certificate from a master of this host, if it needs a login.
+    pub token: Option<Token>,
+}
+
+impl Cluster {
+    /// Returns the cluster with these masters, and the token of this user: `MESETA_TOKEN`, or else the content
+    /// of `~/.config/meseta/token`.
+    ///
+    /// # Errors
+    /// The variable or the file contains no valid token.
+    pub fn with_own_token(masters: Vec<String>) -> Result<Self, ContextError> {
+        let token = find_token().map_err(|problem| ContextError::InvalidToken(problem.to_string()))?;
+        Ok(Self { masters, token })
+    }
+
+    /// Returns the cluster that the flags name, or else that of the current context, or else that of this
+    /// host. `MESETA_TOKEN` has precedence over the token of a context.
+    ///
+    /// # Errors
+    /// The context does not exist, the token is invalid, or the masters of this host are ambiguous.
+    pub fn select(selection: Selection) -> Result<Self, ContextError> {
+        if selection.context.is_none()
+            && let Some(masters) = selection.masters
+        {
+            return Self::with_own_token(masters);
+        }
+        let contexts = Contexts::load()?;
+        let Some(name) = selection.context.or_else(|| contexts.selected()) else {
+            return Self::with_own_token(local::masters(selection.configured_masters)?);
+        };
+        let saved = contexts.get(&name)?;
+        let masters = selection.masters.unwrap_or_else(|| saved.masters.clone());
+        let has_variable = std::env::var_os(TOKEN_VARIABLE).is_some_and(|token| !token.is_empty());
+        let Some(token) = saved.token.as_ref().filter(|_| !has_variable) else {
+            return Self::with_own_token(masters);
+        };
+        match token.parse() {
+            Ok(token) => Ok(Self { masters, token: Some(token) }),
+            Err(error) => Err(ContextError::InvalidToken(format!("the token of the context: {error}"))),
+        }
+    }
+}
+
+/// The clusters that a user has stored.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Contexts {
     /// Name of the context that commands use by default.
     pub current: Option<String>,
+    /// The clusters by the names of their contexts.
     #[serde(default)]
     pub contexts: BTreeMap<String, SavedCluster>,
 }
 
+/// A cluster as a context stores it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SavedCluster {
     /// Addresses as `host:port`.
     pub masters: Vec<String>,
+    /// The whole token, with its secret.
     pub token: Option<String>,
 }
 
 impl Contexts {
     /// Reads the contexts of this user. A user without the file has none.
-    pub fn load() -> Result<Self, CommandError> {
+    ///
+    /// # Errors
+    /// The file cannot be read or parsed.
+    pub fn load() -> Result<Self, ContextError> {
         let Some(path) = path() else { return Ok(Self::default()) };
-        let failed =
-            |problem: &str| format!("cannot read {}: {problem}; correct or remove it", path.display()).into();
+        let failed = |problem: &str| ContextError::Read { path: path.clone(), problem: problem.to_owned() };
         match fs::read_to_string(&path) {
             Ok(text) => toml::from_str(&text).map_err(|error| failed(error.message())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
@@ -47,15 +154,19 @@ impl Contexts {
     }
 
     /// Changes the file. Commands that do so at the same time take turns.
-    pub fn update(change: impl FnOnce(&mut Self) -> Result<(), CommandError>) -> Result<(), CommandError> {
-        let path = path().ok_or("cannot store contexts: set HOME or XDG_CONFIG_HOME")?;
-        let failed = |error: io::Error| format!("cannot write {}: {error}", path.display());
+    ///
+    /// # Errors
+    /// The file cannot be read or written, or `change` fails, which leaves the file as it is.
+    pub fn update(change: impl FnOnce(&mut Self) -> Result<(), ContextError>) -> Result<(), ContextError> {
+        let path = path().ok_or(ContextError::NoHome)?;
+        let failed = |error| ContextError::Write { path: path.clone(), error };
         let directory = path.with_file_name("");
         let lock = fs::create_dir_all(&directory).and_then(|()| File::open(&directory)).map_err(failed)?;
         lock.lock().map_err(failed)?;
         let mut contexts = Self::load()?;
         change(&mut contexts)?;
-        Ok(replace_private(&path, &toml::to_string(&contexts)?).map_err(failed)?)
+        let text = toml::to_string(&contexts).map_err(io::Error::other).map_err(failed)?;
+        replace_private(&path, &text).map_err(failed)
     }
 
     /// Returns the name of the context that a command without `--context` uses.
@@ -63,10 +174,12 @@ impl Contexts {
         std::env::var(VARIABLE).ok().filter(|name| !name.is_empty()).or_else(|| self.current.clone())
     }
 
-    pub fn get(&self, name: &str) -> Result<&SavedCluster, CommandError> {
-        let unknown =
-            || not_found(format!("unknown context '{name}'; 'meseta context list' shows all contexts"));
-        self.contexts.get(name).ok_or_else(unknown)
+    /// Returns the cluster of a context.
+    ///
+    /// # Errors
+    /// No context has this name.
+    pub fn get(&self, name: &str) -> Result<&SavedCluster, ContextError> {
+        self.contexts.get(name).ok_or_else(|| ContextError::Unknown(name.to_owned()))
     }
 }
 

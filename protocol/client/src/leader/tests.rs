@@ -1,75 +1,87 @@
-use registry::MemberId;
-use tokio::net::TcpListener;
+use std::net::TcpListener;
 
-use super::fake::FakeMaster;
+use api::ErrorCode;
+use api::masters::MemberId;
+
 use super::*;
+use crate::fake::{FakeMaster, client};
 
-const PAGE: Request = Request::Get("/state-summary");
 const LONG: Duration = Duration::from_secs(60);
 
-#[tokio::test]
-async fn one_address_is_enough_to_find_all_masters() {
-    let masters = FakeMaster::start_cluster(3).await;
+fn page(client: &Client) -> Result<String, ClientError> {
+    Ok(String::from_utf8(client.send(&Request::get("/state-summary"))?.into_bytes()).unwrap())
+}
+
+fn closed_port() -> String {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+}
+
+#[test]
+fn one_address_is_enough_to_find_all_masters() {
+    let masters = FakeMaster::start_cluster(3);
     masters[1].stop();
-    let mut client = MasterClient::new(vec![masters[2].address.clone()], LONG);
-    let status = client.status().await.unwrap();
+    let status = client(&[&masters[2].address], LONG).status().unwrap();
     assert_eq!(status.0.keys().copied().collect::<Vec<_>>(), [MemberId(1), MemberId(3)]);
     assert_eq!(status.leader().unwrap().id, MemberId(1));
 }
 
-#[tokio::test]
-async fn requests_reach_the_leader_once_it_has_recovered() {
-    let masters = FakeMaster::start_cluster(2).await;
+#[test]
+fn requests_reach_the_leader_once_it_has_recovered() {
+    let masters = FakeMaster::start_cluster(2);
     masters[0].respond(&[(503, "Master has not finished recovery"), (200, "leader")]);
     masters[1].respond(&[(200, "follower")]);
-    // The port of the first address is closed.
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
-    let mut client = MasterClient::new(vec![closed, masters[1].address.clone()], LONG);
-    let response = client.ask_leader(&PAGE).await.unwrap();
-    assert_eq!((response.status, response.body.as_str()), (200, "leader"));
-    assert_eq!(client.leader.as_ref(), Some(&masters[0].address));
+    let client = client(&[&closed_port(), &masters[1].address], LONG);
+    assert_eq!(page(&client).unwrap(), "leader");
+    assert_eq!(lock(&client.shared.leader).as_ref(), Some(&masters[0].address));
 }
 
-#[tokio::test]
-async fn requests_reach_the_next_leader_after_a_failover() {
-    let masters = FakeMaster::start_cluster(2).await;
+#[test]
+fn requests_reach_the_next_leader_after_a_failover() {
+    let masters = FakeMaster::start_cluster(2);
     masters[0].respond(&[(200, "first")]);
     masters[1].respond(&[(200, "second")]);
-    let mut client = MasterClient::new(vec![masters[1].address.clone()], LONG);
-    assert_eq!(client.ask_leader(&PAGE).await.unwrap().body, "first");
+    let client = client(&[&masters[1].address], LONG);
+    assert_eq!(page(&client).unwrap(), "first");
     masters[0].stop();
-    {
-        let mut state = masters[1].state.lock().unwrap();
-        (state.leader, state.term) = (Some(2), 2);
-    }
-    assert_eq!(client.ask_leader(&PAGE).await.unwrap().body, "second");
+    masters[1].elect(2, 2);
+    assert_eq!(page(&client).unwrap(), "second");
 }
 
-#[tokio::test]
-async fn errors_explain_why_no_leader_answers() {
-    let leaderless = FakeMaster::start(1, None).await;
-    let mut client = MasterClient::new(vec![leaderless.address.clone()], Duration::ZERO);
-    let error = client.ask_leader(&PAGE).await.unwrap_err().to_string();
+#[test]
+fn errors_explain_why_no_leader_answers() {
+    let leaderless = FakeMaster::start(1, None);
+    let error = page(&client(&[&leaderless.address], Duration::ZERO)).unwrap_err().to_string();
     assert!(error.contains("an election is in progress"), "{error}");
 
-    let leader = FakeMaster::start(1, Some(1)).await;
+    let leader = FakeMaster::start(1, Some(1));
     leader.respond(&[(307, "")]);
-    let mut client = MasterClient::new(vec![leader.address.clone()], Duration::ZERO);
-    let error = client.ask_leader(&PAGE).await.unwrap_err().to_string();
+    let error = page(&client(&[&leader.address], Duration::ZERO)).unwrap_err().to_string();
     assert!(error.contains(&format!("{}: another master leads now", leader.address)), "{error}");
 
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
-    let mut client =
-        MasterClient::new(vec![closed.clone(), "no-such-host.invalid:5050".into()], Duration::ZERO);
-    for error in [client.ask_leader(&PAGE).await.unwrap_err(), client.status().await.unwrap_err()] {
+    let closed = closed_port();
+    let client = client(&[&closed, "no-such-host.invalid:5050"], Duration::ZERO);
+    for error in [page(&client).unwrap_err(), client.status().unwrap_err()] {
+        assert!(error.is_unreachable());
         let error = error.to_string();
-        assert!(
-            error.contains("no master answers (") && error.contains("name others with --master"),
-            "{error}"
-        );
-        assert!(
-            error.contains(&format!("{closed}: ")) && error.contains("no-such-host.invalid:5050: "),
-            "{error}"
-        );
+        for part in ["no master answers (", "name others with --master", "no-such-host.invalid:5050: "] {
+            assert!(error.contains(part), "{error}");
+        }
+        assert!(error.contains(&format!("{closed}: ")), "{error}");
     }
+}
+
+#[test]
+fn a_client_that_fails_fast_does_not_wait_for_closed_ports() {
+    let client = client(&[&closed_port()], Duration::MAX).failing_fast(|_| {});
+    assert!(matches!(page(&client), Err(ClientError::NoMaster(_))));
+}
+
+#[test]
+fn missing_objects_differ_from_missing_endpoints() {
+    let master = FakeMaster::start(1, Some(1));
+    let client = client(&[&master.address], Duration::ZERO);
+    master.respond(&[(404, r#"{"code": "not_found", "message": "no"}"#), (404, "404 Not Found.")]);
+    assert_eq!(client.tokens().unwrap_err().code(), ErrorCode::NotFound);
+    assert_eq!(client.tokens().unwrap_err().code(), ErrorCode::UnknownEndpoint);
+    assert_eq!(client.summary().unwrap_err().code(), ErrorCode::NotFound);
 }

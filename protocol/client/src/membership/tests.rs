@@ -1,6 +1,8 @@
+use std::thread;
+
 use super::*;
-use crate::master_client::fake::{FakeMaster, member};
-use crate::master_client::status_tests::{cluster, member as member_status, status};
+use crate::fake::{FakeMaster, client, member};
+use crate::status::tests::{cluster, member as member_status, status};
 
 const LONG: Duration = Duration::from_secs(20);
 
@@ -8,94 +10,97 @@ fn remove(id: u64) -> Change {
     Change::Remove { id: MemberId(id) }
 }
 
-async fn run(masters: &[FakeMaster], change: Change) -> Result<(), String> {
-    let mut client = MasterClient::new(vec![masters.last().unwrap().address.clone()], LONG);
-    let done = super::change(&mut client, &change, LONG, Until::Done, |_| {}).await;
-    done.map_err(|error| error.to_string())
+fn run(masters: &[FakeMaster], change: Change) -> Result<(), String> {
+    let client = client(&[&masters.last().unwrap().address], LONG);
+    client.change_members(&change, LONG, Until::Done, |_| {}).map_err(|error| error.to_string())
 }
 
 /// Makes all masters report another leader.
 fn elect(masters: &[FakeMaster], id: u64, term: u64) {
     for master in masters {
-        let mut state = master.state.lock().unwrap();
-        (state.leader, state.term) = (Some(id), term);
+        master.elect(id, term);
     }
 }
 
-#[tokio::test]
-async fn changes_are_requested_from_the_leader() {
-    let masters = FakeMaster::start_cluster(3).await;
+#[test]
+fn changes_are_requested_from_the_leader() {
+    let masters = FakeMaster::start_cluster(3);
     masters[0].respond(&[(200, "")]);
     masters[1].respond(&[(409, "master 2 was asked")]);
     masters[2].respond(&[(409, "master 3 was asked")]);
-    assert_eq!(run(&masters, remove(3)).await, Ok(()));
+    assert_eq!(run(&masters, remove(3)), Ok(()));
     masters[0].respond(&[(409, "there is no master 9")]);
-    assert_eq!(run(&masters, remove(9)).await, Err("there is no master 9".into()));
+    assert_eq!(run(&masters, remove(9)), Err("there is no master 9".into()));
 }
 
-#[tokio::test]
-async fn a_change_continues_with_the_next_leader_after_a_failover() {
-    let masters = FakeMaster::start_cluster(3).await;
+#[test]
+fn a_change_continues_with_the_next_leader_after_a_failover() {
+    let masters = FakeMaster::start_cluster(3);
     // The first leader does not respond, and stops.
     masters[1].respond(&[(200, "")]);
-    let failover = async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        masters[0].stop();
+    let done = thread::scope(|scope| {
+        scope.spawn(|| {
+            masters[0].wait_for_request();
         elect(&masters, 2, 2);
-    };
-    let (done, ()) = tokio::join!(run(&masters, remove(3)), failover);
+        masters[0].stop();
+        });
+        run(&masters, remove(3))
+    });
     assert_eq!(done, Ok(()));
 }
 
-#[tokio::test]
-async fn changes_that_the_lost_leader_completed_are_not_repeated() {
-    let masters = FakeMaster::start_cluster(2).await;
+#[test]
+fn changes_that_the_lost_leader_completed_are_not_repeated() {
+    let masters = FakeMaster::start_cluster(2);
     masters[0].respond(&[(503, "No leader elected")]);
     masters[1].respond(&[(409, "there is no master 9")]);
     // Master 9 is not a member any more when the status is read for the second time.
-    assert_eq!(run(&masters, remove(9)).await, Ok(()));
+    assert_eq!(run(&masters, remove(9)), Ok(()));
     elect(&masters, 2, 2);
-    assert_eq!(run(&masters, Change::Transfer { to: None }).await, Err("there is no master 9".into()));
+    assert_eq!(run(&masters, Change::Transfer { to: None }), Err("there is no master 9".into()));
 }
 
-#[tokio::test]
-async fn masters_that_do_not_lead_leave_the_change_to_the_leader() {
-    let masters = FakeMaster::start_cluster(2).await;
+#[test]
+fn masters_that_do_not_lead_leave_the_change_to_the_leader() {
+    let masters = FakeMaster::start_cluster(2);
     // The first master has just transferred the leadership, and the second one must still execute the change.
     masters[0].respond(&[(307, "")]);
     masters[1].respond(&[(409, "there is no master 9")]);
-    let handover = async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+    let done = thread::scope(|scope| {
+        scope.spawn(|| {
+            masters[0].wait_for_request();
         elect(&masters, 2, 2);
-    };
-    let (done, ()) = tokio::join!(run(&masters, remove(9)), handover);
+        });
+        run(&masters, remove(9))
+    });
     assert_eq!(done, Err("there is no master 9".into()));
 }
 
-#[tokio::test]
-async fn clusters_without_a_reachable_master_are_reported() {
-    let masters = FakeMaster::start_cluster(1).await;
+#[test]
+fn clusters_without_a_reachable_master_are_reported() {
+    let masters = FakeMaster::start_cluster(1);
     masters[0].stop();
-    let error = run(&masters, remove(1)).await.unwrap_err();
+    let error = run(&masters, remove(1)).unwrap_err();
     assert!(error.contains(&format!("no master answers ({}: ", masters[0].address)), "{error}");
 }
 
-#[tokio::test]
-async fn waiting_can_end_when_the_new_master_is_a_member() {
-    let masters = FakeMaster::start_cluster(1).await;
+#[test]
+fn waiting_can_end_when_the_new_master_is_a_member() {
+    let masters = FakeMaster::start_cluster(1);
     {
         let mut state = masters[0].state.lock().unwrap();
-        state.members.push(member(2, "b:5050", "learner"));
-        state.change = Some("adding master 2 at b:5050".into());
+        state.status.masters.push(member(2, "b:5050", MemberRole::Learner));
+        state.status.change = Some("adding master 2 at b:5050".into());
     }
-    let mut client = MasterClient::new(vec![masters[0].address.clone()], LONG);
+    let client = client(&[&masters[0].address], LONG);
     let add = Change::Add { id: MemberId(2), address: "b:5050".into() };
-    super::change(&mut client, &add, LONG, Until::Started, |_| {}).await.unwrap();
+    client.change_members(&add, LONG, Until::Started, |_| {}).unwrap();
 }
 
 #[test]
 fn an_interrupted_replacement_keeps_the_new_disk() {
-    let (id, address) = (MemberId(3), "host3:5050".to_owned());
+    let id = MemberId(3);
+    let address = "host3:5050".to_owned();
     let replace = Change::Replace { old: id, new: id, address: address.clone() };
     let add = Change::Add { id, address };
     for (role, answers, expected) in [

@@ -1,0 +1,96 @@
+//! Tokens and revoked nodes. Only administrators may use these endpoints.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// `GET` returns a [`TokenList`].
+pub const LIST: &str = "/meseta/v1/tokens";
+/// `POST` of a [`CreateToken`] returns a [`CreatedToken`].
+pub const CREATE: &str = "/meseta/v1/tokens/create";
+/// `POST` of a [`TokenReference`] revokes this token, and returns the same body.
+pub const REVOKE: &str = "/meseta/v1/tokens/revoke";
+/// `POST` replaces the join tokens in the work directories of the masters.
+pub const ROTATE: &str = "/meseta/v1/tokens/rotate";
+/// `POST` of a [`RevokeNode`] returns a [`RevokedNode`].
+pub const REVOKE_NODE: &str = "/meseta/v1/nodes/revoke";
+
+/// All tokens, without their secrets, and the revoked nodes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TokenList {
+    /// The tokens, sorted by ID.
+    pub tokens: Vec<TokenDescription>,
+    /// The nodes whose certificates are rejected.
+    pub revoked_nodes: Vec<RevokedNode>,
+}
+
+/// A token without its secret.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TokenDescription {
+    /// The public part of the token.
+    pub id: String,
+    /// The person or framework that uses the token.
+    pub principal: String,
+    /// One of `admin`, `operator`, `framework`, `viewer`, `agent` and `master`.
+    pub role: String,
+    /// Time of the creation, in seconds since 1970.
+    pub created: f64,
+    /// End of the validity, in seconds since 1970. Absent: valid until it is revoked.
+    pub expires: Option<f64>,
+    /// Number of nodes that can still join with the token. Absent: unlimited.
+    pub remaining_uses: Option<u32>,
+}
+
+/// Requests a new token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateToken {
+    /// The person or framework that uses the token. Optional for the roles of nodes.
+    pub principal: Option<String>,
+    /// One of `admin`, `operator`, `framework`, `viewer`, `agent` and `master`.
+    pub role: String,
+    /// Time until the token expires. Absent: valid until it is revoked.
+    pub lifetime_secs: Option<u64>,
+    /// Number of nodes that can join with the token. Absent: unlimited.
+    pub uses: Option<u32>,
+}
+
+/// A new token. No other response contains its secret.
+#[derive(Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct CreatedToken {
+    /// The token as lists show it.
+    #[serde(flatten)]
+    pub description: TokenDescription,
+    /// The whole token, as clients send it.
+    pub token: String,
+}
+
+impl std::fmt::Debug for CreatedToken {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CreatedToken").field("description", &self.description).finish_non_exhaustive()
+    }
+}
+
+/// Names one token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TokenReference {
+    /// The public part of the token.
+    pub id: String,
+}
+
+/// Requests that the certificates of a node are rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RevokeNode {
+    /// The name in the node's certificates.
+    pub name: String,
+}
+
+/// A node whose certificates are rejected.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RevokedNode {
+    /// The name in the node's certificates.
+    pub name: String,
+    /// Time by which all of them have expired, in seconds since 1970.
+    pub until: f64,
+}
