@@ -1,5 +1,8 @@
 // Requests to the master, and the session of this browser. Paths are relative, so that a proxy can add a prefix.
 
+/** Start of the paths of Meseta's own API. */
+export const API = 'meseta/v1';
+
 const SESSION_KEY = 'meseta.session';
 
 /** The response of /ui/api/session. */
@@ -20,6 +23,12 @@ export function queryString(parameters = {}) {
   return pairs.length ? `?${pairs.map((pair) => pair.map(encodeURIComponent).join('=')).join('&')}` : '';
 }
 
+/** Returns the reason of a failure. Meseta's own API reports it as JSON, and Mesos's endpoints as text. */
+async function reasonOf(response) {
+  const isJson = response.headers.get('Content-Type')?.startsWith('application/json');
+  return (isJson ? (await response.json()).message : (await response.text()).trim()) || response.statusText;
+}
+
 /** Sends a request. Throws an error with the reason and the `status` unless it succeeds. */
 export async function request(path, parameters, options = {}) {
   const headers = { 'X-Requested-With': 'meseta', ...options.headers };
@@ -33,7 +42,7 @@ export async function request(path, parameters, options = {}) {
     throw failure(0, 'The master does not respond.');
   });
   if (response.type === 'opaqueredirect') throw failure(307, 'Another master leads now.');
-  if (!response.ok) throw failure(response.status, (await response.text()).trim() || response.statusText);
+  if (!response.ok) throw failure(response.status, await reasonOf(response));
   return response;
 }
 

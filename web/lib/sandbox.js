@@ -1,6 +1,6 @@
 // Reads the files of a task through the master.
 
-import { hasSession, queryString, request } from './api.js';
+import { API, hasSession, queryString, request } from './api.js';
 import { h } from './dom.js';
 import { endpoint, watch } from './live.js';
 
@@ -11,9 +11,9 @@ export const fileOf = (task, path) => ({ framework_id: task.framework_id, task_i
 
 export async function download(file) {
   const save = (href) => h('a', { href, download: file.path.split('/').pop() }).click();
-  if (!hasSession()) return save(`sandbox/download${queryString(file)}`);
+  if (!hasSession()) return save(`${API}/sandbox/download${queryString(file)}`);
   // A link cannot send the session.
-  const url = URL.createObjectURL(await (await request('sandbox/download', file)).blob());
+  const url = URL.createObjectURL(await (await request(`${API}/sandbox/download`, file)).blob());
   save(url);
   URL.revokeObjectURL(url);
 }
@@ -35,7 +35,7 @@ export function tail(file, length, signal, { restart, append, report }) {
         restart(offset);
       }
       if (offset === size) return;
-      const response = await request('sandbox/read', { ...file, offset, length: Math.min(size - offset, 2 ** 16) }, { signal });
+      const response = await request(`${API}/sandbox/read`, { ...file, offset, length: Math.min(size - offset, 2 ** 16) }, { signal });
       const chunk = await response.arrayBuffer();
       if (signal.aborted) return;
       const missing = Number(response.headers.get('X-File-Offset') ?? offset) - offset;
@@ -55,7 +55,7 @@ export function tail(file, length, signal, { restart, append, report }) {
     report(error?.message);
     if (error) setTimeout(catchUp, RETRY_MS);
   }
-  watch(endpoint('/sandbox/read', file), signal, (result) => {
+  watch(endpoint(`/${API}/sandbox/read`, file), signal, (result) => {
     if (result.error) return report(result.error);
     size = result.size;
     catchUp();

@@ -1,8 +1,8 @@
 // Runs a shell in the container of a task, with the calls of Mesos's agent API, which the master relays.
 
-import { call, post, request, toBase64 } from './api.js';
+import { API, call, post, request, toBase64 } from './api.js';
 
-const PATH = 'agents/containers';
+const PATH = `${API}/agents/containers`;
 /** Without a locale, bash drops all letters outside of ASCII. */
 const COMMAND = 'export LANG="${LANG:-C.UTF-8}"; if command -v bash >/dev/null; then exec bash; else exec sh; fi';
 /** Pasted text is split into records, and these into requests of about this length. */

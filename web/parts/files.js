@@ -1,5 +1,6 @@
 // Browses the sandbox of a task.
 
+import { API } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes } from '../lib/format.js';
 import { endpoint } from '../lib/live.js';
@@ -26,7 +27,7 @@ export function fileBrowser(page, task, selection) {
     );
   const files = list(page, {
     label: 'Files',
-    query: endpoint('/sandbox/browse', fileOf(task, directory)),
+    query: endpoint(`/${API}/sandbox/browse`, fileOf(task, directory)),
     rowsOf: (entries) =>
       entries.map((entry) => ({ ...entry, path: [...names, entry.name].join('/'), isDirectory: entry.mode.startsWith('d') })),
     sort: 'name',

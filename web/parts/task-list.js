@@ -1,6 +1,6 @@
 // The list of tasks, which is a part of many pages.
 
-import { may, post } from '../lib/api.js';
+import { API, may, post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { taskAddress } from '../lib/routes.js';
 import { agentLink, code, frameworkLink, link, taskBadge, time, tone } from './basics.js';
@@ -16,7 +16,7 @@ export function killAction(task) {
     text: `The task ${task.id} on ${task.host} receives SIGTERM, and SIGKILL after its grace period. Its ${task.job ? 'job' : 'framework'} may start another one.`,
     danger: true,
     done: 'The task is being killed.',
-    run: () => post('tasks/kill', { framework_id: task.framework_id, task_id: task.id }),
+    run: () => post(`${API}/tasks/kill`, { framework_id: task.framework_id, task_id: task.id }),
   });
 }
 

@@ -1,6 +1,6 @@
 // Measured use of CPUs and memory. Agents store no history of it, so the charts start when the page opens.
 
-import { now } from '../lib/api.js';
+import { API, now } from '../lib/api.js';
 import { h, update } from '../lib/dom.js';
 import { bytes, number, sum } from '../lib/format.js';
 import { endpoint, watch } from '../lib/live.js';
@@ -17,7 +17,7 @@ export function usageFigures(page, agentId, [cpus, mem], filter = () => true) {
     { title: 'Memory use', format: bytes, total: mem * 2 ** 20, points: [] },
   ];
   let previous = new Map();
-  watch(endpoint('/agents/usage', { agent_id: agentId }), page.signal, (result) => {
+  watch(endpoint(`/${API}/agents/usage`, { agent_id: agentId }), page.signal, (result) => {
     if (result.error) return update(element, notice('plain', `The use of resources is unknown. ${result.error}`));
     const sample = ({ timestamp, cpus_user_time_secs: user = 0, cpus_system_time_secs: system = 0, mem_rss_bytes: rss = 0 }) => ({
       timestamp,

@@ -1,12 +1,13 @@
 // The master's answer to 'why is this not running?'.
 
+import { API } from '../lib/api.js';
 import { h, replace } from '../lib/dom.js';
 import { count } from '../lib/format.js';
 import { endpoint, successiveSignals } from '../lib/live.js';
 import { address } from '../lib/routes.js';
 import { card, empty, link, live, quiet } from './basics.js';
 
-export const explain = (about, resources) => endpoint('/explain', { about, resources });
+export const explain = (about, resources) => endpoint(`/${API}/explain`, { about, resources });
 
 function explanation({ framework_id, framework_name, role, causes }) {
   const cause = ({ text, agents, examples }) =>

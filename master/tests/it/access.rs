@@ -64,10 +64,11 @@ const OPEN: [&str; 9] = [
 ];
 
 /// Endpoints that filter their content, or whose calls are checked one by one.
-const FILTERED: [&str; 18] = [
+const FILTERED: [&str; 19] = [
     "/masters/status",
     "/master/api/v1",
-    "/master/can-i",
+    "/master/meseta/v1/can-i",
+    "/master/meseta/v1/operator",
     "/master/state",
     "/master/state.json",
     "/master/state-summary",
@@ -80,7 +81,7 @@ const FILTERED: [&str; 18] = [
     "/master/frameworks.json",
     "/master/tasks",
     "/master/tasks.json",
-    "/master/tasks/find",
+    "/master/meseta/v1/tasks",
     "/master/roles",
     "/master/roles.json",
 ];
@@ -116,9 +117,39 @@ fn every_endpoint_rejects_clients_without_permission() {
                 let is_invalid = status == 400 || status == 405;
                 let is_filtered = ["/master/weights", "/master/quota"].contains(route)
                     && [Method::GET, Method::HEAD].contains(&method);
-                assert!(status == 403 || is_invalid || is_filtered, "{method} {route}: {status} {body}");
+                let is_unknown = ApiError::from_response(status, body.as_bytes()).code == ErrorCode::UnknownEndpoint;
+                let is_harmless = is_invalid || is_filtered || is_unknown;
+                assert!(status == 403 || is_harmless, "{method} {route}: {status} {body}");
             }
         }
+    });
+}
+
+#[test]
+fn failures_of_the_own_api_have_codes() {
+    run("{}", async |node| {
+        let viewer = Identity::verified("viewer", Some("nobody".to_owned()));
+        let admin = Identity::Trusted;
+        for (identity, method, path, body_bytes, code, part) in [
+            (&viewer, Method::GET, "/meseta/v1/tokens", 0, ErrorCode::Forbidden, "admin"),
+            (&admin, Method::GET, "/meseta/v1/tokens/create", 0, ErrorCode::MethodNotAllowed, "GET"),
+            (&admin, Method::POST, "/meseta/v1/tokens/create", 1, ErrorCode::InvalidRequest, "Invalid body"),
+            (&admin, Method::POST, "/meseta/v1/tokens/create", 4097, ErrorCode::TooLarge, "4096 bytes"),
+            (&viewer, Method::GET, "/meseta/v1/explain", 0, ErrorCode::InvalidRequest, "about"),
+            (&viewer, Method::GET, "/meseta/v1/nothing", 0, ErrorCode::UnknownEndpoint, "/meseta/v1/nothing"),
+            (&viewer, Method::GET, "/meseta/v1/jobs", 0, ErrorCode::UnknownEndpoint, "--no-jobs"),
+            (&viewer, Method::GET, "/tasks/find", 0, ErrorCode::UnknownEndpoint, "moved to /meseta/v1/tasks"),
+        ] {
+            let request = request(identity, method, path, "application/json", vec![b' '; body_bytes]);
+            let (status, body) = node.serve_http(request).await.status_and_text();
+            let error: ApiError = serde_json::from_str(&body).expect("the body is an error");
+            assert!(error.code == code && status == code.status(), "{path}: {status} {body}");
+            assert!(error.message.contains(part), "{path}: {body}");
+        }
+        let mut question = request(&viewer, Method::GET, "/meseta/v1/explain", "text/plain", Vec::new());
+        question.query.insert("about".to_owned(), "nobody".to_owned());
+        let (status, body) = node.serve_http(question).await.status_and_text();
+        assert_eq!(ApiError::from_response(status, body.as_bytes()).code, ErrorCode::NotFound);
     });
 }
 
@@ -205,7 +236,7 @@ fn permissions_are_explained() {
     run(acls, async |node| {
         let operator = Identity::verified("operator", Some("dave".to_owned()));
         let alice = Identity::verified("framework", Some("alice".to_owned()));
-        let ask = async |identity, question: Value| post(&node, identity, "/can-i", &question).await;
+        let ask = async |identity, question: Value| post(&node, identity, "/meseta/v1/can-i", &question).await;
         let about_root = json!({ "action": "run_tasks", "object": "root" });
         let no = r#"{"allowed":false,"explanation":"entry 1 of 'run_tasks' in --acls prohibits it"}"#;
         assert_eq!(ask(&alice, about_root.clone()).await, (200, no.to_owned()));

@@ -29,11 +29,11 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
 
         let viewer = json!({ "principal": "alice", "role": "viewer", "lifetime_secs": 3600 });
         let redirect =
-            Exchange::start(group.address(standby), "/tokens/create", &[], &viewer.to_string()).await;
-        let location = format!("//{at}/master/tokens/create");
+            Exchange::start(group.address(standby), "/meseta/v1/tokens/create", &[], &viewer.to_string()).await;
+        let location = format!("//{at}/master/meseta/v1/tokens/create");
         assert_eq!((redirect.status, redirect.header("location")), (307, Some(location.as_str())));
         let create = async |body: Value| {
-            let (status, response) = call(at, "/tokens/create", &body).await;
+            let (status, response) = call(at, "/meseta/v1/tokens/create", &body).await;
             assert_eq!(status, 200, "{response}");
             serde_json::from_str::<Value>(&response).expect("the response is JSON")
         };
@@ -53,7 +53,7 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
         assert_eq!(state.tokens.keys().collect::<Vec<_>>(), [token.id()]);
 
         let mut pages = Vec::new();
-        for path in ["/tokens", "/masters/registry", "/state"] {
+        for path in ["/meseta/v1/tokens", "/masters/registry", "/state"] {
             pages.push(get(at, path).await.to_string());
         }
         assert!(pages[0].contains("alice") && pages[0].contains(&join_id), "{}", pages[0]);
@@ -72,9 +72,9 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
         let second = group.masters[leader].request(MembersRequest::ChangeAccess(used())).await;
         assert!(matches!(second, ReplicaResponse::Rejected(_)), "{second:?}");
 
-        assert_eq!(call(at, "/tokens/revoke", &json!({ "id": token.id() })).await.0, 200);
-        assert_eq!(call(at, "/tokens/revoke", &json!({ "id": token.id() })).await.0, 409);
-        assert_eq!(call(at, "/nodes/revoke", &json!({ "name": "node7" })).await.0, 200);
+        assert_eq!(call(at, "/meseta/v1/tokens/revoke", &json!({ "id": token.id() })).await.0, 200);
+        assert_eq!(call(at, "/meseta/v1/tokens/revoke", &json!({ "id": token.id() })).await.0, 409);
+        assert_eq!(call(at, "/meseta/v1/nodes/revoke", &json!({ "name": "node7" })).await.0, 200);
         let is_revoked =
             |state: &Arc<AccessState>| state.tokens.is_empty() && state.revoked_nodes.contains_key("node7");
         followed.wait_for(is_revoked).await.expect("the agent runs");
@@ -89,25 +89,25 @@ fn invalid_requests_for_tokens_are_explained() {
         let at = group.address(0);
         for (path, body, reason) in [
             (
-                "/tokens/create",
+                "/meseta/v1/tokens/create",
                 json!({ "role": "root", "principal": "a" }),
                 "unknown role 'root': expected admin",
             ),
-            ("/tokens/create", json!({ "role": "admin" }), "'principal' is missing"),
-            ("/tokens/create", json!({ "role": "admin", "principal": "a:b" }), "no colon"),
+            ("/meseta/v1/tokens/create", json!({ "role": "admin" }), "'principal' is missing"),
+            ("/meseta/v1/tokens/create", json!({ "role": "admin", "principal": "a:b" }), "no colon"),
             (
-                "/tokens/create",
+                "/meseta/v1/tokens/create",
                 json!({ "role": "admin", "principal": "a", "uses": 1 }),
                 "only the roles agent and master",
             ),
-            ("/tokens/create", json!({ "role": "agent", "uses": 0 }), "must not be 0"),
-            ("/tokens/create", json!({ "role": "agent", "secret": "x" }), "unknown field `secret`"),
-            ("/nodes/revoke", json!({ "name": "" }), "'name' must have"),
+            ("/meseta/v1/tokens/create", json!({ "role": "agent", "uses": 0 }), "must not be 0"),
+            ("/meseta/v1/tokens/create", json!({ "role": "agent", "secret": "x" }), "unknown field `secret`"),
+            ("/meseta/v1/nodes/revoke", json!({ "name": "" }), "'name' must have"),
         ] {
             let (status, response) = call(at, path, &body).await;
             assert!(status == 400 && response.contains(reason), "{body}: {status} {response}");
         }
-        assert_eq!(Exchange::start(at, "/tokens/create", &[], "").await.status, 405);
-        assert_eq!(Exchange::start(at, "/tokens/other", &[], "").await.status, 404);
+        assert_eq!(Exchange::start(at, "/meseta/v1/tokens/create", &[], "").await.status, 405);
+        assert_eq!(Exchange::start(at, "/meseta/v1/tokens/other", &[], "").await.status, 404);
     });
 }

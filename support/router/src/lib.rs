@@ -65,10 +65,7 @@ pub async fn serve(mut router: Router, request: HttpRequest) -> HttpResponse {
     }
     let response = convert(response).await;
     let error = match response.status {
-        StatusCode::NOT_FOUND => ApiError::new(
-            ErrorCode::UnknownEndpoint,
-            format_args!("This server has no endpoint {path:.200}; docs/openapi.json lists all endpoints"),
-        ),
+        StatusCode::NOT_FOUND => unknown_endpoint(&path),
         StatusCode::METHOD_NOT_ALLOWED => {
             ApiError::new(ErrorCode::MethodNotAllowed, format_args!("{path:.200} does not accept {method}"))
         }
@@ -100,9 +97,15 @@ pub fn with_error_code(response: HttpResponse) -> HttpResponse {
     HttpResponse { status: response.status, headers: response.headers, ..HttpResponse::json(&error) }
 }
 
+/// Returns the error for a path that no endpoint has.
+pub fn unknown_endpoint(path: &str) -> ApiError {
+    let message = format!("This server has no endpoint {path:.200}; /help lists all endpoints");
+    ApiError::new(ErrorCode::UnknownEndpoint, message)
+}
+
 /// Returns the response for a path that the API had before it got versions.
 pub fn moved(new_path: &str) -> HttpResponse {
-    let message = format_args!("This endpoint has moved to {new_path}; upgrade the client");
+    let message = format!("This endpoint has moved to {new_path}; upgrade the client");
     error_response(&ApiError::new(ErrorCode::UnknownEndpoint, message))
 }
 

@@ -119,7 +119,7 @@ impl<'a> MasterProcesses<'a> {
     /// Creates a token for a framework.
     pub(crate) fn create_token(&self, id: u8) -> Token {
         let body = json!({ "principal": "load", "role": "framework" });
-        let response = self.post_to_leader(id, "/tokens/create", &body);
+        let response = self.post_to_leader(id, "/meseta/v1/tokens/create", &body);
         response["token"].as_str().unwrap_or_else(|| panic!("{response}")).parse().unwrap()
     }
 

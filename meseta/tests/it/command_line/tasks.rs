@@ -91,7 +91,7 @@ fn files_and_kills_need_the_permission_of_master_and_agent() {
     for other in ["mia", "al"] {
         place.fail(&format!("logs private --context={other}"), 77, "access_sandboxes");
     }
-    let anonymous = get_with(&place.address, "/sandbox/read", "Via: proxy\r\n");
+    let anonymous = get_with(&place.address, "/meseta/v1/sandbox/read", "Via: proxy\r\n");
     assert!(anonymous.contains("needs a login"), "{anonymous}");
 }
 

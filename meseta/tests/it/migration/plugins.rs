@@ -102,6 +102,6 @@ fn authenticator_grants_its_role_and_no_more() {
     };
     // The logins are ann:right and ann:wrong.
     assert_eq!(status("/slaves", "YW5uOnJpZ2h0"), "200");
-    assert_eq!(status("/tokens", "YW5uOnJpZ2h0"), "403");
+    assert_eq!(status("/meseta/v1/tokens", "YW5uOnJpZ2h0"), "403");
     assert_eq!(status("/slaves", "YW5uOndyb25n"), "401");
 }

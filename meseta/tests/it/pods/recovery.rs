@@ -10,7 +10,7 @@ fn fifty_pods_survive_their_agent_and_sessions_do_not() {
     let group = format!("{SLEEPER}[[sidecars]]\nname = 'b'\nmain = true\n{SLEEPER}");
     let _run = cluster.run("p", &group, &["--array=0-49"]);
     let running = |cluster: &PodCluster| {
-        cluster.page("/tasks/find?limit=200").to_string().matches("TASK_RUNNING").count()
+        cluster.page("/meseta/v1/tasks?limit=200").to_string().matches("TASK_RUNNING").count()
     };
     eventually((100, 100), || (running(&cluster), cluster.processes().len()));
     let mut exec = cluster.meseta(&["exec", "p.7.", "--", "sh", "-c", "echo up; exec sleep 600"]);
