@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::{ApiError, ErrorCode};
 use libactor::http::{HeaderMap, HttpRequest, Method};
 use libactor::{Identity, Node};
 use master::Start;

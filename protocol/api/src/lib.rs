@@ -40,6 +40,7 @@ pub use error::{ApiError, ErrorCode};
 pub const PREFIX: &str = "/meseta/v1";
 
 /// Body of a request without parameters, or of a response without a result: `{}`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, utoipa::ToSchema,
+)]
 pub struct Empty {}

@@ -217,7 +217,11 @@ mod tests {
         for (change, path, body) in [
             (add, "/masters/add", r#"{"id":4,"address":"host:5050"}"#),
             (remove, "/masters/remove", r#"{"id":1}"#),
-            (MembersChange::Replace(replace), "/masters/replace", r#"{"old":1,"new":4,"address":"host:5050"}"#),
+            (
+                MembersChange::Replace(replace),
+                "/masters/replace",
+                r#"{"old":1,"new":4,"address":"host:5050"}"#,
+            ),
             (MembersChange::Transfer(TransferLeadership::default()), "/masters/transfer", r#"{"to":null}"#),
         ] {
             assert_eq!(change.path(), path);

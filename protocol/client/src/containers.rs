@@ -49,7 +49,8 @@ impl ContainerEndpoint {
     /// # Errors
     /// No master leads.
     pub fn through_master(client: &Client, agent_id: &AgentId) -> Result<Self, ClientError> {
-        let relay = Request::get(sandboxes::CONTAINERS).with_query(&AgentQuery { agent_id: agent_id.clone() });
+        let relay =
+            Request::get(sandboxes::CONTAINERS).with_query(&AgentQuery { agent_id: agent_id.clone() });
         Self::new(client, &client.leader()?, Server::Master, relay.target)
     }
 
@@ -97,13 +98,15 @@ impl ContainerEndpoint {
     }
 
     fn accepted(&self, response: Result<OpenResponse, ureq::Error>) -> Result<Body, ClientError> {
-        let response = response.map_err(|error| describe(error, PROBE_TIMEOUT).at(&self.connection.address))?;
+        let response =
+            response.map_err(|error| describe(error, PROBE_TIMEOUT).at(&self.connection.address))?;
         let status = response.status();
         if status.is_success() {
             return Ok(response.into_body());
         }
         // The server may close the connection after the head. The status alone still names the failure.
-        let rejection = Response::read(response, MAX_PART_BYTES).unwrap_or(Response { status, body: Vec::new() });
+        let rejection =
+            Response::read(response, MAX_PART_BYTES).unwrap_or(Response { status, body: Vec::new() });
         Err(rejection.error().into())
     }
 }

@@ -145,7 +145,11 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Self::get`].
-    pub fn get_with<T: DeserializeOwned>(&self, path: &str, query: &impl Serialize) -> Result<T, ClientError> {
+    pub fn get_with<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &impl Serialize,
+    ) -> Result<T, ClientError> {
         self.send(&Request::get(path).with_query(query))?.json()
     }
 
@@ -166,7 +170,9 @@ impl Client {
         let response = match &self.scheduler {
             // The scheduler has no certificate of a master, and could not verify the token.
             Some(address) if request.target.starts_with(JOBS_PREFIX) => {
-                ServerConnection::without_login(address).exchange(request).map_err(|error| error.at(address))?
+                ServerConnection::without_login(address)
+                    .exchange(request)
+                    .map_err(|error| error.at(address))?
             }
             _ => self.ask_leader(request)?,
         };
@@ -250,7 +256,8 @@ impl Client {
         let had_login = self.login().is_local();
         let send = || ServerConnection::new(address, server, self.login())?.exchange(request);
         let response = send()?;
-        if response.status == StatusCode::UNAUTHORIZED && !had_login && self.log_in_at(&[address.to_owned()]) {
+        if response.status == StatusCode::UNAUTHORIZED && !had_login && self.log_in_at(&[address.to_owned()])
+        {
             return send();
         }
         Ok(response)
@@ -363,7 +370,11 @@ impl Client {
     }
 
     /// Requests the status of a master on a thread of its own, which does not delay the end of the process.
-    fn request_status(&self, address: &str, answers: SyncSender<StatusAnswer>) -> Result<(), ConnectionError> {
+    fn request_status(
+        &self,
+        address: &str,
+        answers: SyncSender<StatusAnswer>,
+    ) -> Result<(), ConnectionError> {
         let shared = self.shared.clone();
         let address = address.to_owned();
         in_background(answers, move || StatusAnswer { result: read_status(&address, &shared.login), address })
@@ -392,8 +403,12 @@ fn read_status(address: &str, login: &Login) -> Result<MasterStatus, ConnectionE
         },
         503 => Err(ConnectionError::Unavailable(response.error().message)),
         401 | 403 if login.token().is_none() => Err(ConnectionError::NoLogin),
-        401 | 403 | 429 => Err(ConnectionError::Login("the token is not valid, or has expired or been revoked")),
-        code => Err(ConnectionError::Disconnected(format!("it answers with {code}; is it a master of Meseta?"))),
+        401 | 403 | 429 => {
+            Err(ConnectionError::Login("the token is not valid, or has expired or been revoked"))
+        }
+        code => {
+            Err(ConnectionError::Disconnected(format!("it answers with {code}; is it a master of Meseta?")))
+        }
     }
 }
 
@@ -412,13 +427,15 @@ impl Survey {
         if self.errors.values().all(|error| *error == ConnectionError::NoLogin) {
             return Err(ClientError::NoLogin);
         }
-        let reasons: Vec<_> = self.errors.iter().map(|(address, error)| format!("{address}: {error}")).collect();
+        let reasons: Vec<_> =
+            self.errors.iter().map(|(address, error)| format!("{address}: {error}")).collect();
         let reasons = reasons.join("; ");
         if self.errors.values().any(ConnectionError::is_about_login) {
             return Err(ClientError::LoginRejected(reasons));
         }
         let problem = format!("no master answers ({reasons})");
-        let is_slow = |error| matches!(error, &ConnectionError::Timeout(_) | &ConnectionError::Unavailable(_));
+        let is_slow =
+            |error| matches!(error, &ConnectionError::Timeout(_) | &ConnectionError::Unavailable(_));
         if self.errors.values().any(is_slow) {
             Err(ClientError::NoLeader(problem))
         } else {

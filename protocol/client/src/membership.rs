@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use api::ApiError;
 use api::masters::{
-    AddMaster, MasterStatus, Member, MemberId, MemberRole, MembersChange, NO_DISK, RemoveMaster, ReplaceMaster,
-    TransferLeadership,
+    AddMaster, MasterStatus, Member, MemberId, MemberRole, MembersChange, NO_DISK, RemoveMaster,
+    ReplaceMaster, TransferLeadership,
 };
 use libactor::Time;
 use ureq::http::StatusCode;

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use api::mesos::{self, ClusterSummary, OperatorQuery, OperatorRead, RegistryAgents, RoleList, RoleSummary};
+use protocol::wire::Format;
 use protocol::wire::v1::master::call::{self, Type};
 use protocol::wire::v1::master::{self, Call, GoogleDuration, response};
 use protocol::wire::v1::quota::QuotaConfig;
 use protocol::wire::v1::{self, maintenance};
-use protocol::wire::Format;
 use protocol::{AgentId, FrameworkId};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -142,7 +142,8 @@ impl Client {
             seconds: Some(i64::try_from(period.as_secs()).unwrap_or(i64::MAX)),
             nanos: Some(period.subsec_nanos().cast_signed()),
         });
-        let drain = call::DrainAgent { agent_id: to_wire(agent_id), max_grace_period, mark_gone: Some(mark_gone) };
+        let drain =
+            call::DrainAgent { agent_id: to_wire(agent_id), max_grace_period, mark_gone: Some(mark_gone) };
         self.change(Type::DrainAgent, Call { drain_agent: Some(drain), ..Call::default() })
     }
 

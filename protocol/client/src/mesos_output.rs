@@ -2,8 +2,8 @@
 //! of Meseta.
 
 use protocol::output::{OutputPart, OutputRequest, OutputState, Piece, Stream, start_of_last_lines};
-use protocol::wire::v1::agent::{Call, Response, call, response};
 use protocol::wire::Format;
+use protocol::wire::v1::agent::{Call, Response, call, response};
 
 use crate::http::ServerConnection;
 use crate::mesos::API_V1;
@@ -24,8 +24,7 @@ pub(crate) fn read(
         let Some(mut offset) = request.cursor.offset(stream).filter(|offset| *offset < u64::MAX) else {
             continue;
         };
-        let read =
-            |offset, length| read_file(agent, format!("{sandbox}/{}", stream.name()), offset, length);
+        let read = |offset, length| read_file(agent, format!("{sandbox}/{}", stream.name()), offset, length);
         if let Some(lines) = request.tail {
             let size = read(0, Some(0))?.size;
             let read_range = |start, length| read(start, Some(length)).map(|file| file.data.to_vec());

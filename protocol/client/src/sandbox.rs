@@ -190,7 +190,8 @@ impl SandboxClient {
         request: &OutputRequest,
     ) -> Result<OutputPart, ClientError> {
         let agent = self.connection(agent, Server::Agent)?;
-        let page = Request::get("/files/output").with_query(&[("path", sandbox)]).with_query(&request.to_query());
+        let page =
+            Request::get("/files/output").with_query(&[("path", sandbox)]).with_query(&request.to_query());
         let response = ask_agent(&agent, page)?;
         if response.status == StatusCode::NOT_FOUND {
             // The agent may lack this endpoint, and still serve plain files.

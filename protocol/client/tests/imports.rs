@@ -24,7 +24,10 @@ const SERVER_LIBRARIES: [&str; 8] =
     ["axum", "cgroups-rs", "netlink-packet-route", "nvml-wrapper", "raft", "rustix", "sled", "syscall-names"];
 
 fn manifest(directory: &Path) -> Table {
-    fs::read_to_string(directory.join("Cargo.toml")).expect("the manifest exists").parse().expect("it is TOML")
+    fs::read_to_string(directory.join("Cargo.toml"))
+        .expect("the manifest exists")
+        .parse()
+        .expect("it is TOML")
 }
 
 #[test]
@@ -32,8 +35,10 @@ fn the_client_imports_no_daemon_and_nothing_that_needs_linux() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let workspace = manifest(&root);
     let declared = workspace["workspace"]["dependencies"].as_table().unwrap();
-    let directories: BTreeMap<&str, &str> =
-        declared.iter().filter_map(|(name, entry)| Some((name.as_str(), entry.get("path")?.as_str()?))).collect();
+    let directories: BTreeMap<&str, &str> = declared
+        .iter()
+        .filter_map(|(name, entry)| Some((name.as_str(), entry.get("path")?.as_str()?)))
+        .collect();
 
     let mut imported = BTreeSet::new();
     let mut pending = vec!["meseta-client".to_owned()];

@@ -97,9 +97,10 @@ impl HttpOptions {
             config = config.tls_config(tls.clone());
         }
         let config = match self.timeouts {
-            Timeouts::Total { connect, total } => {
-                config.timeout_resolve(Some(connect)).timeout_connect(Some(connect)).timeout_global(Some(total))
-            }
+            Timeouts::Total { connect, total } => config
+                .timeout_resolve(Some(connect))
+                .timeout_connect(Some(connect))
+                .timeout_global(Some(total)),
             Timeouts::Stall(stall) => config
                 .timeout_resolve(Some(stall))
                 .timeout_connect(Some(stall))

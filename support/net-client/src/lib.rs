@@ -1,1 +1,5 @@
 //! Clients for HTTP and gRPC.
+
+#![warn(missing_docs)]
+
+pub mod blocking;

@@ -60,7 +60,8 @@ pub async fn serve(mut router: Router, request: HttpRequest) -> HttpResponse {
     routed.extensions_mut().insert(Original(Arc::new(request)));
     // A router is always ready, and never fails.
     let Ok(response) = router.call(routed).await;
-    if let Some(passed) = response.extensions().get::<PassedResponse>().and_then(|slot| lock(&slot.0).take()) {
+    if let Some(passed) = response.extensions().get::<PassedResponse>().and_then(|slot| lock(&slot.0).take())
+    {
         return passed;
     }
     let response = convert(response).await;
@@ -117,7 +118,9 @@ async fn convert(response: Response) -> HttpResponse {
     // libactor's server sets the length, after it has compressed the body.
     head.headers.remove(CONTENT_LENGTH);
     match to_bytes(body, usize::MAX).await {
-        Ok(body) => HttpResponse { headers: head.headers, ..HttpResponse::new(head.status, content_type, body) },
+        Ok(body) => {
+            HttpResponse { headers: head.headers, ..HttpResponse::new(head.status, content_type, body) }
+        }
         Err(error) => error_response(&ApiError::new(ErrorCode::Internal, error)),
     }
 }

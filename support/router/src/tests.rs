@@ -27,7 +27,8 @@ async fn code_of(request: HttpRequest) -> ErrorCode {
 #[tokio::test]
 async fn parameters_and_bodies_are_typed() {
     let mut search = HttpRequest { actor: ACTOR.to_owned(), ..request(Method::GET, "/v1/query") };
-    search.query = [("name", "a&b=c %E9+"), ("limit", "3")].map(|(name, value)| (name.into(), value.into())).into();
+    search.query =
+        [("name", "a&b=c %E9+"), ("limit", "3")].map(|(name, value)| (name.into(), value.into())).into();
     let (_, text) = serve(routes(), search).await.status_and_text();
     let expected = TaskQuery { name: Some("a&b=c %E9+".into()), limit: Some(3), ..TaskQuery::default() };
     assert_eq!(serde_json::from_str::<TaskQuery>(&text).unwrap(), expected);

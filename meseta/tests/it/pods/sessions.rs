@@ -146,7 +146,7 @@ fn thousand_dropped_sessions_leave_nothing() {
     for index in 0..1000 {
         if index == 900 {
             cluster.api =
-                format!("http://{}/agents/containers?agent_id={}", cluster.address, cluster.agent_id);
+                format!("http://{}/meseta/v1/agents/containers?agent_id={}", cluster.address, cluster.agent_id);
         }
         let mut output = cluster.session(
             &child(&task, &format!("s{index}")),

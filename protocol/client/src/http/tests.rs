@@ -40,7 +40,9 @@ fn parameters_are_encoded_and_absent_ones_omitted() {
 
 #[test]
 fn responses_are_parsed() {
-    let response = |status, body: &str| Ok(Response { status: StatusCode::from_u16(status).unwrap(), body: body.into() });
+    let response = |status, body: &str| {
+        Ok(Response { status: StatusCode::from_u16(status).unwrap(), body: body.into() })
+    };
     for (bytes, expected) in [
         ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", response(200, "{}")),
         (

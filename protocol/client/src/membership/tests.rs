@@ -41,8 +41,8 @@ fn a_change_continues_with_the_next_leader_after_a_failover() {
     let done = thread::scope(|scope| {
         scope.spawn(|| {
             masters[0].wait_for_request();
-        elect(&masters, 2, 2);
-        masters[0].stop();
+            elect(&masters, 2, 2);
+            masters[0].stop();
         });
         run(&masters, remove(3))
     });
@@ -69,7 +69,7 @@ fn masters_that_do_not_lead_leave_the_change_to_the_leader() {
     let done = thread::scope(|scope| {
         scope.spawn(|| {
             masters[0].wait_for_request();
-        elect(&masters, 2, 2);
+            elect(&masters, 2, 2);
         });
         run(&masters, remove(9))
     });
