@@ -1,19 +1,28 @@
 //! Exit statuses of the commands that talk to a cluster. The numbers are those of `sysexits.h`.
+//!
+//! A command returns an [`anyhow::Error`]. Its status follows from the type of the error, never from the text.
 
 use std::fmt::Display;
+use std::process::ExitCode;
 
-use crate::commands::CommandError;
-use crate::flags::FlagError;
-use crate::logging::LogError;
+use client::membership::MembershipError;
+use client::{ClientError, ContextError};
 
+use crate::output::streams::print_error;
+
+/// The request has failed or was rejected.
 pub const FAILED: u8 = 1;
+/// The command, its flags or its arguments are invalid.
 pub const USAGE: u8 = 64;
+/// The object does not exist.
 pub const NOT_FOUND: u8 = 66;
+/// The cluster or the agent cannot be reached.
 pub const UNREACHABLE: u8 = 69;
+/// The login is missing or invalid, or lacks the permission.
 pub const DENIED: u8 = 77;
 
 /// Exit statuses and their meanings, for the manual.
-pub const MEANINGS: &[(&str, &str)] = &[
+pub(crate) const MEANINGS: &[(&str, &str)] = &[
     ("0", "Success"),
     ("1", "The request has failed or was rejected"),
     ("64", "Invalid command, flags or arguments"),
@@ -31,43 +40,82 @@ pub struct ExitError {
 }
 
 impl ExitError {
+    /// Creates an error that ends the command with this status.
     pub fn new(status: u8, message: impl Display) -> Self {
         Self { status, message: message.to_string() }
-    }
-
-    /// Returns the error for a response with this HTTP status.
-    pub fn of_http(status: u16, message: impl Display) -> Self {
-        let status = match status {
-            401 | 403 => DENIED,
-            404 | 410 => NOT_FOUND,
-            307 | 502 | 503 => UNREACHABLE,
-            _ => FAILED,
-        };
-        Self::new(status, message)
-    }
-}
-
-impl From<CommandError> for ExitError {
-    fn from(error: CommandError) -> Self {
-        Self::new(status_of(&error), error)
     }
 }
 
 /// Returns the error for invalid arguments.
-pub fn usage(message: impl Display) -> CommandError {
+pub fn usage(message: impl Display) -> anyhow::Error {
     ExitError::new(USAGE, message).into()
 }
 
+/// Returns the error for a value that has the right syntax, but that the command cannot use.
+pub fn invalid_flag(name: &str, value: impl Display, problem: impl Display) -> anyhow::Error {
+    usage(format!("invalid value '{value}' for flag '--{name}': {problem}"))
+}
+
 /// Returns the error for an object that does not exist.
-pub fn not_found(message: impl Display) -> CommandError {
+pub fn not_found(message: impl Display) -> anyhow::Error {
     ExitError::new(NOT_FOUND, message).into()
 }
 
 /// Returns the exit status that an error causes.
-pub fn status_of(error: &CommandError) -> u8 {
-    match error.downcast_ref::<ExitError>() {
-        Some(error) => error.status,
-        None if error.is::<FlagError>() || error.is::<LogError>() => USAGE,
-        None => FAILED,
+pub fn status_of(error: &anyhow::Error) -> u8 {
+    if let Some(error) = error.downcast_ref::<ExitError>() {
+        return error.status;
+    }
+    if let Some(MembershipError::Client(error)) = error.downcast_ref() {
+        return status_of_call(error);
+    }
+    match error.downcast_ref::<ContextError>() {
+        Some(ContextError::Unknown(_)) => NOT_FOUND,
+        Some(ContextError::SeveralMasters(_)) => USAGE,
+        Some(ContextError::InvalidToken(_)) => DENIED,
+        Some(_) => FAILED,
+        None => error.chain().find_map(|cause| cause.downcast_ref()).map_or(FAILED, status_of_call),
+    }
+}
+
+/// Returns the exit status for a call to the cluster that has failed.
+pub fn status_of_call(error: &ClientError) -> u8 {
+    if error.is_denied() {
+        DENIED
+    } else if error.is_not_found() {
+        NOT_FOUND
+    } else if error.is_unreachable() {
+        UNREACHABLE
+    } else {
+        FAILED
+    }
+}
+
+/// Prints the error that ends a command, and returns the exit code. `command` may be empty.
+pub fn report(command: &str, error: &anyhow::Error) -> ExitCode {
+    print_error(command, &format!("{error:#}"));
+    ExitCode::from(status_of(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{ApiError, ErrorCode};
+
+    use super::*;
+
+    #[test]
+    fn statuses_follow_from_the_types_of_errors_below_any_context() {
+        let rejected = |code| anyhow::Error::from(ClientError::Rejected(ApiError::new(code, "not found")));
+        for (error, expected) in [
+            (rejected(ErrorCode::Forbidden), DENIED),
+            (rejected(ErrorCode::Gone), NOT_FOUND),
+            (rejected(ErrorCode::BadGateway), UNREACHABLE),
+            (rejected(ErrorCode::UnknownEndpoint), FAILED),
+            (ContextError::Unknown("prod".into()).into(), NOT_FOUND),
+            (usage("no"), USAGE),
+            (anyhow::anyhow!("not found"), FAILED),
+        ] {
+            assert_eq!(status_of(&error.context("cannot do it")), expected);
+        }
     }
 }

@@ -98,9 +98,9 @@ fn agents_are_listed_deactivated_drained_and_removed() {
     assert!(cluster.succeed(&["reactivate", "one"]).ends_with("on one is reactivated"));
     assert!(cluster.succeed(&["reactivate", "one"]).ends_with("on one is already active"));
     cluster.fail(66, &["drain", "three"], "unknown agent 'three'; 'meseta agents' lists all agents");
-    cluster.fail(64, &["drain"], "'meseta agents drain' needs one or more agents");
+    cluster.fail(64, &["drain"], "<AGENT>... is missing; expected 'meseta agents drain");
     cluster.fail(64, &["empty"], "unknown action 'meseta agents empty'");
-    cluster.fail(64, &["gone", "one", "--wait"], "only 'meseta agents drain' has this flag");
+    cluster.fail(64, &["gone", "one", "--wait"], "unknown flag '--wait'");
     cluster.fail(64, &["drain", "one", "--max_grace_period=soon"], "max_grace_period");
 
     let output = cluster.succeed(&["drain", "one", "two", "--wait", "--max_grace_period=5secs"]);

@@ -42,7 +42,7 @@ fn tokens_are_created_listed_and_revoked() {
     fail(&["token", "create", "--role=operator"], "'principal' is missing");
 
     assert!(succeed(&["node", "revoke", "node7"]).starts_with("node node7 is revoked"));
-    fail(&["node"], "expected 'meseta node revoke NAME...'");
+    fail(&["node"], "'meseta node' needs an action: revoke");
     let state: Value = serde_json::from_str(&succeed(&["token", "list", "--json"])).unwrap();
     assert_eq!(
         (&state["tokens"], &state["revoked_nodes"][0]["name"]),

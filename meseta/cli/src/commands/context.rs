@@ -1,161 +1,207 @@
 //! `meseta context`: stores the addresses and logins of clusters.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 use std::process::ExitCode;
-use std::time::Duration;
 
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use client::contexts::{Contexts, DEFAULT_PORT, SavedCluster};
+use client::{Client, Cluster};
 use libactor::login::Token;
-use serde_json::json;
-use termion::input::TermRead as _;
+use ratatui::crossterm::terminal;
+use serde::Serialize;
 
-use super::leader::load_flags;
-use super::master::membership::parse_address;
-use super::{Command, CommandError, print};
-use crate::contexts::{Contexts, SavedCluster, local::DEFAULT_PORT};
-use crate::exit::{self, ExitError, usage};
-use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
-use crate::master_client::{MasterClient, use_token};
-use crate::output::{self, LIST_FLAGS, Listing};
-use crate::runtime;
+use crate::connection::{MasterList, parse_address};
+use crate::exit::usage;
+use crate::output::units::{optional, yes_no};
+use crate::output::{ListArgs, Listing, print};
 
-pub const COMMAND: Command = Command {
-    name: "context",
-    synopsis: "[ACTION] [flags]",
-    actions: &[
-        ("list", "List the contexts; this is the default"),
-        (
-            "add NAME HOST[:PORT],...",
-            "Store a cluster, or replace it; the first one becomes the current context",
-        ),
-        ("use CONTEXT", "Select the cluster of all further commands"),
-        ("unset", "Use the master of this host again"),
-        ("rm CONTEXT...", "Remove contexts"),
-    ],
-    summary: "store clusters with their logins, and switch between them",
-    flags: &[ADD, LIST_FLAGS],
-    hidden: false,
-    run,
-};
+/// Maximum length of a line with a token, in bytes. Tokens are far shorter.
+const MAX_TOKEN_BYTES: u64 = 4096;
 
-const ADD: FlagGroup = FlagGroup {
-    title: "Add",
-    flags: &[
-        Flag::new(
-            "token",
-            FlagKind::Secret("TOKEN|-"),
-            "Login; - reads it from standard input (default: MESETA_TOKEN)",
-        ),
-        Flag::new("check", FlagKind::Switch, "Try the login, and store all masters of the cluster")
-            .default_value("true"),
-    ],
-};
-
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    let words = flags.words();
-    if words.first() != Some(&"add") {
-        output::reject_flags(&flags, ADD, "add")?;
-    }
-    match &words[..] {
-        [] | ["list"] => {
-            return runtime::block_on(output::show(&flags, async || Ok(listing(&Contexts::load()?))));
-        }
-        _ => output::reject_flags(&flags, LIST_FLAGS, "list")?,
-    }
-    let added = if let ["add", _, hosts] = words[..] { Some(cluster(&flags, hosts)?) } else { None };
-    Contexts::update(|all| {
-        match (&words[..], added) {
-            (["add", name, _], Some(cluster)) => {
-                if all.contexts.is_empty() {
-                    all.current = Some(name.to_string());
-                }
-                all.contexts.insert(name.to_string(), cluster);
-            }
-            (["use", name], _) => all.current = Some(all.get(name).map(|_| name.to_string())?),
-            (["unset"], _) => all.current = None,
-            (["rm", names @ ..], _) if !names.is_empty() => {
-                for name in names {
-                    all.get(name)?;
-                    all.contexts.remove(*name);
-                    all.current.take_if(|current| current == name);
-                }
-            }
-            _ => return Err(usage(COMMAND.expected(&flags))),
-        }
-        Ok(())
-    })?;
-    let done = match &words[..] {
-        ["add", name, _] => format!("context {name} is stored; "),
-        ["rm", names @ ..] => format!("removed {}; ", names.join(", ")),
-        _ => String::new(),
-    };
-    let used = Contexts::load()?
-        .selected()
-        .map_or("master of this host".to_owned(), |name| format!("context {name}"));
-    print(&format!("{done}commands use the {used}\n"));
-    Ok(ExitCode::SUCCESS)
+/// The verbs of `meseta context`.
+#[derive(Debug, Subcommand)]
+pub enum ContextVerb {
+    /// List the contexts; this is the default
+    List(ListArgs),
+    /// Store a cluster, or replace it; the first one becomes the current context
+    Add(AddContextArgs),
+    /// Select the cluster of all further commands
+    Use {
+        /// The name of the context
+        #[arg(value_name = "CONTEXT")]
+        name: String,
+    },
+    /// Use the master of this host again
+    Unset,
+    /// Remove contexts
+    Rm {
+        /// The names of the contexts
+        #[arg(required = true, value_name = "CONTEXT")]
+        names: Vec<String>,
+    },
 }
 
-fn cluster(flags: &Flags, hosts: &str) -> Result<SavedCluster, CommandError> {
+/// Arguments of `meseta context add`.
+#[derive(Debug, Args)]
+pub struct AddContextArgs {
+    /// The name by which --context selects the cluster
+    name: String,
+    /// The masters; one is enough
+    #[arg(value_name = "HOST[:PORT],...", value_parser = parse_hosts)]
+    masters: MasterList,
+    /// Login; - reads it from standard input [default: MESETA_TOKEN]
+    #[arg(long, value_name = "LOGIN|-")]
+    token: Option<String>,
+    /// Try the login, and store all masters of the cluster
+    #[arg(long, default_value_t = true)]
+    check: bool,
+}
+
+/// Parses masters as people copy them: the port is optional, and a URL is accepted.
+fn parse_hosts(hosts: &str) -> anyhow::Result<MasterList> {
     let address = |host: &str| {
         let host = host.trim_start_matches("https://").trim_start_matches("http://").trim_end_matches('/');
         let address = parse_address(host).or_else(|| parse_address(&format!("{host}:{DEFAULT_PORT}")));
-        address.ok_or_else(|| usage(format!("'{host}' is not HOST or HOST:PORT")))
+        address.with_context(|| format!("'{host}' is not HOST or HOST:PORT"))
     };
-    let mut masters = hosts.split(',').map(address).collect::<Result<Vec<_>, _>>()?;
-    let token = match flags.text("token") {
-        Some("-") => Some(read_token()?),
-        Some(token) => Some(token.to_owned()),
-        None => std::env::var("MESETA_TOKEN").ok().filter(|token| !token.is_empty()),
-    };
-    if let Some(token) = &token {
-        token.parse::<Token>().map_err(usage)?;
-        use_token(token);
+    hosts.split(',').map(address).collect::<Result<_, _>>().map(MasterList)
+}
+
+impl ContextVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let mut done = String::new();
+        match self {
+            Self::List(list) => return list.show(|| Ok(listing(&Contexts::load()?))),
+            Self::Add(arguments) => {
+                let cluster = arguments.cluster()?;
+                done = format!("context {} is stored; ", arguments.name);
+                Contexts::update(|all| {
+                    if all.contexts.is_empty() {
+                        all.current = Some(arguments.name.clone());
+                    }
+                    all.contexts.insert(arguments.name, cluster);
+                    Ok(())
+                })?;
+            }
+            Self::Use { name } => Contexts::update(|all| {
+                all.get(&name)?;
+                all.current = Some(name);
+                Ok(())
+            })?,
+            Self::Unset => Contexts::update(|all| {
+                all.current = None;
+                Ok(())
+            })?,
+            Self::Rm { names } => {
+                done = format!("removed {}; ", names.join(", "));
+                Contexts::update(|all| {
+                    for name in &names {
+                        all.get(name)?;
+                        all.contexts.remove(name);
+                        all.current.take_if(|current| current == name);
+                    }
+                    Ok(())
+                })?;
+            }
+        }
+        match Contexts::load()?.selected() {
+            Some(name) => print(&format!("{done}commands use the context {name}\n")),
+            None => print(&format!("{done}commands use the master of this host\n")),
+        }
+        Ok(ExitCode::SUCCESS)
     }
-    if flags.switch("check") {
-        let mut client = MasterClient::new(masters.clone(), Duration::ZERO);
-        let status = runtime::block_on(client.status()).map_err(|error| {
-            let status = exit::status_of(&error);
-            let advice = if status == exit::DENIED {
-                "--token=- asks for a token"
-            } else {
-                "--no-check stores it anyway"
-            };
-            ExitError::new(status, format!("the context is not stored ({advice}): {error}"))
+}
+
+impl AddContextArgs {
+    fn cluster(&self) -> anyhow::Result<SavedCluster> {
+        let mut masters = self.masters.0.clone();
+        let token = match self.token.as_deref() {
+            Some("-") => Some(read_token().context("cannot read the token")?),
+            Some(token) => Some(token.to_owned()),
+            None => std::env::var("MESETA_TOKEN").ok().filter(|token| !token.is_empty()),
+        };
+        let login = token.as_deref().map(str::parse::<Token>).transpose().map_err(usage)?;
+        if !self.check {
+            return Ok(SavedCluster { masters, token });
+        }
+        let cluster = match login {
+            Some(login) => Cluster { masters: masters.clone(), token: Some(login) },
+            None => Cluster::with_own_token(masters.clone())?,
+        };
+        let status = Client::new(cluster).status().map_err(|error| {
+            let advice =
+                if error.is_denied() { "--token=- asks for a token" } else { "--no-check stores it anyway" };
+            anyhow::Error::from(error).context(format!("the context is not stored ({advice})"))
         })?;
-        // Behind a tunnel, the members' own addresses may be of no use, and a loopback address may be another cluster.
+        // Behind a tunnel, the members' own addresses may be of no use, and a loopback address may be another
+        // cluster. Only addresses that have answered are stored, and no further loopback address.
         for master in status.0.into_values() {
             if !masters.contains(&master.answered_at) && !master.answered_at.starts_with("127.") {
                 masters.push(master.answered_at);
             }
         }
+        Ok(SavedCluster { masters, token })
     }
-    Ok(SavedCluster { masters, token })
 }
 
+/// Reads a line from standard input. A terminal does not show it.
 fn read_token() -> io::Result<String> {
-    let mut input = io::stdin().lock();
-    let line = if input.is_terminal() {
+    let mut line = String::new();
+    if io::stdin().is_terminal() {
+        terminal::enable_raw_mode()?;
         print("Token: ");
-        input.read_passwd(&mut io::stdout()).inspect(|_| print("\n"))?
+        let typed = read_keys();
+        terminal::disable_raw_mode()?;
+        print("\n");
+        line = typed?;
     } else {
-        input.read_line()?
-    };
-    Ok(line.unwrap_or_default().trim().to_owned())
+        io::stdin().lock().take(MAX_TOKEN_BYTES).read_line(&mut line)?;
+    }
+    Ok(line.trim().to_owned())
+}
+
+/// Reads a line from a terminal in raw mode.
+fn read_keys() -> io::Result<String> {
+    const CTRL_C: u8 = 0x03;
+    const CTRL_D: u8 = 0x04;
+    const BACKSPACE: u8 = 0x08;
+    const DELETE: u8 = 0x7f;
+    let mut line = String::new();
+    for byte in io::stdin().lock().take(MAX_TOKEN_BYTES).bytes() {
+        match byte? {
+            b'\r' | b'\n' => break,
+            CTRL_C | CTRL_D => return Err(io::ErrorKind::Interrupted.into()),
+            BACKSPACE | DELETE => drop(line.pop()),
+            letter => line.push(letter.into()),
+        }
+    }
+    Ok(line)
+}
+
+/// A context as scripts get it, without the secret of its token.
+#[derive(Serialize)]
+struct ListedContext<'a> {
+    name: &'a str,
+    current: bool,
+    masters: &'a [String],
+    token_id: Option<&'a str>,
 }
 
 fn listing(all: &Contexts) -> Listing {
+    let selected = all.selected();
     let mut listing = Listing::new(&["NAME", "CURRENT", "MASTERS", "TOKEN"], &[]);
     for (name, cluster) in &all.contexts {
-        let token_id =
-            cluster.token.as_ref().and_then(|token| Some(token.parse::<Token>().ok()?.id().to_owned()));
-        let is_current = all.selected().as_ref() == Some(name);
-        let json =
-            json!({ "name": name, "current": is_current, "masters": cluster.masters, "token_id": token_id });
-        listing.push(
-            ["name", "current", "masters", "token_id"].map(|field| output::units::cell(&json[field])),
-            json,
-        );
+        let token = cluster.token.as_ref().and_then(|token| token.parse::<Token>().ok());
+        let context = ListedContext {
+            name,
+            current: selected.as_ref() == Some(name),
+            masters: &cluster.masters,
+            token_id: token.as_ref().map(Token::id),
+        };
+        let cells =
+            [name.clone(), yes_no(context.current), context.masters.join(","), optional(context.token_id)];
+        listing.push(cells, &context);
     }
     listing
 }

@@ -2,84 +2,95 @@
 
 use std::process::ExitCode;
 
-use serde_json::json;
+use anyhow::Context as _;
+use api::mesos::FrameworkSummary;
+use clap::Subcommand;
+use client::Client;
+use protocol::{FrameworkId, TaskState};
 
-use super::leader::{CLUSTER_FLAGS, client, get, load_flags, post};
-use super::{Command, CommandError, print};
+use super::common::{ViewArgs, resources};
+use crate::connection::ConnectionArgs;
 use crate::exit::{not_found, usage};
-use crate::master_client::MasterClient;
-use crate::output::units::{cell, items, resources};
-use crate::output::{self, LIST_FLAGS, Listing};
-use crate::runtime;
+use crate::output::{Listing, print, single_line};
 
-pub const COMMAND: Command = Command {
-    name: "framework",
-    synopsis: "[ACTION] [flags]",
-    actions: &[
-        ("list", "List the frameworks; this is the default"),
-        ("show FRAMEWORK", "Describe a framework, given by its ID or name"),
-        ("teardown FRAMEWORK", "Remove a framework for good, and kill all its tasks"),
-    ],
-    summary: "list, describe or remove frameworks",
-    flags: &[LIST_FLAGS, CLUSTER_FLAGS],
-    hidden: false,
-    run,
-};
-
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    let mut client = client(&flags)?;
-    runtime::block_on(async {
-        match flags.words()[..] {
-            [] | ["list"] => output::show(&flags, async || listing(&mut client).await).await,
-            ["show", name] => {
-                let id = find(&mut client, name).await?;
-                output::show(&flags, async || Ok(listing(&mut client).await?.only(&id))).await
-            }
-            ["teardown", name] => {
-                output::reject_flags(&flags, LIST_FLAGS, "list")?;
-                let id = find(&mut client, name).await?;
-                let call = json!({ "type": "TEARDOWN", "teardown": { "framework_id": { "value": id } } });
-                post(&mut client, "/api/v1", &call, "cannot remove the framework").await?;
-                print(&format!("framework {id} is removed; its tasks are being killed\n"));
-                Ok(ExitCode::SUCCESS)
-            }
-            _ => Err(usage(COMMAND.expected(&flags))),
-        }
-    })
+/// The verbs of `meseta framework`.
+#[derive(Debug, Subcommand)]
+pub enum FrameworkVerb {
+    /// List the frameworks; this is the default
+    List(ViewArgs),
+    /// Describe a framework
+    Show {
+        /// Its ID or name
+        framework: String,
+        #[command(flatten)]
+        view: ViewArgs,
+    },
+    /// Remove a framework for good, and kill all its tasks
+    Teardown {
+        /// Its ID or name
+        framework: String,
+        #[command(flatten)]
+        connection: ConnectionArgs,
+    },
 }
 
-pub async fn listing(client: &mut MasterClient) -> Result<Listing, CommandError> {
-    let page = get(client, "/state-summary", "cannot list the frameworks").await?;
-    let mut listing = Listing::new(
-        &["ID", "NAME", "STATE", "RUNNING", "FAILED", "USED"],
-        &["OFFERED", "HOST", "CAPABILITIES"],
-    );
-    for framework in items(&page["frameworks"]) {
-        let (text, amounts) = (|name: &str| cell(&framework[name]), |name: &str| resources(&framework[name]));
-        let state = if framework["connected"] == true { "active" } else { "disconnected" };
+impl FrameworkVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(view) => view.show(listing),
+            Self::Show { framework, view } => {
+                let client = view.connection.connect()?;
+                let id = find(&client, &framework)?;
+                view.list.show(|| Ok(listing(&client)?.only(id.as_str())))
+            }
+            Self::Teardown { framework, connection } => {
+                let client = connection.connect()?;
+                let id = find(&client, &framework)?;
+                client.teardown(&id).context("cannot remove the framework")?;
+                print(&format!(
+                    "framework {} is removed; its tasks are being killed\n",
+                    single_line(id.as_str())
+                ));
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    }
+}
+
+fn frameworks(client: &Client) -> anyhow::Result<Vec<FrameworkSummary>> {
+    Ok(client.summary().context("cannot list the frameworks")?.frameworks)
+}
+
+/// Lists the frameworks that have not been removed.
+pub fn listing(client: &Client) -> anyhow::Result<Listing> {
+    let columns = ["ID", "NAME", "STATE", "RUNNING", "FAILED", "USED"];
+    let mut listing = Listing::new(&columns, &["OFFERED", "HOST", "CAPABILITIES"]);
+    for framework in frameworks(client)? {
         let cells = [
-            text("id"),
-            text("name"),
-            state.to_owned(),
-            text("TASK_RUNNING"),
-            text("TASK_FAILED"),
-            amounts("used_resources"),
-            amounts("offered_resources"),
-            text("hostname"),
-            text("capabilities"),
+            framework.id.to_string(),
+            framework.name.clone(),
+            if framework.connected { "active" } else { "disconnected" }.to_owned(),
+            framework.other.tasks(TaskState::Running).to_string(),
+            framework.other.tasks(TaskState::Failed).to_string(),
+            resources(&framework.used_resources),
+            resources(&framework.offered_resources),
+            framework.hostname.clone(),
+            framework.capabilities.join(","),
         ];
-        listing.push(cells, framework.clone());
+        listing.push(cells, &framework);
     }
     Ok(listing)
 }
 
 /// Returns the ID of the framework with this ID or name.
-async fn find(client: &mut MasterClient, name: &str) -> Result<String, CommandError> {
-    let rows = listing(client).await?.rows;
-    let field = if rows.iter().any(|row| row.json["id"] == name) { "id" } else { "name" };
-    match rows.iter().filter(|row| row.json[field] == name).collect::<Vec<_>>()[..] {
-        [row] => Ok(row.cells[0].clone()),
+fn find(client: &Client, name: &str) -> anyhow::Result<FrameworkId> {
+    let mut found = frameworks(client)?;
+    if found.iter().any(|framework| framework.id.as_str() == name) {
+        return Ok(name.into());
+    }
+    found.retain(|framework| framework.name == name);
+    match &found[..] {
+        [framework] => Ok(framework.id.clone()),
         [] => Err(not_found(format!(
             "unknown framework '{name}'; 'meseta framework list' shows all frameworks"
         ))),

@@ -2,127 +2,181 @@
 
 use std::net::IpAddr;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use serde_json::{Value, json};
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use client::Client;
+use protocol::notation::Span;
+use protocol::wire::v1::maintenance::{MaintenanceWindow, Schedule};
+use protocol::wire::v1::{DurationInfo, MachineId, TimeInfo, Unavailability};
+use serde::Serialize;
 
-use super::leader::{CLUSTER_FLAGS, client, get, load_flags, post};
-use super::{Command, CommandError, print};
+use super::common::ViewArgs;
+use crate::connection::ConnectionArgs;
 use crate::exit::{not_found, usage};
-use crate::flags::{Flag, FlagGroup, FlagKind, Flags};
-use crate::master_client::MasterClient;
-use crate::output::units::{cell, date, duration, items};
-use crate::output::{self, LIST_FLAGS, Listing};
-use crate::runtime;
+use crate::output::units::{date, duration, optional};
+use crate::output::{Listing, print};
 
-pub const COMMAND: Command = Command {
-    name: "maintenance",
-    synopsis: "[ACTION] [flags]",
-    actions: &[
-        ("list", "List the hosts with a maintenance window; this is the default"),
-        ("schedule HOST...", "Announce a window to the frameworks; tasks continue"),
-        ("cancel HOST...", "Remove windows that have not been started"),
-        (
-            "start HOST...",
-            "Shut down the agents of scheduled hosts, with all tasks; 'meseta drain' is gentler",
-        ),
-        ("stop HOST...", "End the maintenance, so that agents of these hosts can register again"),
-    ],
-    summary: "schedule, start or stop the maintenance of hosts",
-    flags: &[WINDOW, LIST_FLAGS, CLUSTER_FLAGS],
-    hidden: false,
-    run,
-};
+/// The verbs of `meseta maintenance`.
+#[derive(Debug, Subcommand)]
+pub enum MaintenanceVerb {
+    /// List the hosts with a maintenance window; this is the default
+    List(ViewArgs),
+    /// Announce a window to the frameworks; tasks continue
+    Schedule {
+        /// Time until the window begins [default: now]
+        #[arg(long = "in", value_name = "DURATION")]
+        delay: Option<Span>,
+        /// Length of the window [default: unlimited]
+        #[arg(long)]
+        duration: Option<Span>,
+        #[command(flatten)]
+        target: HostArgs,
+    },
+    /// Remove windows that have not been started
+    Cancel(HostArgs),
+    /// Shut down the agents of scheduled hosts, with all tasks; 'meseta drain' is gentler
+    Start(HostArgs),
+    /// End the maintenance, so that agents of these hosts can register again
+    Stop(HostArgs),
+}
 
-const WINDOW: FlagGroup = FlagGroup {
-    title: "Schedule",
-    flags: &[
-        Flag::new("in", FlagKind::Duration, "Time until the window begins (default: now)"),
-        Flag::new("duration", FlagKind::Duration, "Length of the window (default: unlimited)"),
-    ],
-};
+/// The hosts that a verb of `meseta maintenance` changes.
+#[derive(Debug, Args)]
+pub struct HostArgs {
+    /// Host names or IP addresses
+    #[arg(required = true, value_name = "HOST")]
+    hosts: Vec<String>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
 
-const SCHEDULE: &str = "/maintenance/schedule";
-
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    let words = flags.words();
-    if words.first() != Some(&"schedule") {
-        output::reject_flags(&flags, WINDOW, "schedule")?;
-    }
-    let mut client = client(&flags)?;
-    match &words[..] {
-        [] | ["list"] => runtime::block_on(output::show(&flags, async || listing(&mut client).await)),
-        [action @ ("schedule" | "cancel" | "start" | "stop"), hosts @ ..] if !hosts.is_empty() => {
-            output::reject_flags(&flags, LIST_FLAGS, "list")?;
-            let effect = runtime::block_on(change(&flags, &mut client, action, hosts))?;
-            print(&format!("the maintenance of {} {effect}\n", hosts.join(", ")));
-            Ok(ExitCode::SUCCESS)
+impl MaintenanceVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(view) => view.show(listing),
+            Self::Schedule { delay, duration, target } => {
+                target.change("is scheduled", |client, mut schedule| {
+                    let known_or_new =
+                        |host: &String| find(&schedule, host).unwrap_or_else(|| new_machine(host));
+                    let machine_ids: Vec<MachineId> = target.hosts.iter().map(known_or_new).collect();
+                    remove(&mut schedule, &machine_ids);
+                    let unavailability = unavailability(client, delay, duration)?;
+                    schedule.windows.push(MaintenanceWindow { machine_ids, unavailability });
+                    client.set_maintenance_schedule(schedule).context("cannot schedule the maintenance")
+                })
+            }
+            Self::Cancel(target) => target.change("is cancelled", |client, mut schedule| {
+                let machines = target.scheduled(&schedule)?;
+                remove(&mut schedule, &machines);
+                client.set_maintenance_schedule(schedule).context("cannot cancel the maintenance")
+            }),
+            Self::Start(target) => target.change("has started", |client, schedule| {
+                client.start_maintenance(target.scheduled(&schedule)?).context("cannot start the maintenance")
+            }),
+            Self::Stop(target) => target.change("has ended; start the agents again", |client, schedule| {
+                client.stop_maintenance(target.scheduled(&schedule)?).context("cannot stop the maintenance")
+            }),
         }
-        _ => Err(usage(COMMAND.expected(&flags))),
     }
 }
 
-/// Executes an action and describes its effect. The API of Mesos replaces the schedule as a whole.
-async fn change(
-    flags: &Flags,
-    client: &mut MasterClient,
-    action: &str,
-    hosts: &[&str],
-) -> Result<&'static str, CommandError> {
-    let mut windows = items(&get(client, SCHEDULE, "cannot read the schedule").await?["windows"]).to_vec();
-    let mut machines = Vec::new();
-    for host in hosts {
-        let field = if host.parse::<IpAddr>().is_ok() { "ip" } else { "hostname" };
-        let mut scheduled = windows.iter().flat_map(|window| items(&window["machine_ids"]));
-        machines.push(match scheduled.find(|machine| machine[field] == host.to_lowercase()) {
-            Some(machine) => machine.clone(),
-            None if action == "schedule" => json!({ field: host }),
-            None => {
-                return Err(not_found(format!(
-                    "{host} has no window; 'meseta maintenance schedule {host}' adds one"
-                )));
-            }
-        });
+impl HostArgs {
+    /// Passes the current schedule to `apply`, because Mesos's API can only replace it as a whole. Then prints
+    /// the effect.
+    fn change(
+        &self,
+        effect: &str,
+        apply: impl FnOnce(&Client, Schedule) -> anyhow::Result<()>,
+    ) -> anyhow::Result<ExitCode> {
+        let client = self.connection.connect()?;
+        apply(&client, read_schedule(&client)?)?;
+        print(&format!("the maintenance of {} {effect}\n", self.hosts.join(", ")));
+        Ok(ExitCode::SUCCESS)
     }
-    for listed in windows.iter_mut().filter_map(|window| window.get_mut("machine_ids")?.as_array_mut()) {
-        listed.retain(|machine| !machines.contains(machine));
+
+    /// Returns the machines of the hosts, all of which must have a window.
+    fn scheduled(&self, schedule: &Schedule) -> anyhow::Result<Vec<MachineId>> {
+        let missing =
+            |host| not_found(format!("{host} has no window; 'meseta maintenance schedule {host}' adds one"));
+        self.hosts.iter().map(|host| find(schedule, host).ok_or_else(|| missing(host))).collect()
     }
-    windows.retain(|window| !items(&window["machine_ids"]).is_empty());
-    let (path, body, effect) = match action {
-        "start" => ("/machine/down", json!(machines), "has started"),
-        "stop" => ("/machine/up", json!(machines), "has ended; start the agents again"),
-        "cancel" => (SCHEDULE, json!({ "windows": windows }), "is cancelled"),
-        _ => {
-            let start = client.clock.now() + flags.duration("in").unwrap_or_default();
-            let mut unavailability = json!({ "start": { "nanoseconds": start.as_nanos() } });
-            if let Some(duration) = flags.duration("duration") {
-                unavailability["duration"] = json!({ "nanoseconds": u64::try_from(duration.as_nanos())? });
-            }
-            windows.push(json!({ "machine_ids": machines, "unavailability": unavailability }));
-            (SCHEDULE, json!({ "windows": windows }), "is scheduled")
-        }
+}
+
+fn read_schedule(client: &Client) -> anyhow::Result<Schedule> {
+    client.maintenance_schedule().context("cannot read the schedule")
+}
+
+fn find(schedule: &Schedule, host: &str) -> Option<MachineId> {
+    let is_address = host.parse::<IpAddr>().is_ok();
+    let host = host.to_lowercase();
+    let mut machines = schedule.windows.iter().flat_map(|window| &window.machine_ids);
+    machines.find(|machine| host == *if is_address { &machine.ip } else { &machine.hostname }).cloned()
+}
+
+fn new_machine(host: &str) -> MachineId {
+    if host.parse::<IpAddr>().is_ok() {
+        MachineId { ip: host.to_owned(), ..MachineId::default() }
+    } else {
+        MachineId { hostname: host.to_owned(), ..MachineId::default() }
+    }
+}
+
+fn remove(schedule: &mut Schedule, machines: &[MachineId]) {
+    for window in &mut schedule.windows {
+        window.machine_ids.retain(|machine| !machines.contains(machine));
+    }
+    schedule.windows.retain(|window| !window.machine_ids.is_empty());
+}
+
+fn unavailability(
+    client: &Client,
+    delay: Option<Span>,
+    length: Option<Span>,
+) -> anyhow::Result<Unavailability> {
+    let nanoseconds = |time: Duration| {
+        i64::try_from(time.as_nanos()).map_err(|_| usage("the window reaches too far into the future"))
     };
-    post(client, path, &body, &format!("cannot {action} the maintenance")).await?;
-    Ok(effect)
+    let now = Duration::from_nanos(client.clock().now().as_nanos());
+    let start = nanoseconds(now.saturating_add(delay.map_or(Duration::ZERO, Duration::from)))?;
+    let length = length.map(|length| nanoseconds(length.0)).transpose()?;
+    Ok(Unavailability {
+        start: TimeInfo { nanoseconds: start },
+        duration: length.map(|nanoseconds| DurationInfo { nanoseconds }),
+    })
 }
 
-async fn listing(client: &mut MasterClient) -> Result<Listing, CommandError> {
-    let schedule = get(client, SCHEDULE, "cannot read the schedule").await?;
-    let status = get(client, "/maintenance/status", "cannot read the status of the maintenance").await?;
+/// The window of a host as scripts get it.
+#[derive(Serialize)]
+struct ListedWindow<'a> {
+    host: &'a str,
+    state: &'static str,
+    /// In seconds since 1970.
+    start: f64,
+    duration_secs: Option<f64>,
+}
+
+fn listing(client: &Client) -> anyhow::Result<Listing> {
+    let schedule = read_schedule(client)?;
+    let status = client.maintenance_status().context("cannot read the status of the maintenance")?;
+    let seconds = |nanoseconds: i64| nanoseconds as f64 / 1e9;
     let mut listing = Listing::new(&["HOST", "STATE", "START", "DURATION"], &[]);
-    for window in items(&schedule["windows"]) {
-        let seconds = |time: &Value| time["nanoseconds"].as_f64().map(|nanos| nanos / 1e9);
-        let [start, length] = ["start", "duration"].map(|name| seconds(&window["unavailability"][name]));
-        for machine in items(&window["machine_ids"]) {
-            let host = ["hostname", "ip"]
-                .map(|name| cell(&machine[name]))
-                .into_iter()
-                .find(|name| !name.is_empty())
-                .unwrap_or_default();
-            let state = if items(&status["down_machines"]).contains(machine) { "down" } else { "scheduled" };
-            let json = json!({ "host": host, "state": state, "start": start, "duration_secs": length });
-            listing
-                .push([host, state.to_owned(), date(start), length.map(duration).unwrap_or_default()], json);
+    for MaintenanceWindow { machine_ids, unavailability } in &schedule.windows {
+        for machine in machine_ids {
+            let window = ListedWindow {
+                host: if machine.hostname.is_empty() { &machine.ip } else { &machine.hostname },
+                state: if status.down_machines.contains(machine) { "down" } else { "scheduled" },
+                start: seconds(unavailability.start.nanoseconds),
+                duration_secs: unavailability.duration.as_ref().map(|length| seconds(length.nanoseconds)),
+            };
+            let cells = [
+                window.host.to_owned(),
+                window.state.to_owned(),
+                date(Some(window.start)),
+                optional(window.duration_secs.map(duration)),
+            ];
+            listing.push(cells, &window);
         }
     }
     Ok(listing)

@@ -2,44 +2,88 @@
 
 use std::process::ExitCode;
 
-use super::leader::{CLUSTER_FLAGS, client, get, load_flags};
-use super::{Command, CommandError};
-use crate::exit::usage;
-use crate::output::units::{cell, items, resources};
-use crate::output::{self, LIST_FLAGS, Listing};
-use crate::runtime;
-use crate::tasks::short_agent_id;
+use anyhow::Context as _;
+use api::mesos::{Amounts, NumberOrText};
+use clap::Subcommand;
+use client::Client;
+use protocol::wire::v1;
+use serde::Serialize;
 
-pub const COMMAND: Command = Command {
-    name: "offer",
-    synopsis: "[ACTION] [flags]",
-    actions: &[("list", "List the offers; this is the default")],
-    summary: "list the offers that frameworks hold",
-    flags: &[LIST_FLAGS, CLUSTER_FLAGS],
-    hidden: false,
-    run,
-};
+use super::common::{ViewArgs, resources};
+use crate::output::Listing;
+use crate::output::units::short_agent_id;
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    if !matches!(flags.words()[..], [] | ["list"]) {
-        return Err(usage(COMMAND.expected(&flags)));
+/// The verbs of `meseta offer`.
+#[derive(Debug, Subcommand)]
+pub enum OfferVerb {
+    /// List the offers; this is the default
+    List(ViewArgs),
+}
+
+impl OfferVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let Self::List(view) = self;
+        view.show(listing)
     }
-    let mut client = client(&flags)?;
-    runtime::block_on(output::show(&flags, async || {
-        let page = get(&mut client, "/frameworks", "cannot list the offers").await?;
-        let mut listing = Listing::new(&["ID", "FRAMEWORK", "ROLE", "AGENT", "RESOURCES"], &[]);
-        for framework in items(&page["frameworks"]) {
-            for offer in items(&framework["offers"]) {
-                let [id, name, role, agent] =
-                    [&offer["id"], &framework["name"], &offer["allocation_info"]["role"], &offer["slave_id"]]
-                        .map(cell);
-                listing.push(
-                    [id, name, role, short_agent_id(&agent), resources(&offer["resources"])],
-                    offer.clone(),
-                );
-            }
+}
+
+/// An offer as scripts get it.
+#[derive(Serialize)]
+struct ListedOffer<'a> {
+    id: &'a str,
+    framework_id: &'a str,
+    framework: &'a str,
+    role: &'a str,
+    agent_id: &'a str,
+    hostname: &'a str,
+    resources: Amounts,
+}
+
+fn listing(client: &Client) -> anyhow::Result<Listing> {
+    let mut listing = Listing::new(&["ID", "FRAMEWORK", "ROLE", "AGENT", "RESOURCES"], &[]);
+    for framework in client.frameworks().context("cannot list the offers")?.frameworks {
+        for offer in &framework.offers {
+            let offer = ListedOffer {
+                id: &offer.id.value,
+                framework_id: &offer.framework_id.value,
+                framework: &framework.framework_info.name,
+                role: offer.allocation_info.as_ref().map_or("", |allocation| &allocation.role),
+                agent_id: &offer.agent_id.value,
+                hostname: &offer.hostname,
+                resources: amounts(&offer.resources),
+            };
+            let cells = [
+                offer.id.to_owned(),
+                offer.framework.to_owned(),
+                offer.role.to_owned(),
+                short_agent_id(offer.agent_id),
+                resources(&offer.resources),
+            ];
+            listing.push(cells, &offer);
         }
-        Ok(listing)
-    }))
+    }
+    Ok(listing)
+}
+
+/// Sums resources by name, whatever their reservations are.
+fn amounts(resources: &[v1::Resource]) -> Amounts {
+    let mut amounts = Amounts::default();
+    for resource in resources {
+        let parts = || resources.iter().filter(|other| other.name == resource.name);
+        let amount = if resource.scalar.is_some() {
+            let sum: f64 = parts().flat_map(|part| &part.scalar).map(|scalar| scalar.value).sum();
+            // Scalars have three decimal places, and the sum of floats may have more.
+            NumberOrText::Number((sum * 1000.0).round() / 1000.0)
+        } else if resource.ranges.is_some() {
+            let ranges = parts().flat_map(|part| &part.ranges).flat_map(|ranges| &ranges.range);
+            let ranges: Vec<String> = ranges.map(|range| format!("{}-{}", range.begin, range.end)).collect();
+            NumberOrText::Text(format!("[{}]", ranges.join(", ")))
+        } else {
+            let items: Vec<String> =
+                parts().flat_map(|part| &part.set).flat_map(|set| set.item.clone()).collect();
+            NumberOrText::Text(format!("{{{}}}", items.join(", ")))
+        };
+        amounts.0.insert(resource.name.clone(), amount);
+    }
+    amounts
 }

@@ -2,84 +2,83 @@
 
 use std::process::ExitCode;
 
-use serde_json::json;
+use anyhow::Context as _;
+use clap::Subcommand;
+use client::Client;
 
-use super::leader::{CLUSTER_FLAGS, client, get, load_flags, post};
-use super::{Command, CommandError, print};
-use crate::exit::{not_found, usage};
-use crate::master_client::MasterClient;
-use crate::output::units::{cell, items, resources};
-use crate::output::{self, LIST_FLAGS, Listing};
-use crate::runtime;
+use super::common::{ViewArgs, resources};
+use crate::connection::ConnectionArgs;
+use crate::exit::not_found;
+use crate::output::units::pairs;
+use crate::output::{Listing, print};
 
-pub const COMMAND: Command = Command {
-    name: "role",
-    synopsis: "[ACTION] [flags]",
-    actions: &[
-        ("list", "List the roles with their quotas and resources; this is the default"),
-        ("show ROLE", "Describe a role"),
-        ("weight ROLE WEIGHT", "Set the weight of a role; 'meseta quota' sets its guarantee and limit"),
-    ],
-    summary: "list roles, or set their weights",
-    flags: &[LIST_FLAGS, CLUSTER_FLAGS],
-    hidden: false,
-    run,
-};
+/// The verbs of `meseta role`.
+#[derive(Debug, Subcommand)]
+pub enum RoleVerb {
+    /// List the roles with their quotas and resources; this is the default
+    List(ViewArgs),
+    /// Describe a role
+    Show {
+        /// Its whole name, such as eng/web
+        role: String,
+        #[command(flatten)]
+        view: ViewArgs,
+    },
+    /// Set the weight of a role; 'meseta quota' sets its guarantee and limit
+    Weight {
+        /// Its whole name, such as eng/web
+        role: String,
+        /// Its share relative to other roles, such as 2 or 0.5
+        #[arg(value_parser = parse_weight)]
+        weight: f64,
+        #[command(flatten)]
+        connection: ConnectionArgs,
+    },
+}
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    let mut client = client(&flags)?;
-    runtime::block_on(async {
-        match flags.words()[..] {
-            [] | ["list"] => output::show(&flags, async || listing(&mut client).await).await,
-            ["show", name] => {
-                let fetch = async || match listing(&mut client).await?.only(name) {
-                    role if role.rows.is_empty() => {
-                        Err(not_found(format!("unknown role '{name}'; 'meseta role list' shows all roles")))
-                    }
-                    role => Ok(role),
-                };
-                output::show(&flags, fetch).await
-            }
-            ["weight", role, weight] => {
-                output::reject_flags(&flags, LIST_FLAGS, "list")?;
-                let weight = weight.parse::<f64>().ok().filter(|weight| weight.is_finite() && *weight > 0.0);
-                let weight = weight.ok_or_else(|| usage("expected a weight above zero, such as 2 or 0.5"))?;
-                let weights = json!({ "weight_infos": [{ "role": role, "weight": weight }] });
-                let call = json!({ "type": "UPDATE_WEIGHTS", "update_weights": weights });
-                post(&mut client, "/api/v1", &call, "cannot set the weight").await?;
+fn parse_weight(text: &str) -> anyhow::Result<f64> {
+    let weight = text.parse::<f64>().ok().filter(|weight| weight.is_finite() && *weight > 0.0);
+    weight.context("expected a weight above zero, such as 2 or 0.5")
+}
+
+impl RoleVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(view) => view.show(listing),
+            Self::Show { role, view } => view.show(|client| {
+                let found = listing(client)?.only(&role);
+                if found.rows.is_empty() {
+                    return Err(not_found(format!(
+                        "unknown role '{role}'; 'meseta role list' shows all roles"
+                    )));
+                }
+                Ok(found)
+            }),
+            Self::Weight { role, weight, connection } => {
+                connection.connect()?.set_weight(&role, weight).context("cannot set the weight")?;
                 print(&format!("role {role} has the weight {weight}\n"));
                 Ok(ExitCode::SUCCESS)
             }
-            _ => Err(usage(COMMAND.expected(&flags))),
         }
-    })
+    }
 }
 
-pub async fn listing(client: &mut MasterClient) -> Result<Listing, CommandError> {
-    let page = get(client, "/roles", "cannot list the roles").await?;
-    let mut listing = Listing::new(
-        &["ROLE", "WEIGHT", "FRAMEWORKS", "USED", "GUARANTEE", "LIMIT"],
-        &["OFFERED", "RESERVED"],
-    );
-    for role in items(&page["roles"]) {
-        let [used, offered, reserved] =
-            ["allocated", "offered", "reserved"].map(|name| resources(&role[name]));
-        let [guarantee, limit] = ["guarantee", "limit"].map(|name| cell(&role["quota"][name]));
-        let frameworks = items(&role["frameworks"]).len().to_string();
-        listing.push(
-            [
-                cell(&role["name"]),
-                cell(&role["weight"]),
-                frameworks,
-                used,
-                guarantee,
-                limit,
-                offered,
-                reserved,
-            ],
-            role.clone(),
-        );
+/// Lists the roles that this user may see.
+pub fn listing(client: &Client) -> anyhow::Result<Listing> {
+    let columns = ["ROLE", "WEIGHT", "FRAMEWORKS", "USED", "GUARANTEE", "LIMIT"];
+    let mut listing = Listing::new(&columns, &["OFFERED", "RESERVED"]);
+    for role in client.roles().context("cannot list the roles")? {
+        let cells = [
+            role.name.clone(),
+            role.weight.to_string(),
+            role.frameworks.len().to_string(),
+            resources(&role.allocated),
+            pairs(&role.quota.guarantee.0),
+            pairs(&role.quota.limit.0),
+            resources(&role.offered),
+            resources(&role.reserved),
+        ];
+        listing.push(cells, &role);
     }
     Ok(listing)
 }

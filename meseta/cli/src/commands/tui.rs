@@ -2,43 +2,47 @@
 
 use std::process::ExitCode;
 
-use super::leader::{CONNECTION_FLAGS, client, get, load_flags};
-use super::{Command, CommandError};
-use crate::contexts::Contexts;
+use anyhow::Context as _;
+use clap::Args;
+use client::contexts::Contexts;
+
+use super::{agents, framework, role};
+use crate::connection::ConnectionArgs;
 use crate::exit::usage;
-use crate::{output, runtime, tui};
+use crate::output::is_terminal;
+use crate::tasks::{job_listing, search, task_listing};
+use crate::tui::{ClusterLists, browse};
 
-pub const COMMAND: Command = Command {
-    name: "tui",
-    synopsis: "[flags]",
-    actions: &[],
-    summary: "browse the cluster, read logs, open shells, drain and kill",
-    flags: &[CONNECTION_FLAGS],
-    hidden: false,
-    run,
-};
+/// Arguments of `meseta tui`.
+#[derive(Debug, Args)]
+pub struct TuiArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    if !flags.arguments.is_empty() {
-        return Err(usage("it takes flags only"));
+impl TuiArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        if !is_terminal() {
+            return Err(usage("it needs a terminal; scripts can use 'meseta ps --watch'"));
+        }
+        let client = self.connection.connect()?;
+        let masters = client.masters().join(",");
+        client.leading_master().context("cannot reach the cluster")?;
+        // Another terminal may change the current context. Actions must still reach this cluster, so they name it.
+        let mut context = self.connection.context;
+        if context.is_none() && self.connection.master.is_none() {
+            context = Contexts::load()?.selected();
+        }
+        let mut cluster_flags = vec![format!("--master={masters}")];
+        cluster_flags.extend(context.iter().map(|name| format!("--context={name}")));
+        let lists = ClusterLists {
+            tasks: |client, query| Ok(task_listing(&search(client, query)?)),
+            agents: agents::listing,
+            jobs: job_listing,
+            frameworks: framework::listing,
+            roles: role::listing,
+        };
+        browse(client.without_retries(), lists, context.unwrap_or(masters), cluster_flags)?;
+        Ok(ExitCode::SUCCESS)
     }
-    if !output::is_terminal() {
-        return Err(usage("it needs a terminal; scripts can use 'meseta ps --watch'"));
-    }
-    let mut client = client(&flags)?;
-    runtime::block_on(get(&mut client, "/version", "cannot reach the cluster"))?;
-    // Actions must reach this cluster even if another terminal changes the current context.
-    let context = match flags.text("context") {
-        None if !flags.is_set("master") => Contexts::load()?.selected(),
-        named => named.map(Into::into),
-    };
-    let masters = super::master_addresses(&flags, "master")?.join(",");
-    let cluster_flags = context
-        .iter()
-        .map(|name| format!("--context={name}"))
-        .chain([format!("--master={masters}")])
-        .collect();
-    tui::run(client.without_retries(), context.unwrap_or(masters), cluster_flags)?;
-    Ok(ExitCode::SUCCESS)
 }

@@ -1,104 +1,104 @@
-//! `meseta help`: lists the commands and their flags.
-
-pub mod pages;
+//! `meseta help`: lists the commands, or describes one.
 
 use std::process::ExitCode;
 
-use super::{Command, CommandError, find, grammar, print};
-use crate::exit;
-use crate::flags::{format_entry, usage, wrap};
-use crate::run::exit_status;
+use clap::{Arg, Args, Command};
 
-pub const COMMAND: Command = Command {
-    name: "help",
-    synopsis: "[COMMAND]",
-    actions: &[],
-    summary: "list the commands, or the flags of one command",
-    flags: &[],
-    hidden: false,
-    run,
-};
+use super::pages::{self, GRAMMAR, SECTIONS};
+use crate::arguments::grammar::{descend, locate, manager_of, verbs};
+use crate::arguments::spelling::for_display;
+use crate::output::print;
 
-/// Rules that hold for all commands.
-pub const GRAMMAR: &str = "Commands have the form NOUN VERB, such as 'meseta agent list' or 'meseta task logs'. Frequent verbs \
-                           need no noun: 'meseta drain AGENT', 'meseta scale JOB 3'. A TASK is an ID, its start, a name, or a job.";
+/// Number of columns that the help fills.
+const WIDTH: usize = 80;
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    print(&if arguments.is_empty() { overview() } else { page(topic(arguments)?) });
-    Ok(ExitCode::SUCCESS)
+/// Arguments of `meseta help`.
+#[derive(Clone, Debug, Args)]
+pub struct HelpArgs {
+    /// A command, optionally with its verb
+    #[arg(value_name = "COMMAND")]
+    topic: Vec<String>,
 }
 
-/// Returns the command whose help these words request.
-pub fn topic(words: &[String]) -> Result<&'static Command, CommandError> {
-    Ok(grammar::resolve([words, &["--help".to_owned()]].concat()).map_err(exit::usage)?.0)
+impl HelpArgs {
+    /// Prints the help of a command in the tree `root`.
+    ///
+    /// # Errors
+    /// The tree has no such command.
+    pub fn run(self, root: &Command) -> anyhow::Result<ExitCode> {
+        match locate(root, self.topic)? {
+            Some(selection) => print(&page(root, &selection.path)),
+            None => print(&overview(root)),
+        }
+        Ok(ExitCode::SUCCESS)
+    }
 }
 
-fn overview() -> String {
+fn overview(root: &Command) -> String {
     let mut text = String::from("Meseta, a cluster manager.\n\nUsage: meseta COMMAND [flags]\n");
-    for (title, pages) in pages::SECTIONS {
-        text.push_str(&format!("\n{title}:\n"));
-        for command in pages.iter().filter_map(|(name, _)| find(name)) {
-            text.push_str(&format!("  {:11} {}\n", command.name, command.summary));
+    for section in SECTIONS {
+        text.push_str(&format!("\n{}:\n", section.title));
+        for command in section.commands(root) {
+            text.push_str(&format!("  {:11} {}\n", command.get_name(), summary(command)));
         }
     }
-    text.push_str(&format!("\n{}\n", wrap(GRAMMAR, 0)));
+    text.push_str(&format!("\n{GRAMMAR}\n"));
     text.push_str("\n'meseta help COMMAND' shows examples and flags.\n\nTo try it on this machine:\n");
     text.push_str("  meseta local --run 'echo hello from $MESOS_TASK_ID'\n");
     text
 }
 
-/// Returns the exit statuses of a command that has more than success and failure.
-pub fn exit_statuses(command: &Command) -> &'static [(&'static str, &'static str)] {
-    match command.name {
-        "run" | "local" => exit_status::MEANINGS,
-        _ if grammar::flag_named(command, "context").is_some() => exit::MEANINGS,
-        _ => &[],
+/// Returns the description of a command in one line.
+pub(super) fn summary(command: &Command) -> String {
+    command.get_about().map(ToString::to_string).unwrap_or_default()
+}
+
+/// Returns the description of a command, and where its verbs are described.
+pub(super) fn description(root: &Command, path: &[String]) -> String {
+    let command = descend(root, path);
+    let text = command.get_long_about().map_or_else(|| summary(command), ToString::to_string);
+    match manager_of(root, command).filter(|_| path.len() == 1) {
+        Some(manager) => format!(
+            "{text}\n\nWith a verb ({}), it is a client of the cluster: see 'meseta help {}'.",
+            verbs(manager),
+            manager.get_name()
+        ),
+        None => text,
     }
 }
 
-/// Returns a sentence about the verbs that follow the name of a daemon.
-pub fn manager_hint(command: &Command) -> Option<String> {
-    let manager = command.manager()?;
-    let (name, verbs) = (manager.name, manager.verbs().collect::<Vec<_>>().join(", "));
-    Some(format!("With a verb ({verbs}), it is a client of the cluster: see 'meseta help {name}'."))
-}
-
-/// Returns the help page of a command.
-pub fn page(command: &Command) -> String {
-    let Command { name, summary, synopsis, actions, flags, .. } = command;
-    let synopsis = wrap(&format!("meseta {name} {synopsis}"), 7);
-    let mut text = format!("meseta {name}: {summary}\n\nUsage: {}\n", synopsis.trim());
-    if !actions.is_empty() {
-        text.push('\n');
-        text.extend(actions.iter().map(|(action, help)| format_entry(action, help)));
+fn page(root: &Command, path: &[String]) -> String {
+    let name = format!("meseta {}", path.join(" "));
+    let with_whole_help = |flag: Arg| match flag.get_long_help().cloned() {
+        Some(help) => flag.help(help),
+        None => flag,
+    };
+    let mut command = for_display(descend(root, path).clone()).mut_args(with_whole_help);
+    command = command.about(format!("{name}: {}", description(root, path))).bin_name(&name).term_width(WIDTH);
+    let examples = pages::examples(root, path);
+    if !examples.is_empty() {
+        command = command.before_help(format!("Examples:\n  {}", examples.join("\n  ")));
     }
-    text.extend(manager_hint(command).map(|hint| format!("\n{}\n", wrap(&hint, 0))));
-    if !command.hidden {
-        text.push_str(&format!("\nExamples:\n  {}\n", pages::examples(name).join("\n  ")));
+    if command.has_subcommands() {
+        let hint = format!("'meseta help {} VERB' shows the flags of a verb.", path.join(" "));
+        let notes = command.get_after_help().map(|notes| format!("{notes}\n\n")).unwrap_or_default();
+        command =
+            command.subcommand_help_heading("Verbs").subcommand_value_name("VERB").after_help(notes + &hint);
     }
-    if ["run", "local"].contains(name) {
-        text.push_str("\nExit status, if a task is run:\n");
-        text.extend(exit_status::MEANINGS.iter().map(|(status, meaning)| format_entry(status, meaning)));
-    }
-    text.push_str(&usage(flags));
-    if grammar::flag_named(command, "config").is_some() {
-        let sources = "Flags can also be set as environment variables (MESOS_WORK_DIR for --work_dir), and in a TOML file. The value \
-                       file:///PATH is read from that file.";
-        text.push_str(&format!("\n{}\n", wrap(sources, 0)));
-    }
-    text
+    let template = "{about}\n\n{usage-heading} {usage}\n\n{before-help}{all-args}{after-help}";
+    command.help_template(template).render_help().to_string()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::COMMANDS;
-    use crate::flags::{FlagSources, Flags, Positional, WIDTH};
+    use crate::arguments::tests::{parse, root};
 
     #[test]
     fn help_fits_a_standard_terminal() {
-        let pages = COMMANDS.iter().map(|command| page(command)).chain([overview()]);
-        for page in pages {
+        let root = root();
+        let pages = pages::paths(&root).into_iter().map(|path| page(&root, &path));
+        for page in pages.chain([overview(&root)]) {
             for line in page.lines() {
                 assert!(line.chars().count() <= WIDTH, "{line}");
             }
@@ -107,34 +107,28 @@ mod tests {
 
     #[test]
     fn every_command_has_two_examples_that_it_accepts() {
-        for command in COMMANDS.iter().filter(|command| !command.hidden) {
-            let examples = pages::examples(command.name);
-            assert_eq!(examples.len(), 2, "add '{}' to help/pages.rs", command.name);
+        let root = root();
+        // The models of the daemons in this tree have no descriptions, and only some of the flags.
+        let described = root.get_subcommands().filter(|command| command.get_about().is_some());
+        for command in described.filter(|command| !command.is_hide_set()) {
+            let examples = pages::examples(&root, &[command.get_name().to_owned()]);
+            assert_eq!(examples.len(), 2, "add '{}' to manual/pages.rs", command.get_name());
             for example in examples {
-                let words = example.split(' ').skip(1).take_while(|word| !["<", ">", "|"].contains(word));
-                let (found, words) =
-                    grammar::resolve(words.map(|word| word.replace('\'', "")).collect()).unwrap();
-                assert_eq!(found.name, command.name, "{example}");
-                let words = grammar::own_arguments(found, &words);
-                let flags = Flags::load(
-                    found.name,
-                    found.flags,
-                    Positional::Anywhere,
-                    words,
-                    &FlagSources::default(),
-                );
-                let flags = flags.unwrap_or_else(|error| panic!("{example}: {error}"));
-                let verb = flags.arguments.first().filter(|_| !found.actions.is_empty());
-                assert!(verb.is_none_or(|verb| found.action(verb).is_some()), "{example}");
+                let words = pages::arguments_of(&example);
+                assert_eq!(locate(&root, words.clone()).unwrap().unwrap().path[0], command.get_name());
+                parse(&words.join(" ")).unwrap_or_else(|error| panic!("{example}: {error}"));
             }
         }
     }
 
     #[test]
     fn descriptions_start_with_a_capital_and_have_no_final_period() {
-        for flag in COMMANDS.iter().flat_map(|command| command.flags).flat_map(|group| group.flags) {
-            let help = flag.help;
-            assert!(help.starts_with(|c: char| c.is_uppercase()) && !help.ends_with('.'), "{help}");
+        let root = root();
+        for path in pages::paths(&root) {
+            for help in descend(&root, &path).get_arguments().filter_map(Arg::get_help) {
+                let help = help.to_string();
+                assert!(help.starts_with(char::is_uppercase) && !help.ends_with('.'), "{help}");
+            }
         }
     }
 }

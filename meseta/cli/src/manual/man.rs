@@ -1,26 +1,22 @@
 //! `meseta man`: writes manual pages from the definitions of the commands.
 
-use std::path::Path;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use super::help::{self, pages};
-use super::leader::load_flags;
-use super::{COMMANDS, Command, CommandError, find, print};
-use crate::exit;
-use crate::flags::{Flag, FlagGroup, FlagKind, help_and_default, name_and_value};
+use anyhow::Context as _;
+use clap::{Args, Command};
+use clap_mangen::Man;
+use clap_mangen::roff::{Roff, bold, roman};
 
-pub const COMMAND: Command = Command {
-    name: "man",
-    synopsis: "[COMMAND] [flags]",
-    actions: &[],
-    summary: "print or install the manual pages",
-    flags: &[FlagGroup {
-        title: "Output",
-        flags: &[Flag::new("directory", FlagKind::Text("DIR"), "Write all pages to this directory")],
-    }],
-    hidden: false,
-    run,
-};
+use super::help::{description, summary};
+use super::pages::{self, GRAMMAR, SECTIONS};
+use crate::arguments::PROGRAM;
+use crate::arguments::grammar::{descend, locate};
+use crate::arguments::scan::find_flag;
+use crate::arguments::spelling::for_display;
+use crate::exit;
+use crate::output::print;
 
 const ENVIRONMENT: &[(&str, &str)] = &[
     ("MESETA_CONTEXT", "Context to use in place of the current one"),
@@ -34,74 +30,124 @@ const FILES: &[(&str, &str)] = &[
     ("/etc/meseta/master.toml, /etc/meseta/agent.toml", "Flags of the daemons"),
 ];
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(&COMMAND, arguments)?;
-    match (flags.text("directory").map(Path::new), &flags.arguments[..]) {
-        (None, []) => print(&overview()),
-        (None, words) => print(&page(help::topic(words)?)),
-        (Some(directory), []) => {
-            let commands = COMMANDS.iter().filter(|command| !command.hidden);
-            let pages = commands.map(|command| (format!("meseta-{}.1", command.name), page(command)));
-            for (name, text) in pages.chain([("meseta.1".to_owned(), overview())]) {
-                let written = std::fs::create_dir_all(directory)
-                    .and_then(|()| std::fs::write(directory.join(name), text));
-                written.map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
-            }
+/// Arguments of `meseta man`.
+#[derive(Clone, Debug, Args)]
+pub struct ManArgs {
+    /// A command, optionally with its verb
+    #[arg(value_name = "COMMAND")]
+    topic: Vec<String>,
+    /// Write all pages to this directory
+    #[arg(long, value_name = "DIR", conflicts_with = "topic")]
+    directory: Option<PathBuf>,
+}
+
+impl ManArgs {
+    /// Prints one page of the tree `root`, or installs all.
+    ///
+    /// # Errors
+    /// The tree has no such command, or the directory cannot be written.
+    pub fn run(self, root: &Command) -> anyhow::Result<ExitCode> {
+        if let Some(directory) = self.directory {
+            install(root, &directory).with_context(|| format!("cannot write to {}", directory.display()))?;
+            return Ok(ExitCode::SUCCESS);
         }
-        (Some(_), _) => return Err(exit::usage("--directory writes all pages, and takes no command")),
+        let page = match locate(root, self.topic)? {
+            Some(selection) => page(root, &selection.path)?,
+            None => overview(root)?,
+        };
+        print(&String::from_utf8(page)?);
+        Ok(ExitCode::SUCCESS)
     }
-    Ok(ExitCode::SUCCESS)
 }
 
-fn overview() -> String {
-    let mut text = head("meseta", "a cluster manager", "meseta COMMAND [flags]");
-    text += &format!(".SH DESCRIPTION\n{}\n.SH COMMANDS\n", escape(help::GRAMMAR));
-    for (title, pages) in pages::SECTIONS {
-        text += &format!(".SS {title}\n");
-        let commands = pages.iter().filter_map(|(name, _)| find(name));
-        text.extend(commands.map(|command| entry(&format!("meseta-{}(1)", command.name), command.summary)));
+fn install(root: &Command, directory: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(directory)?;
+    for path in pages::paths(root) {
+        std::fs::write(directory.join(format!("{}.1", page_name(&path))), page(root, &path)?)?;
     }
-    text + &section("EXIT STATUS", exit::MEANINGS)
-        + &section("ENVIRONMENT", ENVIRONMENT)
-        + &section("FILES", FILES)
+    std::fs::write(directory.join(format!("{PROGRAM}.1")), overview(root)?)
 }
 
-fn page(command: &Command) -> String {
-    let Command { name, summary, synopsis, actions, flags, .. } = command;
-    let mut text = head(&format!("meseta-{name}"), summary, &format!("meseta {name} {synopsis}"));
-    text.extend(help::manager_hint(command).map(|hint| format!(".PP\n{}\n", escape(&hint))));
-    text += &section("ACTIONS", actions);
-    text += if flags.is_empty() { "" } else { ".SH OPTIONS\n" };
-    for group in *flags {
-        text += &format!(".SS {}\n", escape(group.title));
-        text.extend(group.flags.iter().map(|flag| match flag.kind {
-            FlagKind::Mesos(_) => entry(&format!("--{}", flag.name), flag.help),
-            _ => entry(&name_and_value(flag), &help_and_default(flag)),
-        }));
+fn page_name(path: &[String]) -> String {
+    format!("{PROGRAM}-{}", path.join("-"))
+}
+
+/// Starts a page with its title, name, synopsis and description.
+fn head(man: &Man) -> io::Result<Vec<u8>> {
+    let mut page = Vec::new();
+    man.render_title(&mut page)?;
+    // Hyphenation would break the names of flags, and justification fails for long ones.
+    page.write_all(b".nh\n.ad l\n")?;
+    man.render_name_section(&mut page)?;
+    man.render_synopsis_section(&mut page)?;
+    man.render_description_section(&mut page)?;
+    Ok(page)
+}
+
+fn generator(command: Command, name: &str) -> Man {
+    let source = concat!("Meseta ", env!("CARGO_PKG_VERSION"));
+    Man::new(command.display_name(name.to_owned())).title(name.to_uppercase()).date("\"\"").source(source)
+}
+
+fn overview(root: &Command) -> io::Result<Vec<u8>> {
+    let program = Command::new(PROGRAM).about("a cluster manager").long_about(GRAMMAR);
+    let mut page = head(&generator(program.override_usage("meseta COMMAND [flags]"), PROGRAM))?;
+    let mut roff = Roff::new();
+    roff.control("SH", ["COMMANDS"]);
+    for section in SECTIONS {
+        roff.control("SS", [section.title]);
+        for command in section.commands(root) {
+            entry(&mut roff, &format!("{PROGRAM}-{}(1)", command.get_name()), &summary(command));
+        }
     }
-    text += &section("EXIT STATUS", help::exit_statuses(command));
-    text + &format!(
-        ".SH EXAMPLES\n.nf\n{}\n.fi\n.SH SEE ALSO\n.BR meseta (1)\n",
-        escape(&pages::examples(name).join("\n"))
-    )
+    glossary(&mut roff, "EXIT STATUS", exit::MEANINGS);
+    glossary(&mut roff, "ENVIRONMENT", ENVIRONMENT);
+    glossary(&mut roff, "FILES", FILES);
+    roff.to_writer(&mut page)?;
+    Ok(page)
 }
 
-fn head(name: &str, summary: &str, synopsis: &str) -> String {
-    let title =
-        format!(".TH {} 1 \"\" \"Meseta {}\"\n.nh\n.ad l", name.to_uppercase(), env!("CARGO_PKG_VERSION"));
-    format!("{title}\n.SH NAME\n{name} \\- {summary}\n.SH SYNOPSIS\n{}\n", escape(synopsis))
+fn page(root: &Command, path: &[String]) -> io::Result<Vec<u8>> {
+    let command = descend(root, path);
+    let shown = for_display(command.clone()).bin_name(format!("{PROGRAM} {}", path.join(" ")));
+    let shown = shown.long_about(description(root, path)).subcommand_help_heading("VERBS");
+    let man = generator(shown.subcommand_value_name("VERB"), &page_name(path));
+    let mut page = head(&man)?;
+    man.render_options_section(&mut page)?;
+    if command.has_subcommands() {
+        man.render_subcommands_section(&mut page)?;
+    }
+    let mut roff = Roff::new();
+    // A command that runs a task lists its own exit statuses in its notes.
+    if let Some(notes) = command.get_after_help() {
+        verbatim(&mut roff, "NOTES", notes.to_string().lines());
+    } else if find_flag(command, "context").is_some() {
+        glossary(&mut roff, "EXIT STATUS", exit::MEANINGS);
+    }
+    let examples = pages::examples(root, path);
+    if !examples.is_empty() {
+        verbatim(&mut roff, "EXAMPLES", examples.iter().map(String::as_str));
+    }
+    roff.control("SH", ["SEE ALSO"]).text([bold(PROGRAM), roman("(1)")]);
+    roff.to_writer(&mut page)?;
+    Ok(page)
 }
 
-fn section(title: &str, entries: &[(&str, &str)]) -> String {
-    let entries: String = entries.iter().map(|(term, text)| entry(term, text)).collect();
-    if entries.is_empty() { entries } else { format!(".SH {title}\n{entries}") }
+fn verbatim<'a>(roff: &mut Roff, title: &str, lines: impl Iterator<Item = &'a str>) {
+    roff.control("SH", [title]).control("nf", []);
+    for line in lines {
+        roff.text([roman(line)]);
+    }
+    roff.control("fi", []);
 }
 
-fn entry(term: &str, text: &str) -> String {
-    format!(".TP\n\\fB{}\\fR\n\\&{}\n", escape(term), escape(text))
+fn glossary(roff: &mut Roff, title: &str, entries: &[(&str, &str)]) {
+    roff.control("SH", [title]);
+    for (term, meaning) in entries {
+        entry(roff, term, meaning);
+    }
 }
 
-/// Escapes the characters that roff would interpret, or replace by typographic ones.
-fn escape(text: &str) -> String {
-    text.replace('\\', "\\e").replace('-', "\\-").replace('\'', "\\(aq").replace('~', "\\(ti")
+fn entry(roff: &mut Roff, term: &str, meaning: &str) {
+    roff.control("TP", []).text([bold(term)]).text([roman(meaning)]);
 }

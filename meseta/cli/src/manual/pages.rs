@@ -1,68 +1,139 @@
 //! Order of the commands in the help, and their examples.
 
-/// Name of a command, and two examples without the name of the program.
-type Examples = (&'static str, [&'static str; 2]);
+use clap::Command;
 
-/// Titles with their commands.
+use crate::arguments::grammar::locate;
+
+/// Rules that hold for all commands, in lines that fit a terminal.
+pub const GRAMMAR: &str = "\
+Commands have the form NOUN VERB, such as 'meseta agent list' or 'meseta task
+logs'. Frequent verbs need no noun: 'meseta drain AGENT', 'meseta scale JOB 3'.
+A TASK is an ID, its start, a name, or a job.";
+
+/// Commands that the help lists under a common title.
+pub struct Section {
+    pub title: &'static str,
+    entries: &'static [SectionEntry],
+}
+
+struct SectionEntry {
+    command: &'static str,
+    /// Command lines without the name of the program.
+    examples: [&'static str; 2],
+}
+
+const fn entry(command: &'static str, examples: [&'static str; 2]) -> SectionEntry {
+    SectionEntry { command, examples }
+}
+
+/// All commands that are not hidden, in the order of the help.
 #[rustfmt::skip]
-pub const SECTIONS: &[(&str, &[Examples])] = &[
-    ("Run and inspect tasks", &[
-        ("run", ["run --cpus=2 --mem=1GB -- make test", "run --gpus=1 --file=train.py --timeout=2h python3 train.py"]),
-        ("ps", ["ps --filter state=failed -o wide", "ps --agent=S7 --sort-by=-mem --watch"]),
-        ("logs", ["logs -f web db", "logs --stderr -n 20 nightly"]),
-        ("exec", ["exec -it web -- sh", "exec db -- pg_dump shop"]),
-        ("attach", ["attach console", "attach --no-stdin web"]),
-        ("cp", ["cp build:out/report.html .", "cp train:checkpoints backup/"]),
-        ("kill", ["kill web-3", "kill --all --grace-period=30s worker"]),
-        ("why", ["why nightly", "why marathon --resources='cpus:4;gpus:1'"]),
-        ("top", ["top", "top tasks --sort-by=-rss"]),
-        ("tui", ["tui", "tui --context=prod"]),
-        ("ui", ["ui", "ui --context=prod"]),
-        ("task", ["task show nightly", "task files nightly out"]),
-    ]),
-    ("Run services and jobs", &[
-        ("submit", ["submit web.toml --wait", "submit --array=0-499%50 -- ./sim.sh"]),
-        ("plan", ["plan web.toml", "plan --nodes=4 --gpus=8 -- torchrun train.py"]),
-        ("job", ["status web", "scale web 5 --wait"]),
-        ("lb", ["lb", "lb --group=external --bind=10.0.0.9"]),
-        ("dns", ["dns --port=8053", "dns --bind=10.0.0.1 --resolvers=10.0.0.53"]),
-    ]),
-    ("Manage a cluster", &[
-        ("agents", ["agent list --filter state!=active", "drain S7 --wait"]),
-        ("masters", ["master list", "master add 4=10.0.0.4:5050"]),
-        ("framework", ["framework list --sort-by=-running", "framework teardown spark-old"]),
-        ("role", ["role list -o wide", "role weight web 2"]),
-        ("quota", ["quota set batch --limit='cpus:40;gpus:2'", "quota rm batch"]),
-        ("image", ["image list --sort-by=-size", "image prune node7"]),
-        ("offer", ["offer list", "offer list --filter framework=spark --watch"]),
-        ("maintenance", ["maintenance schedule node7 --in=2h --duration=30m", "maintenance start node7"]),
-    ]),
-    ("Log in and protect", &[
-        ("context", ["context add prod master1.example.com --token=-", "context use prod"]),
-        ("token", ["token create --principal=alice --role=operator --expires=30d", "token revoke k3j9x2ab"]),
-        ("secret", ["secret set db-password --principals=web < password.txt", "secret list -o name"]),
-        ("node", ["node revoke node7", "node revoke node7 node8 --context=prod"]),
-        ("auth", ["auth can-i drain_agents", "auth can-i run_tasks root --as=alice"]),
-    ]),
-    ("Start a cluster", &[
-        ("local", ["local --agents=3", "local --run 'echo hello'"]),
-        ("master", ["master --work_dir=/var/lib/meseta/master", "master --config=master.toml --ip=10.0.0.1"]),
-        ("agent", ["agent --master=10.0.0.1:5050 --work_dir=/var/lib/meseta/agent", "agent --config=agent.toml --attributes=rack:r1"]),
-        ("jobs", ["jobs --master=10.0.0.1:5050", "jobs --port=4400 --credentials=/etc/meseta/passwords"]),
-        ("config", ["config check agent new.toml", "config show master"]),
-        ("migrate", ["migrate /etc", "migrate mesos-agent"]),
-    ]),
-    ("Other commands", &[
-        ("completion", ["completion bash > /etc/bash_completion.d/meseta", "completion fish > ~/.config/fish/completions/meseta.fish"]),
-        ("man", ["man logs | man -l -", "man --directory=/usr/local/share/man/man1"]),
-        ("bench", ["bench", "bench B7"]),
-        ("version", ["version", "--version"]),
-        ("help", ["help logs", "help agent drain"]),
-    ]),
+pub const SECTIONS: &[Section] = &[
+    Section { title: "Run and inspect tasks", entries: &[
+        entry("run", [
+            "run --cpus=2 --mem=1GB -- make test",
+            "run --gpus=1 --file=train.py --time_limit=2h python3 train.py",
+        ]),
+        entry("ps", ["ps --filter state=failed -o wide", "ps --agent=S7 --sort-by=-mem --watch"]),
+        entry("logs", ["logs -f web db", "logs --stderr -n 20 nightly"]),
+        entry("exec", ["exec -it web -- sh", "exec db -- pg_dump shop"]),
+        entry("attach", ["attach console", "attach --no-stdin web"]),
+        entry("cp", ["cp build:out/report.html .", "cp train:checkpoints backup/"]),
+        entry("kill", ["kill web-3", "kill --all --grace-period=30s worker"]),
+        entry("why", ["why nightly", "why marathon --resources='cpus:4;gpus:1'"]),
+        entry("top", ["top", "top tasks --sort-by=-rss"]),
+        entry("tui", ["tui", "tui --context=prod"]),
+        entry("ui", ["ui", "ui --context=prod"]),
+        entry("task", ["task show nightly", "task files nightly out"]),
+    ] },
+    Section { title: "Run services and jobs", entries: &[
+        entry("submit", ["submit web.toml --wait", "submit --array=0-499%50 -- ./sim.sh"]),
+        entry("plan", ["plan web.toml", "plan --nodes=4 --gpus=8 -- torchrun train.py"]),
+        entry("job", ["status web", "scale web 5 --wait"]),
+        entry("lb", ["lb", "lb --group=external --bind=10.0.0.9"]),
+        entry("dns", ["dns --port=8053", "dns --bind=10.0.0.1 --resolvers=10.0.0.53"]),
+    ] },
+    Section { title: "Manage a cluster", entries: &[
+        entry("agents", ["agent list --filter state!=active", "drain S7 --wait"]),
+        entry("masters", ["master list", "master add 4=10.0.0.4:5050"]),
+        entry("framework", ["framework list --sort-by=-running", "framework teardown spark-old"]),
+        entry("role", ["role list -o wide", "role weight web 2"]),
+        entry("quota", ["quota set batch --limit='cpus:40;gpus:2'", "quota rm batch"]),
+        entry("image", ["image list --sort-by=-size", "image prune node7"]),
+        entry("offer", ["offer list", "offer list --filter framework=spark --watch"]),
+        entry("maintenance", [
+            "maintenance schedule node7 --in=2h --duration=30m",
+            "maintenance start node7",
+        ]),
+    ] },
+    Section { title: "Log in and protect", entries: &[
+        entry("context", ["context add prod master1.example.com --token=-", "context use prod"]),
+        entry("token", [
+            "token create --principal=alice --role=operator --expires=30d",
+            "token revoke k3j9x2ab",
+        ]),
+        entry("secret", ["secret set db-password --principals=web < password.txt", "secret list -o name"]),
+        entry("node", ["node revoke node7", "node revoke node7 node8 --context=prod"]),
+        entry("auth", ["auth can-i drain_agents", "auth can-i run_tasks root --as=alice"]),
+    ] },
+    Section { title: "Start a cluster", entries: &[
+        entry("local", ["local --agents=3", "local --run 'echo hello'"]),
+        entry("master", [
+            "master --work_dir=/var/lib/meseta/master",
+            "master --config=master.toml --ip=10.0.0.1",
+        ]),
+        entry("agent", [
+            "agent --master=10.0.0.1:5050 --work_dir=/var/lib/meseta/agent",
+            "agent --config=agent.toml --attributes=rack:r1",
+        ]),
+        entry("jobs", [
+            "jobs --master=10.0.0.1:5050",
+            "jobs --port=4400 --credentials=/etc/meseta/passwords",
+        ]),
+        entry("config", ["config check agent new.toml", "config show master"]),
+        entry("migrate", ["migrate /etc", "migrate mesos-agent"]),
+    ] },
+    Section { title: "Other commands", entries: &[
+        entry("completion", [
+            "completion bash > /etc/bash_completion.d/meseta",
+            "completion fish > ~/.config/fish/completions/meseta.fish",
+        ]),
+        entry("man", ["man logs | man -l -", "man --directory=/usr/local/share/man/man1"]),
+        entry("version", ["version", "--version"]),
+        entry("help", ["help logs", "help agent drain"]),
+    ] },
 ];
 
-/// Returns the examples of a command.
-pub fn examples(name: &str) -> Vec<String> {
-    let pages = SECTIONS.iter().flat_map(|(_, pages)| *pages).filter(|(command, _)| *command == name);
-    pages.flat_map(|(_, examples)| examples).map(|example| format!("meseta {example}")).collect()
+impl Section {
+    /// Returns the definitions of the commands.
+    pub fn commands<'a>(&self, root: &'a Command) -> impl Iterator<Item = &'a Command> {
+        self.entries.iter().filter_map(|entry| root.find_subcommand(entry.command))
+    }
+}
+
+/// Returns the paths of all commands and verbs that have a page.
+pub fn paths(root: &Command) -> Vec<Vec<String>> {
+    let mut paths = Vec::new();
+    for command in root.get_subcommands().filter(|command| !command.is_hide_set()) {
+        let name = command.get_name().to_owned();
+        paths.push(vec![name.clone()]);
+        let verbs = command.get_subcommands().filter(|verb| !verb.is_hide_set());
+        paths.extend(verbs.map(|verb| vec![name.clone(), verb.get_name().to_owned()]));
+    }
+    paths
+}
+
+/// Returns the examples of a command, or those of them that use one of its verbs.
+pub fn examples(root: &Command, path: &[String]) -> Vec<String> {
+    let entries = SECTIONS.iter().flat_map(|section| section.entries);
+    let examples = entries.filter(|entry| entry.command == path[0]).flat_map(|entry| entry.examples);
+    let uses_verb = |example: &String| matches!(locate(root, arguments_of(example)), Ok(Some(selection)) if selection.path == path);
+    let examples = examples.map(|example| format!("meseta {example}"));
+    examples.filter(|example| path.len() == 1 || uses_verb(example)).collect()
+}
+
+/// Returns the arguments that a shell passes to the program in an example.
+pub fn arguments_of(example: &str) -> Vec<String> {
+    let words = example.split(' ').skip(1).take_while(|word| !["<", ">", "|"].contains(word));
+    words.map(|word| word.replace('\'', "")).collect()
 }

@@ -2,13 +2,19 @@
 
 use std::cmp::Reverse;
 
-use serde_json::Value;
-use termion::{color, style};
-use unicode_width::UnicodeWidthStr;
+use comfy_table::{Attribute, Cell, Color, Table, presets};
+use serde::Serialize;
+use serde_json::{Map, Value};
 
-use super::single_line;
+use super::escape::single_line;
 use super::units::sort_key;
 
+/// Number of spaces between two columns.
+const COLUMN_GAP: u16 = 2;
+/// Maximum number of characters that a table shows of a cell. The width of a table must fit 16 bits.
+const MAX_CELL_CHARS: usize = 2000;
+
+/// Objects of one kind, each with a text for every column and with all its fields for scripts.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
     /// Names of all columns. The first one identifies an object.
@@ -18,17 +24,62 @@ pub struct Listing {
     pub rows: Vec<ListedObject>,
     /// Lines below the table.
     pub notes: Vec<String>,
-    /// JSON object around the list, and its field that holds the list.
-    document: Option<(Value, &'static str)>,
+    envelope: Option<Envelope>,
     /// Whether one object is described, with a line for each column.
     pub is_single: bool,
 }
 
+/// A row of a [`Listing`].
 #[derive(Clone, Debug)]
 pub struct ListedObject {
     /// Texts by column, without control characters.
     pub cells: Vec<String>,
+    /// The object as scripts get it.
     pub json: Value,
+}
+
+/// A JSON object around a list.
+#[derive(Clone, Debug)]
+struct Envelope {
+    fields: Map<String, Value>,
+    /// Name of the field that holds the list.
+    list_field: &'static str,
+}
+
+/// A filter or an order names a column that the list does not have.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown column '{name}': expected one of {}", .columns.join(", "))]
+pub struct UnknownColumn {
+    name: String,
+    columns: Vec<String>,
+}
+
+/// The meaning that the color of a cell conveys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tone {
+    Healthy,
+    Changing,
+    Failed,
+}
+
+impl Tone {
+    /// Returns the tone of a cell. Only states have one.
+    pub fn of_cell(column: &str, cell: &str) -> Option<Self> {
+        match cell.split(',').next().filter(|_| column == "STATE")? {
+            "running" | "active" => Some(Self::Healthy),
+            "failed" | "error" | "lost" | "gone" | "unhealthy" | "unreachable" | "disconnected" | "down" => {
+                Some(Self::Failed)
+            }
+            "staging" | "starting" | "killing" | "pending" | "updating" | "not ready" | "draining"
+            | "drained" | "deactivated" => Some(Self::Changing),
+            _ => None,
+        }
+    }
+}
+
+/// Converts an object for the output for scripts.
+pub(super) fn to_json(object: &impl Serialize) -> Value {
+    serde_json::to_value(object).expect("the maps of printed objects must have texts as keys")
 }
 
 impl Listing {
@@ -37,91 +88,102 @@ impl Listing {
         Self { columns: [columns, wide].concat(), narrow: columns.len(), ..Self::default() }
     }
 
-    /// Makes the list a field of a JSON object, in the output for scripts.
-    pub fn within(self, document: Value, field: &'static str) -> Self {
-        Self { document: document.is_object().then_some((document, field)), ..self }
+    /// Makes the list a field of the struct `document`, in the output for scripts.
+    pub fn within(self, document: &impl Serialize, list_field: &'static str) -> Self {
+        let Value::Object(fields) = to_json(document) else { return self };
+        Self { envelope: Some(Envelope { fields, list_field }), ..self }
     }
 
     /// Adds an object with a text for each column.
-    pub fn push(&mut self, cells: impl IntoIterator<Item = String>, json: Value) {
+    ///
+    /// # Panics
+    /// The number of texts differs from that of the columns.
+    pub fn push(&mut self, cells: impl IntoIterator<Item = String>, object: &impl Serialize) {
         let cell = |text: String| if text.is_empty() { "-".to_owned() } else { single_line(&text) };
         let cells: Vec<String> = cells.into_iter().map(cell).collect();
         assert_eq!(cells.len(), self.columns.len(), "each column must have a cell");
-        self.rows.push(ListedObject { cells, json });
+        self.rows.push(ListedObject { cells, json: to_json(object) });
     }
 
     /// Returns the description of the object with this text in the first column.
     pub fn only(mut self, name: &str) -> Self {
-        self.rows.retain(|row| row.cells[0] == single_line(name));
+        let name = single_line(name);
+        self.rows.retain(|row| row.cells[0] == name);
         Self { is_single: true, ..self }
     }
 
+    /// Returns the names of the columns that a table shows.
+    pub fn shown_columns(&self, is_wide: bool) -> &[&'static str] {
+        if is_wide { &self.columns } else { &self.columns[..self.narrow] }
+    }
+
+    /// Returns the output for scripts.
     pub fn json(&self) -> Value {
         let mut objects = self.rows.iter().map(|row| row.json.clone());
-        match self.document.clone() {
-            _ if self.is_single => objects.next().unwrap_or_default(),
-            Some((mut document, field)) => {
-                document[field] = objects.collect();
-                document
-            }
-            None => objects.collect(),
+        if self.is_single {
+            return objects.next().unwrap_or_default();
         }
+        let Some(Envelope { mut fields, list_field }) = self.envelope.clone() else {
+            return objects.collect();
+        };
+        fields.insert(list_field.to_owned(), objects.collect());
+        Value::Object(fields)
     }
 
-    fn column(&self, name: &str) -> Result<usize, String> {
+    fn column(&self, name: &str) -> Result<usize, UnknownColumn> {
         let normal = |name: &str| name.trim().to_lowercase().replace([' ', '-'], "_");
-        let names: Vec<String> = self.columns.iter().map(|column| normal(column)).collect();
-        let position = names.iter().position(|column| *column == normal(name));
-        position.ok_or_else(|| format!("unknown column '{name}': expected one of {}", names.join(", ")))
+        let columns: Vec<String> = self.columns.iter().map(|column| normal(column)).collect();
+        let position = columns.iter().position(|column| *column == normal(name));
+        position.ok_or_else(|| UnknownColumn { name: name.to_owned(), columns })
     }
 
-    /// Removes the rows that do not meet `COLUMN=PATTERN` or `COLUMN!=PATTERN`, or that lack a text. Case is ignored.
-    pub fn filter(&mut self, condition: &str) -> Result<(), String> {
+    /// Removes the rows that do not meet `COLUMN=PATTERN` or `COLUMN!=PATTERN`, or that lack a text. Case is
+    /// ignored.
+    ///
+    /// # Errors
+    /// The list has no such column.
+    pub fn filter(&mut self, condition: &str) -> Result<(), UnknownColumn> {
         let condition = condition.to_lowercase();
         let Some((name, pattern)) = condition.split_once('=') else {
             self.rows.retain(|row| row.cells.iter().any(|cell| cell.to_lowercase().contains(&condition)));
             return Ok(());
         };
         let column = self.column(name.trim_end_matches('!'))?;
-        self.rows
-            .retain(|row| matches_pattern(&row.cells[column].to_lowercase(), pattern) != name.ends_with('!'));
+        let is_negated = name.ends_with('!');
+        self.rows.retain(|row| matches_pattern(&row.cells[column].to_lowercase(), pattern) != is_negated);
         Ok(())
     }
 
     /// Sorts by a column; `-COLUMN` reverses the order.
-    pub fn sort_by(&mut self, name: &str) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// The list has no such column.
+    pub fn sort_by(&mut self, name: &str) -> Result<(), UnknownColumn> {
         let column = self.column(name.trim_start_matches('-'))?;
-        match name.starts_with('-') {
-            true => self.rows.sort_by_cached_key(|row| Reverse(sort_key(&row.cells[column]))),
-            false => self.rows.sort_by_cached_key(|row| sort_key(&row.cells[column])),
+        if name.starts_with('-') {
+            self.rows.sort_by_cached_key(|row| Reverse(sort_key(&row.cells[column])));
+        } else {
+            self.rows.sort_by_cached_key(|row| sort_key(&row.cells[column]));
         }
         Ok(())
     }
 
     /// Returns the names of the columns, and a line for each row.
     pub fn lines(&self, is_wide: bool, has_colors: bool) -> Vec<String> {
-        let shown = if is_wide { self.columns.len() } else { self.narrow };
-        let headings: Vec<String> = self.columns.iter().map(ToString::to_string).collect();
-        let rows = || std::iter::once(&headings).chain(self.rows.iter().map(|row| &row.cells));
-        let widths: Vec<usize> = (0..shown)
-            .map(|column| rows().map(|row| row[column].width()).max().unwrap_or_default())
-            .collect();
-        let line = |row: &Vec<String>| {
-            let mut line = String::new();
-            for ((cell, width), column) in row.iter().zip(&widths).zip(&self.columns) {
-                match (has_colors && *column == "STATE").then(|| state_color(cell)).flatten() {
-                    Some(start) => line.extend([start, cell, color::Reset.fg_str()]),
-                    None => line.push_str(cell),
-                }
-                line.extend(std::iter::repeat_n(' ', width - cell.width() + 2));
-            }
-            line.trim_end().to_owned()
-        };
-        let mut lines: Vec<String> = rows().map(line).collect();
+        let columns = self.shown_columns(is_wide);
+        let mut table = Table::new();
+        table.load_style(presets::NOTHING).force_no_tty().style_text_only();
         if has_colors {
-            lines[0] = format!("{}{}{}", style::Bold, lines[0], style::Reset);
+            table.enforce_styling();
         }
-        lines
+        table.set_header(columns.iter().map(|name| Cell::new(name).add_attribute(Attribute::Bold)));
+        for row in &self.rows {
+            table.add_row(columns.iter().zip(&row.cells).map(|(column, text)| table_cell(column, text)));
+        }
+        for column in table.column_iter_mut() {
+            column.set_padding((0, COLUMN_GAP));
+        }
+        table.lines().map(|line| line.trim_end().to_owned()).collect()
     }
 
     /// Returns a line for each column of each row, and the notes.
@@ -137,16 +199,17 @@ impl Listing {
     }
 }
 
-fn state_color(state: &str) -> Option<&'static str> {
-    Some(match state.split(',').next()? {
-        "running" | "active" => color::Green.fg_str(),
-        "failed" | "error" | "lost" | "gone" | "unhealthy" | "unreachable" | "disconnected" | "down" => {
-            color::Red.fg_str()
-        }
-        "staging" | "starting" | "killing" | "pending" | "updating" | "not ready" | "draining"
-        | "drained" | "deactivated" => color::Yellow.fg_str(),
-        _ => return None,
-    })
+fn table_cell(column: &str, text: &str) -> Cell {
+    let cell = match text.char_indices().nth(MAX_CELL_CHARS) {
+        Some((end, _)) => Cell::new(format!("{}…", &text[..end])),
+        None => Cell::new(text),
+    };
+    match Tone::of_cell(column, text) {
+        Some(Tone::Healthy) => cell.fg(Color::DarkGreen),
+        Some(Tone::Changing) => cell.fg(Color::DarkYellow),
+        Some(Tone::Failed) => cell.fg(Color::DarkRed),
+        None => cell,
+    }
 }
 
 /// Returns whether a text equals a pattern in which `*` stands for any characters.
@@ -166,14 +229,15 @@ mod tests {
     fn listing() -> Listing {
         let mut listing = Listing::new(&["ID", "STATE"], &["AGE"]);
         for row in [["web-10", "running", "2h"], ["web-9", "failed", "59s"], ["db", "running", "3m"]] {
-            listing.push(row.map(Into::into), row[0].into());
+            listing.push(row.map(Into::into), &row[0]);
         }
         listing
     }
 
-    fn after(change: impl FnOnce(&mut Listing) -> Result<(), String>) -> String {
+    fn after(change: impl FnOnce(&mut Listing) -> Result<(), UnknownColumn>) -> String {
         let mut listing = listing();
-        change(&mut listing).map_or_else(|problem| problem, |()| listing.json().to_string().replace('"', ""))
+        change(&mut listing)
+            .map_or_else(|problem| problem.to_string(), |()| listing.json().to_string().replace('"', ""))
     }
 
     #[test]
@@ -200,7 +264,15 @@ mod tests {
     #[test]
     fn wide_characters_are_aligned_and_control_characters_escaped() {
         let mut listing = Listing::new(&["ID", "STATE"], &[]);
-        listing.push(["日本".into(), "a\x1b[2K\nb".into()], Value::Null);
+        listing.push(["日本".into(), "a\x1b[2K\nb".into()], &());
         assert_eq!(listing.text(), "ID    STATE\n日本  a\\u{1b}[2K\\nb\n");
+    }
+
+    #[test]
+    fn huge_cells_stay_on_their_lines() {
+        let mut listing = Listing::new(&["ID", "MESSAGE"], &[]);
+        listing.push(["a".into(), "word ".repeat(20_000)], &());
+        let lines = listing.lines(false, false);
+        assert!(lines.len() == 2 && lines[1].ends_with('…'));
     }
 }

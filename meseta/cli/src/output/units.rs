@@ -1,8 +1,10 @@
 //! Short notations for the cells of tables.
 
+use std::fmt::Display;
+
+use jiff::Timestamp;
 use libactor::Clock;
-use protocol::UnixTime;
-use serde_json::Value;
+use protocol::{AgentId, UnixTime};
 
 /// Units of durations, with their seconds.
 const TIMES: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)];
@@ -29,9 +31,7 @@ pub fn age(since: Option<f64>) -> String {
 
 /// Formats seconds since 1970 as a date in UTC.
 pub fn date(seconds: Option<f64>) -> String {
-    let time = seconds.and_then(|seconds| time::OffsetDateTime::from_unix_timestamp(seconds as i64).ok());
-    time.map(|time| format!("{}T{:02}:{:02}:{:02}Z", time.date(), time.hour(), time.minute(), time.second()))
-        .unwrap_or_default()
+    optional(seconds.and_then(|seconds| Timestamp::from_second(seconds as i64).ok()))
 }
 
 /// Formats a number of bytes, such as `1.5GB`.
@@ -41,52 +41,71 @@ pub fn size(bytes: u64) -> String {
 }
 
 /// Formats an amount of the resources `mem` and `disk`.
-pub fn megabytes(amount: &Value) -> String {
-    amount.as_f64().map(|amount| size((amount * 1024.0 * 1024.0) as u64)).unwrap_or_default()
+pub fn megabytes(amount: f64) -> String {
+    size((amount * 1024.0 * 1024.0) as u64)
 }
 
-/// Formats any value: lists with commas, and objects as `NAME:VALUE;...`.
-pub fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::Bool(is_true) => if *is_true { "yes" } else { "no" }.to_owned(),
-        Value::Number(number) => number.as_f64().unwrap_or_default().to_string(),
-        Value::String(text) => text.clone(),
-        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
-        Value::Object(fields) => {
-            fields.iter().map(|(name, value)| format!("{name}:{}", cell(value))).collect::<Vec<_>>().join(";")
-        }
+/// Formats a truth value as `yes` or `no`.
+pub fn yes_no(is_true: bool) -> String {
+    if is_true { "yes" } else { "no" }.to_owned()
+}
+
+/// Formats a value that may be absent. A table shows the empty text as a dash.
+pub fn optional(value: Option<impl Display>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+/// Formats named values, such as resources and attributes, as `NAME:VALUE;...`.
+pub fn pairs(values: impl IntoIterator<Item = (impl Display, impl Display)>) -> String {
+    values.into_iter().map(|(name, value)| format!("{name}:{value}")).collect::<Vec<_>>().join(";")
+}
+
+/// Returns the short form of an agent's ID, which commands accept in its place.
+pub fn short_agent_id(id: &str) -> String {
+    AgentId::from(id).abbreviated()
+}
+
+/// A part of a cell, for sorting: a text, and the number that follows it.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SortPart {
+    text: String,
+    number: u128,
+}
+
+/// Returns a key that sorts amounts by their value, and the numbers in other texts too.
+pub(super) fn sort_key(cell: &str) -> Vec<SortPart> {
+    if let Some(amount) = amount(cell) {
+        return vec![SortPart { text: String::new(), number: (amount * 1000.0) as u128 }];
     }
-}
-
-/// Formats resources, without those whose amount is zero.
-pub fn resources(amounts: &Value) -> String {
-    let mut amounts = amounts.as_object().cloned().unwrap_or_default();
-    amounts.retain(|_, amount| amount.as_f64() != Some(0.0));
-    cell(&amounts.into())
-}
-
-/// Returns the items of a JSON list, or none if the value is no list.
-pub fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-/// Returns a key that sorts amounts by their value, and the numbers in other texts too: pairs of a text and a number.
-pub(super) fn sort_key(cell: &str) -> Vec<(String, u128)> {
-    let amount = cell.split('/').next().unwrap_or(cell);
-    let (number, unit) = amount.split_at(
-        amount.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(amount.len()),
-    );
-    let factor = TIMES.iter().chain(&SIZES).chain(&[("", 1), ("%", 1)]).find(|(name, _)| *name == unit);
-    if let (Ok(number), Some((_, factor))) = (number.parse::<f64>(), factor) {
-        return vec![(String::new(), (number * *factor as f64 * 1000.0) as u128)];
-    }
-    let (mut key, mut rest) = (Vec::new(), if cell == "-" { "" } else { cell });
+    let mut key = Vec::new();
+    let mut rest = if cell == "-" { "" } else { cell };
     while !rest.is_empty() {
-        let (text, after) =
-            rest.split_at(rest.find(|letter: char| letter.is_ascii_digit()).unwrap_or(rest.len()));
-        rest = after.trim_start_matches(|letter: char| letter.is_ascii_digit());
-        key.push((text.to_lowercase(), after[..after.len() - rest.len()].parse().unwrap_or_default()));
+        let (text, after) = split_before(rest, |letter| letter.is_ascii_digit());
+        let (digits, after) = split_before(after, |letter| !letter.is_ascii_digit());
+        key.push(SortPart { text: text.to_lowercase(), number: digits.parse().unwrap_or_default() });
+        rest = after;
     }
     key
+}
+
+/// Returns the value of a number with a unit. Of `USED/TOTAL`, it is the first part.
+fn amount(cell: &str) -> Option<f64> {
+    let used = cell.split('/').next()?;
+    let (number, unit) = split_before(used, |letter| !letter.is_ascii_digit() && letter != '.');
+    let (_, factor) =
+        TIMES.iter().chain(&SIZES).chain(&[("", 1), ("%", 1)]).find(|(name, _)| *name == unit)?;
+    Some(number.parse::<f64>().ok()? * *factor as f64)
+}
+
+fn split_before(text: &str, is_boundary: impl Fn(char) -> bool) -> (&str, &str) {
+    text.split_at(text.find(is_boundary).unwrap_or(text.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn dates_are_in_utc_and_have_whole_seconds() {
+        assert_eq!(super::date(Some(1_700_000_000.7)), "2023-11-14T22:13:20Z");
+        assert_eq!(super::date(Some(1e300)), "");
+    }
 }

@@ -31,7 +31,7 @@ use clap::Subcommand;
 
 pub use self::job::job_listing;
 pub(crate) use self::lookup::{check_agent_name, search};
-pub(crate) use self::ps::task_listing;
+pub(crate) use self::ps::{state_cell, task_listing};
 pub use self::run::{EXIT_STATUSES, JobSignals, LocalRun, run_local};
 
 /// The commands for jobs and tasks.

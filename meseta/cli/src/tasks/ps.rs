@@ -64,11 +64,10 @@ pub(crate) fn task_listing(tasks: &[FoundTask]) -> Listing {
     let mut listing =
         Listing::new(&["ID", "STATE", "AGE", "HOST", "AGENT", "CPUS", "MEM", "FRAMEWORK"], &wide);
     for task in tasks {
-        let is_unhealthy = task.state == TaskState::Running && task.healthy == Some(false);
         let used = task.resources.0.iter().filter(|(name, _)| task.resources.number(name) != Some(0.0));
         let cells = [
             task.id.to_string(),
-            if is_unhealthy { "unhealthy".to_owned() } else { short_state(task.state) },
+            state_cell(task),
             age(task.started_at),
             optional(task.host.as_ref()),
             task.agent_id.abbreviated(),
@@ -86,4 +85,10 @@ pub(crate) fn task_listing(tasks: &[FoundTask]) -> Listing {
         listing.push(cells, task);
     }
     listing
+}
+
+/// Returns the state of a task as tables show it, including the result of its health check.
+pub(crate) fn state_cell(task: &FoundTask) -> String {
+    let is_unhealthy = task.state == TaskState::Running && task.healthy == Some(false);
+    if is_unhealthy { "unhealthy".to_owned() } else { short_state(task.state) }
 }

@@ -4,14 +4,12 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
+use api::tasks::TaskQuery;
+use client::{Client, SandboxClient, TaskSandbox};
 use protocol::output::{Cursor, OutputRequest, Stream};
 
-use super::Poller;
-use crate::commands::{CommandError, agents, framework, job, role};
-use crate::master_client::{MasterClient, SandboxClient, TaskSandbox};
+use super::poller::Poller;
 use crate::output::{Listing, REFRESH_INTERVAL, single_line};
-use crate::runtime;
-use crate::tasks::{self, TaskSelector};
 
 /// Maximum number of tasks, and of lines of a log, in a view.
 pub(super) const MAX_ROWS: usize = 5000;
@@ -21,9 +19,20 @@ const MAX_LINE_BYTES: usize = 4096;
 const MAX_PARTS: usize = 4;
 const LOG_INTERVAL: Duration = Duration::from_millis(300);
 
+/// The functions with which the other commands list the objects of a cluster.
+#[derive(Clone, Copy)]
+pub struct ClusterLists {
+    pub tasks: fn(&Client, &TaskQuery) -> anyhow::Result<Listing>,
+    pub agents: fn(&Client) -> anyhow::Result<Listing>,
+    pub jobs: fn(&Client) -> anyhow::Result<Listing>,
+    pub frameworks: fn(&Client) -> anyhow::Result<Listing>,
+    pub roles: fn(&Client) -> anyhow::Result<Listing>,
+}
+
+/// The subject of a view.
 #[derive(Clone, Debug)]
 pub(super) enum Topic {
-    Tasks(TaskScope),
+    Tasks(TaskQuery),
     Agents,
     Jobs,
     Frameworks,
@@ -34,49 +43,41 @@ pub(super) enum Topic {
     Text(Vec<String>),
 }
 
-/// Restricts a list of tasks.
-#[derive(Clone, Debug, Default)]
-pub(super) struct TaskScope {
-    pub(super) name: Option<String>,
-    pub(super) agent: Option<String>,
-    pub(super) framework: Option<String>,
-    pub(super) only_active: bool,
-}
-
+/// The data of a view, before filtering and sorting.
 #[derive(Clone, Debug)]
 pub(super) enum PaneContent {
     Table(Listing),
     Lines(Vec<String>),
 }
 
+/// Returns the query for as many tasks as a view shows, including those that have ended.
+pub(super) fn all_tasks() -> TaskQuery {
+    TaskQuery { all: true, limit: Some(MAX_ROWS), ..TaskQuery::default() }
+}
+
 impl Topic {
     /// Starts to fetch the content. An update without content means that nothing has changed.
-    pub(super) fn watch(self, mut client: MasterClient) -> io::Result<Poller<Option<PaneContent>>> {
+    pub(super) fn watch(
+        self,
+        client: Client,
+        lists: ClusterLists,
+    ) -> io::Result<Poller<Option<PaneContent>>> {
         match self {
             Self::Text(lines) => Poller::once(|| Ok(Some(PaneContent::Lines(lines)))),
             Self::Log(sandbox, stream) => watch_log(SandboxClient::new(client), sandbox, stream),
-            Self::Agents => watch_list(async move || agents::listing(&mut client).await),
-            Self::Jobs => {
-                let mut jobs = client.into();
-                watch_list(async move || job::listing(&mut jobs, false).await)
-            }
-            Self::Frameworks => watch_list(async move || framework::listing(&mut client).await),
-            Self::Roles => watch_list(async move || role::listing(&mut client).await),
-            Self::Tasks(scope) => watch_list(async move || {
-                let [name, agent, framework] =
-                    [&scope.name, &scope.agent, &scope.framework].map(Option::as_deref);
-                let selector =
-                    TaskSelector { name, agent, framework, all: !scope.only_active, limit: Some(MAX_ROWS) };
-                Ok(tasks::listing(&tasks::search(&mut client, selector).await?))
-            }),
+            Self::Tasks(query) => watch_list(move || (lists.tasks)(&client, &query)),
+            Self::Agents => watch_list(move || (lists.agents)(&client)),
+            Self::Jobs => watch_list(move || (lists.jobs)(&client)),
+            Self::Frameworks => watch_list(move || (lists.frameworks)(&client)),
+            Self::Roles => watch_list(move || (lists.roles)(&client)),
         }
     }
 }
 
 fn watch_list(
-    mut fetch: impl AsyncFnMut() -> Result<Listing, CommandError> + Send + 'static,
+    mut fetch: impl FnMut() -> anyhow::Result<Listing> + Send + 'static,
 ) -> io::Result<Poller<Option<PaneContent>>> {
-    Poller::repeat(REFRESH_INTERVAL, move || Ok(Some(PaneContent::Table(runtime::block_on(fetch())?))))
+    Poller::repeat(REFRESH_INTERVAL, move || Ok(Some(PaneContent::Table(fetch()?))))
 }
 
 fn watch_log(

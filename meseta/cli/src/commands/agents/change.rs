@@ -1,79 +1,75 @@
-//! Changes agents: the calls to the leading master, and messages for its responses.
+//! Changes agents: the calls to the leading master, and messages for their results.
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use anyhow::{Context as _, anyhow, bail, ensure};
+use api::ErrorCode;
+use api::mesos::DrainPhase;
+use client::{Client, ClientError};
 
-use super::super::CommandError;
-use super::arguments::AgentChange;
-use super::inventory::{Agent, AgentConnection};
-use super::{InventoryScope, read_inventory};
-use crate::exit::ExitError;
-use crate::master_client::{MasterClient, Request, Response};
+use super::inventory::{Inventory, InventoryScope, KnownAgent};
+use crate::exit::not_found;
 use crate::output::Progress;
-use crate::tasks::short_agent_id;
 
-/// Response of the master to REACTIVATE_AGENT for an agent that is active already. This happens also if the command repeats
-/// a call whose first response was lost.
-const ALREADY_ACTIVE: &str = "Agent is not deactivated";
+/// A change that an operator requests for an agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AgentChange {
+    /// Ends the agent's tasks and offers it no more.
+    Drain {
+        /// Upper limit for the grace periods of the tasks.
+        max_grace_period: Option<Duration>,
+        /// Marks the agent gone once it is drained.
+        mark_gone: bool,
+    },
+    /// Stops offering the agent's resources.
+    Deactivate,
+    /// Undoes a drain or deactivation.
+    Reactivate,
+    /// Marks the agent gone: its tasks are lost, and its ID is not admitted again.
+    Gone,
+}
 
 /// Changes one agent. Returns a message that describes the effect.
 ///
 /// # Errors
 /// The master rejects the change, or no master leads.
-pub async fn change(
-    client: &mut MasterClient,
-    id: &str,
-    agent: &Agent,
-    change: &AgentChange,
-) -> Result<String, CommandError> {
-    let request = Request::Post { path: "/api/v1", body: call(id, change).to_string() };
-    let response = client.ask_leader(&request).await?;
-    let name = agent.describe(id);
-    match response.status {
-        200 => Ok(describe_effect(&name, agent, change)),
-        _ if response.body == ALREADY_ACTIVE => Ok(format!("agent {name} is already active")),
-        _ => Err(ExitError::of_http(response.status, describe_rejection(id, &name, &response)).into()),
+pub fn apply(client: &Client, agent: &KnownAgent, change: AgentChange) -> anyhow::Result<String> {
+    let result = match change {
+        AgentChange::Drain { max_grace_period, mark_gone } => {
+            client.drain_agent(&agent.id, max_grace_period, mark_gone)
+        }
+        AgentChange::Deactivate => client.deactivate_agent(&agent.id),
+        AgentChange::Reactivate => client.reactivate_agent(&agent.id),
+        AgentChange::Gone => client.mark_agent_gone(&agent.id),
+    };
+    match result {
+        Ok(()) => Ok(describe_effect(agent, change)),
+        // Mesos's API has one status for several reasons, so the present state of the agent must show which
+        // one applies.
+        Err(error) if error.code() == ErrorCode::InvalidRequest => {
+            let inventory = Inventory::read(client, InventoryScope::Visible)?;
+            explain_invalid(agent, inventory.agents.get(&agent.id), change, error)
+        }
+        Err(error) => Err(describe_rejection(agent, error)),
     }
 }
 
-fn call(id: &str, change: &AgentChange) -> Value {
-    let id = json!({ "value": id });
-    match change {
-        AgentChange::Drain { max_grace_period, mark_gone, .. } => {
-            let mut drain = json!({ "agent_id": id, "mark_gone": mark_gone });
-            if let Some(grace) = max_grace_period {
-                drain["max_grace_period"] =
-                    json!({ "seconds": grace.as_secs(), "nanos": grace.subsec_nanos() });
-            }
-            json!({ "type": "DRAIN_AGENT", "drain_agent": drain })
-        }
-        AgentChange::Deactivate => {
-            json!({ "type": "DEACTIVATE_AGENT", "deactivate_agent": { "agent_id": id } })
-        }
-        AgentChange::Reactivate => {
-            json!({ "type": "REACTIVATE_AGENT", "reactivate_agent": { "agent_id": id } })
-        }
-        AgentChange::Gone => json!({ "type": "MARK_AGENT_GONE", "mark_agent_gone": { "agent_id": id } }),
-    }
-}
-
-fn describe_effect(name: &str, agent: &Agent, change: &AgentChange) -> String {
+fn describe_effect(agent: &KnownAgent, change: AgentChange) -> String {
     match change {
         AgentChange::Drain { .. } if !agent.is_registered() => {
-            format!("agent {name} is not connected; it is no longer offered, and drains when it reregisters")
+            format!("agent {agent} is not connected; it is no longer offered, and drains when it reregisters")
         }
         AgentChange::Drain { .. } => match agent.tasks.unwrap_or_default() {
-            0 => format!("agent {name} is draining; it runs no tasks"),
-            tasks => format!("agent {name} is draining; {} to end", count_tasks(tasks)),
+            0 => format!("agent {agent} is draining; it runs no tasks"),
+            tasks => format!("agent {agent} is draining; {} to end", count_tasks(tasks)),
         },
         AgentChange::Deactivate => {
-            format!("agent {name} is deactivated; its tasks continue, and it is no longer offered")
+            format!("agent {agent} is deactivated; its tasks continue, and it is no longer offered")
         }
-        AgentChange::Reactivate if agent.is_registered() => format!("agent {name} is reactivated"),
-        AgentChange::Reactivate => format!("agent {name} is reactivated; it is offered when it reregisters"),
+        AgentChange::Reactivate if agent.is_registered() => format!("agent {agent} is reactivated"),
+        AgentChange::Reactivate => format!("agent {agent} is reactivated; it is offered when it reregisters"),
         AgentChange::Gone => {
-            format!("agent {name} is marked gone; its tasks are lost, and its ID can't be reused")
+            format!("agent {agent} is marked gone; its tasks are lost, and its ID can't be reused")
         }
     }
 }
@@ -82,113 +78,125 @@ fn count_tasks(tasks: u64) -> String {
     if tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
 }
 
-fn describe_rejection(id: &str, name: &str, response: &Response) -> String {
-    let reason = response.body.trim();
-    match (response.status, reason) {
-        (400, "Agent is still in the DRAINING state") => format!(
-            "agent {name} is still draining and can be reactivated only afterwards; 'meseta agents drain {id} --wait' waits \
-             for it. Frameworks that do not acknowledge the final status of their tasks delay it"
-        ),
-        (400, "Unknown agent") | (404, _) => {
-            format!("agent {name} was removed in the meantime; 'meseta agents' lists all agents")
+/// Interprets a change that the master calls invalid. `now` is the state of the agent afterwards.
+fn explain_invalid(
+    agent: &KnownAgent,
+    now: Option<&KnownAgent>,
+    change: AgentChange,
+    error: ClientError,
+) -> anyhow::Result<String> {
+    let now = now.with_context(|| removed_meanwhile(agent))?;
+    if change == AgentChange::Reactivate {
+        match now.drain_phase() {
+            // This is also the result of a repeated call whose first response was lost.
+            None if !now.deactivated => return Ok(format!("agent {agent} is already active")),
+            Some(DrainPhase::Draining) => bail!(
+                "agent {agent} is still draining and can be reactivated only afterwards; 'meseta agents drain {} \
+                 --wait' waits for it. Frameworks that do not acknowledge the final status of their tasks delay it",
+                agent.id
+            ),
+            None | Some(DrainPhase::Drained) => {}
         }
-        (409, _) => format!("agent {name} was removed during the request; there is nothing left to do"),
-        (401 | 403, _) => format!("not authorized to change agent {name}: {reason}"),
-        (501, _) => format!("the master does not support this: {reason}"),
-        (status, _) => format!("the master rejects the change of agent {name}: {status} {reason}"),
     }
+    Err(describe_rejection(agent, error))
 }
 
-/// Waits until an agent is drained, and marked gone if that was requested.
+fn removed_meanwhile(agent: &KnownAgent) -> String {
+    format!("agent {agent} was removed in the meantime; 'meseta agents' lists all agents")
+}
+
+fn describe_rejection(agent: &KnownAgent, error: ClientError) -> anyhow::Error {
+    let context = match error.code() {
+        ErrorCode::NotFound => return not_found(removed_meanwhile(agent)),
+        ErrorCode::Conflict => {
+            return anyhow!("agent {agent} was removed during the request; there is nothing left to do");
+        }
+        ErrorCode::Unauthenticated | ErrorCode::Forbidden => {
+            format!("not authorized to change agent {agent}")
+        }
+        ErrorCode::NotImplemented => "the master does not support this".to_owned(),
+        _ => format!("cannot change agent {agent}"),
+    };
+    anyhow::Error::from(error).context(context)
+}
+
+/// Waits until an agent is drained, and marked gone if that was requested. Returns a message about the result.
 ///
 /// # Errors
 /// The agent was reactivated or removed, no master leads, or `timeout` has passed.
-pub async fn wait_until_drained(
-    client: &mut MasterClient,
-    id: &str,
-    name: &str,
-    timeout: Duration,
-) -> Result<String, CommandError> {
-    let start = client.clock.now();
-    let (mut progress, mut total) = (Progress::logged(super::COMMAND.name), 0);
+pub fn wait_until_drained(client: &Client, agent: &KnownAgent, timeout: Duration) -> anyhow::Result<String> {
+    let start = client.clock().now();
+    let mut progress = Progress::logged("agents");
+    let mut total = 0;
+    let short_name = KnownAgent { id: agent.id.abbreviated().into(), ..agent.clone() }.to_string();
     loop {
-        let inventory = read_inventory(client, InventoryScope::All).await?;
-        if inventory.gone.contains(id) {
-            return Ok(format!("agent {name} is drained and marked gone"));
+        let inventory = Inventory::read(client, InventoryScope::All)?;
+        if inventory.gone.contains(&agent.id) {
+            return Ok(format!("agent {agent} is drained and marked gone"));
         }
-        let Some(agent) = inventory.agents.get(id) else {
-            return Err(format!("agent {name} was removed before it was drained").into());
+        let Some(now) = inventory.agents.get(&agent.id) else {
+            bail!("agent {agent} was removed before it was drained");
         };
-        let Some(drain) = &agent.drain else {
-            return Err(format!("agent {name} was reactivated by another operator").into());
-        };
-        if drain.drained && drain.config["mark_gone"] != true {
-            return Ok(format!("agent {name} is drained"));
+        let Some(drain) = &now.drain else { bail!("agent {agent} was reactivated by another operator") };
+        if drain.state == DrainPhase::Drained && !drain.config.mark_gone {
+            return Ok(format!("agent {agent} is drained"));
         }
-        let (reported, left) = (drain_progress(agent), agent.tasks.unwrap_or_default());
+        let reported = drain_progress(now);
+        let left = now.tasks.unwrap_or_default();
         total = left.max(total);
-        progress.update(&format!("{}: {reported}", agent.describe(&short_agent_id(id))), total - left, total);
-        if client.clock.now().since(start) >= timeout {
-            return Err(format!(
-                "timed out: agent {name} is still draining ({reported}) and continues to do so"
-            )
-            .into());
-        }
-        client.pause().await;
+        progress.update(&format!("{short_name}: {reported}"), total - left, total);
+        ensure!(
+            client.clock().now().since(start) < timeout,
+            "timed out: agent {agent} is still draining ({reported}) and continues to do so"
+        );
+        client.pause();
     }
 }
 
-fn drain_progress(agent: &Agent) -> String {
-    match (agent.connection, agent.tasks.unwrap_or_default()) {
-        (AgentConnection::Awaited | AgentConnection::Unreachable, _) => {
-            "not connected, drains when it reregisters".to_owned()
-        }
-        (AgentConnection::Active | AgentConnection::Inactive, 0) => {
-            "all tasks have ended, waiting for frameworks to acknowledge it".to_owned()
-        }
-        (AgentConnection::Active | AgentConnection::Inactive, tasks) => {
-            format!("{} left", count_tasks(tasks))
-        }
+fn drain_progress(agent: &KnownAgent) -> String {
+    match agent.tasks {
+        None => "not connected, drains when it reregisters".to_owned(),
+        Some(0) => "all tasks have ended, waiting for frameworks to acknowledge it".to_owned(),
+        Some(tasks) => format!("{} left", count_tasks(tasks)),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api::ApiError;
+
     use super::super::inventory::tests::inventory;
     use super::*;
 
-    #[test]
-    fn calls_use_the_operator_api() {
-        let grace = Some(Duration::from_millis(1500));
-        let drain = AgentChange::Drain { max_grace_period: grace, mark_gone: true, wait: false };
-        let expected = json!({
-            "type": "DRAIN_AGENT",
-            "drain_agent": {
-                "agent_id": { "value": "S0" }, "mark_gone": true,
-                "max_grace_period": { "seconds": 1, "nanos": 500_000_000 },
-            },
-        });
-        assert_eq!(call("S0", &drain), expected);
-        assert_eq!(call("S0", &AgentChange::Gone)["mark_agent_gone"]["agent_id"]["value"], "S0");
+    fn rejected(code: ErrorCode) -> ClientError {
+        ClientError::Rejected(ApiError::new(code, "tea"))
     }
 
     #[test]
     fn effects_and_rejections_are_described() {
-        let agents = inventory().agents;
-        let drain = AgentChange::Drain { max_grace_period: None, mark_gone: false, wait: false };
-        let effect =
-            |id: &str, change: &AgentChange| describe_effect(&agents[id].describe(id), &agents[id], change);
-        assert_eq!(effect("3f-S0", &drain), "agent 3f-S0 on h1 is draining; 2 tasks to end");
-        assert!(effect("3f-S2", &drain).starts_with("agent 3f-S2 on h3 is not connected"));
-        let rejection = |status, body: &str| {
-            describe_rejection("S0", "S0 on h1", &Response { status, body: body.into() })
+        let inventory = inventory();
+        let busy = inventory.find("S0").unwrap();
+        let unreachable = inventory.find("S2").unwrap();
+        let drain = AgentChange::Drain { max_grace_period: None, mark_gone: false };
+        assert_eq!(describe_effect(busy, drain), "agent 3f-S0 on h1 is draining; 2 tasks to end");
+        assert!(describe_effect(unreachable, drain).starts_with("agent 3f-S2 on h3 is not connected"));
+        let rejection = |code| format!("{:#}", describe_rejection(busy, rejected(code)));
+        assert!(rejection(ErrorCode::Conflict).contains("nothing left to do"));
+        assert_eq!(rejection(ErrorCode::Internal), "cannot change agent 3f-S0 on h1: tea");
+        assert_eq!(drain_progress(busy), "2 tasks left");
+        assert!(drain_progress(unreachable).contains("drains when it reregisters"));
+    }
+
+    #[test]
+    fn state_of_the_agent_explains_a_rejected_reactivation() {
+        let inventory = inventory();
+        let explain = |name, exists: bool| {
+            let agent = inventory.find(name).unwrap();
+            let error = rejected(ErrorCode::InvalidRequest);
+            explain_invalid(agent, exists.then_some(agent), AgentChange::Reactivate, error)
         };
-        let draining = rejection(400, "Agent is still in the DRAINING state");
-        assert!(draining.contains("'meseta agents drain S0 --wait'"), "{draining}");
-        let removed = rejection(409, "Agent removed while processing the call");
-        assert!(removed.contains("nothing left to do"), "{removed}");
-        assert!(rejection(418, "tea").contains("418 tea"));
-        assert_eq!(drain_progress(&agents["3f-S0"]), "2 tasks left");
-        assert!(drain_progress(&agents["3f-S2"]).contains("drains when it reregisters"));
+        assert_eq!(explain("S0", true).unwrap(), "agent 3f-S0 on h1 is already active");
+        assert!(explain("S2", true).unwrap_err().to_string().contains("'meseta agents drain 3f-S2 --wait'"));
+        assert!(explain("S0", false).unwrap_err().to_string().contains("was removed in the meantime"));
     }
 }

@@ -1,39 +1,47 @@
-//! Agents of a cluster: the registered ones as the leading master lists them, and the others as its registry holds them.
+//! Agents of a cluster: the registered ones as the leading master lists them, and the others as its registry
+//! holds them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
-use serde_json::{Map, Value};
+use anyhow::Context as _;
+use api::ErrorCode;
+use api::mesos::{AgentSummary, Amounts, DrainPhase, DrainSummary, RegistryAgent, RegistryAgents};
+use client::Client;
+use protocol::AgentId;
 
-use crate::commands::CommandError;
 use crate::exit::{not_found, usage};
-use crate::tasks::short_agent_id;
+use crate::output::single_line;
 
-/// Non-terminal task states, as `/state-summary` counts them.
-const ACTIVE_TASK_STATES: [&str; 4] = ["TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING"];
+/// Number of agents that the message about an ambiguous name lists.
+const MAX_EXAMPLES: usize = 5;
 
+/// All agents that the leading master knows.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Inventory {
-    /// Agents that are registered or may reregister, by ID.
-    pub agents: BTreeMap<String, Agent>,
-    /// IDs of agents that are marked gone.
-    pub gone: BTreeSet<String>,
+    /// Agents that are registered or may reregister.
+    pub agents: BTreeMap<AgentId, KnownAgent>,
+    /// Agents that are marked gone.
+    pub gone: BTreeSet<AgentId>,
 }
 
+/// An agent that is registered or may reregister. Its text is the ID with the host name, for messages.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Agent {
-    /// Host name and port. `None` if the registry no longer has them.
-    pub host: Option<(String, u64)>,
+pub struct KnownAgent {
+    pub id: AgentId,
+    /// Absent if the registry no longer has it.
+    pub hostname: Option<String>,
+    /// Absent if the registry no longer has it.
+    pub port: Option<u16>,
     pub connection: AgentConnection,
     /// Whether an operator has deactivated the agent.
     pub deactivated: bool,
-    pub drain: Option<Drain>,
-    /// Number of tasks that have not terminated. `None` unless the agent is registered.
+    pub drain: Option<DrainSummary>,
+    /// Number of tasks that have not terminated. Absent unless the agent is registered.
     pub tasks: Option<u64>,
-    /// Total resources by name, as numbers or ranges.
-    pub total: Map<String, Value>,
-    /// Used resources by name.
-    pub used: Map<String, Value>,
-    pub attributes: Map<String, Value>,
+    pub total: Amounts,
+    pub used: Amounts,
+    pub attributes: Amounts,
 }
 
 /// Connection of an agent to the leading master.
@@ -48,90 +56,66 @@ pub enum AgentConnection {
     Unreachable,
 }
 
-#[derive(Clone, Debug, PartialEq)]
-pub struct Drain {
-    /// Whether all tasks have ended.
-    pub drained: bool,
-    /// Drain configuration, as the master reports it.
-    pub config: Value,
+/// Agents that a command needs to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InventoryScope {
+    All,
+    /// Only the registered agents if ACLs hide the registry from this user.
+    Visible,
 }
 
 impl Inventory {
-    /// Parses the pages `/state-summary` and `/registrar(1)/registry` of the leading master.
+    /// Reads the agents from the leading master.
     ///
     /// # Errors
-    /// A page is not JSON or lacks required fields.
-    pub fn parse(summary: &str, registry: &str) -> Result<Self, String> {
-        let parse = |text: &str| {
-            let value = serde_json::from_str::<Value>(text);
-            value.map_err(|error| format!("the master's response is not valid JSON: {error}"))
-        };
-        let (summary, registry) = (parse(summary)?, parse(registry)?);
-        let mut inventory = Self::default();
-        let slaves = summary["slaves"].as_array().ok_or("the master's response has no 'slaves'")?;
-        for slave in slaves {
-            let id = slave["id"].as_str().ok_or("the master's response has an agent without an ID")?;
-            inventory.agents.insert(id.to_owned(), Agent::registered(slave));
-        }
-        let entries = |list: &str| {
-            registry.pointer(list).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
-        };
-        let mut add = |entry: &Value, id: &str, connection| {
-            if let Some(id) = entry.pointer(id).and_then(Value::as_str) {
-                let agents = &mut inventory.agents;
-                agents.entry(id.to_owned()).or_insert_with(|| Agent::unregistered(entry, connection));
+    /// No master leads, or the user may not see these agents.
+    pub fn read(client: &Client, scope: InventoryScope) -> anyhow::Result<Self> {
+        let registered = client.summary().context("cannot list the agents")?.agents;
+        let registry = match client.registry_agents() {
+            Err(error) if error.code() == ErrorCode::Forbidden && scope == InventoryScope::Visible => {
+                RegistryAgents::default()
             }
+            registry => registry.context("cannot read the registry")?,
         };
-        for entry in entries("/slaves/slaves") {
-            add(entry, "/info/id/value", AgentConnection::Awaited);
-        }
-        for entry in entries("/unreachable/slaves") {
-            add(entry, "/id/value", AgentConnection::Unreachable);
-        }
-        for entry in entries("/meseta/unreachable_agents") {
-            let agent = entry.pointer("/id/value").and_then(Value::as_str);
-            if let Some(agent) = agent.and_then(|id| inventory.agents.get_mut(id)) {
-                agent.host = agent.host.take().or_else(|| host(entry));
-            }
-        }
-        let gone = entries("/gone/slaves").iter().filter_map(|entry| entry.pointer("/id/value")?.as_str());
-        inventory.gone = gone.map(ToOwned::to_owned).collect();
-        Ok(inventory)
+        Ok(Self::new(registered, registry))
     }
 
-    /// Finds an agent by its ID or the short form of that, the start or end of its ID (`S3` or `3`), its host name or the number in that, or `host:port`.
+    fn new(registered: Vec<AgentSummary>, registry: RegistryAgents) -> Self {
+        let registered = registered.into_iter().map(KnownAgent::registered);
+        let awaited =
+            registry.admitted.into_iter().map(|agent| KnownAgent::absent(agent, AgentConnection::Awaited));
+        let unreachable = registry
+            .unreachable
+            .into_iter()
+            .map(|agent| KnownAgent::absent(agent, AgentConnection::Unreachable));
+        let mut agents = BTreeMap::new();
+        for agent in registered.chain(awaited).chain(unreachable) {
+            agents.entry(agent.id.clone()).or_insert(agent);
+        }
+        Self { agents, gone: registry.gone.into_iter().collect() }
+    }
+
+    /// Finds an agent by its ID or the short form of that, the start or end of its ID (`S3` or `3`), its host
+    /// name or the number in that, or `host:port`.
     ///
     /// # Errors
     /// No agent matches, or several do.
-    pub fn find(&self, name: &str) -> Result<&str, CommandError> {
-        if let Some((id, _)) = self.agents.get_key_value(name) {
-            return Ok(id);
+    pub fn find(&self, name: &str) -> anyhow::Result<&KnownAgent> {
+        if let Some(agent) = self.agents.get(&AgentId::from(name)) {
+            return Ok(agent);
         }
-        // A short number means the end of an ID, even if the random start of another one matches.
-        let is_number = name.parse::<u16>().is_ok();
-        let suffix = if is_number { format!("-S{name}") } else { format!("-{name}") };
-        let matches = |(id, agent): &(&String, &Agent)| {
-            let host = agent.host.as_ref();
-            // People who say 'agent 7' may mean node-7. If that is not the agent S7, the name is ambiguous.
-            let host = host.is_some_and(|(host, port)| {
-                (is_number && number_of(host) == name.parse().ok())
-                    || host == name
-                    || format!("{host}:{port}") == name
-            });
-            let is_start = !is_number && !name.is_empty() && id.starts_with(name);
-            host || is_start || id.ends_with(&suffix) || short_agent_id(id) == name
-        };
-        let found: Vec<_> = self.agents.iter().filter(matches).collect();
-        match found.as_slice() {
-            [(id, _)] => Ok(id),
+        let found: Vec<&KnownAgent> = self.agents.values().filter(|agent| agent.matches(name)).collect();
+        match found[..] {
+            [agent] => Ok(agent),
             [] => Err(not_found(format!("unknown agent '{name}'; 'meseta agents' lists all agents"))),
-            many => {
-                let names: Vec<_> = many.iter().take(5).map(|(id, agent)| agent.describe(id)).collect();
-                let more = if many.len() > names.len() { ", ..." } else { "" };
+            _ => {
+                let examples: Vec<String> =
+                    found.iter().take(MAX_EXAMPLES).map(ToString::to_string).collect();
+                let more = if found.len() > examples.len() { ", ..." } else { "" };
                 Err(usage(format!(
                     "'{name}' matches {} agents ({}{more}); give more of the ID, or the host name",
-                    many.len(),
-                    names.join(", ")
+                    found.len(),
+                    examples.join(", ")
                 )))
             }
         }
@@ -144,58 +128,72 @@ fn number_of(host: &str) -> Option<u16> {
     name.rsplit(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
 }
 
-impl Agent {
-    fn registered(slave: &Value) -> Self {
-        let object = |name: &str| slave[name].as_object().cloned().unwrap_or_default();
-        let tasks = ACTIVE_TASK_STATES.iter().filter_map(|state| slave[*state].as_u64()).sum();
+impl KnownAgent {
+    fn registered(agent: AgentSummary) -> Self {
         Self {
-            host: host(slave),
-            connection: if slave["active"] == true {
-                AgentConnection::Active
-            } else {
-                AgentConnection::Inactive
-            },
-            deactivated: slave["deactivated"] == true,
-            drain: Drain::parse(slave),
-            tasks: Some(tasks),
-            total: object("resources"),
-            used: object("used_resources"),
-            attributes: object("attributes"),
+            tasks: Some(agent.active_tasks()),
+            id: agent.id,
+            hostname: Some(agent.hostname),
+            port: Some(agent.port),
+            connection: if agent.active { AgentConnection::Active } else { AgentConnection::Inactive },
+            deactivated: agent.deactivated,
+            drain: agent.drain_info,
+            total: agent.resources,
+            used: agent.used_resources,
+            attributes: agent.attributes,
         }
     }
 
-    fn unregistered(entry: &Value, connection: AgentConnection) -> Self {
+    fn absent(agent: RegistryAgent, connection: AgentConnection) -> Self {
         Self {
-            host: host(&entry["info"]),
+            id: agent.id,
+            hostname: agent.hostname,
+            port: agent.port,
             connection,
-            deactivated: entry["deactivated"] == true,
-            drain: Drain::parse(entry),
+            deactivated: agent.deactivated,
+            drain: agent.drain_info,
             tasks: None,
-            total: Map::new(),
-            used: Map::new(),
-            attributes: Map::new(),
+            total: Amounts::default(),
+            used: Amounts::default(),
+            attributes: Amounts::default(),
         }
     }
 
-    /// Returns the ID together with the host name, for messages.
-    pub fn describe(&self, id: &str) -> String {
-        match &self.host {
-            Some((host, _)) => format!("{id} on {host}"),
-            None => id.to_owned(),
+    fn matches(&self, name: &str) -> bool {
+        let id = self.id.as_str();
+        let hostname = self.hostname.as_deref();
+        if hostname == Some(name) || self.host().as_deref() == Some(name) || self.id.abbreviated() == name {
+            return true;
+        }
+        match name.parse::<u16>() {
+            // A short number means the end of an ID, even if the random start of another one matches. People who
+            // say 'agent 7' may also mean node-7. If that is not the agent S7, the name is ambiguous.
+            Ok(number) => id.ends_with(&format!("-S{name}")) || hostname.and_then(number_of) == Some(number),
+            Err(_) => (!name.is_empty() && id.starts_with(name)) || id.ends_with(&format!("-{name}")),
         }
     }
 
+    /// Returns the host name and the port as `host:port`, if they are known.
+    pub fn host(&self) -> Option<String> {
+        Some(format!("{}:{}", self.hostname.as_ref()?, self.port?))
+    }
+
+    /// Returns whether the agent is registered with the leading master.
     pub fn is_registered(&self) -> bool {
         matches!(self.connection, AgentConnection::Active | AgentConnection::Inactive)
     }
 
+    /// Returns the progress of the agent's drain, if an operator has requested one.
+    pub fn drain_phase(&self) -> Option<DrainPhase> {
+        self.drain.as_ref().map(|drain| drain.state)
+    }
+
     /// Returns the state that the table shows.
     pub fn state(&self) -> String {
-        let setting = match (&self.drain, self.deactivated) {
-            (Some(Drain { drained: true, .. }), _) => Some("drained"),
-            (Some(_), _) => Some("draining"),
-            (None, true) => Some("deactivated"),
-            (None, false) => None,
+        let setting = match self.drain_phase() {
+            Some(DrainPhase::Drained) => Some("drained"),
+            Some(DrainPhase::Draining) => Some("draining"),
+            None => self.deactivated.then_some("deactivated"),
         };
         let connection = match self.connection {
             AgentConnection::Active => return setting.unwrap_or("active").to_owned(),
@@ -207,16 +205,13 @@ impl Agent {
     }
 }
 
-impl Drain {
-    fn parse(entry: &Value) -> Option<Self> {
-        let info = entry["drain_info"].as_object()?;
-        let drained = info.get("state").is_some_and(|state| state == "DRAINED");
-        Some(Self { drained, config: info.get("config").cloned().unwrap_or_default() })
+impl fmt::Display for KnownAgent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.hostname {
+            Some(host) => write!(f, "{} on {}", self.id, single_line(host)),
+            None => write!(f, "{}", self.id),
+        }
     }
-}
-
-fn host(info: &Value) -> Option<(String, u64)> {
-    Some((info["hostname"].as_str()?.to_owned(), info["port"].as_u64()?))
 }
 
 #[cfg(test)]
@@ -260,7 +255,8 @@ pub mod tests {
             "gone": { "slaves": [{ "id": { "value": "3f-S3" } }] },
             "meseta": { "unreachable_agents": [{ "id": { "value": "3f-S2" }, "hostname": "h3", "port": 5051 }] },
         });
-        Inventory::parse(&summary.to_string(), &registry.to_string()).unwrap()
+        let summary: api::mesos::ClusterSummary = serde_json::from_value(summary).unwrap();
+        Inventory::new(summary.agents, serde_json::from_value(registry).unwrap())
     }
 
     #[test]
@@ -275,9 +271,9 @@ pub mod tests {
             ("3f-S2", "unreachable, draining"),
         ];
         assert_eq!(states, expected.map(|(id, state)| (id, state.to_owned())));
-        assert_eq!(inventory.agents["3f-S0"].tasks, Some(2));
-        assert!(inventory.gone.contains("3f-S3"));
-        assert!(Inventory::parse("{}", "{}").is_err() && Inventory::parse("oops", "{}").is_err());
+        assert_eq!(inventory.agents[&AgentId::from("3f-S0")].tasks, Some(2));
+        assert!(inventory.gone.contains(&AgentId::from("3f-S3")));
+        assert!(serde_json::from_str::<api::mesos::ClusterSummary>("{}").is_err());
     }
 
     #[test]
@@ -299,7 +295,7 @@ pub mod tests {
             ("4", Err("unknown agent '4'")),
         ] {
             match (inventory.find(name), id) {
-                (Ok(found), Ok(id)) => assert_eq!(found, id, "{name}"),
+                (Ok(found), Ok(id)) => assert_eq!(found.id.as_str(), id, "{name}"),
                 (Err(error), Err(expected)) => {
                     assert!(error.to_string().contains(expected), "{name}: {error}")
                 }

@@ -1,6 +1,5 @@
 //! `meseta agents`: lists the agents of a cluster; drains, deactivates, reactivates or removes them.
 
-mod arguments;
 mod change;
 mod inventory;
 mod table;
@@ -8,176 +7,149 @@ mod table;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use self::arguments::{Action, AgentChange};
-use self::inventory::Inventory;
-use super::shared_flags::{CLIENT_LOGGING, CONTEXT_FLAG, JSON_FLAG, MASTER_FLAG};
-use super::{Command, CommandError, daemon, master_addresses, print, print_error};
-use crate::exit::{self, ExitError, usage};
-use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
-use crate::master_client::{MasterClient, Request, Response};
-use crate::output::{self, LIST_FLAGS, Listing};
-use crate::runtime;
+use anyhow::ensure;
+use clap::{Args, Subcommand};
+use client::Client;
+use protocol::AgentId;
+use protocol::notation::Span;
 
-pub const COMMAND: Command = Command {
-    name: "agents",
-    synopsis: "[ACTION] [flags]",
-    actions: &[
-        ("list", "List the agents; this is the default"),
-        ("show AGENT", "Describe an agent"),
-        ("drain AGENT...", "End the tasks of agents and stop offering them"),
-        ("deactivate AGENT...", "Stop offering agents; their tasks continue"),
-        ("reactivate AGENT...", "Offer drained or deactivated agents again"),
-        ("gone AGENT...", "Give up agents whose hosts are lost; their tasks are lost too"),
-    ],
-    summary: "list, drain, deactivate or remove agents",
-    flags: FLAGS,
-    hidden: false,
-    run,
-};
+use self::change::AgentChange;
+pub use self::inventory::{Inventory, InventoryScope, KnownAgent};
+pub use self::table::ListedAgent;
+use super::common::{ViewArgs, time_limit};
+use crate::connection::{ConnectionArgs, DEFAULT_MASTER_TIMEOUT};
+use crate::exit;
+use crate::output::{Listing, print};
 
-const FLAGS: &[FlagGroup] = &[
-    FlagGroup {
-        title: "Cluster",
-        flags: &[
-            MASTER_FLAG,
-            CONTEXT_FLAG,
-            JSON_FLAG,
-            Flag::new(
-                "timeout",
-                FlagKind::Duration,
-                "Time to look for a leading master (default: 30secs); with --wait, time until the agents are drained \
-                 (default: unlimited)",
-            ),
-        ],
+/// The verbs of `meseta agents`.
+#[derive(Debug, Subcommand)]
+pub enum AgentsVerb {
+    /// List the agents; this is the default
+    List(ViewArgs),
+    /// Describe an agent
+    Show {
+        /// An ID, a part of one such as S3, or a host name
+        agent: String,
+        #[command(flatten)]
+        view: ViewArgs,
     },
-    FlagGroup {
-        title: "Drain",
-        flags: &[
-            Flag::new(
-                "max_grace_period",
-                FlagKind::Duration,
-                "Longest time that a task may take to end (default: the grace period of each task)",
-            ),
-            Flag::new("mark_gone", FlagKind::Switch, "Mark the agents gone once they are drained")
-                .default_value("false"),
-            Flag::new("wait", FlagKind::Switch, "Wait until the agents are drained").default_value("false"),
-        ],
-    },
-    LIST_FLAGS,
-    CLIENT_LOGGING,
-];
+    /// End the tasks of agents and stop offering them
+    Drain(DrainArgs),
+    /// Stop offering agents; their tasks continue
+    Deactivate(AgentTargets),
+    /// Offer drained or deactivated agents again
+    Reactivate(AgentTargets),
+    /// Give up agents whose hosts are lost; their tasks are lost too
+    Gone(AgentTargets),
+}
 
-/// Time to look for a leading master, which is longer than an election takes.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The agents that a verb changes.
+#[derive(Debug, Args)]
+pub struct AgentTargets {
+    /// IDs, parts of them such as S3, or host names
+    #[arg(required = true, value_name = "AGENT")]
+    agents: Vec<String>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let sources = FlagSources::of_process();
-    let flags = Flags::load("agents", FLAGS, Positional::Anywhere, arguments, &sources)?;
-    let action = arguments::parse(&flags).map_err(usage)?;
-    let timeout = flags.duration("timeout");
-    if timeout.is_some_and(|timeout| timeout.is_zero()) {
-        return Err(flags.invalid("timeout", "expected a duration above zero").into());
-    }
-    let leader_timeout = timeout.unwrap_or(LEADER_TIMEOUT).min(LEADER_TIMEOUT);
-    let mut client = MasterClient::new(master_addresses(&flags, "master")?, leader_timeout);
-    client.fails_fast = timeout.is_none();
-    daemon::start_log(&flags, "agents", "ERROR")?;
-    runtime::block_on(async {
-        match action {
-            Action::List => output::show(&flags, async || listing(&mut client).await).await,
-            Action::Show(name) => {
-                let fetch = async || {
-                    let agents = read_inventory(&mut client, InventoryScope::Visible).await?;
-                    Ok(table::listing(&agents).only(agents.find(&name)?))
-                };
-                output::show(&flags, fetch).await
-            }
-            Action::Change(change, names) => {
-                output::reject_flags(&flags, LIST_FLAGS, "list")?;
-                change_agents(&mut client, &change, &names, timeout.unwrap_or(Duration::MAX)).await
-            }
+/// Arguments of `meseta agents drain`.
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    /// Longest time that a task may take to end [default: the grace period of each task]
+    #[arg(long, value_name = "DURATION")]
+    max_grace_period: Option<Span>,
+    /// Mark the agents gone once they are drained
+    #[arg(long)]
+    mark_gone: bool,
+    /// Wait until the agents are drained
+    #[arg(long)]
+    wait: bool,
+    /// Longest wait for a leading master, and with --wait for each agent to be drained [default: unlimited]
+    #[arg(long, value_name = "DURATION", value_parser = time_limit)]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    targets: AgentTargets,
+}
+
+impl AgentsVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(view) => view.show(listing),
+            Self::Show { agent, view } => view.show(|client| {
+                let inventory = Inventory::read(client, InventoryScope::Visible)?;
+                Ok(table::listing(&inventory).only(inventory.find(&agent)?.id.as_str()))
+            }),
+            Self::Drain(arguments) => arguments.run(),
+            Self::Deactivate(targets) => targets.change(AgentChange::Deactivate, None),
+            Self::Reactivate(targets) => targets.change(AgentChange::Reactivate, None),
+            Self::Gone(targets) => targets.change(AgentChange::Gone, None),
         }
-    })
+    }
 }
 
 /// Lists the agents that this user may see.
-pub async fn listing(client: &mut MasterClient) -> Result<Listing, CommandError> {
-    Ok(table::listing(&read_inventory(client, InventoryScope::Visible).await?))
+pub fn listing(client: &Client) -> anyhow::Result<Listing> {
+    Ok(table::listing(&Inventory::read(client, InventoryScope::Visible)?))
 }
 
-/// Changes one agent after the other. All names are resolved before the first change, and a rejected change does not stop
-/// the others.
-async fn change_agents(
-    client: &mut MasterClient,
-    change: &AgentChange,
-    names: &[String],
-    timeout: Duration,
-) -> Result<ExitCode, CommandError> {
-    let inventory = read_inventory(client, InventoryScope::Visible).await?;
-    let mut ids = Vec::new();
-    for name in names {
-        if inventory.gone.contains(name) {
-            if *change != AgentChange::Gone {
-                return Err(
-                    format!("agent {name} is marked gone; its host can only join as a new agent").into()
+impl DrainArgs {
+    fn run(mut self) -> anyhow::Result<ExitCode> {
+        if let Some(timeout) = self.timeout {
+            self.targets.connection.master_timeout.get_or_insert(Span(timeout.min(DEFAULT_MASTER_TIMEOUT)));
+        }
+        let max_grace_period = self.max_grace_period.map(Duration::from);
+        let wait = self.wait.then(|| self.timeout.unwrap_or(Duration::MAX));
+        self.targets.change(AgentChange::Drain { max_grace_period, mark_gone: self.mark_gone }, wait)
+    }
+}
+
+impl AgentTargets {
+    /// Changes one agent after the other. A rejected change does not stop the others. With `drain_timeout`, it
+    /// then waits until each changed agent is drained.
+    fn change(&self, change: AgentChange, drain_timeout: Option<Duration>) -> anyhow::Result<ExitCode> {
+        let client = self.connection.connect()?;
+        let inventory = Inventory::read(&client, InventoryScope::Visible)?;
+        let mut code = ExitCode::SUCCESS;
+        let mut changed = Vec::new();
+        for agent in self.resolve(&inventory, change)? {
+            match change::apply(&client, agent, change) {
+                Ok(effect) => {
+                    print(&format!("{effect}\n"));
+                    changed.push(agent);
+                }
+                Err(error) => code = exit::report("agents", &error),
+            }
+        }
+        if let Some(timeout) = drain_timeout {
+            for agent in changed {
+                print(&format!("{}\n", change::wait_until_drained(&client, agent, timeout)?));
+            }
+        }
+        Ok(code)
+    }
+
+    /// Finds all agents before the first change, so that a mistyped name changes nothing.
+    fn resolve<'a>(
+        &self,
+        inventory: &'a Inventory,
+        change: AgentChange,
+    ) -> anyhow::Result<Vec<&'a KnownAgent>> {
+        let mut agents: Vec<&KnownAgent> = Vec::new();
+        for name in &self.agents {
+            if inventory.gone.contains(&AgentId::from(name.as_str())) {
+                ensure!(
+                    change == AgentChange::Gone,
+                    "agent {name} is marked gone; its host can only join as a new agent"
                 );
+                print(&format!("agent {name} is already marked gone\n"));
+                continue;
             }
-            print(&format!("agent {name} is already marked gone\n"));
-            continue;
-        }
-        let id = inventory.find(name)?;
-        if !ids.contains(&id) {
-            ids.push(id);
-        }
-    }
-    let (mut code, mut changed) = (ExitCode::SUCCESS, Vec::new());
-    for id in ids {
-        match change::change(client, id, &inventory.agents[id], change).await {
-            Ok(effect) => {
-                print(&format!("{effect}\n"));
-                changed.push(id);
-            }
-            Err(error) => {
-                print_error(COMMAND.name, &error.to_string());
-                code = ExitCode::from(exit::status_of(&error));
+            let agent = inventory.find(name)?;
+            if !agents.iter().any(|other| other.id == agent.id) {
+                agents.push(agent);
             }
         }
-    }
-    if matches!(change, AgentChange::Drain { wait: true, .. }) {
-        for id in changed {
-            let name = inventory.agents[id].describe(id);
-            let drained = change::wait_until_drained(client, id, &name, timeout).await?;
-            print(&format!("{drained}\n"));
-        }
-    }
-    Ok(code)
-}
-
-/// Agents that a command needs to know.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum InventoryScope {
-    All,
-    /// Only the registered agents if ACLs hide the registry from this user.
-    Visible,
-}
-
-/// Reads the agents from the leading master.
-async fn read_inventory(client: &mut MasterClient, scope: InventoryScope) -> Result<Inventory, CommandError> {
-    const SUMMARY: &str = "/state-summary";
-    const REGISTRY: &str = "/registrar(1)/registry";
-    let summary = body_of(SUMMARY, client.ask_leader(&Request::Get(SUMMARY)).await?)?;
-    let registry = match client.ask_leader(&Request::Get(REGISTRY)).await? {
-        Response { status: 403, .. } if scope == InventoryScope::Visible => "{}".to_owned(),
-        response => body_of(REGISTRY, response)?,
-    };
-    Ok(Inventory::parse(&summary, &registry)?)
-}
-
-fn body_of(path: &str, response: Response) -> Result<String, CommandError> {
-    match response.status {
-        200 => Ok(response.body),
-        // The text starts with the status.
-        403 => Err(ExitError::new(exit::DENIED, format!("{path}: {}", response.body.trim())).into()),
-        status => Err(format!("the master responds to {path} with {status} {}", response.body.trim()).into()),
+        Ok(agents)
     }
 }

@@ -1,74 +1,94 @@
 //! Shows the agents, as a table or as JSON.
 
-use serde_json::{Map, Value, json};
+use api::mesos::{Amounts, DrainPhase};
+use protocol::AgentId;
+use serde::Serialize;
 
-use super::inventory::{Agent, Inventory};
+use super::inventory::{Inventory, KnownAgent};
 use crate::output::Listing;
-use crate::output::units::items;
+use crate::output::units::{optional, pairs};
 
 /// Resources that have a column in the table. JSON has them all.
 const RESOURCES: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
 
-/// Formats the agents as a table for operators.
+/// An agent as scripts get it.
+#[derive(Serialize)]
+pub struct ListedAgent<'a> {
+    id: &'a AgentId,
+    hostname: Option<&'a str>,
+    port: Option<u16>,
+    state: String,
+    registered: bool,
+    deactivated: bool,
+    drain: Option<ListedDrain>,
+    tasks: Option<u64>,
+    resources: ListedResources<'a>,
+    attributes: &'a Amounts,
+}
+
+#[derive(Serialize)]
+struct ListedDrain {
+    drained: bool,
+    mark_gone: bool,
+    max_grace_period_seconds: Option<f64>,
+}
+
+#[derive(Serialize)]
+struct ListedResources<'a> {
+    total: &'a Amounts,
+    used: &'a Amounts,
+}
+
+impl<'a> From<&'a KnownAgent> for ListedAgent<'a> {
+    fn from(agent: &'a KnownAgent) -> Self {
+        let drain = agent.drain.as_ref().map(|drain| ListedDrain {
+            drained: drain.state == DrainPhase::Drained,
+            mark_gone: drain.config.mark_gone,
+            max_grace_period_seconds: drain
+                .config
+                .max_grace_period
+                .map(|period| period.nanoseconds as f64 / 1e9),
+        });
+        Self {
+            id: &agent.id,
+            hostname: agent.hostname.as_deref(),
+            port: agent.port,
+            state: agent.state(),
+            registered: agent.is_registered(),
+            deactivated: agent.deactivated,
+            drain,
+            tasks: agent.tasks,
+            resources: ListedResources { total: &agent.total, used: &agent.used },
+            attributes: &agent.attributes,
+        }
+    }
+}
+
+/// Lists the agents in the order of their IDs.
 pub fn listing(inventory: &Inventory) -> Listing {
-    let headings = ["ID", "HOST", "STATE", "TASKS", "CPUS", "MEM", "DISK", "GPUS", "ATTRIBUTES"];
-    let mut listing = Listing::new(&headings, &[]);
-    for ((id, agent), json) in inventory.agents.iter().zip(items(&json(inventory))) {
-        listing.push(row(id, agent), json.clone());
+    let columns = ["ID", "HOST", "STATE", "TASKS", "CPUS", "MEM", "DISK", "GPUS", "ATTRIBUTES"];
+    let mut listing = Listing::new(&columns, &[]);
+    for agent in inventory.agents.values() {
+        let mut cells =
+            vec![agent.id.to_string(), optional(agent.host()), agent.state(), optional(agent.tasks)];
+        cells.extend(RESOURCES.map(|name| share(agent, name)));
+        cells.push(pairs(&agent.attributes.0));
+        listing.push(cells, &ListedAgent::from(agent));
     }
     listing
 }
 
-fn row(id: &str, agent: &Agent) -> Vec<String> {
-    let missing = || "-".to_owned();
-    let host = agent.host.as_ref().map_or_else(missing, |(host, port)| format!("{host}:{port}"));
-    let mut cells = vec![id.to_owned(), host, agent.state()];
-    cells.push(agent.tasks.map_or_else(missing, |tasks| tasks.to_string()));
-    cells.extend(RESOURCES.map(|name| {
-        let amount =
-            |resources: &Map<String, Value>| resources.get(name).and_then(Value::as_f64).unwrap_or_default();
-        let (used, total) = (amount(&agent.used), amount(&agent.total));
-        if used == 0.0 && total == 0.0 { missing() } else { format!("{used}/{total}") }
-    }));
-    let attribute = |(name, value): (&String, &Value)| match value {
-        Value::String(text) => format!("{name}:{text}"),
-        Value::Number(number) => format!("{name}:{}", number.as_f64().unwrap_or_default()),
-        other => format!("{name}:{other}"),
-    };
-    let attributes: Vec<_> = agent.attributes.iter().map(attribute).collect();
-    cells.push(if attributes.is_empty() { missing() } else { attributes.join(";") });
-    cells
-}
-
-/// Formats the agents as JSON for scripts.
-fn json(inventory: &Inventory) -> Value {
-    let agents = inventory.agents.iter().map(|(id, agent)| {
-        let drain = agent.drain.as_ref().map(|drain| {
-            json!({
-                "drained": drain.drained,
-                "mark_gone": drain.config["mark_gone"] == true,
-                "max_grace_period_seconds":
-                    drain.config["max_grace_period"]["nanoseconds"].as_u64().map(|nanos| nanos as f64 / 1e9),
-            })
-        });
-        json!({
-            "id": id,
-            "hostname": agent.host.as_ref().map(|(host, _)| host),
-            "port": agent.host.as_ref().map(|(_, port)| port),
-            "state": agent.state(),
-            "registered": agent.is_registered(),
-            "deactivated": agent.deactivated,
-            "drain": drain,
-            "tasks": agent.tasks,
-            "resources": { "total": agent.total, "used": agent.used },
-            "attributes": agent.attributes,
-        })
-    });
-    Value::Array(agents.collect())
+/// Formats a resource as `USED/TOTAL`, if the agent has it.
+fn share(agent: &KnownAgent, name: &str) -> String {
+    let used = agent.used.number(name).unwrap_or_default();
+    let total = agent.total.number(name).unwrap_or_default();
+    if used == 0.0 && total == 0.0 { String::new() } else { format!("{used}/{total}") }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::super::inventory::tests::inventory;
     use super::*;
 
@@ -86,7 +106,7 @@ ID      HOST     STATE                  TASKS  CPUS   MEM      DISK  GPUS  ATTRI
 
     #[test]
     fn agents_are_shown_as_json() {
-        let list = json(&inventory());
+        let list = listing(&inventory()).json();
         assert_eq!(list[0]["resources"]["total"]["ports"], "[1-9]");
         assert_eq!(list[0]["drain"], Value::Null);
         let drain = json!({ "drained": true, "mark_gone": false, "max_grace_period_seconds": 5.0 });

@@ -1,101 +1,178 @@
 //! `meseta masters`: lists the masters of a cluster and changes its members.
+//!
+//! The verb `repair` needs the disk of a master, so the daemons add it to the tree of commands.
 
-mod arguments;
-mod change;
-mod repair;
 mod table;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
-use self::arguments::Action;
-use self::change::{Until, change};
-use super::shared_flags::{CLIENT_LOGGING, CONTEXT_FLAG, JSON_FLAG, MASTER_FLAG};
-use super::{Command, CommandError, daemon, master_addresses, print};
-use crate::exit::{self, ExitError, usage};
-use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
-use crate::master_client::MasterClient;
-use crate::output::{self, LIST_FLAGS};
-use crate::runtime;
+use anyhow::Context as _;
+use api::masters::MemberId;
+use clap::{Args, Subcommand};
+use client::Client;
+use client::membership::{Change, Until};
 
-pub const COMMAND: Command = Command {
-    name: "masters",
-    synopsis: "[ACTION] [flags]",
-    actions: &[
-        ("list", "List the masters; this is the default"),
-        ("add ID=HOST:PORT", "Add a master that was started with --join"),
-        ("remove ID", "Remove a master"),
-        ("replace OLD NEW=HOST:PORT", "Add a master and remove another one in a single step"),
-        ("transfer [ID]", "Let another master lead"),
-        ("repair", "Replace the damaged work directory of a stopped master on this host"),
-    ],
-    summary: "list, add, replace or remove masters",
-    flags: FLAGS,
-    hidden: false,
-    run,
-};
+use super::common::{ViewArgs, await_leader, time_limit};
+use crate::connection::{ConnectionArgs, parse_address};
+use crate::exit::{ExitError, UNREACHABLE};
+use crate::output::{print, print_progress};
 
-const FLAGS: &[FlagGroup] = &[
-    FlagGroup {
-        title: "Cluster",
-        flags: &[
-            MASTER_FLAG,
-            CONTEXT_FLAG,
-            JSON_FLAG,
-            Flag::new("timeout", FlagKind::Duration, "Time to wait for a change to complete")
-                .default_value("5mins"),
-        ],
+/// The verbs of `meseta masters`.
+#[derive(Debug, Subcommand)]
+pub enum MastersVerb {
+    /// List the masters; this is the default
+    #[command(alias = "status")]
+    List(ViewArgs),
+    /// Add a master that was started with --join
+    Add {
+        /// The new master
+        #[arg(value_name = "ID=HOST:PORT", value_parser = parse_new_master)]
+        new: NewMaster,
+        #[command(flatten)]
+        request: MemberChangeArgs,
     },
-    FlagGroup {
-        title: "Repair",
-        flags: &[
-            Flag::new("work_dir", FlagKind::Text("DIR"), "Work directory of the stopped master"),
-            Flag::new("from_peer", FlagKind::Text("HOST:PORT"), "Another master of the same cluster"),
-            Flag::new("id", FlagKind::Number, "ID of the master, if its work directory no longer records it"),
-        ],
+    /// Remove a master
+    Remove {
+        /// The number of the master
+        id: MemberId,
+        #[command(flatten)]
+        request: MemberChangeArgs,
     },
-    LIST_FLAGS,
-    CLIENT_LOGGING,
-];
-
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let sources = FlagSources::of_process();
-    let flags = Flags::load("masters", FLAGS, Positional::Anywhere, arguments, &sources)?;
-    let action = arguments::parse(&flags.arguments).map_err(usage)?;
-    if action != Action::Status {
-        output::reject_flags(&flags, LIST_FLAGS, "list")?;
-    }
-    let timeout = flags.duration("timeout").unwrap_or(Duration::MAX);
-    if timeout.is_zero() {
-        return Err(flags.invalid("timeout", "expected a duration above zero").into());
-    }
-    let addresses = master_addresses(&flags, if action == Action::Repair { "from_peer" } else { "master" })?;
-    daemon::start_log(&flags, "masters", "ERROR")?;
-    runtime::block_on(async {
-        let mut client = MasterClient::new(addresses, timeout);
-        match &action {
-            Action::Status => return status(&mut client, &flags).await,
-            Action::Change(wanted) => {
-                change(&mut client, wanted, timeout, Until::Done, report).await?;
-                print(&format!("{wanted}\n"));
-            }
-            Action::Repair => print(&repair::repair(&flags, &mut client, timeout, report).await?),
-        }
-        Ok(ExitCode::SUCCESS)
-    })
+    /// Add a master and remove another one in a single step
+    Replace {
+        /// The number of the master to remove
+        old: MemberId,
+        /// The master to add
+        #[arg(value_name = "NEW=HOST:PORT", value_parser = parse_new_master)]
+        new: NewMaster,
+        #[command(flatten)]
+        request: MemberChangeArgs,
+    },
+    /// Let another master lead
+    Transfer {
+        /// The number of the next leader [default: the leader chooses]
+        id: Option<MemberId>,
+        #[command(flatten)]
+        request: MemberChangeArgs,
+    },
 }
 
-async fn status(client: &mut MasterClient, flags: &Flags) -> Result<ExitCode, CommandError> {
+/// The flags of the verbs that change the masters.
+#[derive(Debug, Args)]
+pub struct MemberChangeArgs {
+    /// Time to wait for the change to complete
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = time_limit)]
+    timeout: Duration,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// A master that is not a member yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewMaster {
+    id: MemberId,
+    /// Its address as `host:port`.
+    address: String,
+}
+
+fn parse_new_master(text: &str) -> anyhow::Result<NewMaster> {
+    let master = text.split_once('=').and_then(|(id, address)| {
+        Some(NewMaster { id: id.trim().parse().ok()?, address: parse_address(address.trim())? })
+    });
+    master.with_context(|| format!("'{text}' is not ID=HOST:PORT"))
+}
+
+impl MastersVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(view) => list(&view),
+            Self::Add { new, request } => request.send(&Change::Add { id: new.id, address: new.address }),
+            Self::Remove { id, request } => request.send(&Change::Remove { id }),
+            Self::Replace { old, new, request } => {
+                request.send(&Change::Replace { old, new: new.id, address: new.address })
+            }
+            Self::Transfer { id, request } => request.send(&Change::Transfer { to: id }),
+        }
+    }
+}
+
+/// Returns a client. These verbs also work without a leader, so they wait for one only on request.
+fn connect(connection: &ConnectionArgs) -> anyhow::Result<Client> {
+    let client = connection.connect()?;
+    if let Some(timeout) = connection.master_timeout {
+        await_leader(&client, timeout.0)?;
+    }
+    Ok(client)
+}
+
+fn list(view: &ViewArgs) -> anyhow::Result<ExitCode> {
+    let client = connect(&view.connection)?;
     let mut leaderless = None;
-    let fetch = async || {
-        let status = client.status().await?;
+    let code = view.list.show(|| {
+        let status = client.status()?;
         leaderless = status.leaderless_reason();
         Ok(table::listing(&status))
-    };
-    let code = output::show(flags, fetch).await?;
-    leaderless.map_or(Ok(code), |reason| Err(ExitError::new(exit::UNREACHABLE, reason).into()))
+    })?;
+    match leaderless {
+        Some(reason) => Err(ExitError::new(UNREACHABLE, reason).into()),
+        None => Ok(code),
+    }
 }
 
-fn report(progress: &str) {
-    super::print_progress(COMMAND.name, progress);
+impl MemberChangeArgs {
+    fn send(&self, change: &Change) -> anyhow::Result<ExitCode> {
+        let report = |progress: &str| print_progress("masters", progress);
+        connect(&self.connection)?.change_members(change, self.timeout, Until::Done, report)?;
+        print(&format!("{change}\n"));
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::UserCommand;
+    use crate::arguments::tests::{parse, rejection};
+
+    fn verb(words: &str) -> MastersVerb {
+        let UserCommand::Masters(verb) = parse(&format!("masters {words}")).unwrap() else {
+            panic!("{words}")
+        };
+        verb
+    }
+
+    #[test]
+    fn actions_are_parsed() {
+        let four = NewMaster { id: MemberId(4), address: "host:5050".into() };
+        assert!(matches!(verb("add 4=HOST:5050"), MastersVerb::Add { new, .. } if new == four));
+        assert!(matches!(verb("remove 1"), MastersVerb::Remove { id: MemberId(1), .. }));
+        let replace = verb("replace 1 4=host:5050");
+        assert!(matches!(replace, MastersVerb::Replace { old: MemberId(1), new, .. } if new == four));
+        assert!(matches!(verb("transfer"), MastersVerb::Transfer { id: None, .. }));
+        assert!(matches!(verb("transfer 4"), MastersVerb::Transfer { id: Some(MemberId(4)), .. }));
+        assert!(matches!(verb(""), MastersVerb::List(_)));
+        assert!(matches!(verb("status"), MastersVerb::List(_)));
+    }
+
+    #[test]
+    fn invalid_arguments_are_rejected_with_the_expected_ones() {
+        for (words, expected) in [
+            ("count", "unknown action 'meseta masters count': expected list, add, remove"),
+            ("add", "<ID=HOST:PORT> is missing"),
+            ("add 4", "'4' is not ID=HOST:PORT"),
+            ("add 4=host", "'4=host' is not ID=HOST:PORT"),
+            ("add 0=host:5050", "'0=host:5050' is not ID=HOST:PORT"),
+            ("add 4=host:5050 5=host:5051", "too many arguments"),
+            ("remove", "<ID> is missing"),
+            ("remove one", "expected the number of a master"),
+            ("replace 1", "<NEW=HOST:PORT> is missing"),
+            ("replace 4=host:5050 1", "expected the number of a master"),
+            ("transfer 0", "expected the number of a master"),
+            ("--timeout=0s transfer", "expected a duration above zero"),
+        ] {
+            let message = rejection(&format!("masters {words}"));
+            assert!(message.contains(expected), "{words}: {message}");
+        }
+    }
 }

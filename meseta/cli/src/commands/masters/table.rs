@@ -1,35 +1,48 @@
 //! Shows the status of the masters, as a table or as JSON.
 
-use registry::MemberId;
-use serde_json::{Value, json};
+use api::masters::{Member, MemberId, MemberRole};
+use client::ClusterStatus;
+use serde::Serialize;
 
-use crate::master_client::{ClusterStatus, MemberRole};
+use crate::output::units::optional;
 use crate::output::{Listing, single_line};
 
-struct Row {
+/// The fields around the list of masters, in the output for scripts.
+#[derive(Serialize)]
+struct ListedCluster<'a> {
+    cluster: Option<String>,
+    leader: Option<MemberId>,
+    term: Option<u64>,
+    commit: Option<u64>,
+    change: Option<&'a str>,
+}
+
+/// A master, in the combined views of the leader and of the master itself.
+#[derive(Serialize)]
+struct ListedMaster<'a> {
     id: MemberId,
-    address: String,
+    address: &'a str,
     role: &'static str,
     term: Option<u64>,
     /// Index of the last log entry that the master is known to have.
     index: Option<u64>,
-    /// Committed entries that the master has not received yet. `None` without a leader.
+    /// Committed entries that the master has not received yet. Absent without a leader.
     lag: Option<u64>,
-    reachable: &'static str,
+    /// Whether the master has answered this command.
+    answers: bool,
+    /// Whether the leader has recently received its messages. Absent without a leader.
+    heard_by_leader: Option<bool>,
 }
 
-fn rows(cluster: &ClusterStatus) -> Vec<Row> {
-    let Some(newest) = cluster.newest() else { return Vec::new() };
-    let leader = cluster.leader();
-    let mut rows = Vec::new();
-    for member in &newest.masters {
+impl<'a> ListedMaster<'a> {
+    fn new(cluster: &ClusterStatus, member: &'a Member) -> Self {
+        let leader = cluster.leader();
         let own = cluster.0.get(&member.id);
         let matched = leader.and(member.matched);
         let applied = own.map(|status| status.applied);
-        let lag = leader.zip(matched.or(applied));
-        rows.push(Row {
+        Self {
             id: member.id,
-            address: member.address.clone(),
+            address: &member.address,
             role: match member.role {
                 MemberRole::Learner => "learner",
                 _ if leader.is_some_and(|leader| leader.id == member.id) => "leader",
@@ -37,70 +50,73 @@ fn rows(cluster: &ClusterStatus) -> Vec<Row> {
             },
             term: own.map(|status| status.term),
             index: applied.or(matched),
-            lag: lag.map(|(leader, index)| leader.commit.saturating_sub(index)),
-            reachable: match (own, leader.and(member.active)) {
-                (Some(_), Some(false)) => "from this host only",
-                (Some(_), _) => "yes",
-                (None, Some(true)) => "from the leader only",
-                (None, _) => "no",
-            },
-        });
+            lag: leader.zip(matched.or(applied)).map(|(leader, index)| leader.commit.saturating_sub(index)),
+            answers: own.is_some(),
+            heard_by_leader: leader.and(member.active),
+        }
     }
-    rows
+
+    fn reachable(&self) -> &'static str {
+        match self.heard_by_leader {
+            Some(false) if self.answers => "from this host only",
+            Some(true) if !self.answers => "from the leader only",
+            _ if self.answers => "yes",
+            _ => "no",
+        }
+    }
 }
 
-/// Formats the status as a table for operators.
+/// Lists the members that the most reliable master reports.
 pub fn listing(cluster: &ClusterStatus) -> Listing {
-    let number = |number: Option<u64>| number.map_or("-".to_owned(), |number| number.to_string());
-    let headings = ["ID", "ADDRESS", "ROLE", "TERM", "INDEX", "LAG", "REACHABLE"];
-    let (mut listing, document) = (Listing::new(&headings, &[]), json(cluster));
-    for (position, row) in rows(cluster).into_iter().enumerate() {
-        let Row { id, address, role, term, index, lag, reachable } = row;
-        let (term, index, lag) = (number(term), number(index), number(lag));
-        listing.push(
-            [id.to_string(), address, role.into(), term, index, lag, reachable.into()],
-            document["masters"][position].clone(),
-        );
-    }
-    if let Some(newest) = cluster.newest() {
-        listing.notes.extend(newest.cluster.map(|id| format!("cluster {id}")));
-        listing
-            .notes
-            .extend(newest.change.as_deref().map(|change| format!("in progress: {}", single_line(change))));
-    }
-    listing.within(document, "masters")
-}
-
-/// Formats the status as JSON for scripts.
-fn json(cluster: &ClusterStatus) -> Value {
     let newest = cluster.newest();
-    let active = |id: MemberId| {
-        let members = cluster.leader().map_or(&[][..], |leader| &leader.masters);
-        members.iter().find(|member| member.id == id).and_then(|member| member.active)
+    let mut listing = Listing::new(&["ID", "ADDRESS", "ROLE", "TERM", "INDEX", "LAG", "REACHABLE"], &[]);
+    for member in newest.iter().flat_map(|newest| &newest.masters) {
+        let master = ListedMaster::new(cluster, member);
+        let cells = [
+            master.id.to_string(),
+            master.address.to_owned(),
+            master.role.to_owned(),
+            optional(master.term),
+            optional(master.index),
+            optional(master.lag),
+            master.reachable().to_owned(),
+        ];
+        listing.push(cells, &master);
+    }
+    let document = ListedCluster {
+        cluster: newest.and_then(|newest| newest.cluster).map(|id| id.to_string()),
+        leader: cluster.leader().map(|leader| leader.id),
+        term: newest.map(|newest| newest.term),
+        commit: newest.map(|newest| newest.commit),
+        change: newest.and_then(|newest| newest.change.as_deref()),
     };
-    let master = |row: Row| {
-        let Row { id, address, role, term, index, lag, .. } = row;
-        json!({
-            "id": id, "address": address, "role": role, "term": term, "index": index, "lag": lag,
-            "answers": cluster.0.contains_key(&id), "heard_by_leader": active(id),
-        })
-    };
-    let masters: Vec<_> = rows(cluster).into_iter().map(master).collect();
-    json!({
-        "cluster": newest.and_then(|newest| newest.cluster).map(|id| id.to_string()),
-        "leader": cluster.leader().map(|leader| leader.id),
-        "term": newest.map(|newest| newest.term),
-        "commit": newest.map(|newest| newest.commit),
-        "change": newest.and_then(|newest| newest.change.clone()),
-        "masters": masters,
-    })
+    listing.notes.extend(document.cluster.as_ref().map(|id| format!("cluster {id}")));
+    listing.notes.extend(document.change.map(|change| format!("in progress: {}", single_line(change))));
+    listing.within(&document, "masters")
 }
 
 #[cfg(test)]
 mod tests {
+    use api::masters::MasterStatus;
+    use serde_json::json;
+
     use super::*;
-    use crate::master_client::Member;
-    use crate::master_client::status_tests::{cluster, member, status};
+
+    fn member(id: u64, role: MemberRole, matched: Option<u64>, active: Option<bool>) -> Member {
+        Member { id: MemberId(id), address: format!("host{id}:5050"), disk: None, role, matched, active }
+    }
+
+    fn status(id: u64, term: u64, leader: Option<u64>, applied: u64, masters: Vec<Member>) -> MasterStatus {
+        let page = json!({
+            "id": id, "cluster": null, "leader": leader, "term": term, "commit": 120, "applied": applied,
+            "masters": masters,
+        });
+        serde_json::from_value(page).unwrap()
+    }
+
+    fn cluster(statuses: impl IntoIterator<Item = MasterStatus>) -> ClusterStatus {
+        ClusterStatus(statuses.into_iter().map(|status| (status.id, status)).collect())
+    }
 
     fn members(matched: [Option<u64>; 3], active: [Option<bool>; 3]) -> Vec<Member> {
         let roles = [MemberRole::Leader, MemberRole::Follower, MemberRole::Learner];
@@ -124,7 +140,7 @@ in progress: adding master 3
 ";
         assert_eq!(listing(&cluster).text(), expected);
         assert_eq!(cluster.leaderless_reason(), None);
-        let json = json(&cluster);
+        let json = listing(&cluster).json();
         assert_eq!((&json["leader"], &json["term"], &json["commit"]), (&json!(1), &json!(7), &json!(120)));
         let second = json!({
             "id": 2, "address": "host2:5050", "role": "follower", "term": 6, "index": 15, "lag": 100,

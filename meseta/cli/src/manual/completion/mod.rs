@@ -1,201 +1,192 @@
 //! `meseta completion`: scripts for shells, which ask the program itself for candidates.
+//!
+//! clap_complete finds the candidates. The scripts are our own, because they must quote the IDs of tasks, which
+//! other users choose, and must not end the word after `TASK:`.
 
+mod objects;
+
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use super::{COMMANDS, Command, CommandError, find, grammar, print};
-use crate::exit::usage;
-use crate::flags::{Flag, FlagKind};
+use clap::{Arg, Args, Command, ValueEnum, ValueHint};
+use clap_complete::{ArgValueCompleter, CompletionCandidate};
 
-pub const COMMAND: Command = Command {
-    name: "completion",
-    synopsis: "bash|zsh|fish",
-    actions: &[
-        ("bash", "For ~/.bashrc: source <(meseta completion bash)"),
-        ("zsh", "For ~/.zshrc, after compinit: source <(meseta completion zsh)"),
-        ("fish", "For config.fish: meseta completion fish | source"),
-    ],
-    summary: "print a script that completes commands, flags and IDs",
-    flags: &[],
-    hidden: false,
-    run,
-};
+use self::objects::ObjectCompleter;
+use crate::arguments::PROGRAM;
+use crate::arguments::grammar::{SHORT_FORMS, descend, locate, manager_of};
+use crate::arguments::scan::{ItemKind, canonical, needs_value, scan};
+use crate::arguments::spelling::for_display;
+use crate::output::{print, single_line};
 
-/// Prints the candidates for the last argument, each with a tab and its description.
-pub const CANDIDATES: Command = Command {
-    name: "__complete",
-    synopsis: "-- WORD...",
-    actions: &[],
-    summary: "list the completions of a command line",
-    flags: &[],
-    hidden: true,
-    run: print_candidates,
-};
-
-/// Placeholders of the help, with the commands that list their values.
-const LISTS: &[(&str, &str)] = &[
-    ("FRAMEWORK", "framework"),
-    ("ROLE", "role"),
-    ("JOB", "job"),
-    ("IMAGE", "image"),
-    ("HOST", "maintenance"),
-    ("SECRET", "secret"),
-    ("TOKEN", "token"),
-    ("CONTEXT", "context"),
-];
-
-/// A word, and its description.
-type Completion = (String, &'static str);
-
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    print(match arguments.join(" ").as_str() {
-        "bash" => include_str!("meseta.bash"),
-        "zsh" => include_str!("meseta.zsh"),
-        "fish" => include_str!("meseta.fish"),
-        _ => return Err(usage("expected the name of a shell: bash, zsh or fish")),
-    });
-    Ok(ExitCode::SUCCESS)
+/// Arguments of `meseta completion`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+For ~/.bashrc:                 source <(meseta completion bash)
+For ~/.zshrc, after compinit:  source <(meseta completion zsh)
+For config.fish:               meseta completion fish | source")]
+pub struct CompletionArgs {
+    /// The shell that runs the script
+    shell: CompletedShell,
 }
 
-fn print_candidates(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let [_, before @ .., word] = arguments else {
-        return Err(usage("expected '--' and the words of a command line"));
-    };
-    let mut found = candidates(before, word).unwrap_or_default();
-    found.retain(|(candidate, _)| candidate.starts_with(word));
-    found.sort();
-    found.dedup();
-    print(&found.iter().map(|(candidate, help)| format!("{candidate}\t{help}\n")).collect::<String>());
-    Ok(ExitCode::SUCCESS)
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum CompletedShell {
+    Bash,
+    Zsh,
+    Fish,
 }
 
-fn candidates(before: &[String], word: &str) -> Option<Vec<Completion>> {
+impl CompletionArgs {
+    /// Prints the script for the shell.
+    pub fn run(self) -> ExitCode {
+        print(match self.shell {
+            CompletedShell::Bash => include_str!("meseta.bash"),
+            CompletedShell::Zsh => include_str!("meseta.zsh"),
+            CompletedShell::Fish => include_str!("meseta.fish"),
+        });
+        ExitCode::SUCCESS
+    }
+}
+
+/// Arguments of the hidden command that the scripts call.
+#[derive(Clone, Debug, Args)]
+pub struct CandidatesArgs {
+    /// The words after the name of the program; the last one is completed
+    #[arg(required = true, value_name = "WORD")]
+    words: Vec<String>,
+}
+
+impl CandidatesArgs {
+    /// Prints the candidates for the last word, each with a tab and its description.
+    pub fn run(mut self, root: &Command) -> ExitCode {
+        let word = self.words.pop().unwrap_or_default();
+        let mut lines = String::new();
+        for candidate in candidates(root, &self.words, &word) {
+            let help = candidate.get_help().map(ToString::to_string).unwrap_or_default();
+            let help = single_line(help.lines().next().unwrap_or_default());
+            lines.push_str(&format!("{}\t{help}\n", candidate.get_value().to_string_lossy()));
+        }
+        print(&lines);
+        ExitCode::SUCCESS
+    }
+}
+
+/// Returns the completions of `word`. An invalid command line has none.
+fn candidates(root: &Command, before: &[String], word: &str) -> Vec<CompletionCandidate> {
+    let objects = ObjectCompleter::new(before);
     if before.last().is_some_and(|last| last == "--context") {
-        return Some(values("CONTEXT", before, word));
+        return objects.complete("CONTEXT", word);
     }
-    let (command, words) = grammar::resolve(before.to_vec()).ok()?;
-    if grammar::own_arguments(command, &words).len() < words.len() {
-        return None;
-    }
-    if let Some(flag) = words.last().and_then(|last| grammar::awaits_value(command, last)) {
-        return Some(flag_values(flag, before, word));
-    }
-    if let Some((name, start)) = word.strip_prefix("--").and_then(|flag| flag.split_once('=')) {
-        let values = flag_values(grammar::flag_named(command, name)?, before, start);
-        return Some(values.into_iter().map(|(value, help)| (format!("--{name}={value}"), help)).collect());
-    }
-    if word.starts_with('-') {
-        let flags = grammar::flags(command).filter(|flag| !matches!(flag.kind, FlagKind::Mesos(_)));
-        return Some(flags.map(|flag| (flag_spelling(flag, word), flag.help)).collect());
-    }
-    // A noun alone resolves to its default, but is followed by a verb.
-    let noun =
-        before.last().and_then(|noun| find(noun)).filter(|noun| noun.name == "task" && command.name == "ps");
-    let command = noun.or(command.manager()).unwrap_or(command);
-    let given = grammar::positionals(command, &words);
-    let synopsis = match given.first() {
-        _ if command.actions.is_empty() => command.synopsis,
-        None => {
-            return Some(
-                command
-                    .verbs()
-                    .zip(command.actions)
-                    .map(|(verb, (_, help))| (verb.to_owned(), *help))
-                    .collect(),
-            );
-        }
-        Some(verb) => command.action(&words[*verb])?,
+    let selection = match locate(root, before.to_vec()) {
+        Ok(Some(selection)) => selection,
+        Ok(None) => return command_names(root, word),
+        Err(_) => return Vec::new(),
     };
-    let placeholders: Vec<&str> =
-        synopsis.split(' ').filter(|part| *part != "[flags]" && !part.starts_with("[-")).collect();
-    let placeholder =
-        placeholders.get(given.len()).or(placeholders.last().filter(|last| last.contains("...")))?;
-    Some(
-        placeholder
-            .trim_matches(['[', ']', '.'])
-            .split('|')
-            .flat_map(|name| values(name, before, word))
-            .collect(),
-    )
-}
-
-/// Returns the form of a flag that changes its default, with the separator that the user has begun with.
-fn flag_spelling(flag: &Flag, word: &str) -> String {
-    let negation = if flag.is_switch() && flag.default == Some("true") { "no-" } else { "" };
-    let name = format!("--{negation}{}{}", flag.name, if flag.is_switch() { "" } else { "=" });
-    if name.starts_with(word) { name } else { name.replace('_', "-") }
-}
-
-fn flag_values(flag: &Flag, line: &[String], start: &str) -> Vec<Completion> {
-    match flag.kind {
-        FlagKind::OneOf(choices) => choices.iter().map(|choice| (choice.to_string(), "")).collect(),
-        FlagKind::Text(placeholder) => {
-            placeholder.split('|').flat_map(|name| values(name, line, start)).collect()
-        }
-        _ => Vec::new(),
+    let mut command = descend(root, &selection.path);
+    let items = scan(command, &selection.arguments);
+    if items.iter().any(|item| matches!(item.kind, ItemKind::Rest)) {
+        return Vec::new();
     }
-}
-
-fn values(placeholder: &str, line: &[String], start: &str) -> Vec<Completion> {
-    match placeholder {
-        "COMMAND" => {
-            let commands = COMMANDS
-                .iter()
-                .filter(|command| !command.hidden)
-                .map(|command| (command.name, command.summary));
-            let verbs = grammar::SHORT_FORMS.iter().copied().filter(|(_, long)| long.contains(' '));
-            commands.chain(verbs).map(|(name, help)| (name.to_owned(), help)).collect()
-        }
-        "TASK:PATH" => match start.rsplit_once(':') {
-            None => {
-                values("TASK", line, start).into_iter().map(|(id, help)| (format!("{id}:"), help)).collect()
-            }
-            Some((task, path)) => {
-                let directory = &path[..path.rfind('/').map_or(0, |slash| slash + 1)];
-                let files = names(&["task", "files", task, directory], line);
-                files.into_iter().map(|(name, help)| (format!("{task}:{directory}{name}"), help)).collect()
-            }
-        },
-        "TASK" => {
-            let needs_active = line.iter().any(|word| ["kill", "exec", "attach"].contains(&word.as_str()));
-            names(
-                &["ps", "--last=1000", if needs_active { "--no-all" } else { "--all" }, &format!("{start}*")],
-                line,
-            )
-        }
-        "AGENT" => {
-            let table = run_listing(&["agents", "list", "--output=wide", "--no-headers"], line);
-            let words =
-                table.lines().flat_map(|row| row.split_whitespace().take(2)).filter(|word| *word != "-");
-            words.map(|word| (word.rsplit_once(':').map_or(word, |(host, _)| host).to_owned(), "")).collect()
-        }
-        literal if literal.starts_with(char::is_lowercase) => vec![(literal.to_owned(), "")],
-        _ => LISTS
-            .iter()
-            .find(|(name, _)| *name == placeholder)
-            .map(|(_, command)| names(&[command, "list"], line))
-            .unwrap_or_default(),
+    let awaits_value = items.last().is_some_and(
+        |item| matches!(&item.kind, ItemKind::Flag(used) if needs_value(used.flag) && used.value.is_none()),
+    );
+    let is_flag = word.starts_with('-');
+    if is_flag || awaits_value {
+        command = command.find_subcommand("list").unwrap_or(command);
+    } else if matches!(command.get_name(), "help" | "man") && selection.arguments.is_empty() {
+        return command_names(root, word);
+    } else if selection.path.len() == 1 {
+        command = manager_of(root, command).unwrap_or(command);
     }
+
+    let mut shown = for_display(command.clone()).mut_args(|flag| with_completer(flag, &objects));
+    let words = [PROGRAM].into_iter().chain(selection.arguments.iter().map(String::as_str)).chain([word]);
+    let words: Vec<OsString> = words.map(|word| with_underscores(word).into()).collect();
+    let position = words.len() - 1;
+    let found = clap_complete::engine::complete(&mut shown, words, position, None).unwrap_or_default();
+    // clap also proposes flags for an empty word, and would hide the IDs among them.
+    let is_wanted = |candidate: &CompletionCandidate| {
+        !candidate.is_hide_set() && (is_flag || !candidate.get_value().to_string_lossy().starts_with('-'))
+    };
+    found.into_iter().filter(is_wanted).map(|candidate| as_typed(command, &candidate, word)).collect()
 }
 
-/// Runs a command that lists objects, on the cluster that the command line selects. A failure leaves the shell without candidates.
-fn run_listing(arguments: &[&str], line: &[String]) -> String {
-    let mut command = std::process::Command::new("/proc/self/exe");
-    command.args(arguments).env("MESOS_TIMEOUT", "1ms");
-    for (position, word) in line.iter().enumerate() {
-        let next = line.get(position + 1).map_or("", String::as_str);
-        match word.split_once('=').unwrap_or((word, next)) {
-            ("--master", value) => command.env("MESOS_MASTER", value),
-            ("--context", value) => command.env("MESOS_CONTEXT", value),
-            _ => continue,
-        };
-    }
-    let output = command.output().map(|output| output.stdout).unwrap_or_default();
-    String::from_utf8_lossy(&output).into_owned()
-}
-
-fn names(arguments: &[&str], line: &[String]) -> Vec<Completion> {
-    run_listing(&[arguments, &["--output=name"]].concat(), line)
-        .lines()
-        .map(|name| (name.to_owned(), ""))
+fn command_names(root: &Command, start: &str) -> Vec<CompletionCandidate> {
+    let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
+    let commands = visible
+        .map(|command| CompletionCandidate::new(command.get_name()).help(command.get_about().cloned()));
+    let verbs = SHORT_FORMS.iter().filter(|(_, long)| long.contains(' '));
+    let verbs = verbs.map(|(short, long)| CompletionCandidate::new(short).help(Some((*long).into())));
+    commands
+        .chain(verbs)
+        .filter(|candidate| candidate.get_value().to_string_lossy().starts_with(start))
         .collect()
+}
+
+/// Prepares an argument for clap's search: its values are the objects that its placeholder names.
+fn with_completer(mut flag: Arg, objects: &ObjectCompleter) -> Arg {
+    if let Some(name) = flag.get_long().and_then(|long| long.strip_prefix("[no-]")).map(str::to_owned) {
+        flag = flag.long(format!("no_{name}")).alias(name);
+    }
+    let placeholder = flag.get_value_names().and_then(<[_]>::first).map(ToString::to_string);
+    if !flag.get_action().takes_values() || !flag.get_possible_values().is_empty() {
+        return flag;
+    }
+    // Without candidates, the scripts let the shell complete the names of files.
+    let objects = objects.clone();
+    let placeholder = placeholder.unwrap_or_default();
+    let complete = move |start: &std::ffi::OsStr| objects.complete(&placeholder, &start.to_string_lossy());
+    flag.value_hint(ValueHint::Other).add(ArgValueCompleter::new(complete))
+}
+
+/// Returns a word in which the name of a flag, if it has one, is written with underscores.
+fn with_underscores(word: &str) -> String {
+    let Some(flag) = word.strip_prefix("--") else { return word.to_owned() };
+    let (name, value) = flag.split_at(flag.find('=').unwrap_or(flag.len()));
+    format!("--{}{value}", canonical(name))
+}
+
+/// Returns a candidate that starts as the user has typed it. A flag that needs a value ends with `=`.
+fn as_typed(command: &Command, candidate: &CompletionCandidate, word: &str) -> CompletionCandidate {
+    let found = candidate.get_value().to_string_lossy().replacen("--no_", "--no-", 1);
+    let mut value = format!("{word}{}", found.get(word.len()..).unwrap_or_default());
+    let items = scan(command, std::slice::from_ref(&value));
+    let lacks_value = items.iter().any(
+        |item| matches!(&item.kind, ItemKind::Flag(used) if needs_value(used.flag) && used.value.is_none()),
+    );
+    if lacks_value && value.starts_with("--") {
+        value.push('=');
+    }
+    CompletionCandidate::new(value).help(candidate.get_help().cloned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arguments::tests::root;
+
+    #[test]
+    fn commands_verbs_flags_and_choices_are_completed() {
+        for (line, expected) in [
+            ("tas", "task"),
+            ("dra", "drain"),
+            ("help qu", "quota"),
+            ("agent dr", "drain"),
+            ("--context=a role w", "weight"),
+            ("roles --sort-", "--sort-by="),
+            ("roles --no", "--no-headers"),
+            ("roles --output=ya", "--output=yaml"),
+            ("role list -o w", "wide"),
+            ("completion ", "bash zsh fish"),
+            ("run -- ls --", ""),
+            ("nonsense ", ""),
+        ] {
+            let mut words: Vec<String> = line.split(' ').map(Into::into).collect();
+            let word = words.pop().unwrap();
+            let found = candidates(&root(), &words, &word);
+            let found: Vec<_> =
+                found.iter().map(|candidate| candidate.get_value().to_string_lossy()).collect();
+            assert_eq!(found.join(" "), expected, "{line}");
+        }
+    }
 }

@@ -1,0 +1,131 @@
+use clap::{Arg, Subcommand as _};
+
+use super::*;
+use crate::UserCommand;
+use crate::exit::{USAGE, status_of};
+
+/// Returns the commands for users, and small models of the daemons.
+pub fn root() -> Command {
+    let daemon = |name: &'static str| {
+        Command::new(name).args(["work_dir", "port", "master"].map(|flag| Arg::new(flag).long(flag)))
+    };
+    UserCommand::augment_subcommands(Command::new(PROGRAM))
+        .subcommands(["agent", "master", "jobs"].map(daemon))
+}
+
+fn read(line: &str) -> anyhow::Result<CommandLine> {
+    CommandLine::read(&root(), [PROGRAM].into_iter().chain(line.split_whitespace()).map(Into::into))
+}
+
+/// Parses a command line without the environment of the process.
+pub fn parse(line: &str) -> anyhow::Result<UserCommand> {
+    Ok(UserCommand::from_arg_matches(&read(line)?.matches(&BTreeMap::new())?)?)
+}
+
+/// Returns the message for an invalid command line.
+#[track_caller]
+pub fn rejection(line: &str) -> String {
+    let Err(error) = parse(line) else { panic!("'{line}' is accepted") };
+    assert_eq!(status_of(&error), USAGE, "{line}: {error}");
+    error.to_string()
+}
+
+fn respelled(line: &str, variables: &[(&str, &str)]) -> String {
+    let line = read(line).unwrap();
+    let environment = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    let root = root();
+    let command = grammar::descend(&root, line.path());
+    spelling::respell(command, line.arguments(), &environment).unwrap().words.join(" ")
+}
+
+#[test]
+fn definitions_are_consistent() {
+    spelling::for_parsing(root()).debug_assert();
+    spelling::for_display(root()).debug_assert();
+}
+
+#[test]
+fn spellings_lead_to_their_commands() {
+    for (typed, expected) in [
+        ("", "help"),
+        ("tasks -a", "task list -a"),
+        ("task --agent S1", "task list --agent S1"),
+        ("task ls -o json", "task list -o json"),
+        ("task logs -f list", "task logs -f list"),
+        ("task describe a", "task show a"),
+        ("drain S7 --wait", "agents drain S7 --wait"),
+        ("agent --work_dir list", "agent --work_dir list"),
+        ("agent --wrk_dir /a", "agent --wrk_dir /a"),
+        ("--context prod agent ls", "agents list --context prod"),
+        ("--master=a:1 master rm 2", "masters remove --master=a:1 2"),
+        ("secrets delete rm", "secret rm rm"),
+        ("jobs -w", "job list -w"),
+        ("jobs --port=1", "jobs --port=1"),
+        ("jobs logs web", "job logs web"),
+        ("run ls", "run ls"),
+        ("agents --help", "help agents"),
+        ("agent drain -h", "help agents drain"),
+        ("master --version", "version"),
+    ] {
+        let line = read(typed).unwrap();
+        assert_eq!([line.path(), line.arguments()].concat().join(" "), expected);
+    }
+    assert!(rejection("lgos").contains("did you mean 'log"));
+}
+
+#[test]
+fn flags_of_a_program_are_not_those_of_the_command() {
+    assert_eq!(read("run --name a df -h").unwrap().name(), "run");
+    assert_eq!(read("run -h -- df").unwrap().name(), "help");
+    assert_eq!(respelled("run --name a df --no-x -h", &[]), "--name=a df --no-x -h");
+}
+
+#[test]
+fn flags_have_the_spellings_of_mesos() {
+    assert_eq!(
+        respelled("agents --sort-by -mem --no-headers -wojson --timeout=1s", &[]),
+        "--sort_by=-mem --headers=false --watch=true --output=json --master_timeout=1s"
+    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "a:1\n").unwrap();
+    assert_eq!(respelled(&format!("agents --master=file://{}", file.path().display()), &[]), "--master=a:1");
+    parse("agents -o json -o yaml --headers=0").unwrap();
+}
+
+#[test]
+fn variables_set_the_flags_that_the_command_line_leaves_open() {
+    let variables =
+        [("MESOS_MASTER", "a:1"), ("MESOS_NO_HEADERS", ""), ("MESOS_OUTPUT", ""), ("MESOS_X", "1")];
+    assert_eq!(respelled("agents", &variables), "--master=a:1 --headers=false");
+    assert_eq!(respelled("agents --master=b:1 --headers", &variables), "--master=b:1 --headers=true");
+    assert_eq!(respelled("agents --context=prod", &variables[..1]), "--context=prod");
+    assert_eq!(respelled("man", &[("MESOS_DIRECTORY", "/sandbox")]), "");
+    let invalid = BTreeMap::from([("MESOS_OUTPUT".to_owned(), "xml".to_owned())]);
+    let error = read("agents").unwrap().matches(&invalid).unwrap_err().to_string();
+    assert!(
+        error.contains("'--output' (environment variable MESOS_OUTPUT): expected one of table"),
+        "{error}"
+    );
+}
+
+#[test]
+fn mistakes_are_explained_in_one_line() {
+    for (line, expected) in [
+        ("agents --wach", "unknown flag '--wach' (command line), did you mean '--watch'?"),
+        ("agents --master", "flag '--master' needs a value"),
+        ("agents --no-headers=1", "takes no value"),
+        (
+            "agents --master=nowhere",
+            "invalid value 'nowhere' for flag '--master' (command line): expected HOST",
+        ),
+        ("agents --master=zk://a:2181/mesos", "for example --master=a:5050"),
+        ("agents polish", "unknown action 'meseta agents polish': expected list, show, drain"),
+        ("agents drain", "<AGENT>... is missing; expected 'meseta agents drain"),
+        ("agents list S1", "too many arguments; expected 'meseta agents list"),
+        ("agents deactivate S1 --wait", "unknown flag '--wait'"),
+        ("node", "'meseta node' needs an action: revoke"),
+    ] {
+        let message = rejection(line);
+        assert!(message.contains(expected) && !message.contains('\n'), "{line}: {message}");
+    }
+}

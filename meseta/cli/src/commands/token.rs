@@ -1,0 +1,209 @@
+//! `meseta token`: lists, creates, revokes and rotates tokens.
+
+use std::convert::Infallible;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use api::tokens::{CreateToken, TokenDescription, TokenList};
+use clap::{Args, Subcommand};
+use libactor::login::Token;
+use protocol::notation::Span;
+
+use super::common::ViewArgs;
+use crate::connection::ConnectionArgs;
+use crate::output::units::{date, now, optional};
+use crate::output::{Format, JsonArgs, Listing, print, print_progress};
+
+/// Units of remaining times, in seconds.
+const UNITS: [u64; 4] = [24 * 3600, 3600, 60, 1];
+
+/// The verbs of `meseta token`.
+#[derive(Debug, Subcommand)]
+pub enum TokenVerb {
+    /// List the tokens, without their secrets; this is the default
+    List(ViewArgs),
+    /// Create a token and print it, once
+    Create(CreateTokenArgs),
+    /// Reject tokens from now on
+    Revoke {
+        /// IDs, or whole tokens
+        #[arg(required = true, value_name = "TOKEN", value_parser = token_id)]
+        ids: Vec<String>,
+        #[command(flatten)]
+        connection: ConnectionArgs,
+    },
+    /// Replace the join tokens in the work directories of the masters, for example after the theft of a host
+    Rotate(ConnectionArgs),
+}
+
+/// Arguments of `meseta token create`. The master checks how they fit together.
+#[derive(Debug, Args)]
+pub struct CreateTokenArgs {
+    /// Person or framework that uses the token
+    #[arg(long, value_name = "NAME")]
+    principal: Option<String>,
+    /// Rights of the token; with agent or master, it admits nodes to the cluster
+    #[arg(long, value_parser = ["admin", "operator", "framework", "viewer", "agent", "master"])]
+    role: String,
+    /// Time until the token expires [default: never]
+    #[arg(long, value_name = "DURATION", value_parser = parse_lifetime)]
+    expires: Option<Duration>,
+    /// Number of nodes that can join with the token [default: any]
+    #[arg(long, value_name = "N")]
+    uses: Option<u32>,
+    /// Format; json and yaml have all fields, the others only the token
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", help_heading = "Output")]
+    output: Format,
+    #[command(flatten)]
+    as_json: JsonArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+fn parse_lifetime(text: &str) -> anyhow::Result<Duration> {
+    let Span(lifetime) = text.parse()?;
+    ensure!(lifetime >= Duration::from_secs(1), "expected at least one second");
+    Ok(lifetime)
+}
+
+/// Returns the ID in an argument, which may also be a whole token. Its secret must not appear in messages.
+fn token_id(argument: &str) -> Result<String, Infallible> {
+    Ok(argument.parse::<Token>().map_or_else(|_| argument.to_owned(), |token| token.id().to_owned()))
+}
+
+impl TokenVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(view) => {
+                return view
+                    .show(|client| Ok(listing(&client.tokens().context("cannot list the tokens")?, now())));
+            }
+            Self::Create(arguments) => arguments.create()?,
+            Self::Revoke { ids, connection } => {
+                let client = connection.connect()?;
+                for id in ids {
+                    client.revoke_token(&id).with_context(|| format!("cannot revoke token {id}"))?;
+                    print(&format!("token {id} is revoked\n"));
+                }
+            }
+            Self::Rotate(connection) => {
+                connection.connect()?.rotate_join_tokens().context("cannot replace the join tokens")?;
+                print("the join tokens are replaced; nodes that have joined need no new one\n");
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl CreateTokenArgs {
+    fn request(&self) -> CreateToken {
+        CreateToken {
+            principal: self.principal.clone(),
+            role: self.role.clone(),
+            lifetime_secs: self.expires.map(|lifetime| lifetime.as_secs()),
+            uses: self.uses,
+        }
+    }
+
+    fn create(&self) -> anyhow::Result<()> {
+        let created =
+            self.connection.connect()?.create_token(&self.request()).context("cannot create the token")?;
+        let format = if self.as_json.json { Format::Json } else { self.output };
+        if let Some(text) = format.structured(&created) {
+            print(&text);
+            return Ok(());
+        }
+        let TokenDescription { id, principal, role, .. } = &created.description;
+        print_progress("token", &format!("token {id} of {principal} ({role}); it cannot be shown again:"));
+        print(&format!("{}\n", created.token));
+        Ok(())
+    }
+}
+
+/// Formats the tokens. `now` is in seconds since 1970.
+fn listing(list: &TokenList, now: f64) -> Listing {
+    let mut listing = Listing::new(&["ID", "PRINCIPAL", "ROLE", "EXPIRES", "USES LEFT"], &["CREATED"]);
+    for token in &list.tokens {
+        let cells = [
+            token.id.clone(),
+            token.principal.clone(),
+            token.role.clone(),
+            token.expires.map_or("never".to_owned(), |expires| expiry(expires - now)),
+            optional(token.remaining_uses),
+            date(Some(token.created)),
+        ];
+        listing.push(cells, token);
+    }
+    listing.within(list, "tokens")
+}
+
+/// Describes the rest of a token's validity.
+fn expiry(seconds_left: f64) -> String {
+    if seconds_left <= 0.0 {
+        return "expired".to_owned();
+    }
+    let left = (seconds_left as u64).max(1);
+    let unit = UNITS.into_iter().find(|unit| left >= *unit).unwrap_or(1);
+    format!("in {}", Span(Duration::from_secs(left / unit * unit)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::UserCommand;
+    use crate::arguments::tests::{parse, rejection};
+
+    fn verb(line: &str) -> TokenVerb {
+        let UserCommand::Token(verb) = parse(line).unwrap() else { panic!("{line}") };
+        verb
+    }
+
+    #[test]
+    fn arguments_are_parsed() {
+        assert!(matches!(verb("token"), TokenVerb::List(_)));
+        let expected =
+            CreateToken { principal: None, role: "agent".into(), lifetime_secs: Some(120), uses: Some(3) };
+        let create = verb("token create --role=agent --expires=2mins --uses=3");
+        assert!(matches!(create, TokenVerb::Create(arguments) if arguments.request() == expected));
+        let token = Token::generate().unwrap();
+        let revoke = verb(&format!("token revoke abcdefgh {token}"));
+        assert!(matches!(revoke, TokenVerb::Revoke { ids, .. } if ids == ["abcdefgh", token.id()]));
+        for (line, expected) in [
+            ("token create", "flag '--role' is required"),
+            ("token create --role=root", "expected one of admin"),
+            ("token create --role=admin --expires=10ms", "at least one second"),
+            ("token list --uses=3", "unknown flag '--uses'"),
+            ("token list x", "too many arguments"),
+            ("token revoke", "<TOKEN>... is missing"),
+            ("token delete", "expected list, create, revoke, rotate"),
+        ] {
+            let message = rejection(line);
+            assert!(message.contains(expected), "{line}: {message}");
+        }
+    }
+
+    #[test]
+    fn tokens_are_shown_as_a_table() {
+        let token = |id: &str, role: &str, expires, remaining_uses| TokenDescription {
+            id: id.into(),
+            principal: "p".into(),
+            role: role.into(),
+            created: 1.0,
+            expires,
+            remaining_uses,
+        };
+        let tokens = vec![
+            token("aaaaaaaa", "admin", None, None),
+            token("bbbbbbbb", "agent", Some(100.0 + 3.0 * 3600.0 + 5.0), Some(2)),
+            token("cccccccc", "viewer", Some(99.0), None),
+        ];
+        let expected = "\
+ID        PRINCIPAL  ROLE    EXPIRES  USES LEFT
+aaaaaaaa  p          admin   never    -
+bbbbbbbb  p          agent   in 3hrs  2
+cccccccc  p          viewer  expired  -
+";
+        assert_eq!(listing(&TokenList { tokens, ..TokenList::default() }, 100.0).text(), expected);
+    }
+}

@@ -1,0 +1,102 @@
+//! The flags that select a cluster, and the addresses in them.
+
+pub mod zookeeper;
+
+use std::str::FromStr;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use clap::Args;
+use client::{Client, Cluster, Selection};
+use libactor::Address;
+use protocol::notation::Span;
+
+use crate::output::print_error;
+
+/// Default time for which a command looks for the leader: longer than an election takes.
+pub const DEFAULT_MASTER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A function that returns the masters in the configuration of this host's agent, if this user can read one.
+pub type ConfiguredMasters = fn() -> Option<Vec<String>>;
+
+/// Only the daemons can read their configuration, so the program provides this function.
+static CONFIGURED_MASTERS: OnceLock<ConfiguredMasters> = OnceLock::new();
+
+/// Lets commands that name no cluster use that of this host's agent. Only the first call has an effect.
+pub fn use_configured_masters(function: ConfiguredMasters) {
+    CONFIGURED_MASTERS.get_or_init(|| function);
+}
+
+/// The flags of all commands that connect to a cluster.
+#[derive(Clone, Debug, Default, Args)]
+pub struct ConnectionArgs {
+    /// Masters of the cluster; one is enough [default: those of the context, or the master of this host]
+    #[arg(long, value_name = "HOST:PORT,...", help_heading = "Cluster")]
+    pub master: Option<MasterList>,
+    /// Cluster and login to use [default: MESETA_CONTEXT, or the current context]
+    #[arg(long, value_name = "CONTEXT", help_heading = "Cluster")]
+    pub context: Option<String>,
+    /// Time to look for a leading master; if set, also while no master runs [default: 30s]
+    #[arg(long, value_name = "DURATION", help_heading = "Cluster")]
+    pub master_timeout: Option<Span>,
+}
+
+impl ConnectionArgs {
+    /// Returns the masters and the login that the flags select.
+    ///
+    /// # Errors
+    /// The context does not exist, the token is invalid, or several masters run on this host.
+    pub fn cluster(&self) -> anyhow::Result<Cluster> {
+        Ok(Cluster::select(Selection {
+            masters: self.master.clone().map(|masters| masters.0),
+            context: self.context.clone(),
+            configured_masters: CONFIGURED_MASTERS.get().copied().unwrap_or(|| None),
+        })?)
+    }
+
+    /// Returns a client for the cluster. It sends no request yet.
+    ///
+    /// # Errors
+    /// As for [`Self::cluster`].
+    pub fn connect(&self) -> anyhow::Result<Client> {
+        let client = Client::new(self.cluster()?);
+        Ok(match self.master_timeout {
+            Some(timeout) => client.with_leader_timeout(timeout.0),
+            None => client
+                .with_leader_timeout(DEFAULT_MASTER_TIMEOUT)
+                .failing_fast(|delay| print_error("", delay)),
+        })
+    }
+}
+
+/// Addresses of masters as `host:port`. Never empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MasterList(pub Vec<String>);
+
+/// Reason why a text is not a list of masters.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidMasterList {
+    #[error("expected HOST:PORT, or several separated by commas")]
+    Syntax,
+    #[error("{advice}")]
+    ZooKeeper { advice: String },
+}
+
+impl FromStr for MasterList {
+    type Err = InvalidMasterList;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Some(advice) = zookeeper::master_advice(text) {
+            return Err(InvalidMasterList::ZooKeeper { advice });
+        }
+        let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+        let addresses = parts.map(|part| parse_address(part.strip_prefix("master@").unwrap_or(part)));
+        let addresses: Option<Vec<String>> = addresses.collect();
+        addresses.filter(|addresses| !addresses.is_empty()).map(Self).ok_or(InvalidMasterList::Syntax)
+    }
+}
+
+/// Parses an address of the form `HOST:PORT`.
+pub fn parse_address(text: &str) -> Option<String> {
+    (!text.contains('@') && text.parse::<Address>().is_ok()).then(|| text.to_ascii_lowercase())
+}

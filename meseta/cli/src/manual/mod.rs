@@ -1,0 +1,11 @@
+//! Help, manual pages and completion. All three are derived from the whole tree of commands, which includes
+//! the daemons.
+
+mod completion;
+mod help;
+mod man;
+mod pages;
+
+pub use self::completion::{CandidatesArgs, CompletionArgs};
+pub use self::help::HelpArgs;
+pub use self::man::ManArgs;
