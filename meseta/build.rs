@@ -5,9 +5,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-#[expect(clippy::disallowed_methods, reason = "the time of the build is the real time")]
+use jiff::Timestamp;
+
 fn main() {
     list_web_files().expect("the directory web must be readable");
     let git = |arguments: &[&str]| {
@@ -17,10 +17,10 @@ fn main() {
     };
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=SOURCE_DATE_EPOCH");
-    let now = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
     let set = std::env::var("SOURCE_DATE_EPOCH").ok().and_then(|text| text.parse().ok());
-    let built_at = set.unwrap_or_else(now);
-    println!("cargo::rustc-env=MESETA_BUILD_TIME={built_at}");
+    let built_at =
+        set.and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_else(Timestamp::now);
+    println!("cargo::rustc-env=MESETA_BUILD_TIME={}", built_at.as_second());
     println!("cargo::rustc-env=MESETA_BUILD_DATE={}", date(built_at));
     let folder = git(&["rev-parse", "--absolute-git-dir"]);
     for name in ["HEAD", "logs/HEAD"] {
@@ -59,24 +59,7 @@ fn list_web_files() -> std::io::Result<()> {
     std::fs::write(output.join("web_files.rs"), format!("&[\n{}]", entries.concat()))
 }
 
-/// Formats seconds since 1970 as Mesos does: `2026-11-20 17:01:28 UTC`.
-fn date(seconds: u64) -> String {
-    let (mut day, second) = (seconds / 86_400, seconds % 86_400);
-    let is_leap =
-        |year: u64| year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    let mut year = 1970;
-    while day >= 365 + u64::from(is_leap(year)) {
-        day -= 365 + u64::from(is_leap(year));
-        year += 1;
-    }
-    let mut month = 1;
-    for days in [31, 28 + u64::from(is_leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31] {
-        if day < days {
-            break;
-        }
-        day -= days;
-        month += 1;
-    }
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    format!("{year}-{month:02}-{:02} {hour:02}:{minute:02}:{second:02} UTC", day + 1)
+/// Formats a time as Mesos does: `2026-11-20 17:01:28 UTC`.
+fn date(time: Timestamp) -> String {
+    time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }

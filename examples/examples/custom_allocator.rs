@@ -45,9 +45,6 @@ impl AllocatorFactory for BatchAllocator {
     }
 }
 
-#[global_allocator]
-static HEAP: meseta::Heap = meseta::Heap;
-
 fn main() -> ExitCode {
     meseta::main(Plugins { allocators: &[&BatchAllocator], sorters: &[&RoundRobin] })
 }

@@ -1,26 +1,15 @@
 //! Version of the program.
 
-use std::collections::BTreeMap;
-
 use protocol::wire::common::VersionInfo;
-use serde_json::Value;
 
 /// Returns the version, the time of the build, and the commit from which the program was built.
-pub fn info() -> VersionInfo {
+pub(crate) fn info() -> VersionInfo {
     VersionInfo {
         git_sha: env!("MESETA_GIT_SHA").to_owned(),
         git_branch: env!("MESETA_GIT_BRANCH").to_owned(),
         build_date: env!("MESETA_BUILD_DATE").to_owned(),
         build_time: env!("MESETA_BUILD_TIME").parse().unwrap_or_default(),
         ..VersionInfo::new(env!("CARGO_PKG_VERSION"))
-    }
-}
-
-/// Returns the fields of the page `/version`.
-pub fn page() -> BTreeMap<String, Value> {
-    match serde_json::to_value(info()) {
-        Ok(Value::Object(fields)) => fields.into_iter().collect(),
-        _ => BTreeMap::new(),
     }
 }
 

@@ -1,80 +1,133 @@
 //! `meseta config`: checks and shows the configuration of a daemon without starting it.
 
+use std::fmt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use serde_json::Value;
+use anyhow::{Result, anyhow};
+use clap::{Parser, ValueEnum};
+use cli::exit::usage;
+use cli::output::{Listing, print, print_progress};
 
-use super::{Command, CommandError, agent, master, print, print_progress};
-use crate::exit::usage;
-use crate::flags::Flags;
-use crate::logging;
-use crate::output::Listing;
+use crate::flags::FlagValues;
+use crate::program::Program;
+use crate::{agent, master};
 
-pub const COMMAND: Command = Command {
-    name: "config",
-    synopsis: "ACTION [master|agent] [FILE] [flags of the daemon]",
-    actions: &[
-        (
-            "check [master|agent] [FILE]",
-            "Check files, variables and flags (default: of each daemon with a file in /etc/meseta)",
-        ),
-        ("show [master|agent] [FILE]", "List the flags that are set, each with its source"),
-    ],
-    summary: "check or show the configuration of a master or an agent",
-    flags: &[],
-    hidden: false,
-    run,
-};
+const EXPECTED: &str = "expected 'meseta config check|show master|agent [FILE]'";
 
-const DAEMONS: [&str; 2] = ["master", "agent"];
+/// Check or show the configuration of a master or an agent.
+#[derive(Debug, Parser)]
+#[command(override_usage = "meseta config check|show [master|agent] [FILE] [flags of the daemon]")]
+pub struct ConfigArgs {
+    /// Check files, variables and flags, or show the flags that are set, each with its source.
+    action: ConfigAction,
+    /// The daemon, its TOML file, and its flags (default: each daemon with a file in /etc/meseta).
+    #[arg(value_name = "ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<String>,
+}
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let (words, rest) =
-        arguments.split_at(arguments.iter().take_while(|word| !word.starts_with('-')).count());
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let expected = || usage("expected 'meseta config check|show master|agent [FILE]'");
-    let [action @ ("check" | "show"), words @ ..] = &words[..] else { return Err(expected()) };
-    let (mut daemons, mut arguments) = (DAEMONS.to_vec(), rest.to_vec());
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum ConfigAction {
+    Check,
+    Show,
+}
+
+/// A daemon that has a configuration file, and a predecessor in Mesos.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DaemonKind {
+    Master,
+    Agent,
+}
+
+impl DaemonKind {
+    pub const ALL: [Self; 2] = [Self::Master, Self::Agent];
+
+    /// Returns the daemon that a command runs.
+    pub fn of_command(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|daemon| daemon.to_string() == name)
+    }
+}
+
+impl fmt::Display for DaemonKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Master => "master",
+            Self::Agent => "agent",
+        })
+    }
+}
+
+impl ConfigArgs {
+    /// Parses the arguments, and leaves the flags of the daemon as they are.
+    ///
+    /// # Errors
+    /// The first argument is no action.
+    pub fn read(arguments: &[String]) -> Result<Self> {
+        let words = ["config"].into_iter().chain(arguments.iter().map(String::as_str));
+        Self::try_parse_from(words).map_err(|_| usage(EXPECTED))
+    }
+
+    /// Checks the configuration of each selected daemon, and prints the result.
+    ///
+    /// # Errors
+    /// No daemon is selected, or a configuration is not valid.
+    pub fn run(self, program: &Program) -> Result<ExitCode> {
+        let first_flag = self.arguments.iter().take_while(|word| !word.starts_with('-')).count();
+        let (words, flags) = self.arguments.split_at(first_flag);
+        let daemons = selected_daemons(words);
+        if daemons.is_empty() {
+            return Err(usage(EXPECTED));
+        }
+        let mut flags = flags.to_vec();
+        if let Some(file) = words.last().filter(|word| DaemonKind::of_command(word).is_none()) {
+            flags.push(format!("--config={file}"));
+        }
+        for daemon in daemons {
+            let values = check(daemon, &flags, program).map_err(|error| anyhow!("{daemon}: {error}"))?;
+            for warning in &values.warnings {
+                print_progress("config", &format!("{daemon}: {warning}"));
+            }
+            match self.action {
+                ConfigAction::Check => print(&format!("the configuration of the {daemon} is valid\n")),
+                ConfigAction::Show => print(&table(&values)),
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn selected_daemons(words: &[String]) -> Vec<DaemonKind> {
     match words {
-        [] => daemons.retain(|daemon| Path::new(&format!("/etc/meseta/{daemon}.toml")).exists()),
+        [] => {
+            let has_file = |daemon: &DaemonKind| Path::new(&format!("/etc/meseta/{daemon}.toml")).exists();
+            DaemonKind::ALL.into_iter().filter(has_file).collect()
+        }
         // The name of a file such as `agent.toml` selects the daemon too.
         [first] | [first, _] => {
-            daemons.retain(|daemon| Path::new(first).file_stem().is_some_and(|name| name == *daemon))
+            let name = Path::new(first).file_stem().and_then(|name| name.to_str());
+            name.and_then(DaemonKind::of_command).into_iter().collect()
         }
-        _ => daemons.clear(),
+        _ => Vec::new(),
     }
-    if daemons.is_empty() {
-        return Err(expected());
-    }
-    arguments
-        .extend(words.last().filter(|file| !DAEMONS.contains(file)).map(|file| format!("--config={file}")));
-    for daemon in daemons {
-        let flags = check(daemon, &arguments).map_err(|error| format!("{daemon}: {error}"))?;
-        flags
-            .warnings
-            .iter()
-            .for_each(|warning| print_progress(COMMAND.name, &format!("{daemon}: {warning}")));
-        print(&if *action == "show" {
-            table(&flags)
-        } else {
-            format!("the configuration of the {daemon} is valid\n")
-        });
-    }
-    Ok(ExitCode::SUCCESS)
 }
 
-fn check(daemon: &str, arguments: &[String]) -> Result<Flags, CommandError> {
-    let flags =
-        if daemon == "master" { master::check_flags(arguments)? } else { agent::check_flags(arguments)? };
-    logging::check_level(flags.text("logging_level").unwrap_or_default())?;
-    Ok(flags)
+fn check(daemon: DaemonKind, arguments: &[String], program: &Program) -> Result<FlagValues> {
+    let values = match daemon {
+        DaemonKind::Master => master::load_flags(arguments)?,
+        DaemonKind::Agent => agent::load_flags(arguments)?,
+    };
+    let checked = match daemon {
+        DaemonKind::Master => master::check_flags(&values, program),
+        DaemonKind::Agent => agent::check_flags(&values),
+    };
+    checked.map_err(|error| values.explain(error))?;
+    Ok(values)
 }
 
-fn table(flags: &Flags) -> String {
+fn table(values: &FlagValues) -> String {
     let mut listing = Listing::new(&["FLAG", "SOURCE", "VALUE"], &[]);
-    for (name, value) in flags.all().filter(|(name, _)| flags.is_set(name)) {
-        listing.push([name, flags.origin(name).unwrap_or_default(), value].map(Into::into), Value::Null);
+    for value in values.public().filter(|value| value.is_set()) {
+        listing.push([value.name().to_owned(), value.origin.to_string(), value.text.clone()], &());
     }
     listing.text()
 }

@@ -1,1 +1,39 @@
-//! The settings and the start-up of Meseta's daemons.
+//! The commands that run Meseta's daemons: their flags, their start, and their end.
+//!
+//! Each module imports only from the rows above it.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `flags` | reads the flags of a daemon from Mesos's sources into its struct |
+//! | `process`, `program` | runtime, signals, log and work directory; what the program contributes |
+//! | `node` | socket, logins and permissions, which masters and agents have in common |
+//! | `scheduler`, `discovery` | the scheduler of jobs; `meseta dns` and `meseta lb` |
+//! | `master`, `agent` | `meseta master` and `meseta agent` |
+//! | `local` | a whole cluster in one process |
+//! | `config`, `migrate` | check a configuration; translate that of Mesos |
+//! | `helpers` | the processes that daemons start, such as `meseta launch` |
+//! | `commands` | adds all these commands to the tree of the command line, and runs them |
+//!
+//! A program calls [`run_helper`] first. Then it builds its tree of commands with [`add_commands`], and offers
+//! the command line to [`run`].
+
+#![allow(unreachable_pub, reason = "in a program, `pub` marks what a module offers to the others")]
+
+mod agent;
+mod commands;
+mod config;
+mod discovery;
+mod flags;
+mod helpers;
+mod local;
+mod master;
+mod migrate;
+mod node;
+mod process;
+mod program;
+mod scheduler;
+
+pub use self::agent::configured_masters;
+pub use self::commands::{add_commands, run};
+pub use self::helpers::run_helper;
+pub use self::program::{Plugins, Program};

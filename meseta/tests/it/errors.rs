@@ -15,7 +15,7 @@ fn error(arguments: &[&str]) -> String {
 fn error_with(arguments: &[&str], environment: &[(&str, &str)]) -> String {
     let (status, stdout, stderr) = Meseta::start_with(arguments, environment).wait();
     let expected = match arguments[0] {
-        "master" | "agent" | "local" | "bench" => 1,
+        "master" | "agent" | "local" => 1,
         _ if stderr.concat().contains("no master answers") => 69,
         _ if stderr.concat().contains("does not record") => 1,
         _ => USAGE,
@@ -57,7 +57,6 @@ fn invalid_commands_and_flags_are_rejected() {
             &["agent", "--work_dir=/tmp", "--master=zk://a:1,b:1/x"],
             "for example --master=a:5050,b:5050 if they",
         ),
-        (&["bench", "B99"], "unknown benchmark 'B99'"),
     ] {
         let message = error(arguments);
         assert!(message.contains(expected), "{arguments:?}: {message}");

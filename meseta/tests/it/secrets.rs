@@ -86,7 +86,9 @@ fn tasks_get_secrets_that_no_file_page_or_log_contains() {
     let texts = [traces(FIRST), traces(SECOND)].concat();
     let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
     assert_eq!(files_with(directory.path(), &texts), "");
-    for path in ["/state", "/tasks", "/frameworks", "/slaves", "/meseta/v1/secrets", "/masters/registry", "/flags"] {
+    for path in
+        ["/state", "/tasks", "/frameworks", "/slaves", "/meseta/v1/secrets", "/masters/registry", "/flags"]
+    {
         let page = get(&address, path);
         assert!(!page.is_empty() && !texts.iter().any(|text| page.contains(text)), "{path}: {page}");
     }

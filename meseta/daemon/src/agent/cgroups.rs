@@ -1,45 +1,106 @@
-//! Settings of the cgroup isolators.
+//! Flags of the cgroup isolators.
 
 use agent::containerizer::isolation::cgroups::{CgroupSettings, blkio, devices};
+use anyhow::{Result, anyhow, bail};
+use clap::Args;
+use serde::Deserialize;
 
-use serde_json::Value;
+use crate::flags::{InvalidFlag, invalid};
 
-use crate::flags::{FlagError, Flags};
-
-pub(super) fn settings(flags: &Flags) -> Result<CgroupSettings, FlagError> {
-    let text = |name| flags.text(name).unwrap_or_default();
-    let pids: Option<u64> = flags.parsed("cgroups_pids_limit");
-    let invalid = |name| move |problem: String| flags.invalid(name, problem);
-    Ok(CgroupSettings {
-        enable_cfs: flags.switch("cgroups_enable_cfs"),
-        revocable_low_priority: flags.switch("revocable_cpu_low_priority"),
-        limit_swap: flags.switch("cgroups_limit_swap"),
-        pids_limit: pids.filter(|limit| *limit > 0),
-        allowed_devices: device_paths(text("allowed_devices"))
-            .and_then(|paths| devices::parse_allowed(&paths))
-            .map_err(invalid("allowed_devices"))?,
-        io_limits: blkio::parse_limits(text("cgroups_blkio_limits"))
-            .map_err(invalid("cgroups_blkio_limits"))?,
-        cpus: flags.text("cgroups_cpuset_cpus").map(str::to_owned),
-        pin: flags.switch("cgroups_cpuset_pin"),
-    })
+/// Flags for the limits that cgroups enforce.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Cgroups")]
+pub struct CgroupFlags {
+    /// Limit containers to their CPUs by CFS quotas, in addition to shares (cgroups/cpu).
+    #[arg(long)]
+    cgroups_enable_cfs: bool,
+    /// Give containers with revocable CPUs a hundredth of the usual share (cgroups/cpu).
+    #[arg(long, default_value_t = true)]
+    revocable_cpu_low_priority: bool,
+    /// Count swap space as memory (cgroups/mem).
+    #[arg(long)]
+    cgroups_limit_swap: bool,
+    /// Maximum number of processes and threads of a container; 0 is unlimited (cgroups/pids).
+    #[arg(long, value_name = "N", default_value = "4096")]
+    cgroups_pids_limit: u64,
+    /// Device files for all containers, such as /dev/fuse,/dev/net/tun, in addition to those that every
+    /// process needs (cgroups/devices).
+    #[arg(long, value_name = "PATH,...", value_parser = device_paths)]
+    allowed_devices: Option<String>,
+    /// Limits per second for the block devices of a container, such as '254:0 rbps=1048576 wbps=1048576
+    /// riops=100 wiops=100; ...' (cgroups/blkio).
+    #[arg(long, value_name = "LIMITS")]
+    cgroups_blkio_limits: Option<String>,
+    /// CPUs for containers, such as 2-7,9 (cgroups/cpuset; default: all).
+    #[arg(long, value_name = "CPUS")]
+    cgroups_cpuset_cpus: Option<String>,
+    /// Give containers that request whole CPUs exclusive use of them (cgroups/cpuset).
+    #[arg(long)]
+    cgroups_cpuset_pin: bool,
 }
 
-/// Returns the paths in `--allowed_devices`, separated by commas. Mesos has a JSON format, which also limits the access.
-fn device_paths(text: &str) -> Result<String, String> {
+impl CgroupFlags {
+    /// Returns the settings of the cgroup isolators.
+    ///
+    /// # Errors
+    /// A device or one of its limits is not valid.
+    pub fn settings(&self) -> Result<CgroupSettings, InvalidFlag> {
+        let allowed_devices = devices::parse_allowed(self.allowed_devices.as_deref().unwrap_or_default());
+        let io_limits = blkio::parse_limits(self.cgroups_blkio_limits.as_deref().unwrap_or_default());
+        Ok(CgroupSettings {
+            enable_cfs: self.cgroups_enable_cfs,
+            revocable_low_priority: self.revocable_cpu_low_priority,
+            limit_swap: self.cgroups_limit_swap,
+            pids_limit: Some(self.cgroups_pids_limit).filter(|limit| *limit > 0),
+            allowed_devices: allowed_devices.map_err(|problem| invalid("allowed_devices", problem))?,
+            io_limits: io_limits.map_err(|problem| invalid("cgroups_blkio_limits", problem))?,
+            cpus: self.cgroups_cpuset_cpus.clone(),
+            pin: self.cgroups_cpuset_pin,
+        })
+    }
+}
+
+/// The JSON form of `--allowed_devices`. Source: Mesos, `DeviceWhitelist`.
+#[derive(Deserialize)]
+struct DeviceWhitelist {
+    allowed_devices: Vec<AllowedDevice>,
+}
+
+#[derive(Deserialize)]
+struct AllowedDevice {
+    device: DeviceFile,
+    #[serde(default)]
+    access: DevicePermissions,
+}
+
+#[derive(Deserialize)]
+struct DeviceFile {
+    path: String,
+}
+
+#[derive(Default, Deserialize)]
+struct DevicePermissions {
+    read: Option<bool>,
+    write: Option<bool>,
+    mknod: Option<bool>,
+}
+
+/// Returns the paths in `--allowed_devices`, separated by commas. Mesos has a JSON format, which also limits the
+/// access.
+fn device_paths(text: &str) -> Result<String> {
     if !text.trim_start().starts_with('{') {
         return Ok(text.to_owned());
     }
-    let json: Value = serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
-    let devices = json["allowed_devices"].as_array().ok_or("expected a list 'allowed_devices'")?;
+    let whitelist: DeviceWhitelist =
+        serde_json::from_str(text).map_err(|error| anyhow!("invalid JSON: {error}"))?;
     let mut paths = Vec::new();
-    for device in devices {
-        let path = device["device"]["path"].as_str().ok_or("a device has no 'device.path'")?;
-        let is_denied = |access: &&str| device["access"][*access] == false;
-        if let Some(access) = ["read", "write", "mknod"].into_iter().find(is_denied) {
-            return Err(format!(
-                "the access to {path} can't be limited yet; set '{access}' to true, or remove the device"
-            ));
+    for AllowedDevice { device: DeviceFile { path }, access } in whitelist.allowed_devices {
+        for (name, is_allowed) in [("read", access.read), ("write", access.write), ("mknod", access.mknod)] {
+            if is_allowed == Some(false) {
+                bail!(
+                    "the access to {path} can't be limited yet; set '{name}' to true, or remove the device"
+                );
+            }
         }
         paths.push(path);
     }
@@ -59,7 +120,9 @@ mod tests {
             )
         };
         assert_eq!(device_paths(&json(r#""read": true, "write": true"#)).unwrap(), "/dev/fuse");
-        assert!(device_paths(&json(r#""write": false"#)).unwrap_err().contains("set 'write' to true"));
+        assert!(
+            device_paths(&json(r#""write": false"#)).unwrap_err().to_string().contains("set 'write' to true")
+        );
         assert!(device_paths("{}").is_err());
     }
 }

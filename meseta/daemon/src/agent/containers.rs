@@ -1,43 +1,108 @@
-//! Settings of the containerizer.
+//! Flags for the isolation of containers.
 
-use std::path::Path;
+use std::io;
+use std::path::PathBuf;
 
-use agent::containerizer::ProcessConfig;
-use agent::containerizer::isolation::privileges::{CapabilitySet, UnknownCapability};
-
-use super::super::CommandError;
-use super::mesos_flags;
-use super::recovery;
-use crate::flags::{FlagError, Flags};
+use agent::containerizer::isolation::privileges::CapabilitySet;
+use agent::containerizer::{LauncherKind, ProcessConfig};
+use clap::{Args, ValueEnum};
 use protocol::notation::ByteSize;
 
-pub(super) fn settings(flags: &Flags, work_dir: &Path) -> Result<ProcessConfig, CommandError> {
-    let mut config = ProcessConfig::new(work_dir)?;
-    config.kind = recovery::launcher_kind(flags.text("launcher"));
-    if let Some(root) = flags.text("cgroups_root") {
-        config.cgroups_root = root.to_owned();
-    }
-    if let Some(isolation) = flags.text("isolation") {
-        config.isolation = mesos_flags::isolators(isolation);
-    }
-    if let Some(directory) = flags.text("runtime_dir") {
-        config.runtime_dir = std::path::absolute(directory)?;
-    }
-    config.provisioner = super::images::settings(flags)?;
-    let settings = &mut config.settings;
-    settings.filesystem.private_tmp = flags.switch("private_tmp");
-    settings.filesystem.rejects_links = !flags.switch("follow_host_path_links");
-    settings.namespaces.no_shared_pid = flags.switch("disallow_sharing_agent_pid_namespace");
-    settings.plugins = super::plugins::settings(flags)?;
-    settings.namespaces.no_shared_ipc = flags.switch("disallow_sharing_agent_ipc_namespace");
-    let shm = flags.parsed::<ByteSize>("default_container_shm_size");
-    settings.namespaces.shm_bytes = shm.map(|size| size.bytes());
-    settings.capabilities.effective = capabilities(flags, "effective_capabilities")?;
-    settings.capabilities.bounding = capabilities(flags, "bounding_capabilities")?;
-    Ok(config)
+use super::mesos_flags;
+use crate::flags::parsers::Names;
+
+/// Flags that select the launcher and the isolators.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Containers")]
+pub struct ContainerFlags {
+    /// Isolators to enable; 'auto' enables every isolator that this host supports.
+    #[arg(long, value_name = "NAME,...", default_value = "auto")]
+    pub isolation: Names,
+    /// How the processes of a container are tracked: linux uses cgroups v2 and needs root; posix uses a
+    /// subreaper; auto selects the first that works.
+    #[arg(long, value_name = "NAME", default_value = "auto")]
+    launcher: LauncherName,
+    /// Parent cgroup of the containers' cgroups.
+    #[arg(long, value_name = "NAME", default_value = "meseta")]
+    cgroups_root: String,
+    /// Directory for runtime state that need not survive a reboot (default: 'run' in the work directory).
+    #[arg(long, value_name = "DIR")]
+    runtime_dir: Option<PathBuf>,
 }
 
-fn capabilities(flags: &Flags, name: &'static str) -> Result<Option<CapabilitySet>, FlagError> {
-    let set = flags.text(name).map(str::parse).transpose();
-    set.map_err(|error: UnknownCapability| flags.invalid(name, error.to_string()))
+impl ContainerFlags {
+    /// Applies the flags to the configuration of the containerizer.
+    ///
+    /// # Errors
+    /// The runtime directory is relative, and the current directory is unknown.
+    pub fn apply(&self, config: &mut ProcessConfig) -> io::Result<()> {
+        config.isolation = mesos_flags::isolators(&self.isolation);
+        config.kind = self.launcher.into();
+        config.cgroups_root.clone_from(&self.cgroups_root);
+        if let Some(directory) = &self.runtime_dir {
+            config.runtime_dir = std::path::absolute(directory)?;
+        }
+        Ok(())
+    }
+}
+
+/// The values of `--launcher`, which the checkpoint of an agent records too.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum LauncherName {
+    Auto,
+    Linux,
+    Posix,
+}
+
+impl From<LauncherName> for LauncherKind {
+    fn from(name: LauncherName) -> Self {
+        match name {
+            LauncherName::Auto => Self::Auto,
+            LauncherName::Linux => Self::Cgroup,
+            LauncherName::Posix => Self::Posix,
+        }
+    }
+}
+
+/// Flags for the capabilities, mounts and namespaces of containers.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Privileges and namespaces")]
+pub struct PrivilegeFlags {
+    /// Default capabilities for containers that request none, such as NET_RAW; also as JSON
+    /// (linux/capabilities).
+    #[arg(long, value_name = "NAME,...", alias = "allowed_capabilities")]
+    effective_capabilities: Option<CapabilitySet>,
+    /// Capability bounding set of every container (linux/capabilities).
+    #[arg(long, value_name = "NAME,...")]
+    bounding_capabilities: Option<CapabilitySet>,
+    /// Mount a /tmp and a /var/tmp from the sandbox into each container (filesystem/linux).
+    #[arg(long)]
+    private_tmp: bool,
+    /// Follow symbolic links in the host paths of volumes; turn this off if the ACL mount_host_paths
+    /// restricts them (filesystem/linux).
+    #[arg(long, default_value_t = true)]
+    follow_host_path_links: bool,
+    /// Reject containers that request the PID namespace of the agent (namespaces/pid).
+    #[arg(long)]
+    disallow_sharing_agent_pid_namespace: bool,
+    /// Reject containers that request the IPC namespace of the agent (namespaces/ipc).
+    #[arg(long)]
+    disallow_sharing_agent_ipc_namespace: bool,
+    /// Size of /dev/shm in containers that do not request one (namespaces/ipc; default: set by the kernel).
+    #[arg(long, value_name = "SIZE")]
+    default_container_shm_size: Option<ByteSize>,
+}
+
+impl PrivilegeFlags {
+    /// Applies the flags to the configuration of the containerizer.
+    pub fn apply(&self, config: &mut ProcessConfig) {
+        let settings = &mut config.settings;
+        settings.capabilities.effective.clone_from(&self.effective_capabilities);
+        settings.capabilities.bounding.clone_from(&self.bounding_capabilities);
+        settings.filesystem.private_tmp = self.private_tmp;
+        settings.filesystem.rejects_links = !self.follow_host_path_links;
+        settings.namespaces.no_shared_pid = self.disallow_sharing_agent_pid_namespace;
+        settings.namespaces.no_shared_ipc = self.disallow_sharing_agent_ipc_namespace;
+        settings.namespaces.shm_bytes = self.default_container_shm_size.map(ByteSize::bytes);
+    }
 }

@@ -18,9 +18,10 @@ use std::path::{Path, PathBuf};
 
 use agent::checkpoint;
 use agent::containerizer::{has_running_containers, provisioner};
+use anyhow::{Result, anyhow, bail};
 
-use super::super::{CommandError, daemon};
-use crate::work_dir::{WorkDir, WorkDirError};
+use crate::process::random_seed;
+use crate::process::work_dir::{WorkDir, WorkDirError};
 
 /// Name of the file in the work directory.
 const FILE_NAME: &str = "identity";
@@ -69,14 +70,14 @@ impl Claim {
     ///
     /// # Errors
     /// The work directory cannot be written.
-    pub(super) fn record(&self) -> Result<(), CommandError> {
+    pub(super) fn record(&self) -> Result<()> {
         for directory in self.original.iter().map(WorkDir::path).chain([&*self.identity.directory]) {
             let written = self.identity.write(directory);
-            written.map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
+            written.map_err(|error| anyhow!("cannot write to {}: {error}", directory.display()))?;
         }
         let path = self.identity.directory.join(PROCESS_FILE_NAME);
         let written = fs::write(&path, std::process::id().to_string());
-        Ok(written.map_err(|error| format!("cannot write {}: {error}", path.display()))?)
+        written.map_err(|error| anyhow!("cannot write {}: {error}", path.display()))
     }
 
     /// Locks the runtime directory for this agent, which would otherwise kill the containers of another one that uses it.
@@ -84,7 +85,7 @@ impl Claim {
     ///
     /// # Errors
     /// Another agent uses the directory or has running containers in it, or it cannot be written.
-    pub(super) fn lock_runtime_dir(&self, path: &Path) -> Result<File, CommandError> {
+    pub(super) fn lock_runtime_dir(&self, path: &Path) -> Result<File> {
         let lock = lock_directory("runtime_dir", path)?;
         // The other agent may only be restarting. If its work directory is gone, it cannot return.
         let is_other_agent = |user: &WorkDirOwner| {
@@ -93,14 +94,13 @@ impl Claim {
         if let Some(other) = WorkDirOwner::read(path).filter(is_other_agent)
             && has_running_containers(path)
         {
-            return Err(format!(
+            bail!(
                 "--runtime_dir {} has running containers of the agent with the work directory {}; choose another one",
                 path.display(),
                 other.directory.display()
-            )
-            .into());
+            );
         }
-        self.identity.write(path).map_err(|error| format!("cannot write to {}: {error}", path.display()))?;
+        self.identity.write(path).map_err(|error| anyhow!("cannot write to {}: {error}", path.display()))?;
         Ok(lock)
     }
 }
@@ -110,9 +110,9 @@ impl Claim {
 ///
 /// # Errors
 /// The state cannot be set aside.
-pub(super) fn claim(work_dir: &Path, runtime_dir: &Path) -> Result<Claim, CommandError> {
+pub(super) fn claim(work_dir: &Path, runtime_dir: &Path) -> Result<Claim> {
     let directory = work_dir.to_owned();
-    let new = || Ok::<_, CommandError>(format!("{:016x}", daemon::random_seed()?));
+    let new = || random_seed().map(|seed| format!("{seed:016x}"));
     let Some(WorkDirOwner { id, directory: previous }) = WorkDirOwner::read(work_dir) else {
         return Ok(Claim {
             identity: WorkDirOwner { id: new()?, directory },
@@ -120,7 +120,8 @@ pub(super) fn claim(work_dir: &Path, runtime_dir: &Path) -> Result<Claim, Comman
             original: None,
         });
     };
-    let (id, moved_from, original) = match lock_original(&id, &previous, work_dir) {
+    let mut claim = Claim { identity: WorkDirOwner { id, directory }, moved_from: None, original: None };
+    match lock_original(&claim.identity.id, &previous, work_dir) {
         Original::InUse => {
             let backups = set_aside(work_dir, runtime_dir)?;
             tracing::warn!(
@@ -129,12 +130,15 @@ pub(super) fn claim(work_dir: &Path, runtime_dir: &Path) -> Result<Claim, Comman
                 ?backups,
                 "this work directory is a copy, and another agent uses the original: starting as a new agent"
             );
-            (new()?, None, None)
+            claim.identity.id = new()?;
         }
-        Original::Unused(original) => (id, Some(previous), Some(original)),
-        Original::Missing => (id, Some(previous).filter(|previous| *previous != directory), None),
-    };
-    Ok(Claim { identity: WorkDirOwner { id, directory }, moved_from, original })
+        Original::Unused(original) => {
+            claim.moved_from = Some(previous);
+            claim.original = Some(original);
+        }
+        Original::Missing => claim.moved_from = Some(previous).filter(|previous| previous != work_dir),
+    }
+    Ok(claim)
 }
 
 /// The directory in which an identity was last used.
@@ -180,7 +184,7 @@ fn is_locked(directory: &Path) -> bool {
 }
 
 /// Renames the state of another agent. Returns the new names.
-fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>, CommandError> {
+fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>> {
     // With the records of the provisioner, this agent would remove the networks, volumes and Docker containers of the other one.
     let copied = [checkpoint::directory(work_dir), runtime_dir.to_owned(), provisioner::records(work_dir)];
     let mut backups = Vec::new();
@@ -190,7 +194,7 @@ fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>, Comman
         // It has the environments of tasks, and may have been copied with other permissions.
         let private = fs::set_permissions(path, fs::Permissions::from_mode(0o700));
         let renamed = private.and_then(|()| fs::rename(path, &backup));
-        renamed.map_err(|error| format!("cannot set {} aside: {error}", path.display()))?;
+        renamed.map_err(|error| anyhow!("cannot set {} aside: {error}", path.display()))?;
         backups.push(backup);
     }
     Ok(backups)
@@ -200,8 +204,8 @@ fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>, Comman
 ///
 /// # Errors
 /// Another agent uses the directory, or it cannot be written.
-pub(super) fn lock_directory(flag: &str, path: &Path) -> Result<File, CommandError> {
-    let failed = |error: io::Error| format!("cannot use --{flag} {}: {error}", path.display());
+pub(super) fn lock_directory(flag: &str, path: &Path) -> Result<File> {
+    let failed = |error: io::Error| anyhow!("cannot use --{flag} {}: {error}", path.display());
     fs::create_dir_all(path).map_err(failed)?;
     let lock =
         File::options().create(true).truncate(false).write(true).open(path.join(format!(".{flag}.lock")));
@@ -210,9 +214,9 @@ pub(super) fn lock_directory(flag: &str, path: &Path) -> Result<File, CommandErr
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => {
             let path = path.display();
-            Err(format!("--{flag} {path} is in use by another agent; choose another one").into())
+            bail!("--{flag} {path} is in use by another agent; choose another one")
         }
-        Err(TryLockError::Error(error)) => Err(failed(error).into()),
+        Err(TryLockError::Error(error)) => Err(failed(error)),
     }
 }
 

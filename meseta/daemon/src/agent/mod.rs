@@ -1,4 +1,7 @@
 //! `meseta agent`: runs an agent.
+//!
+//! `flags` has the struct with all flags. The flags of each subject are in its module, beside the code that
+//! applies them. `identity`, `recovery` and `security` prepare the work directory.
 
 mod cgroups;
 mod containers;
@@ -11,6 +14,7 @@ mod oversubscription;
 mod plugins;
 mod recovery;
 mod sandbox;
+mod security;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -24,64 +28,97 @@ use agent::core::AgentConfig;
 use agent::edge::{libprocess, probe};
 use agent::sandbox_gc::SandboxGcSettings;
 use agent::shell::{AgentHandle, AgentOptions};
+use anyhow::{Result, bail};
+use cli::connection::zookeeper;
 use libactor::Node;
 use libactor::detect::{self, Address, Leader};
-use protocol::{AgentInfo, Role};
+use protocol::AgentInfo;
 use tokio::sync::{mpsc, watch};
 
-use super::daemon::ProcessInfo;
-use super::{Command, CommandError, daemon, environment, zookeeper};
-use crate::flags::{FlagError, FlagSources, Flags, Positional};
-use crate::memory::{release_startup_pages, return_large_allocations};
-use crate::runtime::{self, SurvivedSignals, TerminationSignals, UnregisterSignal};
-use crate::security;
-use crate::version;
-use crate::work_dir::WorkDir;
-use recovery::PreviousExecutors;
-
-pub const COMMAND: Command = Command {
-    name: "agent",
-    synopsis: "--master=HOST:PORT[,HOST:PORT...] --work_dir=DIR [flags]",
-    actions: &[],
-    summary: "run an agent",
-    flags: flags::FLAGS,
-    hidden: false,
-    run: run_agent,
-};
+pub use self::flags::AgentFlags;
+use self::flags::MastersFlag;
+pub use self::plugins::PluginFlags;
+use self::recovery::PreviousExecutors;
+pub use self::security::AgentSecurityFlags;
+use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag, invalid};
+use crate::node::DomainFlag;
+use crate::node::listen::ListenConfig;
+use crate::node::mesos_flags::supply_work_dir;
+use crate::node::policy::LoginRules;
+use crate::node::report::{self, ProcessInfo};
+use crate::process::memory::return_large_allocations;
+use crate::process::signals::{SurvivedSignals, TerminationSignals, UnregisterSignal};
+use crate::process::work_dir::WorkDir;
+use crate::process::{self, random_seed};
+use crate::program::Program;
 
 /// Name of the agent's actor. Source: Mesos.
-pub(super) const ACTOR: &str = "slave(1)";
+pub const ACTOR: &str = "slave(1)";
 
-fn run_agent(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    runtime::block_on(async {
+/// Runs an agent until it fails or a signal ends it.
+///
+/// # Errors
+/// The agent cannot start, or fails.
+pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
+    process::block_on(async {
         // Installed first, so that signals during the start are handled once the agent runs.
         let survived = SurvivedSignals::listen(true)?;
         let signals =
             Signals { terminate: TerminationSignals::listen()?, unregister: UnregisterSignal::listen()? };
-        run(arguments, signals, survived).await
+        let values = load_flags(arguments)?;
+        serve(&values, program, signals, survived).await.map_err(|error| values.explain(error))
     })
 }
 
 /// Reads the flags of an agent from all their sources.
-pub fn load_flags(arguments: &[String]) -> Result<Flags, FlagError> {
+///
+/// # Errors
+/// A source cannot be read, or has an invalid flag.
+pub fn load_flags(arguments: &[String]) -> Result<FlagValues, FlagError> {
     let sources = FlagSources::of_daemon("agent", &["/etc/mesos-agent", "/etc/mesos-slave"]);
-    Flags::load("agent", flags::FLAGS, Positional::None, arguments, &sources)
-        .map(|flags| super::old_names::adapt("agent", flags))
+    let mut values = FlagValues::load::<AgentFlags>(arguments, &sources)?;
+    if cli::arguments::old_names::own_command() == Some("agent") {
+        translate(&mut values)?;
+    }
+    Ok(values)
+}
+
+/// Adapts the configuration of `mesos-agent`: replaces ZooKeeper, and adds a missing work directory.
+///
+/// # Errors
+/// The flags cannot be parsed.
+pub fn translate(values: &mut FlagValues) -> Result<(), FlagError> {
+    if let Some(masters) = values.parse::<MastersFlag>()?.master.as_deref().and_then(zookeeper::masters) {
+        values.replace(
+            "master",
+            masters,
+            "there is no ZooKeeper; list the masters if they run on other hosts",
+        );
+    }
+    supply_work_dir(values, "agent");
+    Ok(())
+}
+
+/// Returns the masters in the configuration of this host's agent, if this user can read one.
+pub fn configured_masters() -> Option<Vec<String>> {
+    let values = load_flags(&[]).ok()?;
+    let masters = masters(&values.parse().ok()?, &values).ok()?;
+    Some(masters.iter().map(ToString::to_string).collect())
 }
 
 /// Checks the flags as the start of an agent does, as far as that is possible without a change to the host.
-pub(super) fn check_flags(arguments: &[String]) -> Result<Flags, CommandError> {
-    let flags = load_flags(arguments)?;
-    daemon::listen_config(&flags)?;
-    masters(&flags)?;
-    oversubscription::Settings::read(&flags)?;
-    containers::settings(&flags, Path::new(flags.required("work_dir")?))?;
-    cgroups::settings(&flags)?;
-    security::agent::credential(&flags)?;
-    daemon::domain(&flags)?;
-    daemon::acls(&flags)?;
-    environment::parse_variables(&flags, "executor_environment_variables")?;
-    Ok(flags)
+///
+/// # Errors
+/// A flag is missing or invalid.
+pub fn check_flags(values: &FlagValues) -> Result<()> {
+    let flags: AgentFlags = values.parse()?;
+    listen_config(&flags, &masters(&flags.masters, values)?)?;
+    flags.join.token()?;
+    flags.oversubscription.select()?;
+    containerizer_config(&flags, &flags.work_dir)?;
+    flags.security.credential()?;
+    flags.permissions.acls(flags.logins.insecure)?;
+    Ok(())
 }
 
 struct Signals {
@@ -89,32 +126,36 @@ struct Signals {
     unregister: UnregisterSignal,
 }
 
-async fn run(
-    arguments: &[String],
+async fn serve(
+    values: &FlagValues,
+    program: &Program,
     signals: Signals,
     survived: SurvivedSignals,
-) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(arguments)?;
-    let mut listen = daemon::listen_config(&flags)?;
-    let work_dir = flags.required("work_dir")?;
-    let masters = masters(&flags)?;
-    if listen.ip.is_unspecified() && listen.advertise_ip.is_none() {
+) -> Result<ExitCode> {
+    let flags: AgentFlags = values.parse()?;
+    let masters = masters(&flags.masters, values)?;
+    let mut listen = listen_config(&flags, &masters)?;
+    let token = flags.join.token()?;
+    if listen.configured_ip().is_none() {
         listen.advertise_ip = detect::local_ip_towards(&masters).await;
     }
-    let oversubscription = oversubscription::Settings::read(&flags)?;
-    let work_dir = WorkDir::lock(Path::new(work_dir), "agent")?;
-    let log = daemon::start_log(&flags, "agent", "INFO")?;
+    let oversubscription = flags.oversubscription.select()?;
+    let locked = WorkDir::lock(&flags.work_dir, "agent")?;
+    let work_dir = locked.path();
+    let log = flags.log.own.start("agent")?;
     survived.handle(&log);
-    let mut containers = containers::settings(&flags, work_dir.path())?;
-    let claim = identity::claim(work_dir.path(), &containers.runtime_dir)?;
-    make_room_to_start(work_dir.path(), &containers.runtime_dir);
-    let checkpoint = recovery::open_checkpoint(&flags, work_dir.path())?;
-    let executor_key = security::agent::protect(&mut listen, &flags, work_dir.path())?;
+
+    let mut containers = containerizer_config(&flags, work_dir)?;
+    let claim = identity::claim(work_dir, &containers.runtime_dir)?;
+    make_room_to_start(work_dir, &containers.runtime_dir);
+    let checkpoint = flags.recovery.open_checkpoint(work_dir)?;
+    let hostname = flags.address.hostname();
+    let executor_key = flags.security.protect(&mut listen, &flags.logins, hostname, token, work_dir)?;
     let policy = listen.policy.clone();
-    let node = recovery::bind(listen, ACTOR, &checkpoint).await?;
+    let node = recovery::bind(listen, ACTOR, &program.version, &checkpoint).await?;
     node.readiness().set_starting(true);
-    daemon::adjust_log_over_http(&node, log);
-    if let Some(executors) = PreviousExecutors::find(&flags, &checkpoint) {
+    report::adjust_log_over_http(&node, log);
+    if let Some(executors) = PreviousExecutors::find(&flags.recovery, &checkpoint) {
         executors.check_work_dir(claim.moved_from.as_deref())?;
         executors.keep_settings(&mut containers);
         executors.listen(&node).await?;
@@ -122,39 +163,37 @@ async fn run(
     claim.record()?;
     let _runtime_dir = claim.lock_runtime_dir(&containers.runtime_dir)?;
     drop(claim);
-    containers.settings.cgroups = cgroups::settings(&flags)?;
+
     let gpus = &mut containers.settings.gpu;
-    *gpus = gpu::detect(&flags, &containers.isolation)?;
+    *gpus = flags.gpus.detect(&containers.isolation)?;
     gpus.recover(&containers.runtime_dir)?;
-    let mut config = agent_config(&flags, &node, work_dir.path(), gpus)?;
+    let mut config = agent_config(&flags, &node, work_dir, gpus)?;
     gpus.total = config.info.resources.clone();
+    containers.settings.ports.offered = config.info.resources.ranges("ports");
     config.containers = Some(recovery::settings_to_record(&containers));
     config.executor_key = executor_key;
     return_large_allocations();
-    daemon::log_flags(&flags);
-    tokio::task::spawn_local(release_startup_pages(node.clock().clone()));
-    tracing::info!(work_dir = %work_dir.path().display(), resources = %config.info.resources, "listening on {}", config.pid);
-    sandbox::configure(&flags, &config.info.resources, &mut containers)?;
+    report::log_flags(values);
+    let resources = &config.info.resources;
+    tracing::info!(work_dir = %work_dir.display(), %resources, "listening on {}", config.pid);
+
     let cache_dir = containers.fetcher.cache_dir.as_deref();
     let _cache_dir = cache_dir.map(|path| identity::lock_directory("fetcher_cache_dir", path)).transpose()?;
-    let process = ProcessInfo::new(&flags, "agent");
-    let masters = libprocess::detect::start(&node, masters, security::agent::accepts_mesos(&flags))?;
-    security::agent::keep_certificate(&node, policy, work_dir.path(), masters.native)?;
+    let info = ProcessInfo::new(values, flags.log.served_file("agent"));
+    let masters =
+        libprocess::detect::start(&node, masters, flags.security.accepts_mesos(flags.logins.insecure))?;
+    security::keep_certificate(&node, policy, work_dir, masters.native)?;
     let containers = PreparedContainerizer::new(containers)?;
-    let handle = start(&node, config, containers, checkpoint, masters.any, process)?;
+    let handle = start(&node, config, containers, checkpoint, masters.any, info, program)?;
     node.readiness().set_starting(false);
     oversubscription.start(&handle, node.clock());
     // Raised after the launcher has started: containers get the limit with which the agent was started.
-    runtime::raise_open_file_limit();
+    process::raise_open_file_limit();
     wait_for_exit(&node, &handle, signals).await
 }
 
 /// Handles signals until the agent terminates.
-async fn wait_for_exit(
-    node: &Node,
-    handle: &AgentHandle,
-    mut signals: Signals,
-) -> Result<ExitCode, CommandError> {
+async fn wait_for_exit(node: &Node, handle: &AgentHandle, mut signals: Signals) -> Result<ExitCode> {
     let ended = loop {
         tokio::select! {
             biased;
@@ -172,7 +211,7 @@ async fn wait_for_exit(
     };
     node.shutdown().await;
     if ended.failed {
-        return Err(ended.message.into());
+        bail!(ended.message);
     }
     tracing::info!("{}", ended.message);
     Ok(ExitCode::SUCCESS)
@@ -192,7 +231,8 @@ impl PreparedContainerizer {
     /// # Errors
     /// The containerizer can't be set up.
     pub fn new(config: ProcessConfig) -> Result<Self, ContainerizerError> {
-        let (work_dir, sandbox_gc) = (config.work_dir.clone(), config.sandbox_gc);
+        let work_dir = config.work_dir.clone();
+        let sandbox_gc = config.sandbox_gc;
         let (containerizer, events) = ProcessContainerizer::new(config)?;
         Ok(Self { containerizer, events, work_dir, sandbox_gc })
     }
@@ -209,11 +249,12 @@ pub fn start(
     checkpoint: OpenCheckpoint,
     master: watch::Receiver<Option<Leader>>,
     process: ProcessInfo,
-) -> Result<AgentHandle, CommandError> {
+    program: &Program,
+) -> Result<AgentHandle> {
     let PreparedContainerizer { containerizer, events, work_dir, sandbox_gc } = containers;
-    let seed = daemon::random_seed()?;
+    let seed = random_seed()?;
     let ProcessInfo { flags, log_file } = process;
-    let version = version::info();
+    let version = program.version.clone();
     let options = AgentOptions {
         config,
         seed,
@@ -230,39 +271,57 @@ pub fn start(
     Ok(agent::shell::start(node, options)?)
 }
 
-fn agent_config(
-    flags: &Flags,
-    node: &Node,
-    work_dir: &Path,
-    gpus: &GpuSettings,
-) -> Result<AgentConfig, CommandError> {
-    let role = Role::from(flags.text("default_role").unwrap_or(Role::DEFAULT));
-    protocol::validate::role(&role).map_err(|invalid| flags.invalid("default_role", invalid.to_string()))?;
-    let resources = probe::resources(flags.text("resources").unwrap_or_default(), &role, work_dir, gpus)?;
+fn listen_config(flags: &AgentFlags, masters: &[Address]) -> Result<ListenConfig, InvalidFlag> {
+    let masters: Vec<String> = masters.iter().map(ToString::to_string).collect();
+    let mut listen = ListenConfig::new(&flags.address, flags.port, &masters)?;
+    flags.http.apply(&mut listen.http);
+    // The final policy needs a key from the work directory. This one reports invalid flags before that is created.
+    listen.policy = flags.logins.policy(|| Ok(LoginRules::new("agent")))?;
+    listen.https = flags.logins.https_certificate()?;
+    Ok(listen)
+}
+
+/// Returns the configuration of the containerizer, without the GPUs and ports that the agent offers.
+fn containerizer_config(flags: &AgentFlags, work_dir: &Path) -> Result<ProcessConfig> {
+    let mut config = ProcessConfig::new(work_dir)?;
+    let stall_timeout = flags.fetcher.fetcher_stall_timeout;
+    config.provisioner =
+        flags.images.settings(&flags.networks, &flags.containers.isolation, stall_timeout)?;
+    config.settings.plugins = flags.plugins.settings()?;
+    config.settings.cgroups = flags.cgroups.settings()?;
+    flags.containers.apply(&mut config)?;
+    flags.privileges.apply(&mut config);
+    flags.fetcher.apply(&mut config);
+    flags.sandboxes.apply(&mut config);
+    flags.output.apply(&mut config);
+    flags.ports.apply(&mut config)?;
+    Ok(config)
+}
+
+fn agent_config(flags: &AgentFlags, node: &Node, work_dir: &Path, gpus: &GpuSettings) -> Result<AgentConfig> {
+    let given = flags.resources.as_ref().map_or("", |given| given.text.as_str());
     let info = AgentInfo {
-        domain: daemon::domain(flags)?,
-        hostname: daemon::hostname(flags),
+        domain: DomainFlag::of(&flags.domain),
+        hostname: flags.address.hostname(),
         port: node.address().port(),
-        resources,
-        attributes: gpu::attributes(flags, gpus),
+        resources: probe::resources(given, &flags.default_role, work_dir, gpus)?,
+        attributes: flags.gpus.attributes(flags.attributes.as_ref(), gpus),
         id: None,
     };
     let mut config = AgentConfig::new(node.pid(ACTOR), info, protocol::wire::API_VERSION);
-    config.acls = daemon::acls(flags)?;
-    config.credential = security::agent::credential(flags)?;
-    flags.assign_duration("registration_backoff_factor", &mut config.registration_backoff_factor);
-    flags.assign_duration("executor_registration_timeout", &mut config.executor_registration_timeout);
-    flags.assign_duration("executor_shutdown_grace_period", &mut config.executor_shutdown_grace_period);
-    recovery::configure(flags, &mut config);
-    config.switch_user = flags.switch("switch_user");
-    config.executor_environment = environment::parse_variables(flags, "executor_environment_variables")?;
+    config.acls = flags.permissions.acls(flags.logins.insecure)?;
+    config.credential = flags.security.credential()?;
+    config.registration_backoff_factor = flags.registration_backoff_factor;
+    flags.executors.apply(&mut config);
+    flags.recovery.apply(&mut config);
     Ok(config)
 }
 
 /// Parses `--master`: `host:port`, `ip:port` or `master@ip:port`, separated by commas.
-fn masters(flags: &Flags) -> Result<Vec<Address>, FlagError> {
-    if let Some(advice) = zookeeper::master_advice(flags.required("master")?) {
-        return Err(flags.invalid("master", advice));
+fn masters(flag: &MastersFlag, values: &FlagValues) -> Result<Vec<Address>> {
+    let text = flag.master.as_deref().ok_or_else(|| values.missing("master"))?;
+    if let Some(advice) = zookeeper::master_advice(text) {
+        return Err(invalid("master", advice).into());
     }
-    Address::list(flags.required("master")?).map_err(|error| flags.invalid("master", error.to_string()))
+    Ok(Address::list(text).map_err(|error| invalid("master", error))?)
 }

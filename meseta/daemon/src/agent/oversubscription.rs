@@ -4,76 +4,104 @@ use std::time::Duration;
 
 use agent::oversubscription::{self, FixedEstimator, LoadController, QosController, ResourceEstimator};
 use agent::shell::AgentHandle;
+use clap::Args;
 use libactor::Clock;
-use protocol::{Resources, Scalar};
+use protocol::Scalar;
 
-use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
+use crate::flags::parsers::{ResourcesText, duration};
+use crate::flags::{InvalidFlag, invalid};
 
-pub(super) const FLAGS: FlagGroup = FlagGroup {
-    title: "Oversubscription",
-    flags: &[
-        Flag::new(
-            "resource_estimator",
-            FlagKind::Text("NAME"),
-            "Estimator of revocable resources: 'fixed' (default: none)",
-        ),
-        Flag::new(
-            "oversubscribed_resources",
-            FlagKind::Resources,
-            "Revocable resources of the estimator 'fixed', such as cpus:4",
-        ),
-        Flag::new(
-            "oversubscribed_resources_interval",
-            FlagKind::Duration,
-            "Time between two estimates; less than 1secs counts as 1secs",
-        )
-        .default_value("15secs"),
-        Flag::new(
-            "qos_controller",
-            FlagKind::Text("NAME"),
-            "Controller that kills containers with revocable resources: 'load' (default: none)",
-        ),
-        Flag::new(
-            "load_threshold_5min",
-            FlagKind::Text("LOAD"),
-            "Load average over 5 minutes above which the controller 'load' kills",
-        ),
-        Flag::new(
-            "load_threshold_15min",
-            FlagKind::Text("LOAD"),
-            "Load average over 15 minutes above which the controller 'load' kills",
-        ),
-        Flag::new(
-            "qos_correction_interval_min",
-            FlagKind::Duration,
-            "Time between two runs of the controller; less than 1secs counts as 1secs",
-        )
-        .default_value("1secs"),
-        Flag::new(
-            "revocable_cpu_low_priority",
-            FlagKind::Switch,
-            "Give containers with revocable CPUs a hundredth of the usual share (cgroups/cpu)",
-        )
-        .default_value("true"),
-    ],
-};
-
-/// The selected estimator and controller, with their intervals.
-pub(super) struct Settings {
-    estimator: Option<(Box<dyn ResourceEstimator>, Duration)>,
-    controller: Option<(Box<dyn QosController>, Duration)>,
+/// Flags that select the estimator of revocable resources, and the controller that takes them back.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Oversubscription")]
+pub struct OversubscriptionFlags {
+    /// Estimator of revocable resources: 'fixed' (default: none).
+    #[arg(long, value_name = "NAME")]
+    resource_estimator: Option<String>,
+    /// Revocable resources of the estimator 'fixed', such as cpus:4.
+    #[arg(long, value_name = "RESOURCES")]
+    oversubscribed_resources: Option<ResourcesText>,
+    /// Time between two estimates; less than 1secs counts as 1secs.
+    #[arg(long, value_name = "DURATION", default_value = "15secs", value_parser = duration)]
+    oversubscribed_resources_interval: Duration,
+    /// Controller that kills containers with revocable resources: 'load' (default: none).
+    #[arg(long, value_name = "NAME")]
+    qos_controller: Option<String>,
+    /// Load average over 5 minutes above which the controller 'load' kills.
+    #[arg(long, value_name = "LOAD")]
+    load_threshold_5min: Option<Scalar>,
+    /// Load average over 15 minutes above which the controller 'load' kills.
+    #[arg(long, value_name = "LOAD")]
+    load_threshold_15min: Option<Scalar>,
+    /// Time between two runs of the controller; less than 1secs counts as 1secs.
+    #[arg(long, value_name = "DURATION", default_value = "1secs", value_parser = duration)]
+    qos_correction_interval_min: Duration,
 }
 
-impl Settings {
-    pub(super) fn read(flags: &Flags) -> Result<Self, FlagError> {
-        Ok(Self {
-            estimator: estimator(flags)?.zip(flags.duration("oversubscribed_resources_interval")),
-            controller: controller(flags)?.zip(flags.duration("qos_correction_interval_min")),
+impl OversubscriptionFlags {
+    /// Creates the selected estimator and controller.
+    ///
+    /// # Errors
+    /// A name is unknown, or a flag lacks another one that it needs.
+    pub fn select(&self) -> Result<Oversubscription, InvalidFlag> {
+        Ok(Oversubscription {
+            estimator: self.estimator()?,
+            estimate_interval: self.oversubscribed_resources_interval,
+            controller: self.controller()?,
+            correction_interval: self.qos_correction_interval_min,
         })
     }
 
-    pub(super) fn start(self, agent: &AgentHandle, clock: &Clock) {
-        if let Some((estimator, interval)) = self.estimator {
+    fn estimator(&self) -> Result<Option<Box<dyn ResourceEstimator>>, InvalidFlag> {
+        match self.resource_estimator.as_deref().unwrap_or_default() {
+            "" if self.oversubscribed_resources.is_some() => {
+                Err(invalid("oversubscribed_resources", "needs --resource_estimator=fixed"))
+            }
+            "" => Ok(None),
+            "fixed" | "org_apache_mesos_FixedResourceEstimator" => {
+                let Some(given) = &self.oversubscribed_resources else {
+                    return Err(invalid(
+                        "resource_estimator",
+                        "flag '--oversubscribed_resources' is required",
+                    ));
+                };
+                let estimator = FixedEstimator::new(given.resources.clone());
+                Ok(Some(Box::new(estimator.map_err(|problem| invalid("oversubscribed_resources", problem))?)))
+            }
+            _ => Err(invalid("resource_estimator", "the only estimator is 'fixed'")),
+        }
+    }
+
+    fn controller(&self) -> Result<Option<Box<dyn QosController>>, InvalidFlag> {
+        const NO_CONTROLLER: &str = "needs --qos_controller=load";
+        match self.qos_controller.as_deref().unwrap_or_default() {
+            "" if self.load_threshold_5min.is_some() => Err(invalid("load_threshold_5min", NO_CONTROLLER)),
+            "" if self.load_threshold_15min.is_some() => Err(invalid("load_threshold_15min", NO_CONTROLLER)),
+            "" => Ok(None),
+            "load" | "org_apache_mesos_LoadQoSController" => {
+                let thresholds = [self.load_threshold_5min, self.load_threshold_15min];
+                let thresholds = thresholds.map(|threshold| threshold.map(Scalar::as_f64));
+                let controller = LoadController::new(thresholds, "/proc/loadavg".into());
+                Ok(Some(Box::new(controller.map_err(|problem| invalid("qos_controller", problem))?)))
+            }
+            _ => Err(invalid("qos_controller", "the only controller is 'load'")),
+        }
+    }
+}
+
+/// The selected estimator and controller, with their intervals.
+pub struct Oversubscription {
+    estimator: Option<Box<dyn ResourceEstimator>>,
+    estimate_interval: Duration,
+    controller: Option<Box<dyn QosController>>,
+    correction_interval: Duration,
+}
+
+impl Oversubscription {
+    /// Runs both for an agent, on the thread of the runtime.
+    pub fn start(self, agent: &AgentHandle, clock: &Clock) {
+        if let Some(estimator) = self.estimator {
+            let interval = self.estimate_interval;
             tokio::task::spawn_local(oversubscription::estimate(
                 agent.clone(),
                 clock.clone(),
@@ -81,7 +109,8 @@ impl Settings {
                 estimator,
             ));
         }
-        if let Some((controller, interval)) = self.controller {
+        if let Some(controller) = self.controller {
+            let interval = self.correction_interval;
             tokio::task::spawn_local(oversubscription::control(
                 agent.clone(),
                 clock.clone(),
@@ -89,40 +118,5 @@ impl Settings {
                 controller,
             ));
         }
-    }
-}
-
-fn estimator(flags: &Flags) -> Result<Option<Box<dyn ResourceEstimator>>, FlagError> {
-    let invalid = |problem: String| flags.invalid("oversubscribed_resources", problem);
-    match flags.text("resource_estimator").unwrap_or_default() {
-        "" if flags.is_set("oversubscribed_resources") => {
-            Err(invalid("needs --resource_estimator=fixed".into()))
-        }
-        "" => Ok(None),
-        "fixed" | "org_apache_mesos_FixedResourceEstimator" => {
-            let resources = Resources::parse(flags.required("oversubscribed_resources")?);
-            let estimator = resources.map_err(|error| error.to_string()).and_then(FixedEstimator::new);
-            Ok(Some(Box::new(estimator.map_err(invalid)?)))
-        }
-        _ => Err(flags.invalid("resource_estimator", "the only estimator is 'fixed'")),
-    }
-}
-
-fn controller(flags: &Flags) -> Result<Option<Box<dyn QosController>>, FlagError> {
-    let name = flags.text("qos_controller").unwrap_or_default();
-    let threshold = |flag| match flags.text(flag).map(str::parse::<Scalar>) {
-        None => Ok(None),
-        Some(_) if name.is_empty() => Err(flags.invalid(flag, "needs --qos_controller=load")),
-        Some(Ok(load)) => Ok(Some(load.as_f64())),
-        Some(Err(error)) => Err(flags.invalid(flag, error.to_string())),
-    };
-    let thresholds = [threshold("load_threshold_5min")?, threshold("load_threshold_15min")?];
-    match name {
-        "" => Ok(None),
-        "load" | "org_apache_mesos_LoadQoSController" => {
-            let controller = LoadController::new(thresholds, "/proc/loadavg".into());
-            Ok(Some(Box::new(controller.map_err(|problem| flags.invalid("qos_controller", problem))?)))
-        }
-        _ => Err(flags.invalid("qos_controller", "the only controller is 'load'")),
     }
 }

@@ -1,40 +1,40 @@
 //! Flags that add programs to the life of containers.
 
 use agent::containerizer::isolation::plugins::{PluginKind, PluginSettings};
+use clap::Args;
 
-use crate::flags::{Flag, FlagError, FlagGroup, FlagKind, Flags};
+use crate::flags::parsers::Names;
+use crate::flags::{InvalidFlag, invalid};
 
-pub(super) const FLAGS: FlagGroup = FlagGroup {
-    title: "Plug-ins",
-    flags: &[
-        Flag::new(
-            "hooks",
-            FlagKind::Text("PROGRAM,..."),
-            "Programs that are called when containers start and end",
-        ),
-        Flag::new(
-            "isolator_programs",
-            FlagKind::Text("PROGRAM,..."),
-            "Like --hooks, but a failure ends the container",
-        ),
-        Flag::new(
-            "logger_programs",
-            FlagKind::Text("PROGRAM,..."),
-            "Programs that run beside each container and ship its output",
-        ),
-    ],
-};
+/// Flags that name the plug-ins of an agent.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Plug-ins")]
+pub struct PluginFlags {
+    /// Programs that are called when containers start and end.
+    #[arg(long, value_name = "PROGRAM,...")]
+    pub hooks: Option<Names>,
+    /// Like --hooks, but a failure ends the container.
+    #[arg(long, value_name = "PROGRAM,...")]
+    isolator_programs: Option<Names>,
+    /// Programs that run beside each container and ship its output.
+    #[arg(long, value_name = "PROGRAM,...")]
+    logger_programs: Option<Names>,
+}
 
-pub(super) fn settings(flags: &Flags) -> Result<PluginSettings, FlagError> {
-    let mut settings = PluginSettings::default();
-    for (flag, kind) in [
-        ("isolator_programs", PluginKind::Isolator),
-        ("hooks", PluginKind::Hook),
-        ("logger_programs", PluginKind::Logger),
-    ] {
-        for path in flags.list(flag) {
-            settings.add(kind, path).map_err(|problem| flags.invalid(flag, problem))?;
-        }
+impl PluginFlags {
+    /// Finds the programs that the flags name.
+    ///
+    /// # Errors
+    /// A name is not the absolute path of an executable file.
+    pub fn settings(&self) -> Result<PluginSettings, InvalidFlag> {
+        let mut settings = PluginSettings::default();
+        let mut add = |flag, kind, paths| {
+            let added = Names::of(paths).iter().try_for_each(|path| settings.add(kind, path));
+            added.map_err(|problem| invalid(flag, problem))
+        };
+        add("isolator_programs", PluginKind::Isolator, &self.isolator_programs)?;
+        add("hooks", PluginKind::Hook, &self.hooks)?;
+        add("logger_programs", PluginKind::Logger, &self.logger_programs)?;
+        Ok(settings)
     }
-    Ok(settings)
 }

@@ -3,27 +3,90 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use agent::checkpoint::{self, DiskStore, OpenCheckpoint};
 use agent::containerizer::{LauncherKind, ProcessConfig};
 use agent::core::checkpoint::{AgentRecord, ContainerSettings, ExecutorRecord, Record, RecordKey};
 use agent::core::{AgentConfig, ReconfigurationPolicy, RecoveryMode};
 use agent::shell::AgentHandle;
+use anyhow::{Result, anyhow, bail};
+use clap::{Args, ValueEnum};
 use libactor::Node;
+use protocol::wire::common::VersionInfo;
 
-use super::super::{CommandError, inspect_journal};
-use crate::flags::Flags;
-use crate::runtime::{ListenConfig, ListenError};
+use super::containers::LauncherName;
+use crate::flags::parsers::duration;
+use crate::node::listen::{ListenConfig, ListenError};
+use crate::process::journal;
 
 /// File with an ID that changes at each boot of the host. Source: Linux.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Opens the checkpoint in the work directory, or creates it.
-pub(super) fn open_checkpoint(flags: &Flags, work_dir: &Path) -> Result<OpenCheckpoint, CommandError> {
-    let strict = flags.switch("strict");
-    // With --strict=false the operator expects damage, so a journal that was closed cleanly is inspected too.
-    let inspect = |directory: &Path| inspect_journal::inspect("agent", directory, !strict);
-    Ok(DiskStore::open_verified(&checkpoint::directory(work_dir), strict, &inspect)?)
+/// Flags for the restart of an agent.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Recovery")]
+pub struct RecoveryFlags {
+    /// What to do with the executors of the previous agent process: reconnect to them; or kill them, report
+    /// it, unregister and exit. The next start after a cleanup registers a new agent.
+    #[arg(long, value_name = "NAME", default_value = "reconnect")]
+    recover: RecoverAction,
+    /// Exit if the checkpoint is damaged; with --no-strict, set the unreadable part aside and continue.
+    #[arg(long, default_value_t = true)]
+    strict: bool,
+    /// Changes of resources and attributes that a restart may make: none; additions; or any, as long as the
+    /// running tasks fit.
+    #[arg(long, value_name = "NAME", default_value = "compatible")]
+    reconfiguration_policy: AllowedChanges,
+    /// Time that executors wait for a stopped agent to restart, if their framework uses checkpoints.
+    #[arg(long, value_name = "DURATION", default_value = "15mins", value_parser = duration)]
+    recovery_timeout: Duration,
+    /// Time for executors to reregister with a restarted agent.
+    #[arg(long, value_name = "DURATION", default_value = "2secs", value_parser = duration)]
+    executor_reregistration_timeout: Duration,
+}
+
+/// The values of `--recover`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum RecoverAction {
+    Reconnect,
+    Cleanup,
+}
+
+/// The values of `--reconfiguration_policy`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum AllowedChanges {
+    Equal,
+    Additive,
+    Compatible,
+}
+
+impl RecoveryFlags {
+    /// Opens the checkpoint in the work directory, or creates it.
+    ///
+    /// # Errors
+    /// The checkpoint cannot be opened, or is damaged although `--strict` is set.
+    pub fn open_checkpoint(&self, work_dir: &Path) -> Result<OpenCheckpoint> {
+        // With --strict=false the operator expects damage, so a journal that was closed cleanly is inspected too.
+        let inspect = |directory: &Path| journal::inspect("agent", directory, !self.strict);
+        Ok(DiskStore::open_verified(&checkpoint::directory(work_dir), self.strict, &inspect)?)
+    }
+
+    /// Applies the flags to the configuration of an agent.
+    pub fn apply(&self, config: &mut AgentConfig) {
+        config.recovery_timeout = self.recovery_timeout;
+        config.executor_reregistration_timeout = self.executor_reregistration_timeout;
+        config.recover = match self.recover {
+            RecoverAction::Reconnect => RecoveryMode::Reconnect,
+            RecoverAction::Cleanup => RecoveryMode::Cleanup,
+        };
+        config.reconfiguration_policy = match self.reconfiguration_policy {
+            AllowedChanges::Equal => ReconfigurationPolicy::Equal,
+            AllowedChanges::Additive => ReconfigurationPolicy::Additive,
+            AllowedChanges::Compatible => ReconfigurationPolicy::Compatible,
+        };
+        config.boot_id = boot_id();
+    }
 }
 
 /// Executors that a previous agent process has left, and that may still be running.
@@ -34,7 +97,7 @@ pub(super) struct PreviousExecutors<'a> {
 
 impl<'a> PreviousExecutors<'a> {
     /// Returns the executors in a checkpoint, or `None` if there are none to reconnect to.
-    pub(super) fn find(flags: &Flags, checkpoint: &'a OpenCheckpoint) -> Option<Self> {
+    pub(super) fn find(flags: &RecoveryFlags, checkpoint: &'a OpenCheckpoint) -> Option<Self> {
         let records = &checkpoint.records.0;
         let Some(Record::Agent(agent)) = records.get(&RecordKey::Agent) else { return None };
         let executors = records.values().filter_map(|record| match record {
@@ -43,7 +106,7 @@ impl<'a> PreviousExecutors<'a> {
         });
         let executors: Vec<_> = executors.collect();
         let rebooted = !agent.boot_id.is_empty() && agent.boot_id != boot_id();
-        let reconnects = flags.text("recover") != Some("cleanup");
+        let reconnects = flags.recover == RecoverAction::Reconnect;
         (reconnects && !rebooted && !executors.is_empty()).then_some(Self { agent, executors })
     }
 
@@ -51,15 +114,14 @@ impl<'a> PreviousExecutors<'a> {
     ///
     /// # Errors
     /// It was at another path.
-    pub(super) fn check_work_dir(&self, moved_from: Option<&Path>) -> Result<(), CommandError> {
+    pub(super) fn check_work_dir(&self, moved_from: Option<&Path>) -> Result<()> {
         let Some(previous) = moved_from else { return Ok(()) };
-        Err(format!(
+        bail!(
             "the work directory was at {previous} when its {running} running executors started, and they use that path. Start \
              the agent with the directory at {previous} until they have terminated, or reboot the host",
             previous = previous.display(),
             running = self.executors.len(),
         )
-        .into())
     }
 
     /// Keeps the settings with which the containers were launched: with others, they could not be found.
@@ -74,7 +136,7 @@ impl<'a> PreviousExecutors<'a> {
                 );
             }
         }
-        config.kind = launcher_kind(Some(&recorded.launcher));
+        config.kind = LauncherName::from_str(&recorded.launcher, false).unwrap_or(LauncherName::Auto).into();
         config.cgroups_root.clone_from(&recorded.cgroups_root);
         config.runtime_dir.clone_from(&recorded.runtime_dir);
         config.previous_isolation =
@@ -85,7 +147,7 @@ impl<'a> PreviousExecutors<'a> {
     ///
     /// # Errors
     /// This host does not have an address any more, or another process uses it.
-    pub(super) async fn listen(&self, node: &Node) -> Result<(), CommandError> {
+    pub(super) async fn listen(&self, node: &Node) -> Result<()> {
         let unknown = SocketAddr::new(node.address().ip(), self.agent.info.port);
         let addresses = self.executors.iter().map(|executor| executor.agent_address.unwrap_or(unknown));
         for address in addresses.collect::<BTreeSet<_>>() {
@@ -93,7 +155,7 @@ impl<'a> PreviousExecutors<'a> {
                 continue;
             }
             node.listen_also(address).await.map_err(|error| {
-                format!(
+                anyhow!(
                     "running executors expect this agent at {address}, but it cannot use that address: {error}. Make the address \
                      available and start again, or start once with --recover=cleanup, which kills all tasks"
                 )
@@ -128,47 +190,23 @@ pub(super) fn settings_to_record(config: &ProcessConfig) -> ContainerSettings {
     }
 }
 
-/// Parses a value of `--launcher`.
-pub(super) fn launcher_kind(text: Option<&str>) -> LauncherKind {
-    match text {
-        Some("linux") => LauncherKind::Cgroup,
-        Some("posix") => LauncherKind::Posix,
-        _ => LauncherKind::Auto,
-    }
-}
-
 /// Opens the agent's socket. With `--port=0` it uses the previous port if that is free.
 pub(super) async fn bind(
     listen: ListenConfig,
     actor: &str,
+    version: &VersionInfo,
     checkpoint: &OpenCheckpoint,
 ) -> Result<Node, ListenError> {
     let previous = checkpoint.records.0.get(&RecordKey::Agent).and_then(|record| match record {
         Record::Agent(agent) => Some(agent.info.port),
         _ => None,
     });
-    if let (0, Some(port)) = (listen.port, previous)
-        && let Ok(node) = (ListenConfig { port, ..listen.clone() }).bind(actor).await
+    if let Some(port) = previous.filter(|_| listen.port == 0)
+        && let Ok(node) = (ListenConfig { port, ..listen.clone() }).bind(actor, version).await
     {
         return Ok(node);
     }
-    listen.bind(actor).await
-}
-
-/// Adds the settings for recovery to the configuration of the agent.
-pub(super) fn configure(flags: &Flags, config: &mut AgentConfig) {
-    flags.assign_duration("recovery_timeout", &mut config.recovery_timeout);
-    flags.assign_duration("executor_reregistration_timeout", &mut config.executor_reregistration_timeout);
-    config.recover = match flags.text("recover") {
-        Some("cleanup") => RecoveryMode::Cleanup,
-        _ => RecoveryMode::Reconnect,
-    };
-    config.reconfiguration_policy = match flags.text("reconfiguration_policy") {
-        Some("equal") => ReconfigurationPolicy::Equal,
-        Some("additive") => ReconfigurationPolicy::Additive,
-        _ => ReconfigurationPolicy::Compatible,
-    };
-    config.boot_id = boot_id();
+    listen.bind(actor, version).await
 }
 
 /// Returns the ID of the host's boot. An empty ID means that reboots go undetected.
@@ -197,7 +235,8 @@ pub(super) async fn log_shutdown(handle: &AgentHandle, signal: i32) {
             snapshot.frameworks.values().filter(|framework| framework.info.checkpoint == checkpoint);
         frameworks.map(|framework| framework.executors.len()).sum::<usize>()
     };
-    let (running, stopped) = (count_executors(true), count_executors(false));
+    let running = count_executors(true);
+    let stopped = count_executors(false);
     tracing::info!(
         signal,
         "shutting down; {running} executors keep running{}. Restart the agent with the same --work_dir within {:?} to \

@@ -1,80 +1,163 @@
-//! Settings for sandboxes: downloads, output of tasks, disk and port limits, and garbage collection.
+//! Flags for sandboxes: downloads, output of tasks, disk and port limits, and garbage collection.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use agent::containerizer::ProcessConfig;
-use agent::containerizer::isolation::ports::PortsSettings;
-use agent::sandbox_gc::SandboxGcSettings;
+use anyhow::Context as _;
+use clap::{Args, ValueEnum};
 use protocol::notation::ByteSize;
 use protocol::{Ranges, Resources, Scalar};
 
-use crate::flags::{FlagError, Flags};
+use crate::flags::parsers::{duration, fraction, optional_path};
+use crate::flags::{InvalidFlag, invalid};
 
-fn gc_settings(flags: &Flags) -> Result<SandboxGcSettings, FlagError> {
-    let includes_nested = flags.switch("gc_non_executor_container_sandboxes");
-    let mut settings = SandboxGcSettings { includes_nested, ..Default::default() };
-    flags.assign_duration("gc_delay", &mut settings.delay);
-    flags.assign_duration("disk_watch_interval", &mut settings.interval);
-    if let Some(text) = flags.text("gc_disk_headroom") {
-        let fraction = text.parse::<Scalar>().ok().filter(|fraction| fraction.millis() <= 1000);
-        let fraction =
-            fraction.ok_or_else(|| flags.invalid("gc_disk_headroom", "expected a fraction from 0 to 1"))?;
-        settings.headroom_millionths = fraction.millis() * 1000;
+/// Flags for the downloads into sandboxes.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Fetcher")]
+pub struct FetcherFlags {
+    /// Cache for downloaded files (default: 'fetch' in the work directory).
+    #[arg(long, value_name = "DIR")]
+    fetcher_cache_dir: Option<PathBuf>,
+    /// Maximum size of the cache.
+    #[arg(long, value_name = "SIZE", default_value = "2GB")]
+    fetcher_cache_size: ByteSize,
+    /// Fail a download that receives no data for this long.
+    #[arg(long, value_name = "DURATION", default_value = "1mins", value_parser = duration)]
+    pub fetcher_stall_timeout: Duration,
+    /// Maximum size of the downloaded and unpacked files of one container.
+    #[arg(long, value_name = "SIZE", default_value = "10GB")]
+    fetcher_max_unpacked_size: ByteSize,
+    /// Directory for relative paths in the URIs of commands.
+    #[arg(long, value_name = "DIR", value_parser = optional_path)]
+    frameworks_home: Option<PathBuf>,
+}
+
+impl FetcherFlags {
+    /// Applies the flags to the configuration of the containerizer.
+    pub fn apply(&self, config: &mut ProcessConfig) {
+        let fetcher = &mut config.fetcher;
+        fetcher.cache_dir.clone_from(&self.fetcher_cache_dir);
+        fetcher.cache_bytes = self.fetcher_cache_size.bytes();
+        fetcher.stall_timeout = self.fetcher_stall_timeout;
+        fetcher.max_bytes = self.fetcher_max_unpacked_size.bytes();
+        fetcher.frameworks_home.clone_from(&self.frameworks_home);
     }
-    Ok(settings)
 }
 
-/// Adds the settings for sandboxes to the configuration of the containerizer. `offered` are the resources of the agent.
-pub(super) fn configure(
-    flags: &Flags,
-    offered: &Resources,
-    config: &mut ProcessConfig,
-) -> Result<(), FlagError> {
-    let assign_size =
-        |name, target: &mut u64| *target = flags.parsed::<ByteSize>(name).map_or(*target, |size| size.0);
-    let fetcher = &mut config.fetcher;
-    fetcher.cache_dir = flags.text("fetcher_cache_dir").map(PathBuf::from);
-    fetcher.frameworks_home = flags.text("frameworks_home").map(PathBuf::from);
-    assign_size("fetcher_cache_size", &mut fetcher.cache_bytes);
-    assign_size("fetcher_max_unpacked_size", &mut fetcher.max_bytes);
-    flags.assign_duration("fetcher_stall_timeout", &mut fetcher.stall_timeout);
-    let logger = &mut config.logger;
-    logger.rotate = flags.text("container_logger") != Some("plain");
-    assign_size("max_stdout_size", &mut logger.max_stdout_bytes);
-    assign_size("max_stderr_size", &mut logger.max_stderr_bytes);
-    logger.max_rotated_files = flags.parsed("max_log_files").unwrap_or(logger.max_rotated_files);
-    let disk = &mut config.settings.disk;
-    disk.enforce = flags.switch("enforce_container_disk_quota");
-    flags.assign_duration("container_disk_watch_interval", &mut disk.interval);
-    config.settings.ports = port_settings(flags, offered)?;
-    config.sandbox_gc = gc_settings(flags)?;
-    Ok(())
+/// Flags for the size and the removal of sandboxes.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Sandboxes")]
+pub struct SandboxFlags {
+    /// Maximum time to keep the sandboxes of terminated executors; shorter if the disk fills up.
+    #[arg(long, value_name = "DURATION", default_value = "1weeks", value_parser = duration)]
+    gc_delay: Duration,
+    /// Fraction of the disk to keep free: sandboxes are kept for gc_delay * (1 - headroom - disk usage).
+    #[arg(long, value_name = "FRACTION", default_value = "0.1", value_parser = fraction)]
+    gc_disk_headroom: Scalar,
+    /// Also remove the sandboxes of terminated tasks of pods and other nested containers while their executor
+    /// runs.
+    #[arg(long, default_value_t = true)]
+    gc_non_executor_container_sandboxes: bool,
+    /// Interval at which the disk usage is checked.
+    #[arg(long, value_name = "DURATION", default_value = "1mins", value_parser = duration)]
+    disk_watch_interval: Duration,
+    /// Kill containers whose sandbox exceeds their disk resource (disk/du).
+    #[arg(long)]
+    enforce_container_disk_quota: bool,
+    /// Interval at which the size of sandboxes is measured (disk/du).
+    #[arg(long, value_name = "DURATION", default_value = "15secs", value_parser = duration)]
+    container_disk_watch_interval: Duration,
 }
 
-fn port_settings(flags: &Flags, offered: &Resources) -> Result<PortsSettings, FlagError> {
-    let isolated = match flags.text("container_ports_isolated_range") {
-        Some(text) => Some(parse_ports(text).ok_or_else(|| {
-            flags.invalid("container_ports_isolated_range", "expected a range of ports such as [1000-2000]")
-        })?),
-        None => None,
-    };
-    let offered_only = flags.switch("check_agent_port_range_only");
-    if offered_only && isolated.is_some() {
-        let problem = "it can't be combined with --container_ports_isolated_range";
-        return Err(flags.invalid("check_agent_port_range_only", problem));
+impl SandboxFlags {
+    /// Applies the flags to the configuration of the containerizer.
+    pub fn apply(&self, config: &mut ProcessConfig) {
+        let collector = &mut config.sandbox_gc;
+        collector.delay = self.gc_delay;
+        collector.headroom_millionths = self.gc_disk_headroom.millis() * 1000;
+        collector.includes_nested = self.gc_non_executor_container_sandboxes;
+        collector.interval = self.disk_watch_interval;
+        config.settings.disk.enforce = self.enforce_container_disk_quota;
+        config.settings.disk.interval = self.container_disk_watch_interval;
     }
-    let mut settings = PortsSettings {
-        enforce: flags.switch("enforce_container_ports"),
-        isolated,
-        offered_only,
-        offered: offered.ranges("ports"),
-        ..PortsSettings::default()
-    };
-    flags.assign_duration("container_ports_watch_interval", &mut settings.interval);
-    Ok(settings)
 }
 
-fn parse_ports(text: &str) -> Option<Ranges> {
-    let ranges = format!("ports:{text}").parse::<Resources>().ok()?.ranges("ports");
-    (!ranges.is_empty()).then_some(ranges)
+/// Flags for the files `stdout` and `stderr` in sandboxes.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Output of tasks")]
+pub struct OutputFlags {
+    /// Whether the stdout and stderr files of tasks are rotated or grow without limit.
+    #[arg(long, value_name = "NAME", default_value = "bounded")]
+    container_logger: LoggerName,
+    /// Size at which stdout is rotated to stdout.1.
+    #[arg(long, value_name = "SIZE", default_value = "10MB")]
+    max_stdout_size: ByteSize,
+    /// Size at which stderr is rotated to stderr.1.
+    #[arg(long, value_name = "SIZE", default_value = "10MB")]
+    max_stderr_size: ByteSize,
+    /// Number of rotated files to keep of each.
+    #[arg(long, value_name = "N", default_value = "1")]
+    max_log_files: u64,
+}
+
+/// The values of `--container_logger`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum LoggerName {
+    Bounded,
+    Plain,
+}
+
+impl OutputFlags {
+    /// Applies the flags to the configuration of the containerizer.
+    pub fn apply(&self, config: &mut ProcessConfig) {
+        let logger = &mut config.logger;
+        logger.rotate = self.container_logger == LoggerName::Bounded;
+        logger.max_stdout_bytes = self.max_stdout_size.bytes();
+        logger.max_stderr_bytes = self.max_stderr_size.bytes();
+        logger.max_rotated_files = self.max_log_files;
+    }
+}
+
+/// Flags for the ports on which containers may listen.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Ports of tasks")]
+pub struct PortFlags {
+    /// Kill containers that listen on ports which are not among their resources (network/ports).
+    #[arg(long)]
+    enforce_container_ports: bool,
+    /// Ports to check, such as [1000-2000] (default: all but the ephemeral ports of the kernel).
+    #[arg(long, value_name = "RANGE", value_parser = port_ranges)]
+    container_ports_isolated_range: Option<Ranges>,
+    /// Check only the ports that the agent offers.
+    #[arg(long)]
+    check_agent_port_range_only: bool,
+    /// Interval at which the listening sockets of containers are checked.
+    #[arg(long, value_name = "DURATION", default_value = "30secs", value_parser = duration)]
+    container_ports_watch_interval: Duration,
+}
+
+impl PortFlags {
+    /// Applies the flags to the configuration of the containerizer.
+    ///
+    /// # Errors
+    /// Two flags select the ports to check.
+    pub fn apply(&self, config: &mut ProcessConfig) -> Result<(), InvalidFlag> {
+        if self.check_agent_port_range_only && self.container_ports_isolated_range.is_some() {
+            let problem = "it can't be combined with --container_ports_isolated_range";
+            return Err(invalid("check_agent_port_range_only", problem));
+        }
+        let ports = &mut config.settings.ports;
+        ports.enforce = self.enforce_container_ports;
+        ports.isolated.clone_from(&self.container_ports_isolated_range);
+        ports.offered_only = self.check_agent_port_range_only;
+        ports.interval = self.container_ports_watch_interval;
+        Ok(())
+    }
+}
+
+fn port_ranges(text: &str) -> anyhow::Result<Ranges> {
+    let resources = format!("ports:{text}").parse::<Resources>().ok();
+    let ranges = resources.map(|resources| resources.ranges("ports")).filter(|ranges| !ranges.is_empty());
+    ranges.context("expected a range of ports such as [1000-2000]")
 }

@@ -4,73 +4,96 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use access::audit::AuditLog;
+use access::credentials::read_credential;
 use access::login::{CramKey, JwtKey};
 use access::messages::AGENT;
+use anyhow::{Context as _, Result, bail};
+use clap::Args;
 use libactor::Node;
 use libactor::detect::Leader;
+use libactor::login::Token;
 use libactor::security::{NodeRole, read_certificate, write_private};
 use tokio::sync::watch;
 
-use super::audit::AuditLog;
-use super::policy::DaemonPolicy;
-use super::{RENEWAL_INTERVAL, directory};
-use crate::commands::{CommandError, daemon};
-use crate::flags::{FlagError, Flags};
-use crate::runtime::ListenConfig;
+use crate::flags::parsers::SecretFile;
+use crate::flags::{InvalidFlag, invalid};
+use crate::node::listen::ListenConfig;
+use crate::node::logins::LoginFlags;
+use crate::node::policy::{DaemonPolicy, LoginRules};
+use crate::node::{RENEWAL_INTERVAL, security_directory};
 
 /// Minimum length of the secret in `--jwt_secret_key`.
 const MIN_SECRET_BYTES: usize = 16;
 
-/// Returns whether the agent may follow masters of Apache Mesos on other hosts.
-pub fn accepts_mesos(flags: &Flags) -> bool {
-    match flags.is_set("mesos_masters") {
-        true => flags.switch("mesos_masters"),
-        false => flags.switch("insecure") || flags.text("credential").is_some_and(|file| !file.is_empty()),
-    }
+/// Flags for the logins of executors, and for masters of Apache Mesos.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Security")]
+pub struct AgentSecurityFlags {
+    /// Reject executors without a token, even if they run in the container of their task.
+    #[arg(long)]
+    authenticate_http_executors: bool,
+    /// File with the secret that signs the tokens of executors (default: one in the work directory).
+    #[arg(long, value_name = "FILE", alias = "executor_secret_key")]
+    jwt_secret_key: Option<SecretFile>,
+    /// Also follow masters of Apache Mesos, which are trusted by their address (default: with --credential or
+    /// --insecure).
+    #[arg(long)]
+    mesos_masters: Option<bool>,
+    /// File with the login for masters of Apache Mesos.
+    #[arg(long, value_name = "FILE")]
+    credential: Option<SecretFile>,
 }
 
-/// Reads the login for masters of Apache Mesos.
-pub fn credential(flags: &Flags) -> Result<Option<CramKey>, FlagError> {
-    let Some(location) = flags.text("credential").filter(|file| !file.is_empty()) else { return Ok(None) };
-    match super::credentials::read_credential(location).as_deref() {
-        Ok([only]) => Ok(Some(CramKey::new(&only.principal, &only.secret))),
-        Ok(_) => Err(flags.invalid("credential", "the file must contain exactly one principal")),
-        Err(error) => Err(flags.invalid("credential", error.to_string())),
+impl AgentSecurityFlags {
+    /// Returns whether the agent may follow masters of Apache Mesos on other hosts.
+    pub fn accepts_mesos(&self, is_insecure: bool) -> bool {
+        self.mesos_masters.unwrap_or(is_insecure || SecretFile::path(&self.credential).is_some())
     }
-}
 
-/// Protects the node that an agent is about to open. Returns the key that signs the tokens of executors.
-///
-/// # Errors
-/// A file cannot be read or written, or `--join_token` is not valid.
-pub fn protect(
-    listen: &mut ListenConfig,
-    flags: &Flags,
-    work_dir: &Path,
-) -> Result<Option<JwtKey>, CommandError> {
-    let directory = directory(work_dir)?;
-    let key = JwtKey::new(&executor_secret(flags, &directory)?);
-    listen.policy = DaemonPolicy::of_agent(flags, key.clone())?;
-    if listen.policy.is_none() {
-        tracing::warn!("everyone who reaches this agent can run commands on it, because of --insecure");
-        return Ok(None);
+    /// Reads the login for masters of Apache Mesos.
+    ///
+    /// # Errors
+    /// The file is not valid.
+    pub fn credential(&self) -> Result<Option<CramKey>, InvalidFlag> {
+        let Some(path) = SecretFile::path(&self.credential) else { return Ok(None) };
+        match read_credential(path).as_deref() {
+            Ok([only]) => Ok(Some(CramKey::new(&only.principal, &only.secret))),
+            Ok(_) => Err(invalid("credential", "the file must contain exactly one principal")),
+            Err(error) => Err(invalid("credential", error)),
+        }
     }
-    if let Some(policy) = &listen.policy {
+
+    /// Protects the node that an agent is about to open. Returns the key that signs the tokens of executors,
+    /// unless the agent is open to everyone.
+    ///
+    /// # Errors
+    /// A file cannot be read or written.
+    pub fn protect(
+        &self,
+        listen: &mut ListenConfig,
+        logins: &LoginFlags,
+        hostname: String,
+        token: Option<Token>,
+        work_dir: &Path,
+    ) -> Result<Option<JwtKey>> {
+        let directory = security_directory(work_dir)?;
+        let key = JwtKey::new(&executor_secret(SecretFile::path(&self.jwt_secret_key), &directory)?);
+        let mut rules = LoginRules::new("agent");
+        rules.protected.executors = self.authenticate_http_executors;
+        rules.executor_key = Some(key.clone());
+        listen.policy = logins.policy(|| Ok(rules))?;
+        let Some(policy) = &listen.policy else {
+            tracing::warn!("everyone who reaches this agent can run commands on it, because of --insecure");
+            return Ok(None);
+        };
         policy.accounts.set_tokens_complete(false);
         policy.set_audit_log(Arc::new(AuditLog::open(&work_dir.join("audit.log"))?));
+        let addresses = listen.advertise_ip.iter().chain([&listen.ip]).filter(|ip| !ip.is_unspecified());
+        let names = [hostname].into_iter().chain(addresses.map(ToString::to_string)).collect();
+        listen.role = Some(NodeRole { role: AGENT.to_owned(), token, names, directory: Some(directory) });
+        Ok(Some(key))
     }
-    let mut names = vec![daemon::hostname(flags)];
-    names.extend(
-        listen
-            .advertise_ip
-            .iter()
-            .chain([&listen.ip])
-            .filter(|ip| !ip.is_unspecified())
-            .map(ToString::to_string),
-    );
-    let token = listen.join_token.take();
-    listen.role = Some(NodeRole { role: AGENT.to_owned(), token, names, directory: Some(directory) });
-    Ok(Some(key))
 }
 
 /// Uses the certificate that the agent got before, and renews it in time. Follows the tokens and revoked nodes of the cluster.
@@ -82,17 +105,19 @@ pub fn keep_certificate(
     policy: Option<Arc<DaemonPolicy>>,
     work_dir: &Path,
     mut master: watch::Receiver<Option<Leader>>,
-) -> Result<(), CommandError> {
+) -> Result<()> {
     // An expired certificate explains why the agent cannot log in, and is valid again if a wrong clock is corrected.
-    if let Some(certificate) = read_certificate(&directory(work_dir)?)? {
+    if let Some(certificate) = read_certificate(&security_directory(work_dir)?)? {
         node.security().set_certificate(certificate)?;
     }
-    let access = ::agent::access::follow(node, master.clone())?;
-    let mut first = access.clone();
-    super::access::follow(node, policy, access, async move {
-        // An error means that the agent is ending.
-        let _ = first.changed().await;
-    });
+    let state = agent::access::follow(node, master.clone())?;
+    if let Some(policy) = policy {
+        let mut first = state.clone();
+        access::follow::follow(node, policy.accounts.clone(), state, async move {
+            // An error means that the agent is ending.
+            let _ = first.changed().await;
+        });
+    }
     let node = node.clone();
     tokio::task::spawn_local(async move {
         loop {
@@ -115,15 +140,14 @@ pub fn keep_certificate(
 }
 
 /// Returns the secret that signs the tokens of executors. It survives restarts, because executors do.
-fn executor_secret(flags: &Flags, directory: &Path) -> Result<Vec<u8>, CommandError> {
-    if let Some(path) = flags.text("jwt_secret_key").filter(|path| !path.is_empty()) {
-        let path = path.trim_start_matches("file://");
+fn executor_secret(given: Option<&str>, directory: &Path) -> Result<Vec<u8>> {
+    if let Some(path) = given {
         let secret = std::fs::read(path);
-        let secret = secret.map_err(|error| flags.invalid("jwt_secret_key", format!("{path}: {error}")))?;
+        let secret = secret.map_err(|error| invalid("jwt_secret_key", format!("{path}: {error}")))?;
         if secret.trim_ascii().len() < MIN_SECRET_BYTES {
             let problem =
                 format!("{path} has fewer than {MIN_SECRET_BYTES} bytes, so tokens could be forged");
-            return Err(flags.invalid("jwt_secret_key", problem).into());
+            return Err(invalid("jwt_secret_key", problem).into());
         }
         return Ok(secret);
     }
@@ -132,9 +156,10 @@ fn executor_secret(flags: &Flags, directory: &Path) -> Result<Vec<u8>, CommandEr
         Ok(secret) if secret.len() >= 32 => return Ok(secret),
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(format!("{}: {error}", path.display()).into()),
+        Err(error) => bail!("{}: {error}", path.display()),
     }
-    let random = || libactor::entropy().ok_or("the system provides no random numbers").map(u128::to_ne_bytes);
+    let random =
+        || libactor::entropy().context("the system provides no random numbers").map(u128::to_ne_bytes);
     let secret = [random()?, random()?].concat();
     write_private(&path, &secret)?;
     Ok(secret)

@@ -1,188 +1,190 @@
-//! Declarations of flags, and the checks of their values.
+//! The flags of a daemon as the readers of the sources need them, derived from the daemon's struct.
+
+use std::any::TypeId;
+use std::error::Error as _;
+use std::num::ParseIntError;
+use std::time::Duration;
 
 use access::Acls;
-use protocol::notation::{ByteSize, Percent, Rate, Span};
-use protocol::resources::Resources;
-use protocol::{Attributes, resources::Scalar};
+use anyhow::{anyhow, bail};
+use clap::{Arg, ArgAction, Args, Command};
+use protocol::Attributes;
+use protocol::notation::{Span, Switch};
 
-/// Declares one flag of a command.
-#[derive(Clone, Copy, Debug)]
-pub struct Flag {
+use super::mesos::MesosFlag;
+use super::parsers::{ResourcesText, SecretFile, SecretText, VariableList};
+
+/// The struct with all flags of a daemon.
+pub trait DaemonFlags: Args {
+    /// Name of the command, such as `master`.
+    const COMMAND: &'static str;
+    /// Tables of the flags that Mesos has in addition.
+    const MESOS_FLAGS: &'static [&'static [MesosFlag]];
+}
+
+/// Returns the command of a daemon for the help, the manual and the completion.
+pub fn command<T: DaemonFlags>() -> Command {
+    let names: Vec<&str> = T::MESOS_FLAGS.iter().copied().flatten().map(|flag| flag.name).collect();
+    let command = T::augment_args(Command::new(T::COMMAND));
+    let own = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+    command.after_help(format!(
+        "{own}Flags of Mesos that have no effect, or must have their default: {}.\n\n\
+         Flags can also be set as environment variables (MESOS_WORK_DIR for --work_dir). The value \
+         file:///PATH is read from that file.",
+        names.join(", ")
+    ))
+}
+
+/// Returns a parser for the fields of a struct, in which each flag takes a value, as in `--quiet=false`.
+pub(super) fn parser<T: Args>(name: &'static str) -> Command {
+    T::augment_args(bare_command(name)).mut_args(|argument| match argument.get_action() {
+        ArgAction::SetTrue if argument.get_default_values().is_empty() => {
+            argument.action(ArgAction::Set).default_value("false")
+        }
+        _ => argument.action(ArgAction::Set),
+    })
+}
+
+fn bare_command(name: &'static str) -> Command {
+    Command::new(name).no_binary_name(true).disable_help_flag(true)
+}
+
+/// Types of values that the sources treat in a special way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FlagKind {
+    /// Needs no value, and can be negated with `no-`.
+    Switch,
+    Duration,
+    /// See [`SecretText`].
+    Secret,
+    /// See [`SecretFile`].
+    SecretFile,
+    Resources,
+    Attributes,
+    Acls,
+    /// A list of the form `KEY=VALUE,...`, which is a table in TOML.
+    Pairs,
+    Other,
+}
+
+/// The declaration that a flag was derived from.
+#[derive(Debug)]
+pub(super) enum Definition {
+    /// A field of the daemon's struct.
+    Field(Box<Arg>),
+    Mesos(&'static MesosFlag),
+}
+
+/// One flag of a daemon.
+#[derive(Debug)]
+pub(super) struct Flag {
     /// Name with underscores, as in Mesos.
-    pub name: &'static str,
-    /// Former names, which Mesos accepts too.
-    pub aliases: &'static [&'static str],
-    /// Letter of the short form, such as `-o`.
-    pub short: Option<char>,
-    /// Whether the values of several occurrences on the command line are joined by commas.
-    pub is_repeatable: bool,
+    pub name: String,
     pub kind: FlagKind,
-    pub default: Option<&'static str>,
-    /// Description in one or two sentences, without a final period.
-    pub help: &'static str,
+    pub definition: Definition,
 }
 
 impl Flag {
-    pub const fn new(name: &'static str, kind: FlagKind, help: &'static str) -> Self {
-        Self { name, aliases: &[], short: None, is_repeatable: false, kind, default: None, help }
+    /// Returns the flags of a daemon: the fields of its struct in their order, and then those of Mesos.
+    pub(super) fn all<T: DaemonFlags>() -> Vec<Self> {
+        let mut flags = Vec::new();
+        for argument in parser::<T>(T::COMMAND).get_arguments() {
+            let name = argument.get_id().to_string();
+            let definition = Definition::Field(Box::new(argument.clone()));
+            flags.push(Self { name, kind: kind_of(argument), definition });
+        }
+        for flag in T::MESOS_FLAGS.iter().copied().flatten() {
+            let kind = if flag.is_switch { FlagKind::Switch } else { FlagKind::Other };
+            flags.push(Self { name: flag.name.to_owned(), kind, definition: Definition::Mesos(flag) });
+        }
+        flags
     }
 
-    /// Declares a flag of Mesos that has no effect, for this reason. Each value is accepted with a warning.
-    pub const fn ineffective(name: &'static str, reason: &'static str) -> Self {
-        let kind = MesosFlag { is_switch: false, harmless: &[], is_rejected: false };
-        Self::new(name, FlagKind::Mesos(kind), reason)
+    /// Returns whether this is the flag's name or one of its former names.
+    pub(super) fn has_name(&self, name: &str) -> bool {
+        let is_alias = match &self.definition {
+            Definition::Field(argument) => argument.get_all_aliases().is_some_and(|all| all.contains(&name)),
+            Definition::Mesos(flag) => flag.aliases.contains(&name),
+        };
+        self.name == name || is_alias
     }
 
-    /// Declares a switch of Mesos that has no effect, for this reason.
-    pub const fn ineffective_switch(name: &'static str, reason: &'static str) -> Self {
-        let kind = MesosFlag { is_switch: true, harmless: &[], is_rejected: false };
-        Self::new(name, FlagKind::Mesos(kind), reason)
+    pub(super) fn is_switch(&self) -> bool {
+        self.kind == FlagKind::Switch
     }
 
-    /// Declares a flag of Mesos whose function is missing. It is rejected with this advice, unless it has one of the
-    /// `harmless` values or none.
-    pub const fn unsupported(
-        name: &'static str,
-        harmless: &'static [&'static str],
-        advice: &'static str,
-    ) -> Self {
-        let kind = MesosFlag { is_switch: false, harmless, is_rejected: true };
-        Self::new(name, FlagKind::Mesos(kind), advice)
+    /// Returns clap's declaration, unless the flag is one of Mesos without a function.
+    pub(super) fn field(&self) -> Option<&Arg> {
+        match &self.definition {
+            Definition::Field(argument) => Some(argument),
+            Definition::Mesos(_) => None,
+        }
     }
 
-    /// Declares a switch of Mesos that must have this value. The other one is rejected with this advice.
-    pub const fn fixed_switch(name: &'static str, value: bool, advice: &'static str) -> Self {
-        let harmless: &[&str] = if value { &["true", "1"] } else { &["false", "0"] };
-        let kind = MesosFlag { is_switch: true, harmless, is_rejected: true };
-        Self::new(name, FlagKind::Mesos(kind), advice)
+    pub(super) fn default_value(&self) -> Option<&str> {
+        self.field()?.get_default_values().first()?.to_str()
     }
 
-    pub const fn is_switch(&self) -> bool {
-        matches!(self.kind, FlagKind::Switch | FlagKind::Mesos(MesosFlag { is_switch: true, .. }))
+    /// Returns whether the value is the path of a file, and not its content.
+    pub(super) fn names_file(&self) -> bool {
+        self.kind != FlagKind::Secret && self.field().and_then(placeholder) == Some("FILE")
     }
 
-    pub const fn default_value(self, value: &'static str) -> Self {
-        Self { default: Some(value), ..self }
-    }
-
-    pub const fn short(self, letter: char) -> Self {
-        Self { short: Some(letter), ..self }
-    }
-
-    pub const fn repeatable(self) -> Self {
-        Self { is_repeatable: true, ..self }
-    }
-
-    pub const fn aliases(self, aliases: &'static [&'static str]) -> Self {
-        Self { aliases, ..self }
-    }
-}
-
-/// Flags that are listed under a common title in the help of a command.
-#[derive(Clone, Copy, Debug)]
-pub struct FlagGroup {
-    pub title: &'static str,
-    pub flags: &'static [Flag],
-}
-
-/// Type of a flag's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FlagKind {
-    /// `true` or `false`; on the command line also `--name` and `--no-name`.
-    Switch,
-    /// Any text. Holds the placeholder that the help shows, such as `DIR`.
-    Text(&'static str),
-    /// A text that logs and pages must not show.
-    Secret(&'static str),
-    /// A whole number.
-    Number,
-    /// A port, 0 to 65535.
-    Port,
-    /// A duration, such as `15secs`.
-    Duration,
-    /// A number of bytes, such as `16MB`.
-    Size,
-    /// A number of events per duration, such as `1/10mins`.
-    Rate,
-    /// A percentage, such as `12.5%`.
-    Percent,
-    /// Resources, such as `cpus:4;mem:2048`.
-    Resources,
-    /// Attributes of an agent, such as `rack:r1`.
-    Attributes,
-    /// A word from this list.
-    OneOf(&'static [&'static str]),
-    /// Weights of roles, such as `web=2,batch=0.5`.
-    Weights,
-    /// Access control lists in Mesos's JSON format.
-    Acls,
-    /// A flag of Mesos that Meseta does not need or does not support. Its help says why.
-    Mesos(MesosFlag),
-}
-
-/// Treatment of a flag of Mesos that has no function in Meseta.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MesosFlag {
-    pub is_switch: bool,
-    /// Values that request nothing, which are mostly Mesos's defaults. They are accepted silently.
-    pub harmless: &'static [&'static str],
-    /// Whether the other values are rejected. Otherwise they cause a warning.
-    pub is_rejected: bool,
-}
-
-impl MesosFlag {
-    /// Returns whether a value requests nothing. An empty value of a text does not either.
-    pub fn is_harmless(self, value: &str) -> bool {
-        self.harmless.contains(&value) || (value.is_empty() && !self.is_switch)
-    }
-}
-
-impl FlagKind {
-    /// Checks a value.
+    /// Checks a value and returns it. Switches and durations are returned in Mesos's notation, in which clients
+    /// of `/flags` expect them.
     ///
     /// # Errors
     /// Describes the expected value.
-    pub fn check(self, text: &str) -> Result<(), String> {
-        let describe = |error: &dyn std::fmt::Display| error.to_string();
-        match self {
-            FlagKind::Switch => match text {
-                "true" | "false" | "1" | "0" => Ok(()),
-                _ => Err("expected true or false".into()),
-            },
-            // The values of Mesos's flags are checked by their declaration, which has the advice.
-            FlagKind::Text(_) | FlagKind::Secret(_) | FlagKind::Mesos(_) => Ok(()),
-            FlagKind::Number => text.parse::<u64>().map(drop).map_err(|_| "expected a whole number".into()),
-            FlagKind::Port => text.parse::<u16>().map(drop).map_err(|_| "expected a port, 0 to 65535".into()),
-            FlagKind::Duration => text.parse::<Span>().map(drop).map_err(|error| describe(&error)),
-            FlagKind::Size => text.parse::<ByteSize>().map(drop).map_err(|error| describe(&error)),
-            FlagKind::Rate => text.parse::<Rate>().map(drop).map_err(|error| describe(&error)),
-            FlagKind::Percent => text.parse::<Percent>().map(drop).map_err(|error| describe(&error)),
-            FlagKind::Resources => Resources::parse(text).map(drop).map_err(|error| describe(&error)),
-            FlagKind::Attributes => text.parse::<Attributes>().map(drop).map_err(|error| describe(&error)),
-            FlagKind::OneOf(choices) if choices.contains(&text) => Ok(()),
-            FlagKind::OneOf(choices) => Err(format!("expected one of {}", choices.join(", "))),
-            FlagKind::Weights => parse_weights(text).map(drop),
-            FlagKind::Acls => text.parse::<Acls>().map(drop).map_err(|error| describe(&error)),
+    pub(super) fn check(&self, text: &str) -> anyhow::Result<String> {
+        // The values of Mesos's flags are checked by their declaration, which has the advice.
+        let Some(argument) = self.field() else { return Ok(text.to_owned()) };
+        if self.is_switch() {
+            let Ok(Switch(value)) = text.parse() else { bail!("expected true or false") };
+            return Ok(value.to_string());
         }
+        let alone = bare_command("check").arg(argument.clone());
+        let parsed = alone.try_get_matches_from([format!("--{}={text}", self.name)]);
+        parsed.map_err(|error| expectation(argument, &error))?;
+        Ok(match self.kind {
+            FlagKind::Duration if Span::parse_mesos(text).is_err() => text.parse::<Span>()?.to_string(),
+            _ => text.to_owned(),
+        })
     }
 }
 
-/// Parses `role=weight,...`.
-///
-/// # Errors
-/// Describes the expected value.
-pub fn parse_weights(text: &str) -> Result<Vec<(String, Scalar)>, String> {
-    let expected = || "expected role=weight,... with weights above zero, such as web=2,batch=0.5".to_owned();
-    text.split(',')
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
-        .map(|part| {
-            let (role, weight) = part.split_once('=').ok_or_else(expected)?;
-            let weight: Scalar = weight.trim().parse().map_err(|_| expected())?;
-            if weight == Scalar::ZERO || role.trim().is_empty() {
-                return Err(expected());
-            }
-            Ok((role.trim().to_owned(), weight))
-        })
-        .collect()
+/// Describes the value that a flag expects, in one line.
+fn expectation(argument: &Arg, error: &clap::Error) -> anyhow::Error {
+    let choices = argument.get_possible_values();
+    let choices: Vec<&str> = choices.iter().map(|choice| choice.get_name()).collect();
+    match error.source() {
+        Some(source) if source.is::<ParseIntError>() => anyhow!("expected a whole number"),
+        Some(source) => anyhow!("{source}"),
+        None if choices.is_empty() => anyhow!("expected a value that is not empty"),
+        None => anyhow!("expected one of {}", choices.join(", ")),
+    }
+}
+
+/// Returns the word that stands for the value in the help, such as `DIR`.
+fn placeholder(argument: &Arg) -> Option<&str> {
+    Some(argument.get_value_names()?.first()?.as_str())
+}
+
+fn kind_of(argument: &Arg) -> FlagKind {
+    let kinds = [
+        (TypeId::of::<bool>(), FlagKind::Switch),
+        (TypeId::of::<Duration>(), FlagKind::Duration),
+        (TypeId::of::<SecretText>(), FlagKind::Secret),
+        (TypeId::of::<SecretFile>(), FlagKind::SecretFile),
+        (TypeId::of::<ResourcesText>(), FlagKind::Resources),
+        (TypeId::of::<Attributes>(), FlagKind::Attributes),
+        (TypeId::of::<Acls>(), FlagKind::Acls),
+        // The values of variables may contain commas, so a table of them becomes JSON instead of pairs.
+        (TypeId::of::<VariableList>(), FlagKind::Other),
+    ];
+    let field_type = argument.get_value_parser().type_id();
+    match kinds.into_iter().find(|(known, _)| field_type == *known) {
+        Some((_, kind)) => kind,
+        None if placeholder(argument).is_some_and(|text| text.contains('=')) => FlagKind::Pairs,
+        None => FlagKind::Other,
+    }
 }

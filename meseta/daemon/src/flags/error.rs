@@ -1,14 +1,9 @@
-//! Errors in the flags or arguments of a command.
+//! Errors in the flags of a daemon.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
-use super::Flag;
-
-/// Advice for flags that load or select modules.
-pub const NO_MODULES: &str =
-    "Meseta loads no modules; remove the flag, and see docs/plugins.md for what replaces them";
-
-/// Error in the flags or arguments of a command: one line that says how to fix it.
+/// Error in the flags of a daemon: one line that says how to fix it.
 #[derive(Debug, thiserror::Error)]
 pub enum FlagError {
     #[error("unknown flag '{given}' ({origin}){hint}; see 'meseta help {command}'")]
@@ -20,12 +15,12 @@ pub enum FlagError {
         command: &'static str,
     },
     #[error("flag '--{name}' needs a value: --{name}=VALUE")]
-    MissingValue { name: &'static str },
+    MissingValue { name: String },
     #[error("'{given}' ({origin}) turns a switch off and takes no value; use '{name}' to give it one")]
-    NegatedValue { given: String, origin: String, name: &'static str },
+    NegatedValue { given: String, origin: String, name: String },
     #[error("invalid value '{value}' for flag '--{name}' ({origin}): {problem}")]
     InvalidValue {
-        name: &'static str,
+        name: String,
         origin: String,
         value: String,
         /// Describes the expected value.
@@ -33,31 +28,45 @@ pub enum FlagError {
     },
     /// A flag of Mesos whose function is missing. The message has no value, because that may be a secret.
     #[error("flag '--{name}' of Mesos ({origin}) is not supported. {advice}")]
-    Unsupported { name: &'static str, origin: String, advice: &'static str },
+    Unsupported { name: String, origin: String, advice: &'static str },
     /// A variable of libprocess that protects connections, and whose function is missing.
     #[error("environment variable {variable} is not supported. {advice}")]
     UnsupportedVariable { variable: String, advice: &'static str },
     #[error("flag '--{name}' is required: {help}")]
-    Required { name: &'static str, help: &'static str },
+    Required { name: String, help: String },
     #[error("cannot read {path} ({purpose}): {error}; make it readable or remove it")]
     File { path: PathBuf, purpose: String, error: std::io::Error },
     #[error("{origin}: {problem}")]
     Syntax { origin: String, problem: String },
     #[error("unexpected argument '{given}'; see 'meseta help {command}'")]
     UnexpectedArgument { given: String, command: &'static str },
+    /// clap rejects values together that it has accepted one by one.
+    #[error(transparent)]
+    Combination(#[from] clap::Error),
 }
 
-/// Returns a hint that names the flag with the most similar name, or an empty text if none is similar.
-pub(super) fn similar_flag(given: &str, flags: impl Iterator<Item = &'static Flag>) -> String {
-    let name = given.trim_start_matches('-').replace('-', "_");
-    let similar = most_similar(&name, flags.map(|flag| flag.name));
+/// A value that has the right syntax, but that contradicts another flag or does not work on this host.
+///
+/// [`FlagValues::explain`](super::FlagValues::explain) adds the value and its origin to the message.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid value for flag '--{name}': {problem}")]
+pub struct InvalidFlag {
+    pub(super) name: &'static str,
+    pub(super) problem: String,
+}
+
+/// Returns the error for the value of a flag. `problem` says what to use instead.
+pub fn invalid(name: &'static str, problem: impl Display) -> InvalidFlag {
+    InvalidFlag { name, problem: problem.to_string() }
+}
+
+/// Returns a hint with the name that a mistyped flag probably means, or an empty text if none is similar.
+pub(super) fn similar_flag<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> String {
+    let word = given.trim_start_matches('-').replace('-', "_");
+    let similar = names
+        .filter(|name| edit_distance(&word, name) * 2 <= name.len())
+        .min_by_key(|name| (edit_distance(&word, name), word.len().abs_diff(name.len()), *name));
     similar.map(|similar| format!(", did you mean '--{similar}'?")).unwrap_or_default()
-}
-
-/// Returns the name that a mistyped word probably means.
-pub fn most_similar<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let all = names.map(|name| (edit_distance(word, name), word.len().abs_diff(name.len()), name));
-    all.filter(|(distance, _, name)| distance * 2 <= name.len()).min().map(|(.., name)| name)
 }
 
 /// Returns the Levenshtein distance of two words.

@@ -1,30 +1,43 @@
-//! Command-line flags, compatible with those of Mesos.
+//! Reads the flags of `master`, `agent` and `local` from all sources that Mesos has.
 //!
-//! A command declares its flags in groups ([`FlagGroup`]). [`Flags::load`] reads their values from several sources. The
-//! first source that sets a flag wins: the command line, the environment (`MESOS_<NAME>`), a TOML file, a directory with one
-//! file per flag (such as `/etc/mesos-master/`), and last the default. A value `file:///path` is read from that file.
+//! A daemon defines its flags as a struct that derives [`clap::Args`], and reads them only from that struct.
+//! [`FlagValues::load`] collects a value for each flag, and remembers its origin. The first source that sets a
+//! flag wins: the command line, the environment (`MESOS_<NAME>`), a TOML file, a directory with one file per
+//! flag (such as `/etc/mesos-master/`), and last the default. A value `file:///path` is read from that file.
+//! [`FlagValues::parse`] then turns the values into arguments, from which clap fills the struct.
 //!
-//! Flags of Mesos that Meseta does not need are accepted, and those that it does not support are rejected with advice
-//! ([`FlagKind::Mesos`]). Nothing is ignored silently: [`Flags::warnings`] lists what has no effect.
+//! Flags of Mesos that Meseta does not need are accepted, and those that it does not support are rejected with
+//! advice ([`MesosFlag`]). Nothing is ignored silently: [`FlagValues::warnings`] lists what has no effect.
 //!
-//! All values are checked before the command starts anything. An unknown flag or an invalid value is a [`FlagError`]: a
-//! single line that says what is wrong and how to fix it.
+//! | module | contents |
+//! |---|---|
+//! | [`parsers`] | types and parsers for the fields of the structs |
+//! | `mesos` | flags of Mesos that have no function |
+//! | `declaration` | the flags of a daemon, as derived from its struct |
+//! | `values` | values with their origins, and their conversion to a struct |
+//! | `command_line`, `sources`, `config_file`, `packaged` | the readers of the sources |
+//! | `load` | the order in which the sources are read |
 
+mod command_line;
 mod config_file;
+mod declaration;
 mod error;
-mod flag;
 mod load;
+mod mesos;
+mod origin;
 mod packaged;
+pub mod parsers;
 mod sources;
 #[cfg(test)]
 mod tests;
-mod usage;
+mod values;
 
-pub use error::{FlagError, NO_MODULES, most_similar};
-pub use flag::{Flag, FlagGroup, FlagKind, parse_weights};
-pub use load::{Flags, Positional};
+pub use declaration::{DaemonFlags, command};
+pub use error::{FlagError, InvalidFlag, invalid};
+pub use load::SourceFlags;
+#[cfg(test)]
+pub use load::from_arguments;
+pub use mesos::{MesosFlag, NO_MODULES};
 pub use packaged::shell_words;
 pub use sources::FlagSources;
-#[cfg(test)]
-pub use usage::WIDTH;
-pub use usage::{format_entry, help_and_default, name_and_value, usage, wrap};
+pub use values::FlagValues;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::load::given_value;
-use super::sources::{read_value, unreadable_flags};
-use super::{FlagError, FlagKind, Flags};
+use super::error::FlagError;
+use super::origin::Origin;
+use super::values::{FlagValues, read_value};
 
 /// Variables of the script, with their flags.
 const VARIABLES: [(&str, &str); 7] = [
@@ -20,46 +20,47 @@ const VARIABLES: [(&str, &str); 7] = [
     ("ISOLATION", "isolation"),
 ];
 
-impl Flags {
-    pub(super) fn read_packaged_files(&mut self, command: &'static str, etc: &Path) -> Result<(), FlagError> {
-        let (own, zookeeper): (&[&str], _) = match command {
-            "master" => (&["mesos-master", "mesos"], "ZK"),
-            _ => (&["mesos-agent", "mesos-slave", "mesos"], "MASTER"),
-        };
+impl FlagValues {
+    pub(super) fn read_packaged_files(&mut self, etc: &Path) -> Result<(), FlagError> {
+        let is_master = self.command == "master";
+        let own: &[&str] =
+            if is_master { &["mesos-master", "mesos"] } else { &["mesos-agent", "mesos-slave", "mesos"] };
+        let zookeeper = if is_master { "ZK" } else { "MASTER" };
         for path in own.iter().map(|name| etc.join("default").join(name)) {
             let variables = self.read_assignments(&path)?;
             self.read_variables(variables, &path)?;
         }
         let path = etc.join("mesos/zk");
         self.read_variables([(zookeeper.to_owned(), Some(read_if_present(&path)?))].into(), &path)?;
-        self.read_shared_directory(command, &etc.join("mesos"))
+        self.read_shared_directory(&etc.join("mesos"))
     }
 
     /// Returns the variables of a shell script. Any other command could set a security flag, and is an error.
     fn read_assignments(&mut self, path: &Path) -> Result<BTreeMap<String, Option<String>>, FlagError> {
         let mut variables = BTreeMap::new();
         for (line, number) in read_if_present(path)?.lines().zip(1..) {
-            let origin = || format!("file {}, line {number}", path.display());
+            let origin = Origin::ScriptLine { path: path.to_owned(), line: number };
             for statement in statements(line) {
                 let words = Vec::from_iter(statement.split_whitespace());
                 let runs_commands = unquoted(statement).any(|(_, letter)| matches!(letter, '&' | '|'))
                     || (words.len() > 1 && unquoted(statement).any(|(_, letter)| letter == ';'));
-                match (assignment(statement), words.as_slice()) {
-                    // That file is read separately.
-                    (Some(("ZK" | "MASTER" | "MESOS_ZK" | "MESOS_MASTER", value)), _)
-                        if value.contains("/etc/mesos/zk") && !runs_commands => {}
-                    (Some((name, value)), _) if !runs_commands => {
+                if let Some((name, value)) = assignment(statement).filter(|_| !runs_commands) {
+                    // The file of ZooKeeper's address is read separately.
+                    let names_masters = ["ZK", "MASTER", "MESOS_ZK", "MESOS_MASTER"].contains(&name);
+                    if !(names_masters && value.contains("/etc/mesos/zk")) {
                         variables.insert(name.to_owned(), shell_words(value).map(|words| words.join(" ")));
                     }
-                    (_, ["export", names @ ..]) if names.iter().all(|name| is_name(name)) => {}
-                    (_, [command @ ("ulimit" | "umask"), ..]) if !runs_commands => {
-                        self.warnings
-                            .push(format!("{} is ignored: set '{command}' in the service", origin()));
+                    continue;
+                }
+                match words.as_slice() {
+                    ["export", names @ ..] if names.iter().all(|name| is_name(name)) => {}
+                    [command @ ("ulimit" | "umask"), ..] if !runs_commands => {
+                        self.warnings.push(format!("{origin} is ignored: set '{command}' in the service"));
                     }
                     _ => {
                         let problem =
                             "the line needs a shell; replace it by lines of the form NAME=VALUE".to_owned();
-                        return Err(FlagError::Syntax { origin: origin(), problem });
+                        return Err(FlagError::Syntax { origin: origin.to_string(), problem });
                     }
                 }
             }
@@ -68,10 +69,10 @@ impl Flags {
     }
 
     /// Reads the flags in `/etc/mesos`. It also has those of the other daemon, and files that flags refer to.
-    fn read_shared_directory(&mut self, command: &'static str, directory: &Path) -> Result<(), FlagError> {
+    fn read_shared_directory(&mut self, directory: &Path) -> Result<(), FlagError> {
         let files = match self.configuration_files(directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            files => files.map_err(|error| unreadable_flags(command, directory, error))?,
+            files => files.map_err(|error| self.unreadable(directory, error))?,
         };
         for (name, path) in files.into_iter().filter(|(name, _)| name != "zk") {
             let is_path = |text: String| text.starts_with('/') || text.starts_with("file://");
@@ -80,14 +81,13 @@ impl Flags {
                     self.warnings.push(format!("file {} is ignored: it names no flag", path.display()));
                 }
                 None => {}
-                Some((flag, _)) if self.is_set(flag.name) => {}
-                Some((flag, _))
-                    if flag.kind == FlagKind::Text("FILE") && !read_value(&path).is_ok_and(is_path) =>
-                {
-                    let (path, name) = (path.display(), flag.name);
+                Some(named) if self.is_set(&named.flag.name) => {}
+                Some(named) if named.flag.names_file() && !read_value(&path).is_ok_and(is_path) => {
+                    let path = path.display();
+                    let name = &named.flag.name;
                     self.warnings.push(format!("file {path} is ignored: to use it, pass --{name}={path}"));
                 }
-                Some(_) => self.read_flag_file(command, &name, &path)?,
+                Some(_) => self.read_flag_file(&name, &path)?,
             }
         }
         Ok(())
@@ -101,21 +101,20 @@ impl Flags {
     ) -> Result<(), FlagError> {
         let mut of_libprocess = BTreeMap::new();
         for (variable, value) in variables.into_iter().filter(|(_, value)| value.as_deref() != Some("")) {
-            let origin = format!("file {}, {variable}", path.display());
+            let origin = Origin::ScriptVariable { path: path.to_owned(), name: variable.clone() };
             let computed = || FlagError::Syntax {
-                origin: origin.clone(),
+                origin: origin.to_string(),
                 problem: "the value needs a shell; replace it by its result".to_owned(),
             };
             let listed = VARIABLES.iter().find(|(name, _)| *name == variable).map(|(_, flag)| *flag);
             match listed.or(variable.strip_prefix("MESOS_")).and_then(|name| self.find(&name.to_lowercase()))
             {
-                Some((flag, _)) if self.is_set(flag.name) => {}
+                Some(named) if self.is_set(&named.flag.name) => {}
                 // Agents and frameworks of Mesos may still need the file.
-                Some((flag, _)) if flag.name == "zk" && (self.is_set("peers") || self.is_set("join")) => {}
-                Some((flag, negated)) => {
-                    let value =
-                        given_value(flag, negated, &variable, Some(value.ok_or_else(computed)?), &origin)?;
-                    self.set(flag, value, origin)?;
+                Some(named) if named.flag.name == "zk" && (self.is_set("peers") || self.is_set("join")) => {}
+                Some(named) => {
+                    let value = value.ok_or_else(computed)?;
+                    self.set(named, Some(value), origin)?;
                 }
                 None if variable.starts_with("LIBPROCESS_") || variable.starts_with("SSL_") => {
                     of_libprocess.insert(variable, value.ok_or_else(computed)?);
@@ -150,7 +149,8 @@ fn assignment(text: &str) -> Option<(&str, &str)> {
 
 /// Returns the characters of a line that are neither quoted nor escaped, with their positions.
 fn unquoted(line: &str) -> impl Iterator<Item = (usize, char)> {
-    let (mut quote, mut is_escaped) = (None, false);
+    let mut quote = None;
+    let mut is_escaped = false;
     line.char_indices().filter(move |(_, letter)| {
         match (quote, *letter) {
             _ if is_escaped => is_escaped = false,
@@ -178,12 +178,17 @@ fn statements(line: &str) -> Vec<&str> {
 
 /// Splits a line into words as a shell does. Returns `None` if it has substitutions or an open quote.
 pub fn shell_words(line: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word: Option<String> = None;
+    let mut quote = None;
     let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         match (quote, letter) {
             (Some(open), _) if open == letter => quote = None,
-            (None, '\'' | '"') => (quote, word) = (Some(letter), word.or(Some(String::new()))),
+            (None, '\'' | '"') => {
+                quote = Some(letter);
+                word.get_or_insert_default();
+            }
             (None | Some('"'), '$' | '`') => return None,
             (None | Some('"'), '\\') => match letters.next()? {
                 '\n' => {}

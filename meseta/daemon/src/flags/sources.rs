@@ -1,15 +1,12 @@
 //! Sources of flags besides the command line: the environment, and directories with one file per flag.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use super::error::similar_flag;
-use super::load::given_value;
-use super::{FlagError, Flags};
-
-/// Maximum size of a flag's value that is read from a file, in bytes.
-const MAX_FILE_BYTES: u64 = 1 << 20;
+use super::error::FlagError;
+use super::origin::Origin;
+use super::values::{FlagValues, read_value};
 
 /// Prefix of environment variables that set flags. The rest of the name may be in upper or lower case, as in Mesos.
 const VARIABLE_PREFIX: &str = "MESOS_";
@@ -53,7 +50,8 @@ const TLS_PREFIXES: [&str; 2] = ["LIBPROCESS_SSL_", "SSL_"];
 /// Returns advice if a variable for TLS, named without its prefix, is not understood or requests something that is missing.
 fn tls_problem(name: &str, value: &str) -> Option<&'static str> {
     const VERSIONS: &str = "TLS 1.2 and 1.3 are always served, and no other versions; unset it";
-    let (is_on, is_off) = (matches!(value, "1" | "true"), matches!(value, "0" | "false"));
+    let is_on = matches!(value, "1" | "true");
+    let is_off = matches!(value, "0" | "false");
     match name {
         "ENABLED" | "SUPPORT_DOWNGRADE" | "ENABLE_TLS_V1_3" => {
             (!is_on && !is_off).then_some("Set it to true or false")
@@ -120,7 +118,7 @@ pub struct FlagSources {
     pub is_daemon: bool,
     /// The directory with `mesos/` and `default/mesos*`. `--flags_dir` replaces these too.
     pub etc: Option<PathBuf>,
-    /// Whether unsupported flags are listed in [`Flags::refusals`] instead of being an error.
+    /// Whether unsupported flags are listed in [`FlagValues::refusals`] instead of being an error.
     pub lists_refusals: bool,
 }
 
@@ -140,22 +138,19 @@ impl FlagSources {
     }
 }
 
-impl Flags {
+impl FlagValues {
     pub(super) fn read_environment(&mut self, sources: &FlagSources) -> Result<(), FlagError> {
         for (variable, value) in &sources.environment {
             let Some(name) = variable.strip_prefix(VARIABLE_PREFIX).map(str::to_lowercase) else { continue };
-            let origin = format!("environment variable {variable}");
+            let origin = Origin::Variable(variable.clone());
             match self.find(&name) {
                 // Scripts set variables to the values of others, which may not exist.
-                Some((flag, _)) if value.is_empty() && !flag.is_switch() => {
+                Some(named) if value.is_empty() && !named.flag.is_switch() => {
                     self.warnings.push(format!("{origin} is ignored: it is empty"));
                 }
-                Some((flag, negated)) => {
-                    let value = given_value(flag, negated, variable, Some(value.clone()), &origin)?;
-                    self.set(flag, value, origin)?;
-                }
+                Some(named) => self.set(named, Some(value.clone()), origin)?,
                 None if sources.is_daemon && !OTHER_VARIABLES.contains(&name.as_str()) => {
-                    let hint = similar_flag(&name, self.declared());
+                    let hint = self.hint(&name);
                     self.warnings.push(format!("{origin} is ignored: it names no flag{hint}"));
                 }
                 None => {}
@@ -171,23 +166,29 @@ impl Flags {
         &mut self,
         environment: &BTreeMap<String, String>,
     ) -> Result<(), FlagError> {
-        for (variable, name) in LIBPROCESS_VARIABLES {
-            if let (Some(value), Some((flag, _))) = (environment.get(variable), self.find(name)) {
-                self.set(flag, value.clone(), format!("environment variable {variable}"))?;
+        for (variable, flag) in LIBPROCESS_VARIABLES {
+            if let Some(value) = environment.get(variable) {
+                self.set_if_declared(flag, value.clone(), variable.to_owned())?;
             }
         }
         TLS_PREFIXES.into_iter().try_for_each(|prefix| self.read_tls_variables(prefix, environment))
     }
 
-    /// Applies the TLS configuration of libprocess. Mesos rejects connections without TLS unless a variable allows them.
+    /// Applies a variable of libprocess, if this daemon has the flag that replaces it.
+    fn set_if_declared(&mut self, flag: &str, value: String, variable: String) -> Result<(), FlagError> {
+        let Some(named) = self.find(flag) else { return Ok(()) };
+        self.set(named, Some(value), Origin::Variable(variable))
+    }
+
+    /// Applies the TLS configuration of libprocess. Mesos rejects connections without TLS unless a variable
+    /// allows them.
     fn read_tls_variables(
         &mut self,
         prefix: &str,
         environment: &BTreeMap<String, String>,
     ) -> Result<(), FlagError> {
-        let value = |name: &str| environment.get(&format!("{prefix}{name}"));
-        let is_true = |name: &str| matches!(value(name).map(String::as_str), Some("1" | "true"));
-        if matches!(value("ENABLED").map(String::as_str), None | Some("" | "0" | "false")) {
+        let value_of = |name: &str| environment.get(&format!("{prefix}{name}")).map(String::as_str);
+        if matches!(value_of("ENABLED"), None | Some("" | "0" | "false")) {
             return Ok(());
         }
         for (variable, value) in environment {
@@ -195,69 +196,71 @@ impl Flags {
                 return Err(FlagError::UnsupportedVariable { variable: variable.clone(), advice });
             }
         }
-        let requires_https = (!is_true("SUPPORT_DOWNGRADE")).to_string();
-        let texts =
-            TLS_VARIABLES.into_iter().filter_map(|(name, flag)| Some((name, flag, value(name)?.clone())));
-        let all = texts.chain([("SUPPORT_DOWNGRADE", "require_https", requires_https)]);
-        for (name, flag, value) in all.collect::<Vec<_>>() {
-            if let Some((flag, _)) = self.find(flag) {
-                self.set(flag, value, format!("environment variable {prefix}{name}"))?;
+        for (name, flag) in TLS_VARIABLES {
+            if let Some(value) = value_of(name) {
+                self.set_if_declared(flag, value.to_owned(), format!("{prefix}{name}"))?;
             }
         }
-        Ok(())
+        let requires_https = !matches!(value_of("SUPPORT_DOWNGRADE"), Some("1" | "true"));
+        self.set_if_declared(
+            "require_https",
+            requires_https.to_string(),
+            format!("{prefix}SUPPORT_DOWNGRADE"),
+        )
     }
 
-    pub(super) fn read_directory(
-        &mut self,
-        command: &'static str,
-        directory: &Path,
-        required: bool,
-    ) -> Result<(), FlagError> {
+    pub(super) fn read_directory(&mut self, directory: &Path, is_required: bool) -> Result<(), FlagError> {
         let paths = match self.configuration_files(directory) {
             Ok(paths) => paths,
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !required => return Ok(()),
-            Err(error) => return Err(unreadable_flags(command, directory, error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_required => return Ok(()),
+            Err(error) => return Err(self.unreadable(directory, error)),
         };
-        paths.iter().try_for_each(|(name, path)| self.read_flag_file(command, name, path))
+        paths.iter().try_for_each(|(name, path)| self.read_flag_file(name, path))
     }
 
     /// Reads the file or the directory of one flag.
-    pub(super) fn read_flag_file(
-        &mut self,
-        command: &'static str,
-        name: &str,
-        path: &Path,
-    ) -> Result<(), FlagError> {
-        let failed = |error| unreadable_flags(command, path, error);
+    pub(super) fn read_flag_file(&mut self, name: &str, path: &Path) -> Result<(), FlagError> {
         if path.is_dir() {
-            return self.read_directory_flag(name, path).map_err(failed)?;
+            return self.read_directory_flag(name, path);
         }
-        let origin = format!("file {}", path.display());
+        let origin = Origin::File(path.to_owned());
         // An empty file '?quiet' sets a switch, and '?no-quiet' clears it.
         let switch = name.strip_prefix('?');
-        let Some((flag, negated)) = self.find(switch.unwrap_or(name)) else {
-            return Err(self.unknown(name.to_owned(), origin, command));
+        let Some(named) = self.find(switch.unwrap_or(name)) else {
+            return Err(self.unknown(name.to_owned(), &origin));
         };
-        let value = switch.is_none().then(|| read_value(path)).transpose().map_err(failed)?;
-        let value = given_value(flag, negated, name, value, &origin)?;
-        self.set(flag, value, origin)
+        let value = switch.is_none().then(|| read_value(path)).transpose();
+        let value = value.map_err(|error| self.unreadable(path, error))?;
+        self.set(named, value, origin)
     }
 
     /// Reads a directory with one file per attribute or resource, such as `attributes/rack`.
-    fn read_directory_flag(&mut self, name: &str, directory: &Path) -> io::Result<Result<(), FlagError>> {
-        let Some((flag, _)) = self.find(name).filter(|(flag, _)| DIRECTORY_FLAGS.contains(&flag.name)) else {
+    fn read_directory_flag(&mut self, name: &str, directory: &Path) -> Result<(), FlagError> {
+        let Some(named) = self.find(name).filter(|named| DIRECTORY_FLAGS.contains(&named.flag.name.as_str()))
+        else {
             let path = directory.display();
             self.warnings.push(format!("directory {path} is ignored: only files set flags"));
-            return Ok(Ok(()));
+            return Ok(());
         };
+        let files = self.configuration_files(directory).map_err(|error| self.unreadable(directory, error))?;
         let mut items = Vec::new();
-        for (name, path) in self.configuration_files(directory)? {
-            items.push(format!("{name}:{}", read_value(&path)?.trim()));
+        for (name, path) in files {
+            let value = read_value(&path).map_err(|error| self.unreadable(directory, error))?;
+            items.push(format!("{name}:{}", value.trim()));
         }
         if items.is_empty() {
-            return Ok(Ok(()));
+            return Ok(());
         }
-        Ok(self.set(flag, items.join(";"), format!("directory {}", directory.display())))
+        self.set(named, Some(items.join(";")), Origin::Directory(directory.to_owned()))
+    }
+
+    /// Returns the error for a file or directory with flags that cannot be read.
+    pub(super) fn unreadable(&self, path: &Path, error: io::Error) -> FlagError {
+        FlagError::File {
+            path: path.to_owned(),
+            purpose: format!("flags of 'meseta {}'", self.command),
+            error,
+        }
     }
 
     /// Returns the names and paths of a directory's entries in order, without hidden files and backups.
@@ -277,18 +280,4 @@ impl Flags {
         files.sort();
         Ok(files)
     }
-}
-
-pub(super) fn unreadable_flags(command: &str, path: &Path, error: io::Error) -> FlagError {
-    FlagError::File { path: path.to_owned(), purpose: format!("flags of 'meseta {command}'"), error }
-}
-
-/// Reads a value from a file, without the line breaks at its end.
-pub(super) fn read_value(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    std::fs::File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > MAX_FILE_BYTES {
-        return Err(io::Error::other(format!("longer than {MAX_FILE_BYTES} bytes")));
-    }
-    Ok(text.trim_end_matches(['\n', '\r']).to_owned())
 }

@@ -1,31 +1,65 @@
 //! Tests of all sources of flags.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::Args;
+use protocol::Attributes;
+
+use super::parsers::{ResourcesText, SecretFile, SecretText, duration, port};
 use super::*;
 
-const FLAGS: &[FlagGroup] = &[FlagGroup {
-    title: "All",
-    flags: &[
-        Flag::new("work_dir", FlagKind::Text("DIR"), "Directory"),
-        Flag::new("port", FlagKind::Port, "Port").default_value("5050"),
-        Flag::new("quiet", FlagKind::Switch, "Log errors only").default_value("false"),
-        Flag::new("agent_ping_timeout", FlagKind::Duration, "Timeout")
-            .aliases(&["slave_ping_timeout"])
-            .default_value("15secs"),
-        Flag::new("attributes", FlagKind::Attributes, "Attributes"),
-        Flag::new("resources", FlagKind::Resources, "Resources"),
-        Flag::new("ip", FlagKind::Text("ADDRESS"), "Address"),
-        Flag::ineffective("webui_dir", "There are no web pages"),
-        Flag::fixed_switch("authenticate_agents", false, "Agents are not authenticated; remove the flag")
-            .aliases(&["authenticate_slaves"]),
-        Flag::unsupported("authorizers", &["local"], "There is no authorization; remove the flag"),
-    ],
-}];
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case")]
+struct TestFlags {
+    #[arg(long)]
+    work_dir: Option<PathBuf>,
+    #[arg(long, default_value = "5050", value_parser = port)]
+    port: u16,
+    #[arg(long)]
+    quiet: bool,
+    #[arg(long, default_value = "15secs", value_parser = duration, alias = "slave_ping_timeout")]
+    agent_ping_timeout: Duration,
+    #[arg(long)]
+    attributes: Option<Attributes>,
+    #[arg(long)]
+    resources: Option<ResourcesText>,
+    #[arg(long)]
+    ip: Option<String>,
+    #[arg(long)]
+    docker_config: Option<SecretText>,
+    #[arg(long)]
+    credentials: Option<SecretFile>,
+}
 
-fn load(arguments: &[&str], sources: &FlagSources) -> Result<Flags, FlagError> {
+impl DaemonFlags for TestFlags {
+    const COMMAND: &'static str = "master";
+    const MESOS_FLAGS: &'static [&'static [MesosFlag]] = &[&[
+        MesosFlag::ineffective("webui_dir", "There are no web pages"),
+        MesosFlag::fixed_switch(
+            "authenticate_agents",
+            false,
+            "Agents are not authenticated; remove the flag",
+        )
+        .aliases(&["authenticate_slaves"]),
+        MesosFlag::unsupported("authorizers", &["local"], "There is no authorization; remove the flag"),
+    ]];
+}
+
+fn load(arguments: &[&str], sources: &FlagSources) -> Result<FlagValues, FlagError> {
     let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
-    Flags::load("master", FLAGS, Positional::None, &arguments, sources)
+    FlagValues::load::<TestFlags>(&arguments, sources)
+}
+
+impl FlagValues {
+    fn typed(&self) -> TestFlags {
+        self.parse().unwrap()
+    }
+
+    /// Returns a value as `/flags` shows it.
+    fn text(&self, name: &str) -> Option<&str> {
+        self.public().find(|value| value.name() == name).map(|value| value.text.as_str())
+    }
 }
 
 /// Returns the environment of a daemon.
@@ -70,10 +104,10 @@ fn command_line_wins_over_environment_over_files_over_defaults() {
     let flags = load(&[], &sources).unwrap();
     assert_eq!(flags.text("port"), Some("2"));
     assert_eq!(flags.text("work_dir"), Some("/files"));
-    assert_eq!(flags.duration("agent_ping_timeout"), Some(Duration::from_secs(120)));
-    assert!(flags.switch("quiet"));
+    assert_eq!(flags.typed().agent_ping_timeout, Duration::from_secs(120));
+    assert!(flags.typed().quiet);
     let flags = load(&["--no-quiet"], &sources).unwrap();
-    assert!(!flags.switch("quiet"));
+    assert!(!flags.typed().quiet);
     assert_eq!(load(&[], &FlagSources::default()).unwrap().text("port"), Some("5050"));
 }
 
@@ -134,17 +168,23 @@ fn files_that_name_no_flag_are_rejected() {
 }
 
 #[test]
-fn positional_arguments_are_collected() {
-    let load = |positional, arguments: [&str; 5]| {
-        let arguments = arguments.map(ToOwned::to_owned);
-        Flags::load("run", FLAGS, positional, &arguments, &FlagSources::default()).unwrap()
-    };
-    let flags = load(Positional::Trailing, ["--port=1", "sleep", "--x", "1", "y"]);
-    assert_eq!(flags.arguments, ["sleep", "--x", "1", "y"]);
-    assert!(flags.is_set("port") && !flags.is_set("quiet") && !flags.is_set("work_dir"));
-    let flags = load(Positional::Anywhere, ["add", "--port=1", "x", "--", "--y"]);
-    assert_eq!(flags.text("port"), Some("1"));
-    assert_eq!(flags.arguments, ["add", "x", "--y"]);
+fn secrets_appear_in_no_list_and_no_message() {
+    let arguments = [r#"--docker_config={"auths": "hidden"}"#, "--credentials=file:///missing"];
+    let flags = load(&arguments, &FlagSources::default()).unwrap();
+    assert_eq!(flags.text("docker_config"), None);
+    assert_eq!(SecretFile::path(&flags.typed().credentials), Some("/missing"));
+    assert_eq!(
+        flags.explain(invalid("docker_config", "expected an object").into()).to_string(),
+        "invalid value '...' for flag '--docker_config' (command line): expected an object"
+    );
+}
+
+#[test]
+fn durations_are_reported_in_the_notation_of_mesos() {
+    for (given, reported) in [("30s", "30secs"), ("1.5mins", "1.5mins"), ("1h30m", "90mins")] {
+        let flags = load(&[&format!("--agent_ping_timeout={given}")], &FlagSources::default()).unwrap();
+        assert_eq!(flags.text("agent_ping_timeout"), Some(reported));
+    }
 }
 
 #[test]
@@ -153,17 +193,17 @@ fn variables_may_be_in_small_letters_and_switches_without_value() {
         environment(&[("MESOS_attributes", "rack:r1"), ("MESOS_resources", "cpus:1"), ("MESOS_QUIET", "")]);
     let flags = load(&[], &sources).unwrap();
     assert_eq!((flags.text("attributes"), flags.text("resources")), (Some("rack:r1"), Some("cpus:1")));
-    assert!(flags.switch("quiet") && flags.warnings.is_empty(), "{:?}", flags.warnings);
+    assert!(flags.typed().quiet && flags.warnings.is_empty(), "{:?}", flags.warnings);
     for negated in ["MESOS_NO-QUIET", "MESOS_no_quiet"] {
         assert_eq!(load(&[], &environment(&[(negated, "")])).unwrap().text("quiet"), Some("false"));
         let message = load(&[], &environment(&[(negated, "true")])).unwrap_err().to_string();
         assert!(message.contains("takes no value"), "{message}");
     }
-    assert!(load(&["--quiet="], &FlagSources::default()).unwrap().switch("quiet"));
+    assert!(load(&["--quiet="], &FlagSources::default()).unwrap().typed().quiet);
     let (_directory, sources) = directory(&[("?no-quiet", ""), ("port", "7")]);
     assert_eq!(load(&[], &sources).unwrap().text("quiet"), Some("false"));
     let (_directory, sources) = directory(&[("quiet", "\n")]);
-    assert!(load(&[], &sources).unwrap().switch("quiet"));
+    assert!(load(&[], &sources).unwrap().typed().quiet);
 }
 
 #[test]

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use access::audit::AuditLog;
+use access::join_tokens::{JoinTokenFiles, JoinTokens};
 use access::login::SealingKey;
 use access::messages::{AGENT, CLIENT, MASTER};
 use access::{AccessToken, Level};
@@ -18,8 +20,6 @@ use registry::AccessChange;
 use registry::replication::{MembersRequest, ReplicaResponse};
 use tokio::time::timeout;
 
-use super::audit::AuditLog;
-use super::join_tokens::{JoinTokenFiles, JoinTokens};
 use super::names::{self, MasterHosts};
 
 /// Purpose of the key that encrypts the secrets in the registry. Must never change.

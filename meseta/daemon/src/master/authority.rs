@@ -5,21 +5,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::audit::AuditLog;
+use access::join_tokens::{JoinTokenFiles, JoinTokens};
 use access::messages::MASTER;
+use anyhow::{Result, anyhow};
 use libactor::login::Token;
 use libactor::security::{Authority, NodeRole, SecurityError, join, read_authority, write_authority};
 use libactor::{Node, detect};
 use tokio::time::timeout;
 
 use super::admission::TokenAdmission;
-use super::audit::AuditLog;
-use super::join_tokens::{JoinTokenFiles, JoinTokens};
-use super::policy::DaemonPolicy;
-use super::{CERTIFICATE_LIFETIME, RENEWAL_INTERVAL, directory};
-use crate::commands::CommandError;
-use crate::commands::master::membership::Membership;
-use crate::flags::Flags;
+use super::membership::Membership;
+use crate::node::policy::DaemonPolicy;
+use crate::node::{RENEWAL_INTERVAL, security_directory};
 
+/// Lifetime of the certificates of nodes. They are renewed when two thirds of it have passed.
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 /// Interval between attempts to get the authority from another master.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for a master to send the authority.
@@ -40,33 +41,32 @@ const ATTEMPTS_BEFORE_WARNING: u32 = 20;
 pub async fn protect(
     node: &Node,
     policy: Option<&DaemonPolicy>,
-    flags: &Flags,
+    hostname: &str,
     membership: &Membership,
     join_token: Option<Token>,
     work_dir: &Path,
-) -> Result<Option<TokenAdmission>, CommandError> {
-    if flags.switch("insecure") {
+) -> Result<Option<TokenAdmission>> {
+    let Some(policy) = policy else {
         tracing::warn!("everyone who reaches this master controls the cluster, because of --insecure");
         return Ok(None);
-    }
-    let directory = directory(work_dir)?;
+    };
+    let directory = security_directory(work_dir)?;
     let audit = Arc::new(AuditLog::open(&work_dir.join("audit.log"))?);
-    if let Some(policy) = policy {
-        policy.accounts.set_tokens_complete(false);
-        policy.set_audit_log(audit.clone());
-    }
+    policy.accounts.set_tokens_complete(false);
+    policy.set_audit_log(audit.clone());
     let authority = match read_authority(&directory)? {
         Some(authority) => authority,
         None => {
-            let authority = find_authority(node, flags, membership, join_token).await?;
+            let authority = find_authority(node, hostname, membership, join_token).await?;
             write_authority(&directory, &authority)?;
             authority
         }
     };
     let authority = Arc::new(authority);
-    let names = own_names(node, flags);
+    let names = own_names(node, hostname);
     let issue = {
-        let (authority, node) = (authority.clone(), node.clone());
+        let authority = authority.clone();
+        let node = node.clone();
         move || {
             let now = node.clock().now();
             let own = authority.issue_own(MASTER, &names, now, CERTIFICATE_LIFETIME)?;
@@ -101,15 +101,16 @@ pub async fn protect(
 /// work directory.
 async fn find_authority(
     node: &Node,
-    flags: &Flags,
+    hostname: &str,
     membership: &Membership,
     token: Option<Token>,
-) -> Result<Authority, CommandError> {
-    let (masters, is_created) = (membership.other_masters(), membership.is_first() && token.is_none());
+) -> Result<Authority> {
+    let masters = membership.other_masters();
+    let is_created = membership.is_first() && token.is_none();
     if masters.is_empty() {
         return Ok(Authority::create(node.clock().now())?);
     }
-    let role = NodeRole { role: MASTER.to_owned(), token, names: own_names(node, flags), directory: None };
+    let role = NodeRole { role: MASTER.to_owned(), token, names: own_names(node, hostname), directory: None };
     let request_timeout = if is_created { SEARCH_TIMEOUT } else { REQUEST_TIMEOUT };
     for attempt in 1.. {
         let problem = match request_authority(&masters, &role, request_timeout).await {
@@ -134,7 +135,7 @@ async fn find_authority(
 /// Why no other master has sent the authority.
 enum NoAuthority {
     /// This master may not join the cluster.
-    Rejected(CommandError),
+    Rejected(anyhow::Error),
     /// No master has responded yet. Contains the last problem.
     Unavailable(String),
 }
@@ -145,7 +146,7 @@ async fn request_authority(
     role: &NodeRole,
     request_timeout: Duration,
 ) -> Result<Authority, NoAuthority> {
-    let rejected = |problem: String| NoAuthority::Rejected(problem.into());
+    let rejected = |problem: String| NoAuthority::Rejected(anyhow!(problem));
     let mut problem = String::new();
     for master in masters {
         let address = master.parse::<detect::Address>().map_err(|error| rejected(error.to_string()))?;
@@ -173,12 +174,12 @@ async fn request_authority(
 }
 
 /// Returns the host names and addresses under which clients know this process.
-pub(super) fn own_names(node: &Node, flags: &Flags) -> Vec<String> {
+fn own_names(node: &Node, hostname: &str) -> Vec<String> {
     let mut names = vec![
         node.address().ip().to_string(),
         "localhost".to_owned(),
         "127.0.0.1".to_owned(),
-        crate::commands::daemon::hostname(flags),
+        hostname.to_owned(),
     ];
     names.sort();
     names.dedup();
@@ -191,9 +192,10 @@ fn announce(node: &Node, tokens: &JoinTokenFiles, authority: &Authority) {
         return;
     }
     // Log files are read by more people than may add agents.
-    let token = match io::stderr().is_terminal() {
-        true => JoinTokens::new(authority, tokens.generation()).agent.to_string(),
-        false => format!("$(cat {})", tokens.agent_token().display()),
+    let token = if io::stderr().is_terminal() {
+        JoinTokens::new(authority, tokens.generation()).agent.to_string()
+    } else {
+        format!("$(cat {})", tokens.agent_token().display())
     };
     tracing::info!("agents join with: meseta agent --master={} --join_token={token}", node.address());
     tracing::info!(

@@ -4,28 +4,26 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::{Result, bail};
 use libactor::Node;
 use master::group::{GroupHandle, member_id_at};
 use registry::MemberId;
 use registry::replication::{Leadership, MembersRequest, ReplicaResponse, Status};
 use tokio::time::timeout;
 
-use super::super::CommandError;
 use super::membership::{Bootstrap, Membership, format_members};
-use super::mesos_flags;
-use crate::flags::Flags;
 
 /// Time without a leader after which a warning is logged. Elections are shorter.
 const LEADERLESS_WARNING_DELAY: Duration = Duration::from_secs(2);
 
 /// Logs each change of the leader, and with the first leader the differences between flags and cluster. Returns only if the
-/// work directory belongs to another cluster than the flags describe, with an error message.
+/// work directory belongs to another cluster than the flags describe.
 pub async fn watch_leadership(
     node: &Node,
     handle: &GroupHandle,
-    flags: &Flags,
+    quorum: Option<usize>,
     membership: &Membership,
-) -> String {
+) -> anyhow::Error {
     let mut standing = handle.leadership();
     let mut logged = Leadership::Leaderless;
     let mut checked = false;
@@ -47,7 +45,7 @@ pub async fn watch_leadership(
         }
         if current != Leadership::Leaderless && !checked {
             checked = true;
-            if let Err(error) = check(node, handle, flags, membership).await {
+            if let Err(error) = check(node, handle, quorum, membership).await {
                 return error;
             }
         }
@@ -61,9 +59,9 @@ pub async fn watch_leadership(
 async fn check(
     node: &Node,
     handle: &GroupHandle,
-    flags: &Flags,
+    quorum: Option<usize>,
     membership: &Membership,
-) -> Result<(), String> {
+) -> Result<()> {
     let ReplicaResponse::Status(status) = handle.request(MembersRequest::Status).await else { return Ok(()) };
     reject_foreign_cluster(membership, &status)?;
     let members = status.masters.iter().map(|member| (&member.id, &member.address));
@@ -73,7 +71,7 @@ async fn check(
         Some(member) => resolve(&member.address).await,
         None => None,
     };
-    for warning in warnings(flags, membership, &status, node.address(), registered) {
+    for warning in warnings(quorum, membership, &status, node.address(), registered) {
         tracing::warn!("{warning}");
     }
     Ok(())
@@ -81,7 +79,7 @@ async fn check(
 
 /// Detects a work directory of another cluster: none of the other masters in `--peers` is a member of the directory's
 /// cluster.
-fn reject_foreign_cluster(membership: &Membership, status: &Status) -> Result<(), String> {
+fn reject_foreign_cluster(membership: &Membership, status: &Status) -> Result<()> {
     let Bootstrap::NewCluster(peers) = &membership.bootstrap else { return Ok(()) };
     let mut others = peers.iter().filter(|(id, _)| **id != status.id).peekable();
     let is_member = |address: &String| status.masters.iter().any(|member| member.address == *address);
@@ -89,30 +87,25 @@ fn reject_foreign_cluster(membership: &Membership, status: &Status) -> Result<()
         return Ok(());
     }
     let members = status.masters.iter().map(|member| (&member.id, &member.address));
-    Err(format!(
+    bail!(
         "the work directory belongs to cluster {}, whose masters are {}; none of them is in --peers. Use the --work_dir of \
          this master in the cluster of --peers, or remove --peers",
         status.cluster.map_or_else(String::new, |cluster| cluster.to_string()),
         format_members(members)
-    ))
+    )
 }
 
 /// Fails if another process with the same ID answers at the registered address of this master: two masters that vote under
 /// one ID could elect two leaders.
-pub async fn reject_duplicate(
-    node: &Node,
-    id: MemberId,
-    registered: Option<&String>,
-) -> Result<(), CommandError> {
+pub async fn reject_duplicate(node: &Node, id: MemberId, registered: Option<&String>) -> Result<()> {
     let Some(address) = registered else { return Ok(()) };
     let own = node.address();
     let Some(resolved) = resolve(address).await.filter(|resolved| *resolved != own) else { return Ok(()) };
     match member_id_at(node, resolved).await {
-        Some(other) if other == id => Err(format!(
+        Some(other) if other == id => bail!(
             "master {id} is already running at {address}, and this one is at {own}; each master needs its own --id and its own \
              --work_dir, which must not be a copy of another"
-        )
-        .into()),
+        ),
         _ => Ok(()),
     }
 }
@@ -127,7 +120,7 @@ async fn resolve(address: &str) -> Option<SocketAddr> {
 /// Returns warnings for the operator. `own` is the address of this master, `registered` the resolved address that the cluster
 /// has for it.
 fn warnings(
-    flags: &Flags,
+    quorum: Option<usize>,
     membership: &Membership,
     status: &Status,
     own: SocketAddr,
@@ -145,9 +138,9 @@ fn warnings(
             format_members(&members)
         ));
     }
-    warnings.extend(mesos_flags::quorum_warning(flags, members.len()));
+    warnings.extend(quorum_warning(quorum, members.len()));
     if !matches!(membership.bootstrap, Bootstrap::NewCluster(_)) {
-        warnings.extend(mesos_flags::even_members_warning(members.len()));
+        warnings.extend(even_members_warning(members.len()));
     }
     let id = status.id;
     if let Some(address) = members.get(&id)
@@ -161,18 +154,58 @@ fn warnings(
     warnings
 }
 
+/// Logs a warning for the number of masters that a new cluster has, if it is even.
+pub fn warn_about_members(membership: &Membership, created: bool) {
+    if let Bootstrap::NewCluster(peers) = &membership.bootstrap
+        && created
+        && let Some(warning) = even_members_warning(peers.len())
+    {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// Returns a warning if the number of masters is even.
+fn even_members_warning(masters: usize) -> Option<String> {
+    (masters > 0 && masters.is_multiple_of(2)).then(|| {
+        let fewer = masters - 1;
+        let tolerated = fewer / 2;
+        format!("{masters} masters survive the loss of {tolerated}, as {fewer} would; use an odd number")
+    })
+}
+
+/// Returns a warning if `--quorum` is set: the majority of the members decides.
+fn quorum_warning(quorum: Option<usize>, masters: usize) -> Option<String> {
+    let quorum = quorum?;
+    let majority = masters / 2 + 1;
+    let reason = format!("the quorum is always the majority of the {masters} masters, which is {majority}");
+    Some(if quorum == majority {
+        format!("flag '--quorum={quorum}' is not needed: {reason}")
+    } else {
+        format!("flag '--quorum={quorum}' is ignored: {reason}")
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use registry::replication::{MasterRole, MasterStatus};
 
-    use super::super::FLAGS;
     use super::*;
-    use crate::flags::{FlagSources, Positional};
+    use crate::flags::from_arguments;
+    use crate::master::MasterFlags;
+    use crate::master::membership::ReplicationFlags;
 
-    fn master(arguments: &[&str], members: &[&str]) -> (Flags, Membership, Status) {
-        let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
-        let flags =
-            Flags::load("master", FLAGS, Positional::None, &arguments, &FlagSources::default()).unwrap();
+    #[test]
+    fn even_numbers_of_masters_cause_a_warning() {
+        for odd in [1, 3, 5, 7, 9] {
+            assert_eq!(even_members_warning(odd), None);
+        }
+        let warning = |masters| even_members_warning(masters).unwrap();
+        assert_eq!(warning(2), "2 masters survive the loss of 0, as 1 would; use an odd number");
+        assert_eq!(warning(4), "4 masters survive the loss of 1, as 3 would; use an odd number");
+    }
+
+    fn master(arguments: &[&str], members: &[&str]) -> (ReplicationFlags, Membership, Status) {
+        let flags = from_arguments::<MasterFlags>(arguments).unwrap().parse().unwrap();
         let membership = Membership::from_flags(&flags, 5050).unwrap();
         let member = |(at, address): (usize, &&str)| MasterStatus {
             id: MemberId(at as u64 + 1),
@@ -200,14 +233,14 @@ mod tests {
     fn warnings_for(arguments: &[&str], members: &[&str], registered: &str) -> Vec<String> {
         let (flags, membership, status) = master(arguments, members);
         let own = "10.0.0.1:5050".parse().unwrap();
-        warnings(&flags, &membership, &status, own, registered.parse().ok())
+        warnings(flags.quorum, &membership, &status, own, registered.parse().ok())
     }
 
     #[test]
     fn work_directories_of_other_clusters_are_rejected() {
         let check = |peers: &str, members: &[&str]| {
             let (_, membership, status) = master(&["--id=1", peers], members);
-            reject_foreign_cluster(&membership, &status)
+            reject_foreign_cluster(&membership, &status).map_err(|error| error.to_string())
         };
         let single = check("--peers=1=a:5050,2=b:5050,3=c:5050", &["a:5050"]).unwrap_err();
         assert!(single.contains("whose masters are 1=a:5050; none of them is in --peers"), "{single}");

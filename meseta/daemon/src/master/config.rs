@@ -1,145 +1,190 @@
-//! Configuration of the master and its replica.
+//! Flags for offers, agents, history and logins, and their effect on the configuration of the master.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use allocator::{AllocatorConfig, Quantities, RegexLimits};
+use clap::Args;
 use master::core::MasterConfig;
-use protocol::notation::{ByteSize, Percent, Rate};
-use protocol::resources::Value;
-use protocol::{Resource, Resources, Role, Scalar};
+use protocol::notation::{Percent, Rate};
 
-use super::super::{CommandError, daemon};
-use super::scheduling;
-use crate::PLUGINS;
-use crate::flags::{FlagError, Flags, parse_weights};
+use crate::flags::parsers::{SecretFile, duration, positive_duration, positive_number};
+use crate::flags::{InvalidFlag, invalid};
+use crate::node::DomainFlag;
+use crate::node::logins::passwords;
+use crate::node::policy::LoginRules;
 
-const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(250);
-/// With a shorter timeout, a busy disk or a thread that waits for a CPU would look like a failed leader. Not in Mesos.
-const MIN_ELECTION_TIMEOUT: Duration = Duration::from_millis(50);
-/// Not in Mesos.
-const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Raft ticks per election timeout.
-const TICKS_PER_ELECTION: u32 = 10;
+/// Flags that decide when resources are offered, and from which agents.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Offers")]
+pub struct OfferFlags {
+    /// Longest time for which a busy master delays offers; free resources are normally offered at once.
+    #[arg(long, value_name = "DURATION", default_value = "1secs", value_parser = positive_duration)]
+    allocation_interval: Duration,
+    /// Rescind offers that are neither accepted nor declined for this long (default: never).
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    offer_timeout: Option<Duration>,
+    /// Rescind offers that are unanswered for this long if another framework could use them; 0secs: never.
+    #[arg(long, value_name = "DURATION", default_value = "45secs", value_parser = duration)]
+    contested_offer_timeout: Duration,
+    /// Offer only agents of the hosts in this file, one name in each line; it is read again every 5 seconds
+    /// (default: all).
+    #[arg(long, value_name = "FILE")]
+    whitelist: Option<String>,
+    /// Region and zone of this host: {"fault_domain": {"region": {"name": "R"}, "zone": {"name": "Z"}}}.
+    #[arg(long, value_name = "JSON")]
+    domain: Option<DomainFlag>,
+    /// Reject agents that are started without --domain.
+    #[arg(long)]
+    require_agent_domain: bool,
+}
 
-/// Returns the configuration of the master.
-///
-/// # Errors
-/// A flag has an invalid value.
-pub fn master_config(flags: &Flags) -> Result<MasterConfig, CommandError> {
-    let mut config = MasterConfig {
-        hostname: daemon::hostname(flags),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        cluster: flags.text("cluster").map(Into::into),
-        offer_timeout: flags.duration("offer_timeout"),
-        acls: daemon::acls(flags)?,
-        authenticate_frameworks: requires_login(flags, "authenticate_frameworks")?,
-        authenticate_agents: requires_login(flags, "authenticate_agents")?,
-        domain: daemon::domain(flags)?,
-        require_agent_domain: flags.switch("require_agent_domain"),
-        whitelist: whitelist(flags)?,
-        ..MasterConfig::default()
-    };
-    flags.assign_duration("allocation_interval", &mut config.allocation_interval);
-    flags.assign_duration("agent_ping_timeout", &mut config.agent_ping_timeout);
-    flags.assign_duration("agent_reregister_timeout", &mut config.agent_reregister_timeout);
-    flags.assign_duration("registry_gc_interval", &mut config.registry_gc_interval);
-    flags.assign_duration("registry_max_agent_age", &mut config.registry_max_agent_age);
-    let assign_count = |name, target: &mut usize| *target = flags.parsed(name).unwrap_or(*target);
-    assign_count("registry_max_agent_count", &mut config.registry_max_agent_count);
-    assign_count("max_completed_frameworks", &mut config.max_completed_frameworks);
-    assign_count("max_completed_tasks_per_framework", &mut config.max_completed_tasks_per_framework);
-    assign_count("max_unreachable_tasks_per_framework", &mut config.max_unreachable_tasks_per_framework);
-    let rate = flags.parsed::<Rate>("agent_removal_rate_limit");
-    config.agent_removal_rate_limit = rate.map(|rate| (rate.permits, rate.per));
-    if let Some(limit) = flags.parsed::<Percent>("recovery_agent_removal_limit") {
-        config.recovery_agent_removal_limit = u32::try_from(limit.of(100)).unwrap_or(100);
+impl OfferFlags {
+    /// Applies the flags to the configuration of a master.
+    ///
+    /// # Errors
+    /// The whitelist cannot be read.
+    pub fn apply(&self, config: &mut MasterConfig) -> Result<(), InvalidFlag> {
+        config.allocation_interval = self.allocation_interval;
+        config.offer_timeout = self.offer_timeout;
+        config.contested_offer_timeout = Some(self.contested_offer_timeout).filter(|time| !time.is_zero());
+        config.whitelist = self.whitelist()?;
+        config.domain = DomainFlag::of(&self.domain);
+        config.require_agent_domain = self.require_agent_domain;
+        Ok(())
     }
-    if let Some(text) = flags.text("max_agent_ping_timeouts") {
-        let parsed = text.parse::<u32>().ok().filter(|count| *count > 0);
-        config.max_agent_ping_timeouts = parsed
-            .ok_or_else(|| flags.invalid("max_agent_ping_timeouts", "expected a whole number above zero"))?;
-    }
-    for name in ["allocation_interval", "agent_ping_timeout", "registry_gc_interval"] {
-        if flags.duration(name).is_some_and(|duration| duration.is_zero()) {
-            return Err(flags.invalid(name, "expected a duration above zero").into());
+
+    /// Returns the file with the hosts whose agents are offered. `*` stands for all hosts.
+    fn whitelist(&self) -> Result<Option<PathBuf>, InvalidFlag> {
+        let Some(path) = self.whitelist.as_deref().filter(|path| !["", "*"].contains(path)) else {
+            return Ok(None);
+        };
+        match std::fs::File::open(path) {
+            Ok(_) => Ok(Some(path.into())),
+            Err(error) => Err(invalid("whitelist", format!("cannot read the file: {error}"))),
         }
     }
-    let weights = flags.text("weights").map(parse_weights).transpose()?.unwrap_or_default();
-    config.weights =
-        weights.into_iter().map(|(role, weight)| (Role::from(role), Scalar::millis(weight))).collect();
-    config.allocator = AllocatorConfig {
-        min_allocatable: min_allocatable(flags)?,
-        filter_gpu_resources: flags.switch("filter_gpu_resources"),
-        fair_sharing_excluded_resource_names: flags
-            .text("fair_sharing_excluded_resource_names")
-            .map(|names| names.split(',').map(|name| name.trim().to_owned()).collect())
-            .unwrap_or_default(),
-        regex_limits: regex_limits(flags),
-        ..AllocatorConfig::default()
-    };
-    scheduling::configure(flags, PLUGINS.get().copied().unwrap_or_default(), &mut config)?;
-    Ok(config)
 }
 
-/// Returns the file with the hosts whose agents are offered. `*` stands for all hosts.
-fn whitelist(flags: &Flags) -> Result<Option<PathBuf>, FlagError> {
-    let Some(path) = flags.text("whitelist").filter(|path| !["", "*"].contains(path)) else {
-        return Ok(None);
-    };
-    match std::fs::File::open(path) {
-        Ok(_) => Ok(Some(path.into())),
-        Err(error) => Err(flags.invalid("whitelist", format!("cannot read the file: {error}"))),
+/// Flags that decide when an agent is marked unreachable.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Agents")]
+pub struct AgentHealthFlags {
+    /// Time for an agent to answer a ping.
+    #[arg(long, value_name = "DURATION", default_value = "15secs")]
+    #[arg(value_parser = positive_duration, alias = "slave_ping_timeout")]
+    agent_ping_timeout: Duration,
+    /// Mark an agent unreachable after this many unanswered pings.
+    #[arg(long, value_name = "N", default_value = "5")]
+    #[arg(value_parser = positive_number::<u32>, alias = "max_slave_ping_timeouts")]
+    max_agent_ping_timeouts: u32,
+    /// Time for a disconnected agent to reregister before it is marked unreachable.
+    #[arg(long, value_name = "DURATION", default_value = "10mins")]
+    #[arg(value_parser = duration, alias = "slave_reregister_timeout")]
+    agent_reregister_timeout: Duration,
+    /// Maximum rate at which agents are marked unreachable, such as 1/10mins (default: unlimited).
+    #[arg(long, value_name = "N/DURATION", alias = "slave_removal_rate_limit")]
+    agent_removal_rate_limit: Option<Rate>,
+    /// Stop a new leader, instead of removing agents, if more than this share of them does not reregister.
+    #[arg(long, value_name = "PERCENT", default_value = "100%", alias = "recovery_slave_removal_limit")]
+    recovery_agent_removal_limit: Percent,
+}
+
+impl AgentHealthFlags {
+    /// Applies the flags to the configuration of a master.
+    pub fn apply(&self, config: &mut MasterConfig) {
+        config.agent_ping_timeout = self.agent_ping_timeout;
+        config.max_agent_ping_timeouts = self.max_agent_ping_timeouts;
+        config.agent_reregister_timeout = self.agent_reregister_timeout;
+        config.agent_removal_rate_limit = self.agent_removal_rate_limit.map(|rate| (rate.permits, rate.per));
+        config.recovery_agent_removal_limit =
+            u32::try_from(self.recovery_agent_removal_limit.of(100)).unwrap_or(100);
     }
 }
 
-fn regex_limits(flags: &Flags) -> RegexLimits {
-    let default = RegexLimits::default();
-    let bytes = flags.parsed::<ByteSize>("offer_constraints_re2_max_mem");
-    RegexLimits {
-        max_bytes: bytes.and_then(|size| size.bytes().try_into().ok()).unwrap_or(default.max_bytes),
-        max_program_size: flags
-            .parsed("offer_constraints_re2_max_program_size")
-            .unwrap_or(default.max_program_size),
+/// Flags that limit how much a master remembers, and how many clients follow its events.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "History and subscribers")]
+pub struct HistoryFlags {
+    /// Interval at which old unreachable and gone agents are removed from the registry.
+    #[arg(long, value_name = "DURATION", default_value = "15mins", value_parser = positive_duration)]
+    registry_gc_interval: Duration,
+    /// Time for which the registry keeps unreachable and gone agents.
+    #[arg(long, value_name = "DURATION", default_value = "2weeks", value_parser = duration)]
+    registry_max_agent_age: Duration,
+    /// Maximum number of unreachable agents in the registry, and of gone agents.
+    #[arg(long, value_name = "N", default_value = "102400")]
+    registry_max_agent_count: usize,
+    /// Maximum number of completed frameworks to keep.
+    #[arg(long, value_name = "N", default_value = "50")]
+    max_completed_frameworks: usize,
+    /// Maximum number of completed tasks to keep per framework.
+    #[arg(long, value_name = "N", default_value = "1000")]
+    max_completed_tasks_per_framework: usize,
+    /// Maximum number of unreachable tasks to keep per framework.
+    #[arg(long, value_name = "N", default_value = "1000")]
+    max_unreachable_tasks_per_framework: usize,
+    /// Maximum number of event streams of the operator API; a further one replaces the oldest.
+    #[arg(long, value_name = "N", default_value = "1000")]
+    pub max_operator_event_stream_subscribers: usize,
+}
+
+impl HistoryFlags {
+    /// Applies the limits of the history to the configuration of a master.
+    pub fn apply(&self, config: &mut MasterConfig) {
+        config.registry_gc_interval = self.registry_gc_interval;
+        config.registry_max_agent_age = self.registry_max_agent_age;
+        config.registry_max_agent_count = self.registry_max_agent_count;
+        config.max_completed_frameworks = self.max_completed_frameworks;
+        config.max_completed_tasks_per_framework = self.max_completed_tasks_per_framework;
+        config.max_unreachable_tasks_per_framework = self.max_unreachable_tasks_per_framework;
     }
 }
 
-/// Returns the interval of Raft's ticks, which follows from `--election_timeout`.
-///
-/// # Errors
-/// The election timeout is too short or too long.
-pub fn raft_tick(flags: &Flags) -> Result<Duration, FlagError> {
-    let timeout = flags.duration("election_timeout").unwrap_or(DEFAULT_ELECTION_TIMEOUT);
-    if !(MIN_ELECTION_TIMEOUT..=MAX_ELECTION_TIMEOUT).contains(&timeout) {
-        return Err(flags.invalid("election_timeout", "expected 50ms to 1mins"));
-    }
-    Ok(timeout / TICKS_PER_ELECTION)
+/// Flags for the logins of frameworks and of Mesos's agents.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Security")]
+pub struct LoginRequirementFlags {
+    /// File with the names and passwords of frameworks and HTTP clients, as of Mesos.
+    #[arg(long, value_name = "FILE")]
+    credentials: Option<SecretFile>,
+    /// Whether frameworks must log in to use the scheduler API (default: true).
+    #[arg(long)]
+    authenticate_http_frameworks: Option<bool>,
+    /// Whether drivers of Apache Mesos must log in with --credentials (default: all but those of this user on
+    /// this host).
+    #[arg(long, alias = "authenticate")]
+    authenticate_frameworks: Option<bool>,
+    /// Whether agents of Apache Mesos must log in with --credentials (default: all but those of this user on
+    /// this host).
+    #[arg(long, alias = "authenticate_slaves")]
+    authenticate_agents: Option<bool>,
 }
 
-/// Parses alternatives separated by `|`, each a list of scalar resources.
-fn min_allocatable(flags: &Flags) -> Result<Vec<Quantities>, FlagError> {
-    const NAME: &str = "min_allocatable_resources";
-    let text = flags.text(NAME).unwrap_or_default();
-    let alternatives = text.split('|').filter(|alternative| !alternative.trim().is_empty());
-    alternatives
-        .map(|alternative| {
-            let invalid = || flags.invalid(NAME, "expected resources such as cpus:0.01|mem:32;disk:10");
-            let resources: Resources = alternative.parse().map_err(|_| invalid())?;
-            let quantity = |resource: &Resource| match &resource.value {
-                Value::Scalar(amount) => Some((resource.name.to_string(), *amount)),
-                _ => None,
-            };
-            let quantities: Option<Quantities> = resources.iter().map(quantity).collect();
-            quantities.ok_or_else(invalid)
-        })
-        .collect()
-}
-
-/// Returns whether clients of libprocess must log in, if a flag decides that.
-fn requires_login(flags: &Flags, name: &'static str) -> Result<Option<bool>, FlagError> {
-    let required = flags.is_set(name).then(|| flags.switch(name));
-    if required == Some(true) && flags.switch("insecure") {
-        return Err(flags.invalid(name, "with --insecure, nobody has to log in; remove one of the two"));
+impl LoginRequirementFlags {
+    /// Returns the rules for HTTP clients that follow from these flags.
+    ///
+    /// # Errors
+    /// The file with the passwords is not valid.
+    pub fn rules(&self) -> Result<LoginRules, InvalidFlag> {
+        let mut rules = LoginRules::new("master");
+        rules.protected.schedulers = self.authenticate_http_frameworks.unwrap_or(true);
+        rules.passwords = passwords("credentials", &self.credentials)?;
+        Ok(rules)
     }
-    Ok(required)
+
+    /// Applies the flags for clients of libprocess to the configuration of a master.
+    ///
+    /// # Errors
+    /// A flag requires a login although the master is open to everyone.
+    pub fn apply(&self, is_insecure: bool, config: &mut MasterConfig) -> Result<(), InvalidFlag> {
+        let checked = |flag, is_required: Option<bool>| {
+            if is_insecure && is_required == Some(true) {
+                return Err(invalid(flag, "with --insecure, nobody has to log in; remove one of the two"));
+            }
+            Ok(is_required)
+        };
+        config.authenticate_frameworks = checked("authenticate_frameworks", self.authenticate_frameworks)?;
+        config.authenticate_agents = checked("authenticate_agents", self.authenticate_agents)?;
+        Ok(())
+    }
 }

@@ -3,24 +3,26 @@
 use std::sync::Arc;
 
 use agent::containerizer::extension::Plugin;
-use master::Hook;
+use master::{Hook, HookError};
 use serde_json::Value;
 
-use crate::flags::{FlagError, Flags};
+use crate::flags::{InvalidFlag, invalid};
 
 #[derive(Debug)]
 struct HookProgram(Plugin);
 
 impl Hook for HookProgram {
-    fn call(&self, event: &str, input: &Value) -> Result<Value, String> {
-        self.0.call(event, input)
+    fn call(&self, event: &str, input: &Value) -> Result<Value, HookError> {
+        Ok(self.0.call(event, input)?)
     }
 }
 
-pub(super) fn from_flags(flags: &Flags) -> Result<Vec<Arc<dyn Hook>>, FlagError> {
-    let hook = |path| match Plugin::find(path) {
-        Ok(plugin) => Ok(Arc::new(HookProgram(plugin)) as Arc<dyn Hook>),
-        Err(problem) => Err(flags.invalid("hooks", problem)),
-    };
-    flags.list("hooks").into_iter().map(hook).collect()
+/// Finds the programs at these paths.
+pub(super) fn find(paths: &[String]) -> Result<Vec<Arc<dyn Hook>>, InvalidFlag> {
+    let mut hooks: Vec<Arc<dyn Hook>> = Vec::new();
+    for path in paths {
+        let plugin = Plugin::find(path).map_err(|problem| invalid("hooks", problem))?;
+        hooks.push(Arc::new(HookProgram(plugin)));
+    }
+    Ok(hooks)
 }

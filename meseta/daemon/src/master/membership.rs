@@ -10,16 +10,81 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
+use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use clap::{Args, ValueEnum};
+use cli::connection::parse_address;
 use libactor::detect::Address;
 use registry::MemberId;
 
-use crate::flags::{FlagError, Flags};
-use crate::runtime::ListenConfig;
+use crate::flags::parsers::{duration, items};
+use crate::flags::{InvalidFlag, invalid};
+use crate::node::listen::ListenConfig;
+
+/// With a shorter timeout, a busy disk or a thread that waits for a CPU would look like a failed leader. Not in Mesos.
+const MIN_ELECTION_TIMEOUT: Duration = Duration::from_millis(50);
+/// Not in Mesos.
+const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Raft ticks per election timeout.
+const TICKS_PER_ELECTION: u32 = 10;
 
 /// Maximum number of masters in `--peers`: each change of the registry waits for a majority of them.
 const MAX_PEERS: usize = 9;
 
+/// Flags for the replicated registry.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Replication")]
+pub struct ReplicationFlags {
+    /// ID of this master in its cluster (default: the ID that the work directory records, or 1).
+    #[arg(long, value_name = "N", value_parser = member_id)]
+    id: Option<MemberId>,
+    /// All masters of a new cluster, including this one (default: this master alone).
+    #[arg(long, value_name = "ID=HOST:PORT,...", value_parser = peers)]
+    peers: Option<BTreeMap<MemberId, String>>,
+    /// Masters of an existing cluster; this master waits until 'meseta masters add' adds it.
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = joined_masters)]
+    join: Option<JoinedMasters>,
+    /// Replace a leader that is silent for this long, or up to twice as long; 50ms to 1mins.
+    #[arg(long, value_name = "DURATION", default_value = "250ms", value_parser = election_timeout)]
+    election_timeout: Duration,
+    /// Storage of the registry: the work directory, or memory for tests.
+    #[arg(long, value_name = "NAME", default_value = "replicated_log")]
+    pub registry: RegistryStorage,
+    /// Ignored: the quorum is the majority of the masters.
+    #[arg(long, value_name = "N")]
+    pub quorum: Option<usize>,
+    /// Rejected: use --peers instead of ZooKeeper.
+    #[arg(long, value_name = "URL")]
+    pub zk: Option<String>,
+}
+
+impl ReplicationFlags {
+    /// Returns the interval of Raft's ticks, which follows from `--election_timeout`.
+    pub fn raft_tick(&self) -> Duration {
+        self.election_timeout / TICKS_PER_ELECTION
+    }
+
+    /// Returns the addresses of all masters that the flags name, as `host:port`.
+    pub fn masters(&self) -> Vec<String> {
+        let peers = self.peers.iter().flat_map(BTreeMap::values);
+        peers.chain(self.join.iter().flat_map(|masters| &masters.0)).cloned().collect()
+    }
+}
+
+/// The values of `--registry`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub enum RegistryStorage {
+    ReplicatedLog,
+    InMemory,
+}
+
+/// The masters in `--join`, as `host:port`.
+#[derive(Clone, Debug)]
+struct JoinedMasters(Vec<String>);
+
+/// The ID of a master, and how it finds its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// `--id`. `None` selects the ID that the work directory records, or 1.
@@ -42,20 +107,29 @@ impl Membership {
     /// Reads the flags. `port` is the advertised port of this master.
     ///
     /// # Errors
-    /// A flag is invalid, or contradicts another one.
-    pub fn from_flags(flags: &Flags, port: u16) -> Result<Self, FlagError> {
-        let id = flags.text("id").map(str::parse::<MemberId>).transpose();
-        let id = id.map_err(|_| flags.invalid("id", "expected a whole number above zero"))?;
-        let bootstrap = match (flags.text("peers"), flags.text("join")) {
-            (None, None) => Bootstrap::SingleMaster,
-            (Some(peers), None) => Bootstrap::NewCluster(parse_peers(flags, peers, id, port)?),
-            (None, Some(join)) => Bootstrap::Join(parse_join(flags, join, id)?),
-            (Some(_), Some(_)) => {
+    /// A flag contradicts another one.
+    pub fn from_flags(flags: &ReplicationFlags, port: u16) -> Result<Self, InvalidFlag> {
+        let id = flags.id;
+        let mut bootstrap = Bootstrap::SingleMaster;
+        if let Some(JoinedMasters(masters)) = &flags.join {
+            if flags.peers.is_some() {
                 let problem =
                     "use --peers to create a new cluster, or --join to join an existing one, but not both";
-                return Err(flags.invalid("join", problem));
+                return Err(invalid("join", problem));
             }
-        };
+            if id.is_none() {
+                let problem = "--id is missing: choose an ID that no master of the cluster has ever had";
+                return Err(invalid("join", problem));
+            }
+            bootstrap = Bootstrap::Join(masters.clone());
+        } else if let Some(peers) = &flags.peers {
+            check_own_entry(peers, id, port).map_err(|problem| invalid("peers", problem))?;
+            bootstrap = Bootstrap::NewCluster(peers.clone());
+        }
+        if flags.registry == RegistryStorage::InMemory && bootstrap != Bootstrap::SingleMaster {
+            let problem = "a replicated registry must survive restarts; use replicated_log, or remove --peers and --join";
+            return Err(invalid("registry", problem));
+        }
         Ok(Self { id, bootstrap })
     }
 
@@ -69,10 +143,10 @@ impl Membership {
     ///
     /// # Errors
     /// The address in `--peers` can't be resolved, belongs to another host, or differs from the flags.
-    pub async fn choose_advertised_ip(&self, listen: &mut ListenConfig) -> Result<(), String> {
+    pub async fn choose_advertised_ip(&self, listen: &mut ListenConfig) -> Result<()> {
         let Bootstrap::NewCluster(peers) = &self.bootstrap else { return Ok(()) };
         let Some(own) = self.id.and_then(|id| peers.get(&id)) else { return Ok(()) };
-        let failed = |problem: String| format!("the address of this master in --peers, {own}, {problem}");
+        let failed = |problem: String| anyhow!("the address of this master in --peers, {own}, {problem}");
         let resolved = tokio::net::lookup_host(own).await.map_err(|error| {
             failed(format!(
                 "can't be resolved ({error}); correct --peers or the name resolution of this host"
@@ -81,8 +155,7 @@ impl Membership {
         let mut resolved: Vec<_> = resolved.map(|address| address.ip()).collect();
         resolved.sort_by_key(IpAddr::is_ipv6);
         let list = || resolved.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let configured = listen.advertise_ip.or_else(|| (!listen.ip.is_unspecified()).then_some(listen.ip));
-        match configured {
+        match listen.configured_ip() {
             Some(configured) if resolved.contains(&configured) => Ok(()),
             Some(configured) => Err(failed(format!(
                 "resolves to {}, but this master uses {configured}; make --ip (or --advertise_ip) and --peers agree, or \
@@ -125,84 +198,61 @@ impl Membership {
             Bootstrap::NewCluster(peers) => peers.keys().min() == Some(&self.initial_id()),
         }
     }
-
-    /// Returns whether the cluster has, or will have, several masters.
-    pub fn is_replicated(&self) -> bool {
-        self.bootstrap != Bootstrap::SingleMaster
-    }
 }
 
-fn parse_peers(
-    flags: &Flags,
-    text: &str,
-    id: Option<MemberId>,
-    port: u16,
-) -> Result<BTreeMap<MemberId, String>, FlagError> {
-    let invalid = |problem: String| flags.invalid("peers", problem);
+/// Parses the ID of a master.
+pub fn member_id(text: &str) -> Result<MemberId> {
+    text.parse().ok().context("expected a whole number above zero")
+}
+
+fn election_timeout(text: &str) -> Result<Duration> {
+    let timeout = duration(text)?;
+    ensure!((MIN_ELECTION_TIMEOUT..=MAX_ELECTION_TIMEOUT).contains(&timeout), "expected 50ms to 1mins");
+    Ok(timeout)
+}
+
+fn peers(text: &str) -> Result<BTreeMap<MemberId, String>> {
     let mut peers: BTreeMap<MemberId, String> = BTreeMap::new();
-    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-        let (peer, address) = parse_member(part).ok_or_else(|| {
-            invalid(format!("'{part}' is not a master: expected ID=HOST:PORT, such as 1=host:5050"))
-        })?;
+    for item in items(text) {
+        let expected = || format!("'{item}' is not a master: expected ID=HOST:PORT, such as 1=host:5050");
+        let (id, address) = item.split_once('=').with_context(expected)?;
+        let id = member_id(id.trim()).ok().with_context(expected)?;
+        let address = parse_address(address.trim()).with_context(expected)?;
         if let Some((other, _)) = peers.iter().find(|(_, known)| **known == address) {
-            return Err(invalid(format!("masters {other} and {peer} have the same address")));
+            bail!("masters {other} and {id} have the same address");
         }
-        if peers.insert(peer, address).is_some() {
-            return Err(invalid(format!("two masters have the ID {peer}")));
-        }
+        ensure!(peers.insert(id, address).is_none(), "two masters have the ID {id}");
     }
-    if !(1..=MAX_PEERS).contains(&peers.len()) {
-        return Err(invalid(format!("expected 1 to {MAX_PEERS} masters; 3 or 5 are recommended")));
-    }
+    ensure!(
+        (1..=MAX_PEERS).contains(&peers.len()),
+        "expected 1 to {MAX_PEERS} masters; 3 or 5 are recommended"
+    );
+    Ok(peers)
+}
+
+/// Checks that `--peers` lists this master with its port.
+fn check_own_entry(peers: &BTreeMap<MemberId, String>, id: Option<MemberId>, port: u16) -> Result<()> {
     let ids: Vec<_> = peers.keys().map(ToString::to_string).collect();
     let ids = ids.join(", ");
-    let Some(id) = id else {
-        return Err(invalid(format!("--id is missing: which of {ids} is this master?")));
-    };
+    let Some(id) = id else { bail!("--id is missing: which of {ids} is this master?") };
     let Some(own) = peers.get(&id) else {
-        return Err(invalid(format!(
-            "master {id} (--id) is not in the list ({ids}); correct --id or add this master"
-        )));
+        bail!("master {id} (--id) is not in the list ({ids}); correct --id or add this master");
     };
-    match parse_port(own) {
-        Some(listed) if listed != port => Err(invalid(format!(
-            "master {id} has port {listed} in the list, but this master uses port {port}; make --port (or --advertise_port) \
-             and --peers agree"
-        ))),
-        _ => Ok(peers),
-    }
+    let listed = own.parse::<Address>()?.port;
+    ensure!(
+        listed == port,
+        "master {id} has port {listed} in the list, but this master uses port {port}; make --port (or \
+         --advertise_port) and --peers agree"
+    );
+    Ok(())
 }
 
-fn parse_join(flags: &Flags, text: &str, id: Option<MemberId>) -> Result<Vec<String>, FlagError> {
-    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-    let parse = |part: &str| {
-        let invalid = || flags.invalid("join", format!("'{part}' is not an address: expected HOST:PORT"));
-        parse_address(part).ok_or_else(invalid)
-    };
-    let masters: Vec<_> = parts.map(parse).collect::<Result<_, _>>()?;
-    if masters.is_empty() {
-        return Err(flags.invalid("join", "expected the addresses of masters: HOST:PORT,HOST:PORT"));
-    }
-    if id.is_none() {
-        let problem = "--id is missing: choose an ID that no master of the cluster has ever had";
-        return Err(flags.invalid("join", problem));
-    }
-    Ok(masters)
-}
-
-/// Parses a master of the form `ID=HOST:PORT`.
-pub fn parse_member(text: &str) -> Option<(MemberId, String)> {
-    let (id, address) = text.split_once('=')?;
-    Some((id.trim().parse().ok()?, parse_address(address.trim())?))
-}
-
-/// Parses an address of the form `HOST:PORT`.
-pub fn parse_address(text: &str) -> Option<String> {
-    (!text.contains('@') && text.parse::<Address>().is_ok()).then(|| text.to_ascii_lowercase())
-}
-
-fn parse_port(address: &str) -> Option<u16> {
-    address.parse::<Address>().ok().map(|address| address.port)
+fn joined_masters(text: &str) -> Result<JoinedMasters> {
+    let parse =
+        |item| parse_address(item).with_context(|| format!("'{item}' is not an address: expected HOST:PORT"));
+    let masters = items(text).map(parse).collect::<Result<Vec<_>>>()?;
+    ensure!(!masters.is_empty(), "expected the addresses of masters: HOST:PORT,HOST:PORT");
+    Ok(JoinedMasters(masters))
 }
 
 /// Formats members in the syntax of `--peers`.
@@ -213,15 +263,13 @@ pub fn format_members<'a>(members: impl IntoIterator<Item = (&'a MemberId, &'a S
 
 #[cfg(test)]
 mod tests {
-    use super::super::FLAGS;
     use super::*;
-    use crate::flags::{FlagSources, Positional};
+    use crate::flags::from_arguments;
+    use crate::master::MasterFlags;
 
-    fn parse(arguments: &[&str]) -> Result<Membership, String> {
-        let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
-        let flags =
-            Flags::load("master", FLAGS, Positional::None, &arguments, &FlagSources::default()).unwrap();
-        Membership::from_flags(&flags, 5050).map_err(|error| error.to_string())
+    fn parse(arguments: &[&str]) -> Result<Membership> {
+        let values = from_arguments::<MasterFlags>(arguments)?;
+        Membership::from_flags(&values.parse()?, 5050).map_err(|error| values.explain(error.into()))
     }
 
     #[test]
@@ -235,7 +283,10 @@ mod tests {
         assert_eq!(format_members(peers), "1=a:5051,2=b:5050,3=[::1]:1");
         let joining = parse(&["--id=4", "--join=a:5050, b:5050"]).unwrap();
         assert_eq!(joining.bootstrap, Bootstrap::Join(vec!["a:5050".into(), "b:5050".into()]));
-        assert!(joining.is_replicated() && new.is_replicated() && !single.is_replicated());
+        for replicated in ["--join=a:5050", "--peers=4=a:5050"] {
+            assert!(parse(&["--id=4", "--registry=in_memory", replicated]).is_err());
+        }
+        assert!(parse(&["--registry=in_memory"]).is_ok());
     }
 
     #[tokio::test]
@@ -247,7 +298,6 @@ mod tests {
             advertise_port: None,
             http: Default::default(),
             policy: None,
-            join_token: None,
             role: None,
             https: None,
             workers: 0,
@@ -268,7 +318,9 @@ mod tests {
                 (Ok(()), Ok(advertised)) => {
                     assert_eq!(listen.advertise_ip, advertised.map(|ip| ip.parse().unwrap()), "{own}")
                 }
-                (Err(error), Err(expected)) => assert!(error.contains(expected), "{own} {ip}: {error}"),
+                (Err(error), Err(expected)) => {
+                    assert!(error.to_string().contains(expected), "{own} {ip}: {error}")
+                }
                 (result, expected) => panic!("{own} {ip}: {result:?}, expected {expected:?}"),
             }
         }
@@ -303,7 +355,7 @@ mod tests {
             (&["--id=4", "--join=,"], "expected the addresses of masters"),
             (&["--id=1", "--peers=1=a:5050", "--join=b:5050"], "but not both"),
         ] {
-            let error = parse(arguments).unwrap_err();
+            let error = parse(arguments).unwrap_err().to_string();
             assert!(error.contains(expected), "{arguments:?}: {error}");
             assert!(!error.contains('\n') && error.starts_with("invalid value '"), "{error}");
         }

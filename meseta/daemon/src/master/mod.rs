@@ -2,160 +2,238 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`flags`] | declarations of the flags |
-//! | [`config`] | configuration of the master and its replica |
-//! | [`scheduling`] | allocator, sorters, priorities and preemption |
-//! | [`hooks`] | programs as hooks |
-//! | [`membership`] | `--id`, `--peers` and `--join` |
-//! | [`registry`] | opens or creates the registry in the work directory |
-//! | [`cluster_check`] | compares the flags with the cluster that the master belongs to |
-//! | [`mesos_flags`] | flags of Mesos that have another meaning or no effect |
+//! | `flags` | the struct with all flags |
+//! | `config`, `scheduling` | flags for the configuration of the master and its allocator |
+//! | `membership` | `--id`, `--peers` and `--join` |
+//! | [`zookeeper`] | advice and replacements for `--zk` |
+//! | `hooks`, [`web`] | programs as hooks, and the web interface |
+//! | `storage` | opens or creates the registry in the work directory |
+//! | `authority` | the certificate authority of the cluster |
+//! | `admission`, `names` | decide which nodes get a certificate, and for which names |
+//! | `cluster_check` | compares the flags with the cluster that the master belongs to |
+//! | [`repair`] | `meseta masters repair` |
 
+mod admission;
+mod authority;
 mod cluster_check;
 mod config;
 mod flags;
 mod hooks;
-pub mod membership;
-mod mesos_flags;
-pub mod registry;
+mod membership;
+mod names;
+pub mod repair;
 mod scheduling;
+mod storage;
+pub mod web;
+pub mod zookeeper;
 
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ::registry::replication::{self, Leadership, MembersRequest, Recovered, ReplicaConfig};
+use anyhow::{Result, bail};
+use libactor::login::Token;
 use libactor::{Node, Pid};
-use master::group::{self, GroupHandle, MasterStart, Start, TerminationReason};
+use master::core::MasterConfig;
+use master::group::{self, GroupHandle, MasterStart, Start};
+use registry::replication::{self, Leadership, MembersRequest, Recovered, ReplicaConfig};
 use tokio::time::timeout;
 
-use self::flags::FLAGS;
-use self::membership::{Bootstrap, Membership, format_members};
-use self::registry::OpenedRegistry;
-use super::{Command, CommandError, daemon};
-use crate::flags::{FlagError, FlagSources, Flags, Positional};
-use crate::memory::{release_startup_pages, return_large_allocations};
-use crate::runtime::{self, SurvivedSignals, TerminationSignals};
-use crate::security;
-use crate::work_dir::WorkDir;
-
-pub const COMMAND: Command = Command {
-    name: "master",
-    synopsis: "--work_dir=DIR [--id=N --peers=1=HOST:PORT,2=HOST:PORT,3=HOST:PORT] [flags]",
-    actions: &[],
-    summary: "run a master",
-    flags: FLAGS,
-    hidden: false,
-    run: run_master,
-};
+pub use self::config::LoginRequirementFlags;
+pub use self::flags::MasterFlags;
+use self::membership::{Bootstrap, Membership, RegistryStorage, format_members};
+use self::storage::OpenedRegistry;
+use crate::flags::parsers::Names;
+use crate::flags::{FlagError, FlagSources, FlagValues, InvalidFlag};
+use crate::node::listen::ListenConfig;
+use crate::node::report::{self, ProcessInfo};
+use crate::process::memory::return_large_allocations;
+use crate::process::signals::{SurvivedSignals, TerminationSignals};
+use crate::process::work_dir::WorkDir;
+use crate::process::{self, random_seed};
+use crate::program::{Plugins, Program};
 
 /// Time that a leader which shuts down waits for its successor.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
-fn run_master(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    runtime::block_on(async {
+/// Runs a master until it fails or a signal ends it.
+///
+/// # Errors
+/// The master cannot start.
+pub fn run(arguments: &[String], program: &Program) -> Result<ExitCode> {
+    process::block_on(async {
         // Installed first, so that a signal during the start ends the master in the same way as later.
         let survived = SurvivedSignals::listen(false)?;
-        run(arguments, TerminationSignals::listen()?, survived).await
+        let signals = TerminationSignals::listen()?;
+        let values = load_flags(arguments)?;
+        serve(&values, program, signals, survived).await.map_err(|error| values.explain(error))
     })
 }
 
-fn load_flags(arguments: &[String]) -> Result<Flags, FlagError> {
-    Flags::load(
-        "master",
-        FLAGS,
-        Positional::None,
-        arguments,
-        &FlagSources::of_daemon("master", &["/etc/mesos-master"]),
-    )
-    .map(|flags| super::old_names::adapt("master", flags))
+/// Reads the flags of a master from all their sources.
+///
+/// # Errors
+/// A source cannot be read, or has an invalid flag.
+pub fn load_flags(arguments: &[String]) -> Result<FlagValues, FlagError> {
+    let sources = FlagSources::of_daemon("master", &["/etc/mesos-master"]);
+    let mut values = FlagValues::load::<MasterFlags>(arguments, &sources)?;
+    if cli::arguments::old_names::own_command() == Some("master") {
+        zookeeper::translate(&mut values)?;
+    }
+    Ok(values)
 }
 
 /// Checks the flags as the start of a master does, without a change to the host.
-pub(super) fn check_flags(arguments: &[String]) -> Result<Flags, CommandError> {
-    let flags = load_flags(arguments)?;
-    let listen = daemon::listen_config(&flags)?;
-    let membership = Membership::from_flags(&flags, listen.advertise_port.unwrap_or(listen.port))?;
-    mesos_flags::reject_unsupported(&flags, &membership)?;
-    config::raft_tick(&flags)?;
-    config::master_config(&flags)?;
-    hooks::from_flags(&flags)?;
-    flags.required("work_dir")?;
-    Ok(flags)
+///
+/// # Errors
+/// A flag is missing or invalid.
+pub fn check_flags(values: &FlagValues, program: &Program) -> Result<()> {
+    MasterSetup::new(&values.parse()?, values, program)?;
+    Ok(())
 }
 
-async fn run(
-    arguments: &[String],
+/// The checked settings of a master that has not started yet.
+struct MasterSetup {
+    listen: ListenConfig,
+    join_token: Option<Token>,
+    membership: Membership,
+    master: MasterStart,
+}
+
+impl MasterSetup {
+    fn new(flags: &MasterFlags, values: &FlagValues, program: &Program) -> Result<Self, InvalidFlag> {
+        let mut listen = ListenConfig::new(&flags.address, flags.port, &flags.replication.masters())?;
+        flags.http.apply(&mut listen.http);
+        listen.policy = flags.logins.policy(|| flags.required_logins.rules())?;
+        listen.https = flags.logins.https_certificate()?;
+        listen.workers = flags.worker_threads;
+        let join_token = flags.join.token()?;
+        let membership =
+            Membership::from_flags(&flags.replication, listen.advertise_port.unwrap_or(listen.port))?;
+        zookeeper::reject(flags, values)?;
+        let process = ProcessInfo::new(values, flags.log.served_file("master"));
+        let mut master = start_parameters(master_config(flags, program.plugins)?, process, program);
+        master.store_quota = flags.scheduler.store_quota.bytes();
+        master.max_event_subscribers = flags.history.max_operator_event_stream_subscribers;
+        master.hooks = hooks::find(Names::of(&flags.hooks))?;
+        master.web = web::settings(program, listen.policy.as_deref());
+        Ok(Self { listen, join_token, membership, master })
+    }
+}
+
+fn master_config(flags: &MasterFlags, plugins: Plugins) -> Result<MasterConfig, InvalidFlag> {
+    let mut config = MasterConfig {
+        hostname: flags.address.hostname(),
+        cluster: flags.cluster.clone(),
+        acls: flags.permissions.acls(flags.logins.insecure)?,
+        ..MasterConfig::default()
+    };
+    flags.required_logins.apply(flags.logins.insecure, &mut config)?;
+    flags.offers.apply(&mut config)?;
+    flags.allocator.apply(plugins, &mut config)?;
+    flags.priorities.apply(&mut config)?;
+    flags.agents.apply(&mut config);
+    flags.history.apply(&mut config);
+    Ok(config)
+}
+
+/// Returns the start parameters of a master: its configuration, and what it reports about this process.
+pub fn start_parameters(mut config: MasterConfig, process: ProcessInfo, program: &Program) -> MasterStart {
+    env!("CARGO_PKG_VERSION").clone_into(&mut config.version);
+    let mut start = MasterStart::new(config);
+    start.flags = process.flags;
+    start.log_file = process.log_file;
+    start.version = program.version.clone();
+    start
+}
+
+async fn serve(
+    values: &FlagValues,
+    program: &Program,
     mut signals: TerminationSignals,
     survived: SurvivedSignals,
-) -> Result<ExitCode, CommandError> {
-    let flags = load_flags(arguments)?;
-    let mut listen = daemon::listen_config(&flags)?;
-    let membership = Membership::from_flags(&flags, listen.advertise_port.unwrap_or(listen.port))?;
-    mesos_flags::reject_unsupported(&flags, &membership)?;
-    let tick = config::raft_tick(&flags)?;
-    let mut master = daemon::master_start(&flags, "master", config::master_config(&flags)?);
-    master.hooks = hooks::from_flags(&flags)?;
-    let work_dir = WorkDir::lock(Path::new(flags.required("work_dir")?), "master")?;
-    let log = daemon::start_log(&flags, "master", "INFO")?;
+) -> Result<ExitCode> {
+    let flags: MasterFlags = values.parse()?;
+    let MasterSetup { mut listen, join_token, membership, mut master } =
+        MasterSetup::new(&flags, values, program)?;
+    let work_dir = WorkDir::lock(&flags.work_dir, "master")?;
+    let log = flags.log.own.start("master")?;
     survived.handle(&log);
-    runtime::raise_open_file_limit();
+    process::raise_open_file_limit();
     membership.choose_advertised_ip(&mut listen).await?;
-    let (policy, join_token) = (listen.policy.clone(), listen.join_token.take());
-    master.web = crate::web::settings(&flags, policy.as_deref(), Some(work_dir.path()));
-    let node = listen.bind(master::NAME).await?;
+    let policy = listen.policy.clone();
+    let hostname = master.config.hostname.clone();
+    let acls = master.config.acls.clone();
+    master.web.directory = flags.webui_dir.clone().filter(|directory| web::is_usable(directory));
+    master.web.audit_log = policy.is_some().then(|| work_dir.path().join("audit.log"));
+
+    let node = listen.bind(master::NAME, &program.version).await?;
     node.readiness().set_starting(true);
-    daemon::adjust_log_over_http(&node, log);
+    report::adjust_log_over_http(&node, log);
+    let protect =
+        authority::protect(&node, policy.as_deref(), &hostname, &membership, join_token, work_dir.path());
     let admission = tokio::select! {
         biased;
         signal = signals.next() => {
             tracing::info!(signal, "shutting down");
             return Ok(ExitCode::SUCCESS);
         }
-        protected = security::master::protect(&node, policy.as_deref(), &flags, &membership, join_token, work_dir.path()) => protected?,
+        protected = protect => protected?,
     };
+
     let own_address = node.address().to_string();
-    let opened = registry::open(&flags, &membership, work_dir.path(), &own_address)?;
+    let opened = match flags.replication.registry {
+        RegistryStorage::ReplicatedLog => storage::open(&membership, work_dir.path(), &own_address)?,
+        RegistryStorage::InMemory => storage::create_in_memory(&membership, &own_address)?,
+    };
     return_large_allocations();
-    crate::heap::prefer_speed();
-    daemon::log_flags(&flags);
-    tokio::task::spawn_local(release_startup_pages(node.clock().clone()));
-    mesos_flags::warn_about_members(&membership, opened.created);
+    report::log_flags(values);
+    cluster_check::warn_about_members(&membership, opened.created);
     log_start(&membership, &opened, &node.pid(master::NAME));
     let Recovered { identity, snapshot, .. } = &opened.recovered;
     let registered = snapshot.state.masters.get(&identity.id).map(|member| &member.address);
     cluster_check::reject_duplicate(&node, identity.id, registered).await?;
-    let replica = ReplicaConfig {
-        hostname: daemon::hostname(&flags),
-        tick,
-        ..ReplicaConfig::new(node.pid(replication::NAME), node.pid(master::NAME))
-    };
-    let OpenedRegistry { recovered, storage, events, .. } = opened;
-    let (seed, logs_to_file) = (daemon::random_seed()?, flags.text("log_dir").is_some());
-    let handle = group::start(&node, Start { replica, recovered, storage, events, master, seed })?;
-    security::access::follow(&node, policy, handle.access(), handle.clone().caught_up());
-    admission.iter().for_each(|admission| admission.use_registry(&handle));
-    super::scheduler::embed(&node, &handle, &flags).await?;
+
+    let replica = ReplicaConfig { hostname, tick: flags.replication.raft_tick(), ..replica_config(&node) };
+    let handle = start_group(&node, replica, opened, master)?;
+    if let Some(policy) = &policy {
+        access::follow::follow(&node, policy.accounts.clone(), handle.access(), handle.clone().caught_up());
+    }
+    if let Some(admission) = &admission {
+        admission.use_registry(&handle);
+    }
+    flags.scheduler.embed(&node, &handle, acls).await?;
     node.readiness().set_starting(false);
-    let ended = tokio::select! {
+
+    let failure = wait_for_end(&node, &handle, &flags, &membership, signals).await;
+    node.shutdown().await;
+    match failure {
+        None => Ok(ExitCode::SUCCESS),
+        // The message is in the log already. If that is a file, it is printed too.
+        Some(message) if flags.log.own.output.file("master").is_some() => bail!(message),
+        Some(_) => Ok(ExitCode::FAILURE),
+    }
+}
+
+/// Waits until the master ends or must end. Returns the logged message if it has failed.
+async fn wait_for_end(
+    node: &Node,
+    handle: &GroupHandle,
+    flags: &MasterFlags,
+    membership: &Membership,
+    mut signals: TerminationSignals,
+) -> Option<String> {
+    tokio::select! {
         biased;
-        ended = handle.ended() => ended,
-        message = cluster_check::watch_leadership(&node, &handle, &flags, &membership) => {
-            tracing::error!("{message}");
-            TerminationReason { message, failed: true }
+        ended = handle.ended() => ended.failed.then_some(ended.message),
+        error = cluster_check::watch_leadership(node, handle, flags.replication.quorum, membership) => {
+            tracing::error!("{error}");
+            Some(error.to_string())
         }
         signal = signals.next() => {
             tracing::info!(signal, "shutting down");
-            hand_over(&handle).await;
-            TerminationReason { message: String::new(), failed: false }
+            hand_over(handle).await;
+            None
         }
-    };
-    node.shutdown().await;
-    match ended.failed {
-        // The message is in the log already. If that is a file, it is printed too.
-        true if logs_to_file => Err(ended.message.into()),
-        true => Ok(ExitCode::FAILURE),
-        false => Ok(ExitCode::SUCCESS),
     }
 }
 
@@ -172,13 +250,24 @@ async fn hand_over(handle: &GroupHandle) {
 ///
 /// # Errors
 /// The system has no source of randomness, or a master runs on the node already.
-pub fn start_in_memory(node: &Node, master: MasterStart) -> Result<GroupHandle, CommandError> {
+pub fn start_in_memory(node: &Node, master: MasterStart) -> Result<GroupHandle> {
     let membership = Membership { id: None, bootstrap: Bootstrap::SingleMaster };
-    let opened = registry::create_in_memory(&membership, &node.address().to_string())?;
+    let opened = storage::create_in_memory(&membership, &node.address().to_string())?;
+    start_group(node, replica_config(node), opened, master)
+}
+
+fn replica_config(node: &Node) -> ReplicaConfig {
+    ReplicaConfig::new(node.pid(replication::NAME), node.pid(master::NAME))
+}
+
+fn start_group(
+    node: &Node,
+    replica: ReplicaConfig,
+    opened: OpenedRegistry,
+    master: MasterStart,
+) -> Result<GroupHandle> {
     let OpenedRegistry { recovered, storage, events, .. } = opened;
-    let replica = ReplicaConfig::new(node.pid(replication::NAME), node.pid(master::NAME));
-    let start = Start { replica, recovered, storage, events, master, seed: daemon::random_seed()? };
-    Ok(group::start(node, start)?)
+    Ok(group::start(node, Start { replica, recovered, storage, events, master, seed: random_seed()? })?)
 }
 
 fn log_start(membership: &Membership, opened: &OpenedRegistry, pid: &Pid) {

@@ -10,7 +10,13 @@ use registry::{AgentNode, MemberId, State};
 
 /// Host names and addresses of the masters.
 #[derive(Debug, Default)]
-pub struct MasterHosts(BTreeMap<MemberId, (Vec<String>, Vec<IpAddr>)>);
+pub struct MasterHosts(BTreeMap<MemberId, MasterHost>);
+
+#[derive(Debug)]
+struct MasterHost {
+    names: Vec<String>,
+    ips: Vec<IpAddr>,
+}
 
 impl MasterHosts {
     /// Resolves the addresses of the masters.
@@ -20,19 +26,20 @@ impl MasterHosts {
             let name = member.address.rsplit_once(':').map_or(&*member.address, |(host, _)| host);
             // An error means that nobody can resolve the name at the moment.
             let resolved = tokio::net::lookup_host(&member.address).await.into_iter().flatten();
-            hosts.insert(*id, (vec![name.to_owned()], resolved.map(|address| address.ip()).collect()));
+            let ips = resolved.map(|address| address.ip()).collect();
+            hosts.insert(*id, MasterHost { names: vec![name.to_owned()], ips });
         }
         if let Some(leader) = &registry.leader
-            && let Some((names, _)) = hosts.get_mut(&leader.id)
+            && let Some(host) = hosts.get_mut(&leader.id)
         {
-            names.push(leader.hostname.clone());
+            host.names.push(leader.hostname.clone());
         }
         Self(hosts)
     }
 
     /// Returns the master that has a name, unless the node runs on the same host.
     fn owner(&self, request: &NameRequest, name: &str) -> Option<String> {
-        let owns = |(names, ips): &(Vec<String>, Vec<IpAddr>)| {
+        let owns = |MasterHost { names, ips }: &MasterHost| {
             let has_name = is_among(name, names.iter().map(String::as_str), ips.iter());
             has_name && !ips.iter().any(|ip| request.is_from(*ip))
         };

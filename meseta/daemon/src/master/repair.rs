@@ -3,119 +3,140 @@
 //! The old data is moved aside, never deleted. The cluster is asked first to replace the old disk by a new one of the same
 //! master; otherwise it would reject the master with the new disk.
 
-use std::path::Path;
+use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::Duration;
 
-use ::registry::MemberId;
-use ::registry::disk;
-use ::registry::replication::Identity;
+use anyhow::{Context as _, Result, bail};
+use api::masters::{MasterStatus, Member, MemberRole};
+use clap::Args;
+use cli::connection::{ConnectionArgs, MasterList};
+use cli::exit::invalid_flag;
+use cli::output::{print, print_progress};
+use client::membership::{Change, Until};
+use jiff::Timestamp;
 use libactor::Clock;
+use registry::replication::Identity;
+use registry::{MemberId, disk};
 
-use super::super::CommandError;
-use super::super::master::registry::new_disk_id;
-use super::arguments::Change;
-use super::change::{Until, change};
-use crate::flags::Flags;
-use crate::master_client::{MasterClient, MasterStatus, MemberRole};
-use crate::work_dir::WorkDir;
+use super::membership::member_id;
+use super::storage::new_disk_id;
+use crate::flags::parsers::positive_duration;
+use crate::process::work_dir::WorkDir;
 
-/// Repairs a work directory. Returns a message that says what to do next.
-///
-/// # Errors
-/// The ID of the master is not known, a process uses the directory, or the other masters reject the replacement. The
-/// directory is left unchanged then.
-pub async fn repair(
-    flags: &Flags,
-    client: &mut MasterClient,
+/// Replace the damaged work directory of a stopped master on this host.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Repair")]
+pub struct RepairFlags {
+    /// Another master of the same cluster.
+    #[arg(long, value_name = "HOST:PORT")]
+    from_peer: MasterList,
+    /// Work directory of the stopped master.
+    #[arg(long, value_name = "DIR")]
+    work_dir: PathBuf,
+    /// ID of the master, if its work directory no longer records it.
+    #[arg(long, value_name = "N", value_parser = member_id)]
+    id: Option<MemberId>,
+    /// Time to wait for a change to complete.
+    #[arg(long, value_name = "DURATION", default_value = "5mins", value_parser = positive_duration)]
     timeout: Duration,
-    report: fn(&str),
-) -> Result<String, CommandError> {
-    let path = Path::new(flags.required("work_dir")?);
-    let work_dir = WorkDir::lock(path, "master")?;
-    let directory = disk::directory(work_dir.path());
-    let identity = disk::identity(&directory);
-    let id = master_id(flags, identity.as_ref(), path)?;
-    let status = client.status().await?;
-    if let Some(reason) = status.leaderless_reason() {
-        return Err(reason.into());
+    /// Context whose login is used (default: MESETA_TOKEN, or the login of this user on this host).
+    #[arg(long, value_name = "CONTEXT")]
+    context: Option<String>,
+}
+
+impl RepairFlags {
+    /// Repairs the work directory, and prints what to do next.
+    ///
+    /// # Errors
+    /// The ID of the master is not known, a process uses the directory, or the other masters reject the
+    /// replacement. The directory is left unchanged then.
+    pub fn run(self) -> Result<ExitCode> {
+        let peer = ConnectionArgs {
+            master: Some(self.from_peer.clone()),
+            context: self.context.clone(),
+            master_timeout: Some(self.timeout.into()),
+        };
+        let client = peer.connect()?;
+        let work_dir = WorkDir::lock(&self.work_dir, "master")?;
+        let directory = disk::directory(work_dir.path());
+        let identity = disk::identity(&directory);
+        let id = self.master_id(identity.as_ref())?;
+        let status = client.status()?;
+        if let Some(reason) = status.leaderless_reason() {
+            bail!(reason);
+        }
+        let leader = status.leader().context("no master leads")?;
+        let cluster = leader.cluster.context("the cluster is not initialized yet; try again")?;
+        let cluster = registry::ClusterId(cluster);
+        if let Some(other) = identity.and_then(|identity| identity.cluster).filter(|other| *other != cluster)
+        {
+            bail!(
+                "work directory {} belongs to cluster {other}, but --from-peer to cluster {cluster}; name a master \
+                 of the same cluster",
+                self.work_dir.display()
+            );
+        }
+        let member = member(leader, id)?;
+        let address = &member.address;
+        // A master is a learner if an earlier attempt has already removed its old disk from the cluster.
+        if member.role != MemberRole::Learner {
+            report(&format!("asking the other masters to replace the disk of master {id}"));
+            let replace = Change::Replace { old: member.id, new: member.id, address: address.clone() };
+            client.change_members(&replace, self.timeout, Until::Started, report)?;
+        }
+        let now = Timestamp::from_nanosecond(Clock::real().now().as_nanos().into())?;
+        let backup = match disk::repair(&directory, id, new_disk_id()?, cluster, &backup_suffix(now))? {
+            Some(backup) => format!("the old data was moved to {}", backup.display()),
+            None => "there was no old data".to_owned(),
+        };
+        print(&format!(
+            "master {id} has an empty registry in {}; {backup}\n\
+             Start the master now. It copies the registry from the others and then votes again; 'meseta masters' \
+             shows the progress. If it stays a learner, run 'meseta masters add {id}={address}'.\n",
+            directory.display()
+        ));
+        Ok(ExitCode::SUCCESS)
     }
-    let leader = status.leader().ok_or("no master leads")?;
-    let cluster = leader.cluster.ok_or("the cluster is not initialized yet; try again")?;
-    if let Some(other) = identity.and_then(|identity| identity.cluster).filter(|other| *other != cluster) {
-        let path = path.display();
-        return Err(format!(
-            "work directory {path} belongs to cluster {other}, but --from-peer to cluster {cluster}; name a master of the \
-             same cluster"
+
+    /// Returns the ID that the work directory records, or the one in `--id`.
+    fn master_id(&self, identity: Option<&Identity>) -> Result<MemberId> {
+        let work_dir = self.work_dir.display();
+        let Some(recorded) = identity.map(|identity| identity.id) else {
+            return self.id.with_context(|| {
+                format!("work directory {work_dir} does not record the ID of its master; give it with --id")
+            });
+        };
+        if let Some(given) = self.id.filter(|given| *given != recorded) {
+            return Err(invalid_flag(
+                "id",
+                given,
+                format!("work directory {work_dir} belongs to master {recorded}"),
+            ));
+        }
+        Ok(recorded)
+    }
+}
+
+fn report(progress: &str) {
+    print_progress("masters", progress);
+}
+
+/// Returns the entry of a master in the leader's list of members.
+fn member(leader: &MasterStatus, id: MemberId) -> Result<&Member> {
+    leader.masters.iter().find(|member| member.id.0 == id.0).with_context(|| {
+        let members: Vec<_> = leader.masters.iter().map(|member| member.id.to_string()).collect();
+        format!(
+            "master {id} is no longer a member of the cluster (members: {}); start a master with an empty \
+             --work_dir, a new --id and --join, and add it with 'meseta masters add'",
+            members.join(", ")
         )
-        .into());
-    }
-    let (address, replaced) = member(leader, id)?;
-    if !replaced {
-        report(&format!("asking the other masters to replace the disk of master {id}"));
-        let replace = Change::Replace { old: id, new: id, address: address.clone() };
-        change(client, &replace, timeout, Until::Started, report).await?;
-    }
-    let backup = disk::repair(&directory, id, new_disk_id()?, cluster, &timestamp(&Clock::real()))?;
-    let backup = backup.map_or("there was no old data".to_owned(), |backup| {
-        format!("the old data was moved to {}", backup.display())
-    });
-    Ok(format!(
-        "master {id} has an empty registry in {}; {backup}\n\
-         Start the master now. It copies the registry from the others and then votes again; 'meseta masters' shows the \
-         progress. If it stays a learner, run 'meseta masters add {id}={address}'.\n",
-        directory.display()
-    ))
+    })
 }
 
-fn master_id(flags: &Flags, identity: Option<&Identity>, work_dir: &Path) -> Result<MemberId, CommandError> {
-    let given = flags.text("id").map(str::parse::<MemberId>).transpose();
-    let given = given.map_err(|_| flags.invalid("id", "expected a whole number above zero"))?;
-    let work_dir = work_dir.display();
-    match (identity.map(|identity| identity.id), given) {
-        (Some(recorded), Some(given)) if recorded != given => {
-            Err(flags.invalid("id", format!("work directory {work_dir} belongs to master {recorded}")).into())
-        }
-        (Some(id), _) | (None, Some(id)) => Ok(id),
-        (None, None) => {
-            Err(format!("work directory {work_dir} does not record the ID of its master; give it with --id")
-                .into())
-        }
-    }
-}
-
-/// Returns the registered address of a master, and whether the cluster has removed its old disk already.
-fn member(leader: &MasterStatus, id: MemberId) -> Result<(String, bool), CommandError> {
-    match leader.masters.iter().find(|member| member.id == id) {
-        Some(member) => Ok((member.address.clone(), member.role == MemberRole::Learner)),
-        None => {
-            let members: Vec<_> = leader.masters.iter().map(|member| member.id.to_string()).collect();
-            Err(format!(
-                "master {id} is no longer a member of the cluster (members: {}); start a master with an empty --work_dir, a \
-                 new --id and --join, and add it with 'meseta masters add'",
-                members.join(", ")
-            )
-            .into())
-        }
-    }
-}
-
-/// Returns the current time for the name of the backup: `2026-11-21T10-00-00`, in UTC.
-fn timestamp(clock: &Clock) -> String {
-    format_timestamp(clock.now().as_nanos() / 1_000_000_000)
-}
-
-/// Source: Howard Hinnant, `civil_from_days`.
-fn format_timestamp(unix_seconds: u64) -> String {
-    let (days, seconds) = (unix_seconds / 86_400 + 719_468, unix_seconds % 86_400);
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}-{minute:02}-{second:02}")
+/// Returns the time in the name of the backup: `2026-11-21T10-00-00`, in UTC.
+fn backup_suffix(time: Timestamp) -> String {
+    time.strftime("%Y-%m-%dT%H-%M-%S").to_string()
 }
 
 #[cfg(test)]
@@ -131,7 +152,7 @@ mod tests {
             (1_795_255_445, "2026-11-21T10-04-05"),
             (4_107_542_400, "2100-03-01T00-00-00"),
         ] {
-            assert_eq!(format_timestamp(seconds), expected);
+            assert_eq!(backup_suffix(Timestamp::from_second(seconds).unwrap()), expected);
         }
     }
 }

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use access::Level;
 use agent::containerizer::extension::Plugin;
+use anyhow::{Result, anyhow};
 use libactor::login::SecretHash;
 use libactor::sync::lock;
 use libactor::{Identity, Time};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
-
-use crate::flags::{FlagError, Flags};
 
 /// Time for which an accepted login is not checked again.
 const VALIDITY: Duration = Duration::from_secs(60);
@@ -22,7 +21,23 @@ const MAX_ACCEPTED: usize = 4096;
 /// Maximum number of checks at a time. Further logins are rejected.
 const MAX_CHECKS: usize = 16;
 
-pub(super) struct Authenticators {
+/// The input of an authenticator.
+#[derive(Serialize)]
+struct LoginAttempt {
+    /// Value of the HTTP header.
+    authorization: String,
+    source: IpAddr,
+}
+
+/// The output of an authenticator. It rejects a login by naming no principal.
+#[derive(Deserialize)]
+struct LoginVerdict {
+    principal: Option<String>,
+    role: Option<String>,
+}
+
+/// The programs that check logins, with the logins that they have accepted recently.
+pub struct Authenticators {
     programs: Vec<Plugin>,
     checks: Arc<Semaphore>,
     /// Accepted logins by their hash, with the time of the check.
@@ -30,22 +45,15 @@ pub(super) struct Authenticators {
 }
 
 impl Authenticators {
-    /// Returns the programs of the flag, if it names any.
-    pub(super) fn from_flags(flags: &Flags) -> Result<Option<Arc<Self>>, FlagError> {
-        let paths =
-            flags.list("http_authenticators").into_iter().filter(|name| !["basic", "jwt"].contains(name));
+    /// Finds the programs at these paths. Returns `None` if there are no paths.
+    pub(super) fn find<'a>(paths: impl Iterator<Item = &'a str>) -> Result<Option<Arc<Self>>> {
         let programs = paths.map(Plugin::find).collect::<Result<Vec<_>, _>>();
-        match programs.map_err(|problem| flags.invalid("http_authenticators", problem))? {
-            programs if programs.is_empty() => Ok(None),
-            _ if flags.switch("insecure") => {
-                Err(flags.invalid("http_authenticators", "with --insecure, nobody has to log in"))
-            }
-            programs => Ok(Some(Arc::new(Self {
-                programs,
-                checks: Arc::new(Semaphore::new(MAX_CHECKS)),
-                accepted: Mutex::default(),
-            }))),
+        let programs = programs.map_err(|problem| anyhow!("{problem}"))?;
+        if programs.is_empty() {
+            return Ok(None);
         }
+        let checks = Arc::new(Semaphore::new(MAX_CHECKS));
+        Ok(Some(Arc::new(Self { programs, checks, accepted: Mutex::default() })))
     }
 
     /// Returns the identity of a login that was accepted recently.
@@ -61,12 +69,13 @@ impl Authenticators {
         now: Time,
     ) -> Option<JoinHandle<Option<Identity>>> {
         let permit = self.checks.clone().try_acquire_owned().ok()?;
-        let (key, input) = (key(login, source), json!({"authorization": login, "source": source}));
+        let key = key(login, source);
+        let attempt = LoginAttempt { authorization: login.to_owned(), source };
         Some(tokio::task::spawn_blocking(move || {
             let _permit = permit;
             let identity = self.programs.iter().find_map(|program| {
-                let result = program.call("authenticate", &input).and_then(|output| identity(&output));
-                result.inspect_err(|error| tracing::warn!(error, "authenticator failed")).ok()?
+                let result = authenticate(program, &attempt);
+                result.inspect_err(|error| tracing::warn!(%error, "authenticator failed")).ok()?
             })?;
             tracing::info!(%source, %identity, "login accepted by an authenticator");
             let mut accepted = lock(&self.accepted);
@@ -83,10 +92,12 @@ fn key(login: &str, source: IpAddr) -> [u8; 32] {
     *SecretHash::of(&format!("{source} {login}")).as_bytes()
 }
 
-fn identity(output: &Value) -> Result<Option<Identity>, String> {
-    let Some(principal) = output["principal"].as_str().filter(|name| !name.is_empty()) else {
-        return Ok(None);
-    };
-    let level: Level = output["role"].as_str().unwrap_or_default().parse()?;
-    Ok(Some(Identity::verified(level.name(), Some(principal.to_owned()))))
+/// Asks one program for the identity of a client. Returns `None` if the program rejects the login.
+fn authenticate(program: &Plugin, attempt: &LoginAttempt) -> Result<Option<Identity>> {
+    let input = serde_json::to_value(attempt)?;
+    let output = program.call("authenticate", &input).map_err(|problem| anyhow!("{problem}"))?;
+    let Some(verdict) = Option::<LoginVerdict>::deserialize(output)? else { return Ok(None) };
+    let Some(principal) = verdict.principal.filter(|name| !name.is_empty()) else { return Ok(None) };
+    let level = verdict.role.unwrap_or_default().parse::<Level>().map_err(|problem| anyhow!("{problem}"))?;
+    Ok(Some(Identity::verified(level.name(), Some(principal))))
 }

@@ -1,20 +1,59 @@
-//! Protection of secrets in the command line, which every user of the host can read in the process list.
+//! The token with which a daemon joins a cluster. It must not stay in the command line, which every user of the
+//! host can read in the process list.
 
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use libactor::login::Token;
+use clap::Args;
+use libactor::login::{ParseTokenError, Token};
+
+use crate::flags::parsers::SecretText;
+use crate::flags::{InvalidFlag, invalid};
 
 /// Variable that sets `--join_token`. Only the user of the process and root can read its environment.
 const VARIABLE: &str = "MESOS_JOIN_TOKEN";
+
+/// The flag with the join token.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Security")]
+pub struct JoinFlags {
+    /// Token with which this process joins a cluster of other hosts, or a file that contains it; 'meseta
+    /// token' on the host of a master shows it.
+    #[arg(long, value_name = "TOKEN")]
+    join_token: Option<SecretText>,
+}
+
+impl JoinFlags {
+    /// Returns the token, which the flag contains or whose file it names.
+    ///
+    /// # Errors
+    /// The text is not a token, or the file cannot be read.
+    pub fn token(&self) -> Result<Option<Token>, InvalidFlag> {
+        let given = self.join_token.as_ref().map_or("", |secret| secret.0.as_str());
+        if given.is_empty() {
+            return Ok(None);
+        }
+        let text = if given.contains('/') {
+            match std::fs::read_to_string(given.trim_start_matches("file://")) {
+                Ok(text) => text,
+                // The token is only needed once, and may have been removed since.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+                Err(error) => return Err(invalid("join_token", error)),
+            }
+        } else {
+            given.to_owned()
+        };
+        text.parse().map(Some).map_err(|error: ParseTokenError| invalid("join_token", error))
+    }
+}
 
 /// Moves the token of `--join_token` to the environment: replaces this process by one with other arguments. Does nothing if
 /// the value is a file.
 ///
 /// # Errors
 /// The program cannot be started again.
-pub fn hide_join_token(command: &str, arguments: &[String]) -> io::Result<()> {
+pub fn hide(command: &str, arguments: &[String]) -> io::Result<()> {
     let Some((token, others)) = split(arguments) else { return Ok(()) };
     let name = std::env::args_os().next().unwrap_or_else(|| "meseta".into());
     let mut program = Command::new(std::env::current_exe()?);
@@ -23,7 +62,8 @@ pub fn hide_join_token(command: &str, arguments: &[String]) -> io::Result<()> {
 
 /// Returns the token and all other arguments, if there is a token.
 fn split(arguments: &[String]) -> Option<(String, Vec<String>)> {
-    let (mut token, mut others) = (None, Vec::new());
+    let mut token = None;
+    let mut others = Vec::new();
     let mut arguments = arguments.iter();
     while let Some(argument) = arguments.next() {
         let (name, value) =

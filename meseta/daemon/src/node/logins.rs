@@ -1,112 +1,142 @@
 //! Flags that protect the daemons. Those of Mesos have the same names and meanings.
 
-use crate::flags::{Flag, FlagGroup, FlagKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-const JOIN_TOKEN_FLAG: Flag = Flag::new(
-    "join_token",
-    FlagKind::Secret("TOKEN"),
-    "Token with which this process joins a cluster of other hosts, or a file that contains it; 'meseta token' on the host of a \
-     master shows it",
-);
+use access::Acls;
+use access::credentials::{Credential, read_credentials};
+use access::login::PasswordAccount;
+use clap::Args;
+use libactor::security::{HttpsCertificate, read_pem};
 
-/// Logins of clients.
-pub const LOGINS: FlagGroup = FlagGroup {
-    title: "Security",
-    flags: &[
-        Flag::new(
-            "insecure",
-            FlagKind::Switch,
-            "Serve everyone who reaches this process, without encryption and logins",
-        )
-        .default_value("false"),
-        Flag::new(
-            "http_credentials",
-            FlagKind::Text("FILE"),
-            "File with the names and passwords of HTTP clients, as of Mesos",
-        ),
-        Flag::new(
-            "http_authenticators",
-            FlagKind::Text("PROGRAM,..."),
-            "Programs that check the logins of HTTP clients, after passwords and tokens ('basic')",
-        ),
-        Flag::new(
-            "authenticate_http_readonly",
-            FlagKind::Switch,
-            "Whether clients must log in to read the state (default: true)",
-        ),
-        Flag::new(
-            "authenticate_http_readwrite",
-            FlagKind::Switch,
-            "Whether clients must log in to use the operator API (default: true)",
-        )
-        .aliases(&["authenticate_http"]),
-        Flag::new(
-            "https_certificate",
-            FlagKind::Text("FILE"),
-            "Certificate for HTTPS clients, in PEM format (default: one of the cluster's own authority)",
-        ),
-        Flag::new(
-            "require_https",
-            FlagKind::Switch,
-            "Reject HTTP clients of other users and hosts that do not encrypt the connection",
-        )
-        .default_value("false"),
-        Flag::new("https_key", FlagKind::Text("FILE"), "Private key of --https_certificate, in PEM format"),
-    ],
-};
+use super::authenticators::Authenticators;
+use super::policy::{DaemonPolicy, LoginRules};
+use crate::flags::parsers::{Names, SecretFile};
+use crate::flags::{InvalidFlag, invalid};
 
-/// Logins and certificates of a master.
-pub const MASTER: FlagGroup = FlagGroup {
-    title: "Security of masters",
-    flags: &[
-        JOIN_TOKEN_FLAG,
-        Flag::new(
-            "credentials",
-            FlagKind::Text("FILE"),
-            "File with the names and passwords of frameworks and HTTP clients, as of Mesos",
-        ),
-        Flag::new(
-            "authenticate_http_frameworks",
-            FlagKind::Switch,
-            "Whether frameworks must log in to use the scheduler API (default: true)",
-        ),
-        Flag::new(
-            "authenticate_frameworks",
-            FlagKind::Switch,
-            "Whether drivers of Apache Mesos must log in with --credentials (default: all but those of this user on this host)",
-        )
-        .aliases(&["authenticate"]),
-        Flag::new(
-            "authenticate_agents",
-            FlagKind::Switch,
-            "Whether agents of Apache Mesos must log in with --credentials (default: all but those of this user on this host)",
-        )
-        .aliases(&["authenticate_slaves"]),
-    ],
-};
+/// Flags for the logins of HTTP clients.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Security")]
+pub struct LoginFlags {
+    /// Serve everyone who reaches this process, without encryption and logins.
+    #[arg(long)]
+    pub insecure: bool,
+    /// File with the names and passwords of HTTP clients, as of Mesos.
+    #[arg(long, value_name = "FILE")]
+    http_credentials: Option<SecretFile>,
+    /// Programs that check the logins of HTTP clients, after passwords and tokens ('basic').
+    #[arg(long, value_name = "PROGRAM,...")]
+    http_authenticators: Option<Names>,
+    /// Whether clients must log in to read the state (default: true).
+    #[arg(long)]
+    authenticate_http_readonly: Option<bool>,
+    /// Whether clients must log in to use the operator API (default: true).
+    #[arg(long, alias = "authenticate_http")]
+    authenticate_http_readwrite: Option<bool>,
+    /// Certificate for HTTPS clients, in PEM format (default: one of the cluster's own authority).
+    #[arg(long, value_name = "FILE")]
+    https_certificate: Option<PathBuf>,
+    /// Private key of --https_certificate, in PEM format.
+    #[arg(long, value_name = "FILE")]
+    https_key: Option<PathBuf>,
+    /// Reject HTTP clients of other users and hosts that do not encrypt the connection.
+    #[arg(long)]
+    require_https: bool,
+}
 
-/// Logins and certificates of an agent.
-pub const AGENT: FlagGroup = FlagGroup {
-    title: "Security of agents",
-    flags: &[
-        JOIN_TOKEN_FLAG,
-        Flag::new(
-            "authenticate_http_executors",
-            FlagKind::Switch,
-            "Reject executors without a token, even if they run in the container of their task",
-        )
-        .default_value("false"),
-        Flag::new(
-            "jwt_secret_key",
-            FlagKind::Text("FILE"),
-            "File with the secret that signs the tokens of executors (default: one in the work directory)",
-        )
-        .aliases(&["executor_secret_key"]),
-        Flag::new(
-            "mesos_masters",
-            FlagKind::Switch,
-            "Also follow masters of Apache Mesos, which are trusted by their address (default: with --credential or --insecure)",
-        ),
-        Flag::new("credential", FlagKind::Text("FILE"), "File with the login for masters of Apache Mesos"),
-    ],
-};
+impl LoginFlags {
+    /// Returns the policy of a daemon: `rules`, completed by these flags. Returns `None` with `--insecure`.
+    ///
+    /// # Errors
+    /// A file with passwords or an authenticator is not valid.
+    pub fn policy(
+        &self,
+        rules: impl FnOnce() -> Result<LoginRules, InvalidFlag>,
+    ) -> Result<Option<Arc<DaemonPolicy>>, InvalidFlag> {
+        let authenticators = Authenticators::find(self.authenticator_programs());
+        let authenticators = authenticators.map_err(|problem| invalid("http_authenticators", problem))?;
+        if self.insecure {
+            if authenticators.is_some() {
+                return Err(invalid("http_authenticators", "with --insecure, nobody has to log in"));
+            }
+            return Ok(None);
+        }
+        let mut rules = rules()?;
+        // Mesos's realms are open unless their flag is true. Here, they are open only if it is false.
+        rules.protected.read_only = self.authenticate_http_readonly.unwrap_or(true);
+        rules.protected.read_write = self.authenticate_http_readwrite.unwrap_or(true);
+        rules.requires_https = self.require_https;
+        rules.passwords.extend(passwords("http_credentials", &self.http_credentials)?);
+        rules.authenticators = authenticators;
+        Ok(Some(Arc::new(DaemonPolicy::new(rules))))
+    }
+
+    /// Returns the authenticators that are not built in.
+    pub fn authenticator_programs(&self) -> impl Iterator<Item = &str> {
+        let names = Names::of(&self.http_authenticators).iter().map(String::as_str);
+        names.filter(|name| !["basic", "jwt"].contains(name))
+    }
+
+    /// Reads the certificate for HTTPS clients and its key.
+    ///
+    /// # Errors
+    /// One of the two is missing, or a file is not valid.
+    pub fn https_certificate(&self) -> Result<Option<HttpsCertificate>, InvalidFlag> {
+        let read = |flag, path: &Path| {
+            let sections = read_pem(path).map_err(|error| invalid(flag, error))?;
+            sections.ok_or_else(|| invalid(flag, "there is no such file"))
+        };
+        let chain =
+            self.https_certificate.as_deref().map(|path| read("https_certificate", path)).transpose()?;
+        let key = self.https_key.as_deref().map(|path| read("https_key", path)).transpose()?;
+        if chain.is_none() && key.is_none() {
+            return Ok(None);
+        }
+        let chain = chain.ok_or_else(|| invalid("https_key", "it needs --https_certificate"))?;
+        let key = key.ok_or_else(|| invalid("https_certificate", "it needs --https_key"))?;
+        let chain = chain.into_iter().filter(|(tag, _)| tag == "CERTIFICATE").map(|(_, der)| der).collect();
+        let key = key.into_iter().find(|(tag, _)| tag.ends_with("PRIVATE KEY"));
+        let (_, key) = key.ok_or_else(|| invalid("https_key", "the file contains no private key"))?;
+        HttpsCertificate::new(chain, key).map(Some).map_err(|error| invalid("https_certificate", error))
+    }
+}
+
+/// Reads the file that a flag names. As in Mesos, everyone in it can do everything that ACLs allow.
+///
+/// # Errors
+/// The file is not valid.
+pub fn passwords(flag: &'static str, file: &Option<SecretFile>) -> Result<Vec<PasswordAccount>, InvalidFlag> {
+    let Some(path) = SecretFile::path(file) else { return Ok(Vec::new()) };
+    let credentials = read_credentials(path).map_err(|error| invalid(flag, error))?;
+    let account = |Credential { principal, secret }| PasswordAccount {
+        principal,
+        password: secret,
+        role: access::Level::Operator.name().to_owned(),
+    };
+    Ok(credentials.into_iter().map(account).collect())
+}
+
+/// Flags for the permissions of clients.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Permissions")]
+pub struct PermissionFlags {
+    /// Who may do what, in the JSON format of Mesos, or a file with it (default: no restrictions within a
+    /// role).
+    #[arg(long, value_name = "JSON|FILE")]
+    pub acls: Option<Acls>,
+}
+
+impl PermissionFlags {
+    /// Returns the ACLs of a daemon.
+    ///
+    /// # Errors
+    /// They would have no effect, because the daemon is open to everyone.
+    pub fn acls(&self, is_insecure: bool) -> Result<Arc<Acls>, InvalidFlag> {
+        let Some(acls) = &self.acls else { return Ok(Arc::default()) };
+        if is_insecure {
+            let problem = "with --insecure, everyone is an administrator, whom ACLs do not restrict; remove one of the two";
+            return Err(invalid("acls", problem));
+        }
+        Ok(Arc::new(acls.clone()))
+    }
+}

@@ -4,31 +4,61 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use access::Level;
+use access::audit::AuditLog;
 use access::login::{Accounts, JwtKey, PasswordAccount};
 use access::messages::{self, EXECUTOR, LOCAL_USER};
+use access::realm::Realm;
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::login::LoginError;
 use libactor::security::{Exchange, HttpHead, Policy, RemoteClient};
 use libactor::{Clock, Identity};
 use master::BrowserSessions;
 
-use super::audit::AuditLog;
 use super::authenticators::Authenticators;
-use super::credentials::{Credential, read_credentials};
-use super::realm::Realm;
-use crate::flags::{FlagError, Flags};
 
 /// Headers of reverse proxies. Their requests come from others, even if the proxy runs as root on this host.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
 /// Realms that require a login. All do by default.
 #[derive(Clone, Copy, Debug)]
-struct ProtectedRealms {
-    read_only: bool,
-    read_write: bool,
-    schedulers: bool,
+pub struct ProtectedRealms {
+    pub read_only: bool,
+    pub read_write: bool,
+    pub schedulers: bool,
     /// Whether executors must have a token, even if they run as the right user.
-    executors: bool,
+    pub executors: bool,
+}
+
+/// The settings from which a [`DaemonPolicy`] is created.
+pub struct LoginRules {
+    /// `master` or `agent`, for the names of realms.
+    pub component: &'static str,
+    pub protected: ProtectedRealms,
+    /// Whether HTTP clients of other users and hosts must use TLS.
+    pub requires_https: bool,
+    pub passwords: Vec<PasswordAccount>,
+    pub authenticators: Option<Arc<Authenticators>>,
+    /// Verifies the tokens of executors. Only an agent has one.
+    pub executor_key: Option<JwtKey>,
+}
+
+impl LoginRules {
+    /// Returns the default rules of a `master` or an `agent`: every client must log in, and none has a password.
+    pub fn new(component: &'static str) -> Self {
+        Self {
+            component,
+            protected: ProtectedRealms {
+                read_only: true,
+                read_write: true,
+                schedulers: true,
+                executors: false,
+            },
+            requires_https: false,
+            passwords: Vec::new(),
+            authenticators: None,
+            executor_key: None,
+        }
+    }
 }
 
 /// Rules of a daemon.
@@ -39,7 +69,7 @@ pub struct DaemonPolicy {
     /// Whether HTTP clients of other users and hosts must use TLS.
     requires_https: bool,
     /// Passwords and tokens.
-    pub accounts: Accounts,
+    pub accounts: Arc<Accounts>,
     /// Sessions of the web interface. Only a master creates any.
     pub sessions: Arc<BrowserSessions>,
     authenticators: Option<Arc<Authenticators>>,
@@ -51,51 +81,21 @@ pub struct DaemonPolicy {
 }
 
 impl DaemonPolicy {
-    /// Reads `--authenticate_*`. Returns `None` with `--insecure`.
-    ///
-    /// # Errors
-    /// A file with passwords is not valid.
-    pub fn from_flags(flags: &Flags, component: &'static str) -> Result<Option<Arc<Self>>, FlagError> {
-        match flags.switch("insecure") {
-            true => Authenticators::from_flags(flags).map(|_| None),
-            false => Self::new(flags, component, None).map(|policy| Some(Arc::new(policy))),
-        }
-    }
-
-    /// Returns the rules of an agent, which verifies the tokens of its executors with this key.
-    ///
-    /// # Errors
-    /// A file with passwords is not valid.
-    pub fn of_agent(flags: &Flags, executors: JwtKey) -> Result<Option<Arc<Self>>, FlagError> {
-        match flags.switch("insecure") {
-            true => Ok(None),
-            false => Self::new(flags, "agent", Some(executors)).map(|policy| Some(Arc::new(policy))),
-        }
-    }
-
-    fn new(flags: &Flags, component: &'static str, executors: Option<JwtKey>) -> Result<Self, FlagError> {
-        // Mesos's realms are open unless their flag is true; here, they are open only if it is false.
-        let protects = |flag: &str| !flags.is_set(flag) || flags.switch(flag);
-        let protected = ProtectedRealms {
-            read_only: protects("authenticate_http_readonly"),
-            read_write: protects("authenticate_http_readwrite"),
-            schedulers: protects("authenticate_http_frameworks"),
-            executors: flags.is_set("authenticate_http_executors")
-                && flags.switch("authenticate_http_executors"),
-        };
+    /// Creates a policy that has no tokens and no audit log yet.
+    pub fn new(rules: LoginRules) -> Self {
         let accounts = Accounts::default();
-        accounts.set_passwords(passwords(flags)?);
-        Ok(Self {
-            component,
-            protected,
-            requires_https: flags.switch("require_https"),
-            accounts,
+        accounts.set_passwords(rules.passwords);
+        Self {
+            component: rules.component,
+            protected: rules.protected,
+            requires_https: rules.requires_https,
+            accounts: Arc::new(accounts),
             sessions: Arc::default(),
-            authenticators: Authenticators::from_flags(flags)?,
-            executors,
+            authenticators: rules.authenticators,
+            executors: rules.executor_key,
             clock: Clock::real(),
             audit: OnceLock::new(),
-        })
+        }
     }
 
     /// Starts to record changes and rejected requests.
@@ -157,13 +157,13 @@ impl DaemonPolicy {
         let Some(realm) = Realm::of(request.method, request.path) else { return Ok(Identity::Anonymous) };
         let open = |level: Level| Ok(Identity::verified(level.name(), None));
         let socket = client.socket.unwrap_or_default();
-        match (realm, user) {
-            (Realm::ReadOnly, _) if !self.protected.read_only => open(Level::Viewer),
-            (Realm::ReadWrite, _) if !self.protected.read_write => open(Level::Operator),
-            (Realm::Scheduler, _) if !self.protected.schedulers => open(Level::Framework),
-            (Realm::Executor, Some(user)) if !self.protected.executors => {
-                Ok(Identity::verified(LOCAL_USER, Some(format!("{user}/{socket}"))))
-            }
+        if let Some(user) = user.filter(|_| realm == Realm::Executor && !self.protected.executors) {
+            return Ok(Identity::verified(LOCAL_USER, Some(format!("{user}/{socket}"))));
+        }
+        match realm {
+            Realm::ReadOnly if !self.protected.read_only => open(Level::Viewer),
+            Realm::ReadWrite if !self.protected.read_write => open(Level::Operator),
+            Realm::Scheduler if !self.protected.schedulers => open(Level::Framework),
             _ => Err(self.unauthorized(realm, StatusCode::UNAUTHORIZED, "This cluster requires a login")),
         }
     }
@@ -187,22 +187,6 @@ impl DaemonPolicy {
             ["fid", "eid", "cid"].into_iter().map(|name| claims.get(name).map(String::as_str)).collect();
         Some(Identity::verified(EXECUTOR, Some(run?.join("/"))))
     }
-}
-
-/// Reads `--credentials` and `--http_credentials`. As in Mesos, everyone in them can do everything that ACLs allow.
-fn passwords(flags: &Flags) -> Result<Vec<PasswordAccount>, FlagError> {
-    let mut accounts = Vec::new();
-    for flag in ["credentials", "http_credentials"] {
-        let Some(location) = flags.text(flag).filter(|location| !location.is_empty()) else { continue };
-        let credentials =
-            read_credentials(location).map_err(|error| flags.invalid(flag, error.to_string()))?;
-        accounts.extend(credentials.into_iter().map(|Credential { principal, secret }| PasswordAccount {
-            principal,
-            password: secret,
-            role: Level::Operator.name().to_owned(),
-        }));
-    }
-    Ok(accounts)
 }
 
 impl fmt::Debug for DaemonPolicy {

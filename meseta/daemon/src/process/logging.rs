@@ -4,8 +4,10 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::str::FromStr;
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use clap::Args;
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::writer::MakeWriterExt as _;
@@ -13,25 +15,71 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, fmt, reload};
 
-#[derive(Debug, Default)]
-pub struct LogConfig {
-    /// `INFO`, `WARNING` or `ERROR` as in Mesos, or levels of modules (`libactor=trace,info`).
-    pub level: String,
-    /// Logs errors only, whatever the level is.
-    pub quiet: bool,
-    /// Directory for `<component>.log`. `None` logs to standard error.
-    pub directory: Option<PathBuf>,
+/// Flags for the log of a daemon.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Logging")]
+pub struct LogFlags {
+    /// INFO, WARNING, ERROR or DEBUG, or levels of modules such as libactor=debug,info.
+    #[arg(long, value_name = "LEVEL", default_value = "INFO")]
+    pub logging_level: LogLevel,
+    #[command(flatten)]
+    pub output: LogOutputFlags,
 }
 
+impl LogFlags {
+    /// Starts the log of this process.
+    ///
+    /// # Errors
+    /// The log file cannot be written.
+    pub fn start(&self, component: &str) -> Result<LogControl, LogFileError> {
+        start(&self.logging_level, &self.output, component)
+    }
+}
+
+/// Flags for the log, apart from its level.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Logging")]
+pub struct LogOutputFlags {
+    /// Log errors only.
+    #[arg(long)]
+    quiet: bool,
+    /// Directory for log files; warnings and errors also go to standard error (default: log only to standard
+    /// error).
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
+}
+
+impl LogOutputFlags {
+    /// Returns the path of a component's log file, or `None` if the log only goes to standard error.
+    pub fn file(&self, component: &str) -> Option<PathBuf> {
+        Some(self.log_dir.as_ref()?.join(format!("{component}.log")))
+    }
+}
+
+/// The events that are logged: a level as in Mesos, or levels of modules (`libactor=trace,info`).
+#[derive(Clone, Debug)]
+pub struct LogLevel(Targets);
+
+/// A text that is no [`LogLevel`].
 #[derive(Debug, thiserror::Error)]
-pub enum LogError {
-    #[error(
-        "invalid value '{level}' for flag '--logging_level': expected INFO, WARNING, ERROR, DEBUG or levels of modules such \
-         as libactor=debug,info"
-    )]
-    Level { level: String },
-    #[error("cannot write log file {path}: {error}; choose another --log_dir or fix its permissions")]
-    File { path: PathBuf, error: io::Error },
+#[error("expected INFO, WARNING, ERROR, DEBUG or levels of modules such as libactor=debug,info")]
+pub struct ParseLevelError;
+
+impl FromStr for LogLevel {
+    type Err = ParseLevelError;
+
+    fn from_str(text: &str) -> Result<Self, ParseLevelError> {
+        let directives = parse_level(text).ok_or(ParseLevelError)?;
+        directives.parse().map(Self).map_err(|_| ParseLevelError)
+    }
+}
+
+/// The log file cannot be opened.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot write log file {path}: {error}; choose another --log_dir or fix its permissions")]
+pub struct LogFileError {
+    path: PathBuf,
+    error: io::Error,
 }
 
 /// Changes the log of the running process.
@@ -39,7 +87,7 @@ pub enum LogError {
 pub struct LogControl {
     handle: reload::Handle<Targets, Registry>,
     /// Level that the flags have set.
-    initial: String,
+    initial: Targets,
     /// `None` if the log goes to standard error.
     file: Option<LogFile>,
 }
@@ -49,17 +97,15 @@ impl LogControl {
     ///
     /// # Errors
     /// Describes the expected level.
-    pub fn set_level(&self, level: Option<&str>) -> Result<(), String> {
-        let invalid = || {
-            let level = level.unwrap_or_default();
-            format!("'{level}' is not a log level: expected INFO, WARNING, ERROR, DEBUG or levels of modules")
-        };
-        let directives = match level {
-            Some(level) => parse_level(level).ok_or_else(invalid)?,
+    pub fn set_level(&self, level: Option<&str>) -> anyhow::Result<()> {
+        let filter = match level {
             None => self.initial.clone(),
+            Some(text) => {
+                let level = text.parse::<LogLevel>();
+                level.map_err(|error| anyhow::anyhow!("'{text}' is not a log level: {error}"))?.0
+            }
         };
-        let filter = directives.parse::<Targets>().map_err(|_| invalid())?;
-        self.handle.reload(filter).map_err(|error| error.to_string())
+        Ok(self.handle.reload(filter)?)
     }
 
     /// Opens the log file again by its path, because another program has renamed it. If that fails, the log continues in
@@ -83,19 +129,19 @@ struct LogFile {
 }
 
 impl LogFile {
-    fn open(path: PathBuf) -> Result<Self, LogError> {
+    fn open(path: PathBuf) -> Result<Self, LogFileError> {
         let file = Arc::new(Mutex::new(open(&path)?));
         Ok(Self { path, file })
     }
 
-    fn reopen(&self) -> Result<(), LogError> {
+    fn reopen(&self) -> Result<(), LogFileError> {
         let file = open(&self.path)?;
         *self.lock() = file;
         Ok(())
     }
 
     fn lock(&self) -> MutexGuard<'_, File> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.file)
     }
 }
 
@@ -117,16 +163,12 @@ impl Write for LogFile {
 /// Starts the log of this process.
 ///
 /// # Errors
-/// See [`LogError`].
-pub fn start(config: &LogConfig, component: &str) -> Result<LogControl, LogError> {
-    let invalid = || LogError::Level { level: config.level.clone() };
-    let directives = parse_level(&config.level).ok_or_else(invalid)?;
-    let directives = if config.quiet { "error".to_owned() } else { directives };
-    let filter = directives.parse::<Targets>().map_err(|_| invalid())?;
-    let (filter, handle) = reload::Layer::new(filter);
+/// The log file cannot be written.
+pub fn start(level: &LogLevel, output: &LogOutputFlags, component: &str) -> Result<LogControl, LogFileError> {
+    let initial = if output.quiet { Targets::new().with_default(Level::ERROR) } else { level.0.clone() };
+    let (filter, handle) = reload::Layer::new(initial.clone());
     let registry = tracing_subscriber::registry().with(filter);
-    let path = config.directory.as_ref().map(|directory| log_file(directory, component));
-    let file = path.map(LogFile::open).transpose()?;
+    let file = output.file(component).map(LogFile::open).transpose()?;
     let started = match file.clone() {
         None => {
             let lines = fmt::layer().with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
@@ -145,24 +187,13 @@ pub fn start(config: &LogConfig, component: &str) -> Result<LogControl, LogError
         // Only tests start two components in one process. Both use the first log.
         tracing::debug!(%error, "the log was already started");
     }
-    Ok(LogControl { handle, initial: directives, file })
+    Ok(LogControl { handle, initial, file })
 }
 
-/// Checks a value of `--logging_level`.
-pub fn check_level(level: &str) -> Result<(), LogError> {
-    let targets = parse_level(level).and_then(|directives| directives.parse::<Targets>().ok());
-    targets.map(drop).ok_or_else(|| LogError::Level { level: level.to_owned() })
-}
-
-/// Returns the path of a component's log file.
-pub fn log_file(directory: &Path, component: &str) -> PathBuf {
-    directory.join(format!("{component}.log"))
-}
-
-fn open(path: &Path) -> Result<File, LogError> {
+fn open(path: &Path) -> Result<File, LogFileError> {
     std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))
         .and_then(|()| OpenOptions::new().create(true).append(true).open(path))
-        .map_err(|error| LogError::File { path: path.to_owned(), error })
+        .map_err(|error| LogFileError { path: path.to_owned(), error })
 }
 
 /// Translates Mesos's names and numbers of levels to directives of tracing, and accepts such directives too. Returns `None`

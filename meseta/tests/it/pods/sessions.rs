@@ -145,8 +145,10 @@ fn thousand_dropped_sessions_leave_nothing() {
     let before = count(&cluster);
     for index in 0..1000 {
         if index == 900 {
-            cluster.api =
-                format!("http://{}/meseta/v1/agents/containers?agent_id={}", cluster.address, cluster.agent_id);
+            cluster.api = format!(
+                "http://{}/meseta/v1/agents/containers?agent_id={}",
+                cluster.address, cluster.agent_id
+            );
         }
         let mut output = cluster.session(
             &child(&task, &format!("s{index}")),

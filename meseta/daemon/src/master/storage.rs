@@ -4,20 +4,22 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use anyhow::Result;
 use protocol::Uuid;
 use registry::DiskId;
 use registry::disk::{self, DiskError, DiskEvent, Memory, Sled, Storage};
 use registry::replication::{Identity, Recovered};
 use tokio::sync::mpsc;
 
-use super::super::{CommandError, daemon, inspect_journal};
 use super::membership::{Bootstrap, Membership};
-use crate::flags::{FlagError, Flags};
+use crate::flags::{InvalidFlag, invalid};
+use crate::process::{journal, random_seed};
 
 /// Maximum number of disk events that the replica has not handled yet. Each turn of the replica causes one or two. Not in
 /// Mesos.
 const MAX_EVENTS: usize = 1024;
 
+/// The storage of a replica, with the state that it has recovered.
 pub struct OpenedRegistry {
     /// State with which the replica starts.
     pub recovered: Recovered,
@@ -34,18 +36,10 @@ pub struct OpenedRegistry {
 ///
 /// # Errors
 /// The registry can't be opened, is damaged, or belongs to another master than `--id` names.
-pub fn open(
-    flags: &Flags,
-    membership: &Membership,
-    work_dir: &Path,
-    own_address: &str,
-) -> Result<OpenedRegistry, CommandError> {
-    if flags.text("registry") == Some("in_memory") {
-        return create_in_memory(membership, own_address);
-    }
+pub fn open(membership: &Membership, work_dir: &Path, own_address: &str) -> Result<OpenedRegistry> {
     let directory = disk::directory(work_dir);
     if let Some(identity) = disk::identity(&directory) {
-        check_id(flags, membership, &identity, work_dir)?;
+        check_id(membership, &identity, work_dir)?;
     }
     let (sender, events) = mpsc::channel(MAX_EVENTS);
     let created = Cell::new(false);
@@ -53,10 +47,11 @@ pub fn open(
         created.set(true);
         membership.initial_state(disk, own_address)
     };
-    inspect_journal::inspect("master", &directory, false).map_err(DiskError::from)?;
+    journal::inspect("master", &directory, false).map_err(DiskError::from)?;
     let (sled, recovered) = Sled::open(&directory, create, new_disk_id()?, sender)?;
-    check_id(flags, membership, &recovered.identity, work_dir)?;
-    let (storage, location) = (Box::new(sled), directory.display().to_string());
+    check_id(membership, &recovered.identity, work_dir)?;
+    let storage = Box::new(sled);
+    let location = directory.display().to_string();
     Ok(OpenedRegistry { recovered, storage, events, created: created.get(), location })
 }
 
@@ -64,7 +59,7 @@ pub fn open(
 ///
 /// # Errors
 /// The system has no source of randomness.
-pub fn create_in_memory(membership: &Membership, own_address: &str) -> Result<OpenedRegistry, CommandError> {
+pub fn create_in_memory(membership: &Membership, own_address: &str) -> Result<OpenedRegistry> {
     let (sender, events) = mpsc::channel(MAX_EVENTS);
     let recovered = membership.initial_state(new_disk_id()?, own_address);
     let storage = Box::new(Memory::new(sender).holding(recovered.snapshot.clone()));
@@ -85,19 +80,15 @@ impl Membership {
 }
 
 /// Rejects a work directory that belongs to another master than `--id` names.
-fn check_id(
-    flags: &Flags,
-    membership: &Membership,
-    identity: &Identity,
-    work_dir: &Path,
-) -> Result<(), FlagError> {
+fn check_id(membership: &Membership, identity: &Identity, work_dir: &Path) -> Result<(), InvalidFlag> {
     match membership.id {
         Some(id) if id != identity.id => {
-            let (owner, work_dir) = (identity.id, work_dir.display());
+            let owner = identity.id;
+            let work_dir = work_dir.display();
             let problem = format!(
                 "work directory {work_dir} belongs to master {owner}; use --id={owner} or another --work_dir"
             );
-            Err(flags.invalid("id", problem))
+            Err(invalid("id", problem))
         }
         _ => Ok(()),
     }
@@ -107,7 +98,8 @@ fn check_id(
 ///
 /// # Errors
 /// The system has no source of randomness.
-pub fn new_disk_id() -> Result<DiskId, CommandError> {
-    let (high, low) = (u128::from(daemon::random_seed()?), u128::from(daemon::random_seed()?));
+pub fn new_disk_id() -> Result<DiskId> {
+    let high = u128::from(random_seed()?);
+    let low = u128::from(random_seed()?);
     Ok(DiskId(Uuid::from_random(high << 64 | low)))
 }

@@ -1,0 +1,145 @@
+//! Flags of an agent.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent::core::AgentConfig;
+use clap::Args;
+use protocol::{Attributes, Role};
+
+use super::cgroups::CgroupFlags;
+use super::containers::{ContainerFlags, PrivilegeFlags};
+use super::gpu::GpuFlags;
+use super::images::{ImageFlags, NetworkFlags};
+use super::mesos_flags;
+use super::oversubscription::OversubscriptionFlags;
+use super::plugins::PluginFlags;
+use super::recovery::RecoveryFlags;
+use super::sandbox::{FetcherFlags, OutputFlags, PortFlags, SandboxFlags};
+use super::security::AgentSecurityFlags;
+use crate::flags::parsers::{ResourcesText, VariableList, duration, port, role};
+use crate::flags::{DaemonFlags, MesosFlag, SourceFlags};
+use crate::node::DomainFlag;
+use crate::node::join_token::JoinFlags;
+use crate::node::listen::{AddressFlags, HttpFlags};
+use crate::node::logins::{LoginFlags, PermissionFlags};
+use crate::node::mesos_flags::{AGENT_SECURITY, COMMON, PERMISSIONS, SECURITY};
+use crate::node::report::ServedLogFlags;
+
+/// Run an agent.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "General")]
+#[command(override_usage = "meseta agent --master=HOST:PORT,... --work_dir=DIR [flags]")]
+pub struct AgentFlags {
+    #[command(flatten)]
+    pub masters: MastersFlag,
+    /// Directory for sandboxes and the checkpoint of the agent.
+    #[arg(long, value_name = "DIR")]
+    pub work_dir: PathBuf,
+    /// Port to listen on; 0 selects any free port.
+    #[arg(long, value_name = "PORT", default_value = "5051", value_parser = port)]
+    pub port: u16,
+    /// Resources to offer, such as cpus:4;mem:2048, or Mesos's JSON format; the others are detected.
+    #[arg(long, value_name = "RESOURCES")]
+    pub resources: Option<ResourcesText>,
+    /// Agent attributes, for example rack:r1;zone:a.
+    #[arg(long, value_name = "ATTRIBUTES")]
+    pub attributes: Option<Attributes>,
+    /// Region and zone of this host: {"fault_domain": {"region": {"name": "R"}, "zone": {"name": "Z"}}}.
+    #[arg(long, value_name = "JSON")]
+    pub domain: Option<DomainFlag>,
+    /// Role of resources without a role.
+    #[arg(long, value_name = "ROLE", default_value = "*", value_parser = role)]
+    pub default_role: Role,
+    /// Maximum delay before the second attempt to register; it doubles with each attempt, up to 1mins.
+    #[arg(long, value_name = "DURATION", default_value = "1secs", value_parser = duration)]
+    pub registration_backoff_factor: Duration,
+    #[command(flatten)]
+    pub address: AddressFlags,
+    #[command(flatten)]
+    _sources: SourceFlags,
+    #[command(flatten)]
+    pub executors: ExecutorFlags,
+    #[command(flatten)]
+    pub recovery: RecoveryFlags,
+    #[command(flatten)]
+    pub containers: ContainerFlags,
+    #[command(flatten)]
+    pub images: ImageFlags,
+    #[command(flatten)]
+    pub networks: NetworkFlags,
+    #[command(flatten)]
+    pub cgroups: CgroupFlags,
+    #[command(flatten)]
+    pub privileges: PrivilegeFlags,
+    #[command(flatten)]
+    pub gpus: GpuFlags,
+    #[command(flatten)]
+    pub oversubscription: OversubscriptionFlags,
+    #[command(flatten)]
+    pub fetcher: FetcherFlags,
+    #[command(flatten)]
+    pub sandboxes: SandboxFlags,
+    #[command(flatten)]
+    pub output: OutputFlags,
+    #[command(flatten)]
+    pub ports: PortFlags,
+    #[command(flatten)]
+    pub plugins: PluginFlags,
+    #[command(flatten)]
+    pub permissions: PermissionFlags,
+    #[command(flatten)]
+    pub log: ServedLogFlags,
+    #[command(flatten)]
+    pub http: HttpFlags,
+    #[command(flatten)]
+    pub logins: LoginFlags,
+    #[command(flatten)]
+    pub join: JoinFlags,
+    #[command(flatten)]
+    pub security: AgentSecurityFlags,
+}
+
+impl DaemonFlags for AgentFlags {
+    const COMMAND: &'static str = "agent";
+    const MESOS_FLAGS: &'static [&'static [MesosFlag]] =
+        &[mesos_flags::CONTAINERS, mesos_flags::OTHERS, COMMON, PERMISSIONS, SECURITY, AGENT_SECURITY];
+}
+
+/// The masters of an agent. The flag is optional text here, because commands also read the configurations of
+/// agents that have none, or that have an address of ZooKeeper.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "General")]
+pub struct MastersFlag {
+    /// Masters of the cluster; one that answers is enough to find the others.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    pub master: Option<String>,
+}
+
+/// Flags for the start and the end of executors.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Executors")]
+pub struct ExecutorFlags {
+    /// Time for an executor to register.
+    #[arg(long, value_name = "DURATION", default_value = "1mins", value_parser = duration)]
+    executor_registration_timeout: Duration,
+    /// Time for an executor to shut down before it is killed.
+    #[arg(long, value_name = "DURATION", default_value = "5secs", value_parser = duration)]
+    executor_shutdown_grace_period: Duration,
+    /// Environment variables for all executors and their tasks; also as a JSON object.
+    #[arg(long, value_name = "NAME=VALUE,...")]
+    executor_environment_variables: Option<VariableList>,
+    /// Run tasks as the user that they request; needs root.
+    #[arg(long, default_value_t = true)]
+    switch_user: bool,
+}
+
+impl ExecutorFlags {
+    /// Applies the flags to the configuration of an agent.
+    pub fn apply(&self, config: &mut AgentConfig) {
+        config.executor_registration_timeout = self.executor_registration_timeout;
+        config.executor_shutdown_grace_period = self.executor_shutdown_grace_period;
+        config.executor_environment = self.executor_environment_variables.clone().unwrap_or_default().0;
+        config.switch_user = self.switch_user;
+    }
+}

@@ -1,0 +1,111 @@
+//! The commands of this crate in the tree of the command line.
+
+use std::process::ExitCode;
+
+use clap::{Args, Command};
+use cli::CommandLine;
+use cli::exit::{self, FAILED, usage};
+use cli::output::print_error;
+
+use crate::agent::{self, AgentFlags};
+use crate::config::ConfigArgs;
+use crate::discovery::{BalancerFlags, NameServerFlags};
+use crate::flags::{self, FlagError, InvalidFlag};
+use crate::local::{self, LocalFlags};
+use crate::master::repair::RepairFlags;
+use crate::master::{self, MasterFlags};
+use crate::migrate::MigrateArgs;
+use crate::node::join_token;
+use crate::process::logging::LogFileError;
+use crate::program::Program;
+use crate::scheduler::SchedulerFlags;
+
+/// Adds the commands of the daemons to the tree of the commands for users.
+pub fn add_commands(root: Command) -> Command {
+    let commands = [
+        flags::command::<MasterFlags>(),
+        flags::command::<AgentFlags>(),
+        flags::command::<LocalFlags>(),
+        command::<SchedulerFlags>("jobs"),
+        command::<NameServerFlags>("dns"),
+        command::<BalancerFlags>("lb"),
+        command::<ConfigArgs>("config"),
+        command::<MigrateArgs>("migrate"),
+    ];
+    root.subcommands(commands)
+        .mut_subcommand("masters", |masters| masters.subcommand(command::<RepairFlags>("repair")))
+}
+
+fn command<T: Args>(name: &'static str) -> Command {
+    T::augment_args(Command::new(name))
+}
+
+/// Runs a command that [`add_commands`] has added, and prints its error. Returns `None` for any other command.
+pub fn run(line: &CommandLine, program: &Program) -> Option<ExitCode> {
+    let path: Vec<&str> = line.path().iter().map(String::as_str).collect();
+    let arguments = line.arguments();
+    cli::connection::use_configured_masters(agent::configured_masters);
+    if matches!(path[..], ["master" | "agent"])
+        && let Err(error) = join_token::hide(line.name(), arguments)
+    {
+        print_error(line.name(), &format!("other users can read --join_token in the process list: {error}"));
+    }
+    let result = match path[..] {
+        ["master"] => master::run(arguments, program).map_err(failed_start),
+        ["agent"] => agent::run(arguments, program).map_err(failed_start),
+        ["local"] => local::run(arguments, program).map_err(failed_start),
+        ["jobs"] => line.parse_arguments().and_then(|flags: SchedulerFlags| flags.run(program)),
+        ["dns"] => line.parse_arguments().and_then(NameServerFlags::run),
+        ["lb"] => line.parse_arguments().and_then(BalancerFlags::run),
+        ["masters", "repair"] => line.parse_arguments().and_then(RepairFlags::run),
+        ["config"] => ConfigArgs::read(arguments).and_then(|command| command.run(program)),
+        ["migrate"] => MigrateArgs::read(arguments).run(),
+        _ => return None,
+    };
+    Some(result.unwrap_or_else(|error| exit::report(line.name(), &with_status(error))))
+}
+
+/// Source: Mesos, whose daemons exit with 1 whatever prevents their start.
+fn failed_start(error: anyhow::Error) -> anyhow::Error {
+    exit::ExitError::new(FAILED, error).into()
+}
+
+/// Gives the errors in flags the exit status that they have in the commands for users.
+fn with_status(error: anyhow::Error) -> anyhow::Error {
+    if error.is::<FlagError>() || error.is::<InvalidFlag>() || error.is::<LogFileError>() {
+        return usage(error);
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::{DaemonFlags, from_arguments};
+
+    #[test]
+    fn flags_have_unique_names_and_descriptions() {
+        let root = add_commands(Command::new("meseta").subcommand(Command::new("masters")));
+        for command in root.get_subcommands() {
+            for flag in command.get_arguments() {
+                let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
+                assert!(help.starts_with(char::is_uppercase) && !help.ends_with('.'), "{flag:?}");
+            }
+        }
+        root.debug_assert();
+    }
+
+    /// The sources know a flag by the name of its field, so that must be its name on the command line too.
+    #[test]
+    fn defaults_fill_the_struct_of_each_daemon() {
+        fn check<T: DaemonFlags>() {
+            for flag in flags::command::<T>().get_arguments() {
+                assert_eq!(flag.get_long(), Some(flag.get_id().as_str()));
+            }
+            from_arguments::<T>(&["--work_dir=/w"]).unwrap().parse::<T>().unwrap();
+        }
+        check::<MasterFlags>();
+        check::<AgentFlags>();
+        check::<LocalFlags>();
+    }
+}

@@ -1,0 +1,159 @@
+//! `meseta dns` and `meseta lb`, through which clients find the tasks of services.
+
+use std::net::{IpAddr, SocketAddr};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use cli::connection::ConnectionArgs;
+use cli::output::print;
+use client::Client;
+use jobs::discovery::balancer::{self, BalancerSettings};
+use jobs::discovery::name_server::{self, DnsSettings, Domain};
+
+use crate::flags::parsers::{duration, ip_address, port};
+use crate::process;
+use crate::process::logging::LogFlags;
+use crate::process::signals::TerminationSignals;
+
+/// The argument with which `meseta lb` starts itself to become HAProxy.
+pub const BECOME_HAPROXY: &str = "become-haproxy";
+
+/// Port of a resolver that names none.
+const DNS_PORT: u16 = 53;
+
+/// Flags that select the cluster whose services are published.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Cluster")]
+pub struct ServiceSourceFlags {
+    /// Address of 'meseta jobs', if the scheduler runs apart from the masters.
+    #[arg(long, value_name = "HOST:PORT")]
+    scheduler: Option<String>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl ServiceSourceFlags {
+    fn connect(&self) -> Result<Client> {
+        Ok(self.connection.connect()?.with_scheduler(self.scheduler.clone()))
+    }
+}
+
+/// Run a DNS server for tasks, such as web.jobs.mesos.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "DNS")]
+pub struct NameServerFlags {
+    /// IP address to listen on; lookups need no login.
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = ip_address)]
+    bind: IpAddr,
+    /// Port for UDP and TCP.
+    #[arg(long, value_name = "PORT", default_value = "53", value_parser = port)]
+    port: u16,
+    /// Port for lookups over HTTP.
+    #[arg(long, value_name = "PORT", default_value = "8123", value_parser = port)]
+    http_port: u16,
+    /// The last part of all names.
+    #[arg(long, value_name = "DOMAIN", default_value = "mesos")]
+    zone: Domain,
+    /// Time for which clients may cache records.
+    #[arg(long, value_name = "DURATION", default_value = "1secs", value_parser = duration)]
+    ttl: Duration,
+    /// Interval for the tasks of other frameworks; services appear within a second.
+    #[arg(long, value_name = "DURATION", default_value = "10secs", value_parser = duration)]
+    refresh: Duration,
+    /// Servers for other domains (default: such queries are refused).
+    #[arg(long, value_name = "IP[:PORT],...", value_delimiter = ',', value_parser = resolver)]
+    resolvers: Vec<SocketAddr>,
+    #[command(flatten)]
+    source: ServiceSourceFlags,
+    #[command(flatten)]
+    log: LogFlags,
+}
+
+impl NameServerFlags {
+    /// Serves names until a signal ends the process.
+    ///
+    /// # Errors
+    /// The cluster cannot be read at the start, or a socket fails.
+    pub fn run(self) -> Result<ExitCode> {
+        self.log.start("dns")?;
+        let client = self.source.connect()?;
+        let settings = DnsSettings {
+            bind: self.bind,
+            port: self.port,
+            http_port: self.http_port,
+            domain: self.zone,
+            ttl: self.ttl,
+            refresh: self.refresh,
+            resolvers: self.resolvers,
+        };
+        serve_until_signal(async { Ok(name_server::serve(settings, client).await?) })
+    }
+}
+
+fn resolver(text: &str) -> Result<SocketAddr> {
+    let address = text.parse().or_else(|_| text.parse().map(|ip| SocketAddr::new(ip, DNS_PORT)));
+    address.ok().context("expected IP addresses")
+}
+
+/// Run HAProxy as a load balancer for services.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "Load balancer")]
+pub struct BalancerFlags {
+    /// IP address for the service ports.
+    #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0", value_parser = ip_address)]
+    bind: IpAddr,
+    /// Port for virtual hosts, opened if a service has one.
+    #[arg(long, value_name = "PORT", default_value = "80", value_parser = port)]
+    http_port: u16,
+    /// Only services with such a label HAPROXY_GROUP (default: all with HAPROXY_ labels or a service_port).
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    group: Vec<String>,
+    /// HAProxy 2.5 or later.
+    #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
+    haproxy: String,
+    /// Print the current configuration and exit.
+    #[arg(long)]
+    print: bool,
+    #[command(flatten)]
+    source: ServiceSourceFlags,
+    #[command(flatten)]
+    log: LogFlags,
+}
+
+impl BalancerFlags {
+    /// Runs HAProxy until a signal ends the process, or prints its configuration.
+    ///
+    /// # Errors
+    /// The services cannot be read at the start, or HAProxy is not installed.
+    pub fn run(self) -> Result<ExitCode> {
+        self.log.start("lb")?;
+        let client = self.source.connect()?;
+        let settings = BalancerSettings {
+            bind: self.bind,
+            http_port: self.http_port,
+            groups: self.group.into_iter().filter(|group| !group.is_empty()).collect(),
+            haproxy: self.haproxy,
+            child_arguments: vec!["lb".to_owned(), BECOME_HAPROXY.to_owned()],
+        };
+        if self.print {
+            print(&process::block_on_as_client(async {
+                Ok(balancer::configuration(&settings, &client).await?)
+            })?);
+            return Ok(ExitCode::SUCCESS);
+        }
+        process::raise_open_file_limit();
+        serve_until_signal(async { Ok(balancer::serve(settings, client).await?) })
+    }
+}
+
+fn serve_until_signal(server: impl Future<Output = Result<std::convert::Infallible>>) -> Result<ExitCode> {
+    process::block_on_as_client(async {
+        let mut signals = TerminationSignals::listen()?;
+        tokio::select! {
+            _ = signals.next() => Ok(ExitCode::SUCCESS),
+            failed = server => match failed? {},
+        }
+    })
+}

@@ -1,0 +1,67 @@
+//! The processes that daemons start from their own program. The help does not list them.
+//!
+//! | command | started by | purpose |
+//! |---|---|---|
+//! | `launch` | agents | sets up a container and runs its executor |
+//! | `fetch` | agents | downloads a URI into a sandbox |
+//! | `inspect-journal` | masters and agents | checks a journal before the daemon opens it |
+//! | `lb become-haproxy` | `meseta lb` | drops its privileges and becomes HAProxy |
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::ExitCode;
+
+use agent::launch::CommandExecutorArgs;
+use anyhow::{Result, anyhow};
+use cli::output::print_error;
+use executor::command::ProcessContext;
+
+use crate::discovery::BECOME_HAPROXY;
+use crate::process::journal;
+
+/// Runs the helper that the arguments name, without the name of the program. Returns `None` if they name none.
+///
+/// Every task starts some of these processes, so they are recognized without the tree of commands.
+pub fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
+    let (command, arguments) = arguments.split_first()?;
+    let command = command.to_str()?;
+    let result = match command {
+        "launch" => Ok(launch(arguments)),
+        "fetch" => Ok(agent::fetcher::process::main()),
+        journal::COMMAND => inspect_journal(arguments),
+        "lb" => match arguments {
+            [mode, program] if mode == BECOME_HAPROXY => {
+                Err(jobs::discovery::balancer::become_haproxy(&program.to_string_lossy()).into())
+            }
+            _ => return None,
+        },
+        _ => return None,
+    };
+    Some(result.unwrap_or_else(|error| {
+        print_error(command, &error.to_string());
+        ExitCode::FAILURE
+    }))
+}
+
+fn launch(arguments: &[OsString]) -> ExitCode {
+    match arguments {
+        [mode] if mode == "docker" => agent::containerizer::docker::proxy_main(),
+        _ => agent::launch::launch_main(
+            |CommandExecutorArgs { environment, pipe, listener, agent_directory }| {
+                let context = ProcessContext { environment, pipe, listener };
+                match agent_directory {
+                    Some(directory) => executor::pod::main(context, directory),
+                    None => executor::command::main(context),
+                }
+            },
+        ),
+    }
+}
+
+fn inspect_journal(arguments: &[OsString]) -> Result<ExitCode> {
+    match arguments {
+        [component, directory] if component == "agent" => Ok(agent::checkpoint::verify(Path::new(directory))),
+        [component, directory] if component == "master" => Ok(registry::disk::verify(Path::new(directory))),
+        _ => Err(anyhow!("expected agent or master, and a directory")),
+    }
+}
