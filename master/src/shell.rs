@@ -12,15 +12,16 @@ use protocol::{Reason, TaskState};
 use tokio::task::JoinHandle;
 
 use crate::core::{Change, Input, Master, MasterConfig, Output};
-use crate::edge::hooks::DriverQueues;
+use crate::edge::admin::whitelist;
 use crate::edge::libprocess::MasterWire;
-use crate::edge::measured_allocator::MeasuredAllocator;
 use crate::edge::metrics::MasterMetrics;
+use crate::edge::metrics::measured_allocator::MeasuredAllocator;
 use crate::edge::mirror::Mirror;
+use crate::edge::scheduler::hooks::DriverQueues;
 use crate::edge::undelivered::Substitute;
 use crate::edge::web::history;
 use crate::edge::web::timeline::Timeline;
-use crate::edge::{Api, MasterContext, guarded_allocator, routes, whitelist};
+use crate::edge::{Api, MasterContext, guarded_allocator, routes};
 use registry::{AgentNode, Operation, State};
 
 /// Name of the master's actor.
@@ -190,7 +191,7 @@ impl Edge<Master> for MasterEdge {
                     return self.reject_tasks(&to, substitute, reason);
                 }
                 if let Err(reason) = self.api.secrets.add_to(&mut event) {
-                    return self.reject_tasks(&to, substitute, &reason);
+                    return self.reject_tasks(&to, substitute, &reason.to_string());
                 }
                 let sent = if to.is_libprocess() {
                     self.wire.send_to_agent(&to, &event)

@@ -8,8 +8,8 @@ use access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use protocol::store::STORE;
 
-use super::masters::REGISTRAR;
-use super::{can_i, explain};
+use super::admin::masters::REGISTRAR;
+use super::own_api;
 use crate::shell::NAME;
 use registry::replication;
 
@@ -27,7 +27,9 @@ pub(crate) fn reject(acls: &Acls, request: &HttpRequest) -> Option<HttpResponse>
         let content = [ActionKind::ViewFramework, ActionKind::ViewRole, ActionKind::GetQuota];
         return content.into_iter().find_map(|kind| forbid(acls, &subject, Action::all(kind)));
     }
-    check(acls, &subject, requirement(request, route))
+    let rejection = check(acls, &subject, requirement(request, route))?;
+    let is_own_api = router::path_of(request).starts_with(api::PREFIX);
+    Some(if is_own_api { router::with_error_code(rejection) } else { rejection })
 }
 
 /// Returns the response to a subject that may not perform an action.
@@ -46,11 +48,12 @@ fn requirement(request: &HttpRequest, route: &str) -> Requirement {
     let reads = matches!(request.method, Method::GET | Method::HEAD);
     match request.actor.as_str() {
         "" => Requirement::of_node(route, !request.query.is_empty()),
-        NAME => of_master(route.strip_suffix(".json").unwrap_or(route), reads),
+        NAME => own_api::requirement(route)
+            .unwrap_or_else(|| of_master(route.strip_suffix(".json").unwrap_or(route), reads)),
         replication::NAME if route == "/status" => Requirement::Level(Level::Viewer),
         STORE => Requirement::Level(Level::Framework),
         // The built-in scheduler decides about each job.
-        "jobs" | "v1" | "v2" | "ping" => Requirement::Level(Level::Viewer),
+        router::ACTOR | "jobs" | "v1" | "v2" | "ping" => Requirement::Level(Level::Viewer),
         _ => Requirement::all(ActionKind::ManageMasters),
     }
 }
@@ -62,9 +65,7 @@ fn of_master(route: &str, reads: bool) -> Requirement {
         route if route.starts_with("/ui/api/") => Requirement::Level(Level::Viewer),
         "/flags" => Requirement::all(ActionKind::ViewFlags),
         "/files/browse" | "/files/read" | "/files/download" => Requirement::all(ActionKind::AccessMesosLog),
-        "/agents/usage" => Requirement::endpoint("/monitor/statistics"),
         "/files/debug" => Requirement::endpoint("/files/debug"),
-        super::container_relay::PATH => Requirement::Level(Level::Framework),
         "/maintenance/schedule" if reads => Requirement::all(ActionKind::GetMaintenanceSchedule),
         "/maintenance/status" => Requirement::all(ActionKind::GetMaintenanceStatus),
         // Filtered, or decided by the machine.
@@ -74,15 +75,8 @@ fn of_master(route: &str, reads: bool) -> Requirement {
         | "/agents"
         | "/frameworks"
         | "/tasks"
-        | "/tasks/find"
-        | "/tasks/kill"
-        | "/sandbox/output"
-        | "/sandbox/read"
-        | "/sandbox/browse"
-        | "/sandbox/download"
         | "/roles"
         | "/weights"
-        | explain::PATH
         | "/quota"
         | "/reserve"
         | "/unreserve"
@@ -93,8 +87,7 @@ fn of_master(route: &str, reads: bool) -> Requirement {
         | "/machine/up"
         | "/maintenance/schedule"
         | "/api/v1"
-        | "/api/v1/scheduler"
-        | can_i::PATH => Requirement::Level(Level::Viewer),
+        | "/api/v1/scheduler" => Requirement::Level(Level::Viewer),
         _ => Requirement::Level(Level::Admin),
     }
 }

@@ -4,70 +4,48 @@
 //! |---|---|
 //! | [`mirror`], [`snapshot`], [`usage`], [`view`] | copies of the machine's state, and how to request them |
 //! | [`pages`], [`v0`] | JSON of the older endpoints |
-//! | [`scheduler`], [`streams`] | the scheduler API, and its event streams |
+//! | [`scheduler`] | the scheduler API with its streams and hooks, and why there are no offers |
 //! | [`operator`], [`messages`], [`events`] | the operator API, and its event stream |
-//! | [`administration`] | requests of administrators, for the next two |
-//! | [`tokens`] | tokens and revoked nodes |
-//! | [`secrets`], [`secret_values`] | secrets for tasks, and their encryption |
+//! | [`admin`] | tokens, secrets, masters, quotas, weights and maintenance |
+//! | [`sandboxes`] | finds and kills tasks, and reads their files and usage from agents |
 //! | [`store`] | the key-value store of frameworks |
-//! | [`explain`] | answers why there are no offers |
-//! | [`task_search`], [`inspection`] | finds tasks, and reads their files and usage from agents |
-//! | [`changes`], [`weights`], [`quotas`] | older endpoints that change something |
 //! | [`web`] | the web interface |
-//! | [`routes`] | the routes of all endpoints |
-//! | [`access`], [`view_rights`], [`can_i`] | permissions of clients |
+//! | [`routes`], [`own_api`] | the routes of Mesos's endpoints, and the router of Meseta's own API |
+//! | [`access`](mod@self::access), [`view_rights`] | permissions of clients |
 //! | [`libprocess`] | drivers and agents of Apache Mesos |
-//! | [`hooks`] | plug-ins for launched tasks and removed agents |
-//! | [`masters`] | endpoints of the replica: members and registry |
-//! | [`metrics`], [`framework_metrics`], [`measured_allocator`] | metrics |
+//! | [`metrics`] | metrics of the master, its frameworks and its allocator |
 //! | [`undelivered`] | messages that could not be sent |
 
 pub(crate) mod access;
-mod administration;
-mod can_i;
-mod changes;
-mod container_relay;
+pub(crate) mod admin;
 pub(crate) mod events;
-mod explain;
-mod framework_metrics;
 pub(crate) mod guarded_allocator;
-pub(crate) mod hooks;
-mod inspection;
 pub(crate) mod leader;
 pub(crate) mod libprocess;
 mod limits;
-mod maintenance;
-pub(crate) mod masters;
-pub(crate) mod measured_allocator;
 mod messages;
 pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub(crate) mod operator;
+pub(crate) mod own_api;
 pub(crate) mod pages;
 pub(crate) mod process_info;
-mod quotas;
 #[cfg(test)]
 mod response_structure;
-mod responses;
+pub(crate) mod responses;
 pub(crate) mod routes;
-mod scheduler;
-pub(crate) mod secret_values;
-mod secrets;
+mod sandboxes;
+pub(crate) mod scheduler;
 pub(crate) mod snapshot;
 pub(crate) mod store;
-pub(crate) mod streams;
-mod task_search;
 #[cfg(test)]
 mod test_cluster;
-mod tokens;
 pub mod undelivered;
 mod usage;
 mod v0;
 pub(crate) mod view;
 pub(crate) mod view_rights;
 pub(crate) mod web;
-mod weights;
-pub(crate) mod whitelist;
 mod wire_json;
 
 use std::sync::{Arc, OnceLock};
@@ -81,15 +59,15 @@ use libactor::{Node, PendingRequests, RequestError, RequestId};
 use tokio::sync::watch;
 
 use crate::core::{Input, RejectionKind, Response};
+use admin::masters::ReplicaRequests;
+use admin::secret_values::SecretValues;
 use events::EventHub;
-use hooks::Hooks;
 use leader::{Leader, LeaderGate};
 use limits::MAX_PENDING_REQUESTS;
-use masters::ReplicaRequests;
 use pages::Pages;
 use process_info::ProcessInfo;
-use secret_values::SecretValues;
-use streams::SchedulerStreams;
+use scheduler::hooks::Hooks;
+use scheduler::streams::SchedulerStreams;
 use view::{Feeder, MAX_SNAPSHOT_REQUESTS, View};
 use web::WebSettings;
 use web::live::LivePages;
@@ -208,7 +186,7 @@ impl Api {
             process_info,
             view,
             requests: PendingRequests::new(feeder.clone(), MAX_PENDING_REQUESTS).with_gauge(open),
-            streams: streams::streams(feeder.clone(), &node),
+            streams: scheduler::streams::streams(feeder.clone(), &node),
             hub: EventHub::new(feeder.clone(), &node, max_subscribers, subscribers),
             live: LivePages::new(),
             web,

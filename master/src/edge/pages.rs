@@ -7,14 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use access::Subject;
+use api::tasks::TaskQuery;
 use libactor::Counter;
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, SharedBody, StatusCode, WeakBody};
 use protocol::wire::Format;
 use protocol::{AgentId, FrameworkId, TaskId};
 
 use super::process_info::ProcessInfo;
+use super::sandboxes::tasks::FoundTasks;
 use super::snapshot::Snapshot;
-use super::task_search::{FoundTasks, TaskSearch};
 use super::view::View;
 use super::view_rights::ViewRights;
 use super::{operator, v0};
@@ -53,7 +54,7 @@ pub(crate) struct Filter {
     pub(crate) limit: usize,
     /// Whether the oldest task comes first.
     pub(crate) ascending: bool,
-    search: TaskSearch,
+    search: TaskQuery,
 }
 
 impl Default for Filter {
@@ -65,7 +66,7 @@ impl Default for Filter {
             offset: 0,
             limit: DEFAULT_TASKS,
             ascending: false,
-            search: TaskSearch::default(),
+            search: TaskQuery::default(),
         }
     }
 }
@@ -91,7 +92,7 @@ impl Filter {
     }
 
     /// Returns the parameters of [`Page::FoundTasks`].
-    pub(crate) fn searching(search: TaskSearch) -> Self {
+    pub(crate) fn searching(search: TaskQuery) -> Self {
         Self { search, ..Self::default() }
     }
 

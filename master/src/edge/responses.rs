@@ -1,14 +1,50 @@
 //! HTTP responses that several endpoints share.
 
-use libactor::http::{HttpResponse, StatusCode};
+use std::fmt::Display;
+
+use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use protocol::wire::negotiate;
 
-use super::{explain, maintenance};
+use super::admin::maintenance;
+use super::scheduler::explain;
 use crate::core::{RejectionKind, Response};
 
+/// Reason why a request to one of Mesos's endpoints is invalid. The client receives it with the status 400.
+/// Mesos's clients compare these texts, so they have no other form.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidCall(String);
+
+impl InvalidCall {
+    pub(crate) fn new(reason: impl Display) -> Self {
+        Self(reason.to_string())
+    }
+}
+
 /// Returns a 400 response.
-pub(crate) fn bad_request(reason: String) -> HttpResponse {
-    HttpResponse::text(StatusCode::BAD_REQUEST, reason)
+pub(crate) fn bad_request(reason: impl Display) -> HttpResponse {
+    HttpResponse::text(StatusCode::BAD_REQUEST, reason.to_string())
+}
+
+/// Returns the response to a request that is not a `GET` of exactly the route.
+pub(crate) fn only_get(request: &HttpRequest) -> Option<HttpResponse> {
+    if !matches!(request.method, Method::GET | Method::HEAD) {
+        return Some(HttpResponse::method_not_allowed(&[Method::GET], &request.method));
+    }
+    (!request.rest.is_empty()).then(HttpResponse::not_found)
+}
+
+/// Returns the response to a request that is not a `POST` to exactly the route, or whose body is too large.
+pub(crate) fn only_post(request: &HttpRequest, max_body_bytes: usize) -> Option<HttpResponse> {
+    if request.method != Method::POST {
+        return Some(HttpResponse::method_not_allowed(&[Method::POST], &request.method));
+    }
+    if !request.rest.is_empty() {
+        return Some(HttpResponse::not_found());
+    }
+    let text = || format!("The body is longer than {max_body_bytes} bytes");
+    let is_large = request.body.len() > max_body_bytes;
+    is_large.then(|| HttpResponse::text(StatusCode::PAYLOAD_TOO_LARGE, text()))
 }
 
 /// Returns the response while the master is stopping or overloaded.
@@ -37,7 +73,7 @@ pub(crate) fn respond(answer: Response) -> HttpResponse {
     match answer {
         Response::Accepted => HttpResponse::empty(StatusCode::ACCEPTED),
         Response::Done => HttpResponse::empty(StatusCode::OK),
-        Response::Explained(explanations) => explain::page(&explanations),
+        Response::Explained(explanations) => HttpResponse::json(&explain::page(explanations)),
         Response::Maintenance(status) => maintenance::status_json(&status),
         Response::Rejected(rejection, reason) => HttpResponse::text(status_of(rejection), reason),
     }

@@ -9,16 +9,13 @@ use libactor::shell::{Edge, ShellInstall};
 use protocol::wire::v1::master::call::Type;
 
 use super::access::subject;
-use super::container_relay;
+use super::admin::{changes, maintenance, quotas, weights};
+use super::own_api::{self, ServedBy};
 use super::pages::{Filter, Page};
 use super::process_info::FlagsPage;
-use super::task_search::TaskSearch;
 use super::view_rights::ViewRights;
 use super::web::{assets, live, login};
-use super::{
-    Api, can_i, changes, explain, inspection, maintenance, operator, quotas, scheduler, secrets, tokens,
-    weights,
-};
+use super::{Api, operator, scheduler};
 
 /// Pages with their help texts. Each is also served with the suffix `.json`, which old tools use.
 const PAGES: [(&str, Page, &str); 7] = [
@@ -43,14 +40,6 @@ const ON_RESOURCES: [(&str, Type, &str); 4] = [
     ("/destroy-volumes", Type::DestroyVolumes, "volumes"),
 ];
 
-/// The masters that can handle a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Handler {
-    Any,
-    /// Only the leader; other masters redirect to it.
-    Leader,
-}
-
 /// Installs all routes.
 pub(crate) fn install<M: Machine + 'static, E: Edge<M>>(install: &mut ShellInstall<'_, M, E>, api: &Arc<Api>)
 where
@@ -59,11 +48,10 @@ where
     let mut routes = Routes { install, api };
     routes.apis();
     routes.pages();
-    routes.tasks();
+    routes.own_api();
     routes.web();
     routes.fixed();
     routes.changes();
-    routes.access();
     files::install(&api.files, install);
 }
 
@@ -79,7 +67,7 @@ impl<M: Machine + 'static, E: Edge<M>> Routes<'_, '_, M, E>
 where
     M::Input: Send,
 {
-    fn serve<F, R>(&mut self, by: Handler, path: &str, help: &str, handler: F)
+    fn serve<F, R>(&mut self, by: ServedBy, path: &str, help: &str, handler: F)
     where
         F: Fn(Arc<Api>, HttpRequest) -> R + Send + Sync + 'static,
         R: Future<Output = HttpResponse> + Send + 'static,
@@ -87,8 +75,8 @@ where
         let api = self.api.clone();
         self.install.route(path, help, move |request| {
             let answer = match by {
-                Handler::Any => Ok(handler(api.clone(), request)),
-                Handler::Leader => match api.gate.redirect(&request) {
+                ServedBy::Any => Ok(handler(api.clone(), request)),
+                ServedBy::Leader => match api.gate.redirect(&request) {
                     None => Ok(handler(api.clone(), request)),
                     Some(redirect) => Err(redirect),
                 },
@@ -103,16 +91,14 @@ where
     }
 
     fn apis(&mut self) {
-        self.serve(Handler::Leader, scheduler::PATH, "the scheduler API, version 1", scheduler::respond);
-        let help = "relays calls on containers to an agent. Parameter: agent_id";
-        self.serve(Handler::Leader, container_relay::PATH, help, container_relay::respond);
-        self.serve(Handler::Leader, operator::PATH, "the operator API, version 1", operator::respond);
+        self.serve(ServedBy::Leader, scheduler::PATH, "the scheduler API, version 1", scheduler::respond);
+        self.serve(ServedBy::Leader, operator::PATH, "the operator API, version 1", operator::respond);
     }
 
     fn pages(&mut self) {
         for (path, page, help) in PAGES {
             for path in [path.to_owned(), format!("{path}.json")] {
-                self.serve(Handler::Leader, &path, help, move |api, request| {
+                self.serve(ServedBy::Leader, &path, help, move |api, request| {
                     let rights = ViewRights::of(&api.acls, &subject(&request));
                     std::future::ready(api.pages.respond(page, Filter::of(&request), rights))
                 });
@@ -120,34 +106,35 @@ where
         }
     }
 
-    fn tasks(&mut self) {
-        let help = "tasks with their agents and frameworks. Parameters: name, framework, agent, all, limit";
-        self.serve(Handler::Leader, "/tasks/find", help, |api, request| {
-            let rights = ViewRights::of(&api.acls, &subject(&request));
-            std::future::ready(match TaskSearch::of(&request) {
-                Ok(search) => api.pages.respond(Page::FoundTasks, Filter::searching(search), rights),
-                Err(reason) => HttpResponse::bad_request(reason),
-            })
-        });
-        let help = "kills a task. Body: framework_id, task_id, grace_period_secs";
-        self.serve(Handler::Leader, "/tasks/kill", help, |api, request| async move {
-            changes::kill_task(&api, request).await
-        });
-        for (path, kind, help) in inspection::ENDPOINTS {
-            self.serve(Handler::Leader, path, help, move |api, request| {
-                inspection::respond(api, request, kind)
+    /// Gives each endpoint a route of its own, so that `/help` lists it and its requirement is checked.
+    fn own_api(&mut self) {
+        let router = own_api::router(self.api);
+        for endpoint in &own_api::ENDPOINTS {
+            let router = router.clone();
+            self.serve(ServedBy::Any, endpoint.path, endpoint.help, move |api, request| {
+                let router = router.clone();
+                async move { endpoint.respond(&api, router, request).await }
             });
+            if let Some(old_path) = endpoint.old_path {
+                let help = format!("has moved to {}", endpoint.path);
+                self.serve(ServedBy::Any, old_path, &help, |_, _| {
+                    std::future::ready(router::moved(endpoint.path))
+                });
+            }
         }
+        self.serve(ServedBy::Any, api::PREFIX, "Meseta's own API: see docs/openapi.json", |api, request| {
+            std::future::ready(own_api::unknown_path(&api, &request))
+        });
     }
 
     fn web(&mut self) {
         if !self.api.web.files.is_empty() {
-            self.serve(Handler::Any, assets::INDEX, "the web interface", assets::index);
-            self.serve(Handler::Any, assets::FILES, "files of the web interface", assets::file);
+            self.serve(ServedBy::Any, assets::INDEX, "the web interface", assets::index);
+            self.serve(ServedBy::Any, assets::FILES, "files of the web interface", assets::file);
         }
-        self.serve(Handler::Leader, live::PATH, "results of queries and their changes", live::respond);
+        self.serve(ServedBy::Leader, live::PATH, "results of queries and their changes", live::respond);
         for (path, respond, help) in login::ROUTES {
-            self.serve(Handler::Any, path, help, move |api, request| {
+            self.serve(ServedBy::Any, path, help, move |api, request| {
                 std::future::ready(respond(&api, &request))
             });
         }
@@ -155,82 +142,61 @@ where
 
     fn fixed(&mut self) {
         let ready = std::future::ready;
-        self.serve(Handler::Any, "/health", "200 while the master runs", move |_, _| {
+        self.serve(ServedBy::Any, "/health", "200 while the master runs", move |_, _| {
             ready(HttpResponse::empty(StatusCode::OK))
         });
-        self.serve(Handler::Any, "/version", "the program's version, as JSON", move |api, _| {
+        self.serve(ServedBy::Any, "/version", "the program's version, as JSON", move |api, _| {
             ready(HttpResponse::json(&api.process_info.version))
         });
-        self.serve(Handler::Any, "/flags", "the effective flags, as JSON", move |api, _| {
+        self.serve(ServedBy::Any, "/flags", "the effective flags, as JSON", move |api, _| {
             ready(HttpResponse::json(&FlagsPage { flags: &api.process_info.flags }))
         });
-        self.serve(Handler::Any, "/redirect", "redirects to the leading master", move |api, request| {
+        self.serve(ServedBy::Any, "/redirect", "redirects to the leading master", move |api, request| {
             // Redirecting paths below this one would cause an endless loop at the leader.
             ready(if request.rest.is_empty() { api.gate.respond() } else { HttpResponse::not_found() })
         });
     }
 
-    fn access(&mut self) {
-        self.serve(Handler::Any, "/tokens", "tokens and revoked nodes. For administrators", tokens::list);
-        for (path, change, help) in tokens::CHANGES {
-            self.serve(Handler::Any, path, help, move |api, request| tokens::change(api, request, change));
-        }
-        self.serve(Handler::Any, "/secrets", "secrets without values. For administrators", secrets::list);
-        for (path, change, help) in secrets::CHANGES {
-            self.serve(Handler::Any, path, help, move |api, request| secrets::change(api, request, change));
-        }
-    }
-
     fn changes(&mut self) {
         self.serve(
-            Handler::Leader,
+            ServedBy::Leader,
             "/teardown",
             "removes a framework. Body: frameworkId",
             |api, request| async move { changes::teardown(&api, request).await },
         );
-        self.serve(
-            Handler::Leader,
-            explain::PATH,
-            "why a framework gets no offers. Parameters: about, role, resources",
-            |api, request| async move { explain::respond(&api, &request).await },
-        );
-        self.serve(Handler::Leader, "/weights", "weights of roles: GET, PUT", |api, request| async move {
+        self.serve(ServedBy::Leader, "/weights", "weights of roles: GET, PUT", |api, request| async move {
             weights::respond(&api, request).await
         });
         for (path, kind, field) in ON_RESOURCES {
             self.serve(
-                Handler::Leader,
+                ServedBy::Leader,
                 path,
                 "changes the resources of an agent",
                 move |api, request| async move { changes::change_resources(&api, request, kind, field).await },
             );
         }
         self.serve(
-            Handler::Leader,
+            ServedBy::Leader,
             "/quota",
             "quotas of roles: GET, POST, DELETE",
             |api, request| async move { quotas::respond(&api, request).await },
         );
         for (path, down) in [("/machine/down", true), ("/machine/up", false)] {
-            self.serve(Handler::Leader, path, "maintenance of machines", move |api, request| async move {
+            self.serve(ServedBy::Leader, path, "maintenance of machines", move |api, request| async move {
                 maintenance::machine_page(&api, request, down).await
             });
         }
         self.serve(
-            Handler::Leader,
+            ServedBy::Leader,
             "/maintenance/schedule",
             "maintenance schedule: GET, POST",
             |api, request| async move { maintenance::schedule_page(&api, request).await },
         );
         self.serve(
-            Handler::Leader,
+            ServedBy::Leader,
             "/maintenance/status",
             "status of the maintenance",
             |api, _| async move { maintenance::status_page(&api).await },
         );
-        let help = "explains permissions. Body: action, object, principal, role";
-        self.serve(Handler::Leader, can_i::PATH, help, move |api, request| {
-            std::future::ready(can_i::respond(&api, &request))
-        });
     }
 }

@@ -10,12 +10,11 @@ use libactor::{Clock, Context, Identity, Install, RequestOf, SpawnError};
 use protocol::store::{
     MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
 };
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
+use super::admin::masters::ReplicaRequests;
 use super::leader::{Leader, redirect_to};
-use super::masters::ReplicaRequests;
 use super::{MasterContext, unavailable_reason};
 use registry::replication::{Input, MembersRequest, ReplicaResponse};
 use registry::{ADMINISTRATORS, Keyspace, StoreWrite};
@@ -191,7 +190,7 @@ impl StoreServer {
             (false, other) => return Ok(HttpResponse::method_not_allowed(&[Method::POST], other)),
         };
         let page = self.serve(&request.identity, StoreRequest::Write(transaction)).await?;
-        Ok(HttpResponse::json(&json!({ "revision": page.revision })))
+        Ok(HttpResponse::json(&CommittedBody { revision: page.revision }))
     }
 
     async fn list(&self, request: &HttpRequest) -> Result<HttpResponse, StoreError> {
@@ -202,13 +201,36 @@ impl StoreServer {
         }
         let StorePage { revision, entries, more } =
             self.serve(&request.identity, StoreRequest::List { prefix, after }).await?;
-        let keys = entries
-            .iter()
-            .map(|entry| json!({ "key": entry.key, "version": entry.version, "bytes": entry.value.len() }));
-        Ok(HttpResponse::json(
-            &json!({ "revision": revision, "keys": keys.collect::<Vec<_>>(), "more": more }),
-        ))
+        let keys = entries.iter().map(|entry| ListedKey {
+            key: &entry.key,
+            version: entry.version,
+            bytes: entry.value.len(),
+        });
+        Ok(HttpResponse::json(&KeyListBody { revision, keys: keys.collect(), more }))
     }
+}
+
+/// The response to a change.
+#[derive(Serialize)]
+struct CommittedBody {
+    revision: u64,
+}
+
+/// The response to a request for keys.
+#[derive(Serialize)]
+struct KeyListBody<'a> {
+    revision: u64,
+    keys: Vec<ListedKey<'a>>,
+    /// Whether further keys follow the last one.
+    more: bool,
+}
+
+#[derive(Serialize)]
+struct ListedKey<'a> {
+    key: &'a str,
+    version: u64,
+    /// Size of the value.
+    bytes: usize,
 }
 
 #[derive(Default, Deserialize)]

@@ -12,8 +12,8 @@ use super::handle::TerminationReason;
 use super::master_actor::MasterActor;
 use super::metrics::ReplicaMetrics;
 use super::resolver::Resolver;
+use crate::edge::admin::masters::ReplicaRequests;
 use crate::edge::leader::Leader;
-use crate::edge::masters::ReplicaRequests;
 use registry::disk::{DiskEvent, Storage};
 use registry::replication::{Input, Leadership, Output, Parcel, Replica, ReplicaProblem, ReplicaResponse};
 

@@ -10,8 +10,8 @@ use libactor::login::Fingerprint;
 use libactor::{Node, Pid};
 use tokio::sync::watch;
 
-use crate::edge::masters::ReplicaRequests;
-use crate::edge::secret_values::SecretValues;
+use crate::edge::admin::masters::ReplicaRequests;
+use crate::edge::admin::secret_values::SecretValues;
 use crate::edge::snapshot::Snapshot;
 use crate::edge::{Api, unavailable_reason};
 use crate::shell::NAME;

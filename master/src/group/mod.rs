@@ -38,12 +38,13 @@ pub use handle::{GroupHandle, TerminationReason};
 pub use member::member_id_at;
 pub use start::{MasterStart, Start};
 
-use crate::edge::hooks::Hooks;
+use crate::edge::MasterContext;
+use crate::edge::admin::masters;
+use crate::edge::admin::secret_values::SecretValues;
 use crate::edge::leader::Leader;
 use crate::edge::process_info::ProcessInfo;
-use crate::edge::secret_values::SecretValues;
+use crate::edge::scheduler::hooks::Hooks;
 use crate::edge::store::{self, Revisions};
-use crate::edge::{MasterContext, masters};
 use crate::shell::NAME;
 use ::registry::replication::{self, Input, Leadership, Parcel, Replica, ReplicaProblem};
 use access::AccessPublisher;

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::core::MasterConfig;
 use crate::edge::events::MAX_SUBSCRIBERS;
-use crate::edge::hooks::Hook;
+use crate::edge::scheduler::hooks::Hook;
 use crate::edge::web::WebSettings;
 use crate::shell::NAME;
 use registry::disk::{DiskEvent, Memory, Storage};

@@ -118,7 +118,8 @@ fn every_endpoint_rejects_clients_without_permission() {
                 let is_invalid = status == 400 || status == 405;
                 let is_filtered = ["/master/weights", "/master/quota"].contains(route)
                     && [Method::GET, Method::HEAD].contains(&method);
-                let is_unknown = ApiError::from_response(status, body.as_bytes()).code == ErrorCode::UnknownEndpoint;
+                let is_unknown =
+                    ApiError::from_response(status, body.as_bytes()).code == ErrorCode::UnknownEndpoint;
                 let is_harmless = is_invalid || is_filtered || is_unknown;
                 assert!(status == 403 || is_harmless, "{method} {route}: {status} {body}");
             }
@@ -237,7 +238,8 @@ fn permissions_are_explained() {
     run(acls, async |node| {
         let operator = Identity::verified("operator", Some("dave".to_owned()));
         let alice = Identity::verified("framework", Some("alice".to_owned()));
-        let ask = async |identity, question: Value| post(&node, identity, "/meseta/v1/can-i", &question).await;
+        let ask =
+            async |identity, question: Value| post(&node, identity, "/meseta/v1/can-i", &question).await;
         let about_root = json!({ "action": "run_tasks", "object": "root" });
         let no = r#"{"allowed":false,"explanation":"entry 1 of 'run_tasks' in --acls prohibits it"}"#;
         assert_eq!(ask(&alice, about_root.clone()).await, (200, no.to_owned()));

@@ -29,7 +29,8 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
 
         let viewer = json!({ "principal": "alice", "role": "viewer", "lifetime_secs": 3600 });
         let redirect =
-            Exchange::start(group.address(standby), "/meseta/v1/tokens/create", &[], &viewer.to_string()).await;
+            Exchange::start(group.address(standby), "/meseta/v1/tokens/create", &[], &viewer.to_string())
+                .await;
         let location = format!("//{at}/master/meseta/v1/tokens/create");
         assert_eq!((redirect.status, redirect.header("location")), (307, Some(location.as_str())));
         let create = async |body: Value| {

@@ -2,67 +2,79 @@
 
 use std::sync::Arc;
 
+use api::{ApiError, ErrorCode};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
 use libactor::Identity;
-use libactor::http::{HttpRequest, HttpResponse, StatusCode};
-use serde_json::Value;
-
-use super::Api;
-use super::masters::{ask_replica, only_get, only_post};
-use super::responses::{bad_request, unavailable};
+use libactor::http::HttpRequest;
+use protocol::UnixTime;
 use registry::replication::{MembersRequest, ReplicaResponse};
 use registry::{AccessChange, State};
+use router::{Failure, Original};
+
+use super::masters::ask_replica;
+use crate::edge::Api;
+use crate::edge::responses::unavailable;
 
 /// Maximum length of a principal, or of the name of a node or secret, in bytes.
 const MAX_NAME_BYTES: usize = 256;
 
-/// Responds with a part of the registry.
-pub(super) async fn list(api: Arc<Api>, request: HttpRequest, json: fn(&State) -> Value) -> HttpResponse {
-    if let Some(rejection) = only_get(&request).or_else(|| only_admin(&request)) {
-        return rejection;
-    }
-    match ask_replica(&api.replica, &request, MembersRequest::Registry).await {
-        Ok(ReplicaResponse::Registry(state)) => HttpResponse::json(&json(&state)),
-        Ok(_) => unavailable(),
-        Err(response) => response,
+/// A request of an administrator. As the first argument of a handler, it rejects all other clients before their
+/// bodies are parsed.
+pub(crate) struct Administrator {
+    pub(super) api: Arc<Api>,
+    request: Arc<HttpRequest>,
+}
+
+impl FromRequestParts<Arc<Api>> for Administrator {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Self, Failure> {
+        let Original(request) = Original::from_request_parts(parts, api).await?;
+        only_admin(&request.identity)?;
+        Ok(Self { api: api.clone(), request })
     }
 }
 
-/// Changes the registry. `plan` returns the change for a request body, and the response to the client.
-pub(super) async fn change(
-    api: &Api,
-    request: HttpRequest,
-    max_body_bytes: usize,
-    plan: impl FnOnce(&[u8]) -> Result<(AccessChange, Value), String>,
-) -> HttpResponse {
-    if let Some(rejection) = only_post(&request, max_body_bytes).or_else(|| only_admin(&request)) {
-        return rejection;
+impl Administrator {
+    pub(super) fn now(&self) -> UnixTime {
+        UnixTime(self.api.node.clock().now().as_nanos())
     }
-    let (access_change, response) = match plan(&request.body) {
-        Ok(planned) => planned,
-        Err(reason) => return bad_request(reason),
-    };
-    let subject = describe(&access_change);
-    match ask_replica(&api.replica, &request, MembersRequest::ChangeAccess(access_change)).await {
-        Ok(_) => {
-            tracing::info!(by = %request.identity, from = %request.peer, "{subject}");
-            HttpResponse::json(&response)
+
+    /// Returns the registry of this master.
+    pub(super) async fn registry(&self) -> Result<Arc<State>, Failure> {
+        match ask_replica(&self.api.replica, &self.request, MembersRequest::Registry).await? {
+            ReplicaResponse::Registry(state) => Ok(state),
+            _ => Err(unavailable().into()),
         }
-        Err(response) => response,
+    }
+
+    /// Changes the registry, and logs the change once it is durable.
+    pub(super) async fn commit(&self, change: AccessChange) -> Result<(), Failure> {
+        let event = describe(&change);
+        ask_replica(&self.api.replica, &self.request, MembersRequest::ChangeAccess(change)).await?;
+        tracing::info!(by = %self.request.identity, from = %self.request.peer, "{event}");
+        Ok(())
     }
 }
 
-fn only_admin(request: &HttpRequest) -> Option<HttpResponse> {
-    let is_admin = request.identity.role() == Identity::TRUSTED_ROLE;
-    let reason = || format!("Only administrators may do this, and this request is {}", request.identity);
-    (!is_admin).then(|| HttpResponse::text(StatusCode::FORBIDDEN, reason()))
+fn only_admin(identity: &Identity) -> Result<(), ApiError> {
+    if identity.role() == Identity::TRUSTED_ROLE {
+        return Ok(());
+    }
+    let reason = format!("Only administrators may do this, and this request is {identity}");
+    Err(ApiError::new(ErrorCode::Forbidden, reason))
 }
 
 /// Validates a principal, or the name of a node or secret. A colon would end the principal in a `Basic` login.
-pub(super) fn valid_name(field: &str, name: String) -> Result<String, String> {
+pub(super) fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
     let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
         && !name.contains(|letter: char| letter.is_control() || letter == ':');
+    if is_valid {
+        return Ok(());
+    }
     let rules = format!("must have 1 to {MAX_NAME_BYTES} bytes, and no colon or control character");
-    if is_valid { Ok(name) } else { Err(format!("'{field}' {rules}")) }
+    Err(ApiError::invalid(format!("'{field}' {rules}")))
 }
 
 /// Returns the log line of a change, without secrets.
@@ -82,24 +94,17 @@ fn describe(change: &AccessChange) -> String {
 
 #[cfg(test)]
 mod tests {
-    use libactor::http::Method;
-
     use super::*;
 
     #[test]
     fn only_administrators_are_served() {
-        let rejection = |identity: Identity| {
-            let request = HttpRequest { identity, ..HttpRequest::for_test(Method::GET, "/tokens") };
-            only_admin(&request)
-        };
         let verified = |role: &str| Identity::verified(role, Some("bob".to_owned()));
-        assert!(rejection(Identity::Trusted).is_none() && rejection(verified("admin")).is_none());
+        assert!(only_admin(&Identity::Trusted).is_ok() && only_admin(&verified("admin")).is_ok());
         for identity in ["operator", "framework", "viewer", "agent", "master", ""].map(verified) {
-            assert!(rejection(identity).is_some());
+            assert!(only_admin(&identity).is_err());
         }
-        let response = rejection(Identity::Anonymous).expect("anonymous clients are rejected");
-        let (status, text) = response.status_and_text();
-        assert_eq!(status, 403);
-        assert!(text.ends_with("this request is anonymous"), "{text}");
+        let error = only_admin(&Identity::Anonymous).unwrap_err();
+        assert_eq!(error.code, ErrorCode::Forbidden);
+        assert!(error.message.ends_with("this request is anonymous"), "{error}");
     }
 }

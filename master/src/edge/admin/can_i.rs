@@ -1,62 +1,45 @@
-//! `POST /can-i`: explains permissions, for `meseta auth can-i`.
+//! Explains permissions, for `meseta auth can-i`.
 
-use access::{Action, ActionKind, Level, Subject, decide};
-use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
-use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
-use super::Api;
-use super::access::subject;
-use super::responses::bad_request;
+use ::access::{Action, ActionKind, Level, Subject, decide};
+use api::permissions::{CAN_I, PermissionAnswer, PermissionQuestion};
+use api::{ApiError, ErrorCode};
+use axum::extract::State;
+use router::{Failure, Json, Original};
 
-/// Path of the endpoint.
-pub(crate) const PATH: &str = "/can-i";
+use crate::edge::Api;
+use crate::edge::access::subject;
 
-/// Body of a request. Without a principal and a role, it is about its sender.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Question {
-    action: String,
-    object: Option<String>,
-    principal: Option<String>,
-    role: Option<String>,
+/// Returns whether an action is permitted, and why.
+#[utoipa::path(post, path = CAN_I, tag = "access", request_body = PermissionQuestion, responses(
+    (status = OK, description = "The decision", body = PermissionAnswer),
+))]
+pub(crate) async fn can_i(
+    State(api): State<Arc<Api>>,
+    Original(request): Original,
+    Json(question): Json<PermissionQuestion>,
+) -> Result<Json<PermissionAnswer>, Failure> {
+    let kind = question.action.parse::<ActionKind>().map_err(|reason| {
+        let names: Vec<&str> = ActionKind::ALL.iter().map(|kind| kind.name()).collect();
+        ApiError::invalid(format!("{reason}: expected one of {}", names.join(", ")))
+    })?;
+    let about = subject_of(&question, subject(&request))?;
+    let decision = decide(&api.acls, &about, &Action { kind, object: question.object.as_deref() });
+    Ok(Json(PermissionAnswer { allowed: decision.allowed, explanation: decision.to_string() }))
 }
 
-#[derive(Serialize)]
-struct Explanation {
-    allowed: bool,
-    explanation: String,
-}
-
-/// Handles a request.
-pub(crate) fn respond(api: &Api, request: &HttpRequest) -> HttpResponse {
-    if request.method != Method::POST {
-        return HttpResponse::method_not_allowed(&[Method::POST], &request.method);
+/// Returns the subject that a question is about.
+fn subject_of(question: &PermissionQuestion, sender: Subject) -> Result<Subject, ApiError> {
+    if question.principal.is_none() && question.role.is_none() {
+        return Ok(sender);
     }
-    let Question { action, object, principal, role } = match request.json() {
-        Ok(question) => question,
-        Err(reason) => return bad_request(reason),
-    };
-    let kind = match action.parse::<ActionKind>() {
-        Ok(kind) => kind,
-        Err(reason) => {
-            let names: Vec<&str> = ActionKind::ALL.iter().map(|kind| kind.name()).collect();
-            return bad_request(format!("{reason}: expected one of {}", names.join(", ")));
-        }
-    };
-    let own = subject(request);
-    let about = if principal.is_none() && role.is_none() {
-        own
-    } else if own.level < Some(Level::Operator) {
+    if sender.level < Some(Level::Operator) {
         let reason =
             "403 Forbidden. The permissions of others are shown only to the roles operator and admin";
-        return HttpResponse::text(StatusCode::FORBIDDEN, reason);
-    } else {
-        let level = role.map_or(Ok(Level::Framework), |role| role.parse());
-        match level {
-            Ok(level) => Subject { level: Some(level), principal },
-            Err(reason) => return bad_request(reason),
-        }
-    };
-    let decision = decide(&api.acls, &about, &Action { kind, object: object.as_deref() });
-    HttpResponse::json(&Explanation { allowed: decision.allowed, explanation: decision.to_string() })
+        return Err(ApiError::new(ErrorCode::Forbidden, reason));
+    }
+    let level =
+        question.role.as_deref().map_or(Ok(Level::Framework), str::parse).map_err(ApiError::invalid)?;
+    Ok(Subject { level: Some(level), principal: question.principal.clone() })
 }

@@ -1,19 +1,17 @@
 //! The older endpoints that change something. Requests for unsupported features are rejected as Mesos would reject them
 //! if they are invalid, otherwise with 501.
 
-use std::time::Duration;
-
 use libactor::http::{HttpRequest, HttpResponse, Method};
+use protocol::FrameworkId;
 use protocol::wire;
 use protocol::wire::v1::master::call::Type;
-use protocol::{FrameworkId, KillPolicy, TaskId};
-use serde::Deserialize;
 
-use super::Api;
-use super::access::subject;
-use super::operator::{self, resources};
-use super::responses::bad_request;
 use crate::core::OperatorRequest;
+use crate::edge::Api;
+use crate::edge::access::subject;
+use crate::edge::operator::{self, resources};
+use crate::edge::responses::InvalidCall;
+use crate::edge::responses::bad_request;
 
 /// Handles requests to `/teardown`.
 pub(crate) async fn teardown(api: &Api, request: HttpRequest) -> HttpResponse {
@@ -27,36 +25,6 @@ pub(crate) async fn teardown(api: &Api, request: HttpRequest) -> HttpResponse {
             operator::request_change(api, subject(&request), OperatorRequest::Teardown { framework_id }).await
         }
         None => missing_parameter("frameworkId"),
-    }
-}
-
-/// Body of a request to `/tasks/kill`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct KillParameters {
-    framework_id: FrameworkId,
-    task_id: TaskId,
-    /// Time between SIGTERM and SIGKILL. Absent: as the task has requested.
-    grace_period_secs: Option<u32>,
-}
-
-/// Handles requests to `/tasks/kill`. Not in Mesos, where only the framework can kill a task.
-pub(crate) async fn kill_task(api: &Api, request: HttpRequest) -> HttpResponse {
-    if let Some(rejection) = only_post(&request) {
-        return rejection;
-    }
-    match request.json() {
-        Ok(KillParameters { framework_id, task_id, grace_period_secs }) => {
-            let policy =
-                |seconds: u32| KillPolicy { grace_period: Some(Duration::from_secs(seconds.into())) };
-            let kill = OperatorRequest::KillTask {
-                framework_id,
-                task_id,
-                kill_policy: grace_period_secs.map(policy),
-            };
-            operator::request_change(api, subject(&request), kill).await
-        }
-        Err(reason) => bad_request(reason),
     }
 }
 
@@ -86,9 +54,10 @@ pub(crate) async fn change_resources(
     }
 }
 
-fn parse_resources(field: &str, json: &str) -> Result<Vec<wire::v1::Resource>, String> {
+fn parse_resources(field: &str, json: &str) -> Result<Vec<wire::v1::Resource>, InvalidCall> {
     wire::decode_list(json.as_bytes()).map_err(|error| {
-        format!("Error in parsing '{field}' query parameter in the request body: {}", error.reason())
+        let reason = error.reason();
+        InvalidCall::new(format!("Error in parsing '{field}' query parameter in the request body: {reason}"))
     })
 }
 

@@ -10,12 +10,13 @@ use protocol::wire::v1::maintenance::{ClusterStatus, Schedule, cluster_status::D
 use protocol::wire::v1::master::{Response, response};
 use protocol::wire::{self, Format, convert, v1};
 
-use super::Api;
-use super::access::subject;
-use super::operator::request_change;
-use super::responses::{bad_request, respond, unavailable};
 use crate::core::offers::{InverseOfferAnswer, MaintenanceStatus};
 use crate::core::{self, Input, OperatorRequest};
+use crate::edge::Api;
+use crate::edge::access::subject;
+use crate::edge::operator::request_change;
+use crate::edge::responses::InvalidCall;
+use crate::edge::responses::{bad_request, respond, unavailable};
 use registry::{MachineId, MaintenanceWindow, machine_id, schedule};
 
 /// Handles the call UPDATE_MAINTENANCE_SCHEDULE.
@@ -67,7 +68,7 @@ pub(crate) async fn schedule_page(api: &Api, request: HttpRequest) -> HttpRespon
         }
         Method::POST => match wire::decode_object::<Schedule>(&request.body) {
             Ok(schedule) => update(api, subject(&request), schedule).await,
-            Err(error) => bad_request(error.reason().to_owned()),
+            Err(error) => bad_request(error.reason()),
         },
         _ => HttpResponse::method_not_allowed(&[Method::GET, Method::POST], &request.method),
     }
@@ -79,7 +80,7 @@ pub(crate) async fn status_page(api: &Api) -> HttpResponse {
 }
 
 /// Returns the page `/maintenance/status`.
-pub(super) fn status_json(current: &MaintenanceStatus) -> HttpResponse {
+pub(crate) fn status_json(current: &MaintenanceStatus) -> HttpResponse {
     shown(&status(current), Format::Json)
 }
 
@@ -91,7 +92,7 @@ pub(crate) async fn machine_page(api: &Api, request: HttpRequest, down: bool) ->
     match wire::decode_list::<v1::MachineId>(&request.body) {
         Ok(machines) if down => start(api, subject(&request), &machines).await,
         Ok(machines) => stop(api, subject(&request), &machines).await,
-        Err(error) => bad_request(error.reason().to_owned()),
+        Err(error) => bad_request(error.reason()),
     }
 }
 
@@ -107,10 +108,10 @@ fn machine(id: &v1::MachineId) -> MachineId {
     MachineId { hostname: text(&id.hostname).to_ascii_lowercase(), ip }
 }
 
-pub(super) fn windows(schedule: Schedule) -> Result<Vec<MaintenanceWindow>, String> {
+pub(crate) fn windows(schedule: Schedule) -> Result<Vec<MaintenanceWindow>, InvalidCall> {
     let window = |window: v1::maintenance::Window| {
         let v1::Unavailability { start, duration } = window.unavailability;
-        let negative = |what| format!("Unavailability '{what}' is negative");
+        let negative = |what| InvalidCall::new(format!("Unavailability '{what}' is negative"));
         let duration =
             duration.map(|duration| convert::duration(duration).ok_or_else(|| negative("duration")));
         Ok(MaintenanceWindow {

@@ -10,21 +10,21 @@
 //! | `POST /masters/transfer` | transfers leadership. Body: `{"to": 2}`, or empty |
 //!
 //! A change is answered when it is complete: 200 on success, 307 with the master to ask instead, 409 with the reason of
-//! a rejection, 503 without a leader.
+//! a rejection, 503 without a leader. [`api::masters`] has the types, and the reason why these paths have no version.
 
 use std::future::Future;
 use std::sync::Arc;
 
 use actix::Actor;
-use libactor::http::{HttpBody, HttpRequest, HttpResponse, Method, SharedBody, StatusCode};
+use api::masters::{self as wire, AddMaster, RemoveMaster, ReplaceMaster, TransferLeadership};
+use libactor::http::{HttpBody, HttpRequest, HttpResponse, SharedBody, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
 use libactor::{Context, Feeder, Gauge, Install, Machine, Node, PendingRequests, Pid, SpawnError};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::limits::MAX_PENDING_REQUESTS;
-use super::responses::bad_request;
-use super::{leader, unavailable_reason};
+use crate::edge::limits::MAX_PENDING_REQUESTS;
+use crate::edge::responses::{InvalidCall, bad_request, only_get, only_post};
+use crate::edge::{leader, unavailable_reason};
 use registry::MemberId;
 use registry::replication::{Input, MasterRole, MasterStatus, MembersRequest, ReplicaResponse, Status};
 
@@ -57,23 +57,25 @@ where
     pages.serve("/status", "members and their state, as JSON", status);
     pages.serve(REGISTRY, "the current registry, as JSON", registry);
     pages.change("/add", "adds a master. Body: id, address", |body| {
-        let Add { id, address } = parse_body(body)?;
+        let AddMaster { id, address } = parse_body(body)?;
         Ok(MembersRequest::Add { id: member_id("id", id)?, address: valid_address(address)? })
     });
     pages.change("/remove", "removes a master. Body: id", |body| {
-        let Remove { id } = parse_body(body)?;
+        let RemoveMaster { id } = parse_body(body)?;
         Ok(MembersRequest::Remove { id: member_id("id", id)? })
     });
     pages.change("/replace", "replaces a master. Body: old, new, address, disk (optional)", |body| {
-        let Replace { old, new, address, disk } = parse_body(body)?;
-        let (old, new) = (member_id("old", old)?, member_id("new", new)?);
+        let ReplaceMaster { old, new, address, disk } = parse_body(body)?;
+        let old = member_id("old", old)?;
+        let new = member_id("new", new)?;
         if disk.is_some() && old != new {
-            return Err("'disk' is only allowed if 'old' and 'new' are equal".to_owned());
+            return Err(InvalidCall::new("'disk' is only allowed if 'old' and 'new' are equal"));
         }
         Ok(MembersRequest::Replace { old, new, address: valid_address(address)?, disk })
     });
     pages.change("/transfer", "transfers leadership. Body: to, or empty", |body| {
-        let Transfer { to } = if body.is_empty() { Transfer { to: None } } else { parse_body(body)? };
+        let TransferLeadership { to } =
+            if body.is_empty() { TransferLeadership::default() } else { parse_body(body)? };
         Ok(MembersRequest::Transfer { to: to.map(|to| member_id("to", to)).transpose()? })
     });
 }
@@ -114,7 +116,12 @@ impl<M: Machine<Input = Input> + 'static, E: Edge<M>> Pages<'_, '_, M, E> {
         self.install.route(path, help, move |request| handler(requests.clone(), request));
     }
 
-    fn change(&mut self, path: &'static str, help: &str, read: fn(&[u8]) -> Result<MembersRequest, String>) {
+    fn change(
+        &mut self,
+        path: &'static str,
+        help: &str,
+        read: fn(&[u8]) -> Result<MembersRequest, InvalidCall>,
+    ) {
         self.serve(path, help, move |requests, request| change(requests, request, read));
     }
 }
@@ -136,7 +143,7 @@ async fn registry(requests: Arc<ReplicaRequests>, request: HttpRequest) -> HttpR
 async fn change(
     requests: Arc<ReplicaRequests>,
     request: HttpRequest,
-    read: fn(&[u8]) -> Result<MembersRequest, String>,
+    read: fn(&[u8]) -> Result<MembersRequest, InvalidCall>,
 ) -> HttpResponse {
     if let Some(rejection) = only_post(&request, MAX_BODY) {
         return rejection;
@@ -147,28 +154,9 @@ async fn change(
     }
 }
 
-pub(super) fn only_get(request: &HttpRequest) -> Option<HttpResponse> {
-    if !matches!(request.method, Method::GET | Method::HEAD) {
-        return Some(HttpResponse::method_not_allowed(&[Method::GET], &request.method));
-    }
-    (!request.rest.is_empty()).then(HttpResponse::not_found)
-}
-
-pub(super) fn only_post(request: &HttpRequest, max_body_bytes: usize) -> Option<HttpResponse> {
-    if request.method != Method::POST {
-        return Some(HttpResponse::method_not_allowed(&[Method::POST], &request.method));
-    }
-    if !request.rest.is_empty() {
-        return Some(HttpResponse::not_found());
-    }
-    let text = || format!("The body is longer than {max_body_bytes} bytes");
-    let is_large = request.body.len() > max_body_bytes;
-    is_large.then(|| HttpResponse::text(StatusCode::PAYLOAD_TOO_LARGE, text()))
-}
-
 async fn forward(requests: &ReplicaRequests, request: &HttpRequest, wanted: MembersRequest) -> HttpResponse {
     match ask_replica(requests, request, wanted).await {
-        Ok(ReplicaResponse::Status(status)) => HttpResponse::json(&status_json(&status)),
+        Ok(ReplicaResponse::Status(status)) => HttpResponse::json(&describe(*status)),
         Ok(ReplicaResponse::Registry(state)) => {
             let body = SharedBody::produce(move |out| out.write_all(registry::json(&state).as_bytes()));
             HttpResponse::of(StatusCode::OK, "application/json", HttpBody::Shared(body))
@@ -198,77 +186,48 @@ pub(super) async fn ask_replica(
     })
 }
 
-/// Returns the JSON of a status.
-fn status_json(status: &Status) -> Value {
-    let master = |master: &MasterStatus| {
-        json!({
-            "id": master.id,
-            "address": master.address,
-            "disk": master.disk,
-            "role": match master.role {
-                MasterRole::Leader => "leader",
-                MasterRole::Follower => "follower",
-                MasterRole::Learner => "learner",
-            },
-            "matched": master.matched,
-            "active": master.active,
-        })
+/// Converts the status of the replica to the type that clients read.
+fn describe(status: Status) -> wire::MasterStatus {
+    let member = |master: MasterStatus| wire::Member {
+        id: wire::MemberId(master.id.0),
+        address: master.address,
+        disk: master.disk,
+        role: match master.role {
+            MasterRole::Leader => wire::MemberRole::Leader,
+            MasterRole::Follower => wire::MemberRole::Follower,
+            MasterRole::Learner => wire::MemberRole::Learner,
+        },
+        matched: master.matched,
+        active: master.active,
     };
-    json!({
-        "cluster": status.cluster.map(|cluster| cluster.to_string()),
-        "id": status.id,
-        "leader": status.leader,
-        "term": status.term,
-        "commit": status.commit,
-        "applied": status.applied,
-        "log": { "first": status.log.0, "last": status.log.1 },
-        "snapshot": { "index": status.snapshot.0, "bytes": status.snapshot.1 },
-        "change": status.change,
-        "masters": status.masters.iter().map(master).collect::<Vec<_>>(),
-    })
+    wire::MasterStatus {
+        answered_at: String::new(),
+        cluster: status.cluster.map(|cluster| cluster.0),
+        id: wire::MemberId(status.id.0),
+        leader: status.leader.map(|leader| wire::MemberId(leader.0)),
+        term: status.term,
+        commit: status.commit,
+        applied: status.applied,
+        log: wire::LogRange { first: status.log.0, last: status.log.1 },
+        snapshot: wire::SnapshotSize { index: status.snapshot.0, bytes: status.snapshot.1 },
+        change: status.change,
+        masters: status.masters.into_iter().map(member).collect(),
+    }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Add {
-    id: u64,
-    address: String,
+fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, InvalidCall> {
+    serde_json::from_slice(body).map_err(|error| InvalidCall::new(format!("Invalid body: {error}")))
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Remove {
-    id: u64,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Replace {
-    old: u64,
-    new: u64,
-    address: String,
-    disk: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Transfer {
-    to: Option<u64>,
-}
-
-pub(super) fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, String> {
-    serde_json::from_slice(body).map_err(|error| format!("Invalid body: {error}"))
-}
-
-fn member_id(name: &str, number: u64) -> Result<MemberId, String> {
-    match number {
-        0 => Err(format!("'{name}' must not be 0: the ids of masters start at 1")),
+fn member_id(name: &str, id: wire::MemberId) -> Result<MemberId, InvalidCall> {
+    match id.0 {
+        0 => Err(InvalidCall::new(format!("'{name}' must not be 0: the ids of masters start at 1"))),
         number => Ok(MemberId(number)),
     }
 }
 
 /// Validates an address of the form `host:port`.
-fn valid_address(address: String) -> Result<String, String> {
+fn valid_address(address: String) -> Result<String, InvalidCall> {
     let readable = |host: &str, port: &str| {
         !host.is_empty()
             && !host.contains(|c: char| c.is_control() || c.is_whitespace() || matches!(c, '@' | '/' | ','))
@@ -276,7 +235,7 @@ fn valid_address(address: String) -> Result<String, String> {
     };
     match address.rsplit_once(':') {
         Some((host, port)) if address.len() <= MAX_ADDRESS && readable(host, port) => Ok(address),
-        _ => Err("'address' must be host:port".to_owned()),
+        _ => Err(InvalidCall::new("'address' must be host:port")),
     }
 }
 

@@ -12,12 +12,13 @@ use protocol::wire::v1::value::{self, Type};
 use protocol::wire::{self, v1};
 use protocol::{Role, Scalar};
 
-use super::Api;
-use super::access::{forbid, subject};
-use super::operator;
-use super::responses::{bad_request, unavailable};
-use super::snapshot::Snapshot;
 use crate::core::OperatorRequest;
+use crate::edge::Api;
+use crate::edge::access::{forbid, subject};
+use crate::edge::operator;
+use crate::edge::responses::InvalidCall;
+use crate::edge::responses::{bad_request, unavailable};
+use crate::edge::snapshot::Snapshot;
 use registry::{Amounts, Quota};
 
 /// Handles requests to `/quota`.
@@ -39,7 +40,10 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
             }
             Err(error) => {
                 let body = String::from_utf8_lossy(&request.body);
-                Err(format!("Failed to parse set quota request JSON '{body}': {}", error.reason()))
+                Err(InvalidCall::new(format!(
+                    "Failed to parse set quota request JSON '{body}': {}",
+                    error.reason()
+                )))
             }
         },
         Method::DELETE => {
@@ -49,9 +53,9 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
                 return rejection;
             }
             let path = format!("/{}{}", request.actor, request.path);
-            remove(api, &role)
-                .await
-                .map_err(|reason| format!("Failed to remove quota for path '{path}': {reason}"))
+            remove(api, &role).await.map_err(|reason| {
+                InvalidCall::new(format!("Failed to remove quota for path '{path}': {reason}"))
+            })
         }
         _ => {
             let allowed = [Method::GET, Method::POST, Method::DELETE];
@@ -65,7 +69,7 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
 }
 
 /// Returns the quotas of the roles that `get_quotas` permits a subject to see. Source: Mesos.
-pub(super) fn status(snapshot: &Snapshot, acls: &Acls, subject: &Subject) -> QuotaStatus {
+pub(crate) fn status(snapshot: &Snapshot, acls: &Acls, subject: &Subject) -> QuotaStatus {
     let may_see =
         |role: &Role| decide(acls, subject, &Action::on(ActionKind::GetQuota, role.as_str())).allowed;
     let visible = || snapshot.quotas.iter().filter(|(role, _)| may_see(role));
@@ -99,28 +103,29 @@ fn scalar(name: &str, amount: Scalar) -> v1::Resource {
 }
 
 /// Converts the call UPDATE_QUOTA to a request for the master.
-pub(super) fn update(call: UpdateQuota) -> Result<OperatorRequest, String> {
+pub(crate) fn update(call: UpdateQuota) -> Result<OperatorRequest, InvalidCall> {
     let (mut quotas, force) = (BTreeMap::new(), call.force());
     for QuotaConfig { role, guarantees, limits } in call.quota_configs {
         let quota = Quota { guarantees: amounts(guarantees)?, limits: amounts(limits)? };
         if quotas.insert(Role::from(role.as_str()), quota).is_some() {
-            return Err(format!("Invalid QuotaConfig: the role '{role}' appears twice"));
+            return Err(InvalidCall::new(format!("Invalid QuotaConfig: the role '{role}' appears twice")));
         }
     }
     Ok(OperatorRequest::UpdateQuotas { quotas, force })
 }
 
-fn amounts(wire: impl IntoIterator<Item = (String, value::Scalar)>) -> Result<Amounts, String> {
+fn amounts(wire: impl IntoIterator<Item = (String, value::Scalar)>) -> Result<Amounts, InvalidCall> {
     let amount = |(name, scalar): (String, value::Scalar)| match Scalar::from_f64(scalar.value) {
         Ok(amount) => Ok((name, amount)),
-        Err(reason) => Err(format!("Invalid QuotaConfig: '{name}': {reason}")),
+        Err(reason) => Err(InvalidCall::new(format!("Invalid QuotaConfig: '{name}': {reason}"))),
     };
     wire.into_iter().map(amount).collect()
 }
 
 /// Converts the call SET_QUOTA to a request for the master.
-pub(super) async fn set(api: &Api, quota: QuotaRequest) -> Result<OperatorRequest, String> {
-    let invalid = |reason: String| format!("Failed to validate set quota request: {reason}");
+pub(crate) async fn set(api: &Api, quota: QuotaRequest) -> Result<OperatorRequest, InvalidCall> {
+    let invalid =
+        |reason: String| InvalidCall::new(format!("Failed to validate set quota request: {reason}"));
     let role = Role::from(quota.role());
     protocol::validate::role(&role)
         .map_err(|error| invalid(format!("QuotaInfo with invalid role: {error}")))?;
@@ -159,11 +164,11 @@ pub(super) async fn set(api: &Api, quota: QuotaRequest) -> Result<OperatorReques
 }
 
 /// Converts the call REMOVE_QUOTA to a request for the master.
-pub(super) async fn remove(api: &Api, role: &str) -> Result<OperatorRequest, String> {
+pub(crate) async fn remove(api: &Api, role: &str) -> Result<OperatorRequest, InvalidCall> {
     let role = Role::from(role);
     let snapshot = api.view.snapshot().await;
     if snapshot.is_some_and(|snapshot| !snapshot.quotas.contains_key(&role)) {
-        return Err(format!("Role '{role}' has no quota set"));
+        return Err(InvalidCall::new(format!("Role '{role}' has no quota set")));
     }
     Ok(OperatorRequest::UpdateQuotas { quotas: BTreeMap::from([(role, Quota::default())]), force: true })
 }

@@ -18,6 +18,36 @@ const OPEN: &str =
 /// Maximum size of all secrets that the master adds to a message, in bytes. A short description can refer to a secret many times.
 const MAX_REVEALED_BYTES: usize = MAX_GROUP_BYTES;
 
+/// Reason why a value cannot be encrypted.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SealError {
+    #[error("{OPEN}")]
+    OpenCluster,
+    #[error("the operating system provides no random numbers")]
+    NoRandomness,
+}
+
+/// Reason why a task cannot get a secret. The framework receives it in a status update.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RevealError {
+    #[error("Cannot use the secret '{}': {OPEN}", .0.escape_debug())]
+    OpenCluster(String),
+    #[error("There is no secret '{}': an administrator can set it", .0.escape_debug())]
+    Missing(String),
+    #[error(
+        "There is no secret '{}' for the principal '{principal}': an administrator can set it",
+        name.escape_debug()
+    )]
+    MissingFor { name: String, principal: String },
+    #[error("The secret '{}' cannot be decrypted: an administrator must set it again", .0.escape_debug())]
+    Undecryptable(String),
+    #[error("The secrets of the task have more than {MAX_REVEALED_BYTES} bytes together")]
+    TooLarge,
+    /// The description of a task reports one of the other reasons, or a value that cannot be a variable.
+    #[error("{0}")]
+    Task(String),
+}
+
 /// The secrets of the registry, and the key for them.
 #[derive(Clone, Debug)]
 pub(crate) struct SecretValues {
@@ -41,9 +71,9 @@ impl SecretValues {
     ///
     /// # Errors
     /// The cluster is open, or the operating system provides no random numbers.
-    pub(crate) fn seal(&self, name: &str, value: &[u8]) -> Result<SealedValue, String> {
-        let sealed = self.key.get().ok_or(OPEN)?.seal(name, value);
-        sealed.map(SealedValue).ok_or_else(|| "the operating system provides no random numbers".to_owned())
+    pub(crate) fn seal(&self, name: &str, value: &[u8]) -> Result<SealedValue, SealError> {
+        let sealed = self.key.get().ok_or(SealError::OpenCluster)?.seal(name, value);
+        sealed.map(SealedValue).ok_or(SealError::NoRandomness)
     }
 
     /// Adds the values of all secrets to which the tasks in a message refer.
@@ -51,7 +81,7 @@ impl SecretValues {
     /// # Errors
     /// The reason for the framework: it may not use one of the secrets, there is none with this name, or
     /// its value cannot be a variable.
-    pub(crate) fn add_to(&self, event: &mut AgentEvent) -> Result<(), String> {
+    pub(crate) fn add_to(&self, event: &mut AgentEvent) -> Result<(), RevealError> {
         let (framework, executor, tasks) = match event {
             AgentEvent::RunTask { framework, task, .. } => {
                 (framework, None, std::slice::from_mut(&mut **task))
@@ -63,27 +93,30 @@ impl SecretValues {
         };
         let principal = framework.principal.as_deref();
         let mut bytes = 0;
-        let reveal = &mut |name: &str| {
+        let mut reveal_within_limit = |name: &str| {
             let value = self.reveal(name, principal)?;
             bytes += value.len();
-            let error = format!("The secrets of the task have more than {MAX_REVEALED_BYTES} bytes together");
-            if bytes > MAX_REVEALED_BYTES { Err(error) } else { Ok(value) }
+            if bytes > MAX_REVEALED_BYTES { Err(RevealError::TooLarge) } else { Ok(value) }
         };
-        executor.into_iter().try_for_each(|executor| executor.reveal_secrets(reveal))?;
-        tasks.iter_mut().try_for_each(|task| task.reveal_secrets(reveal))
+        let reveal = &mut |name: &str| reveal_within_limit(name).map_err(|error| error.to_string());
+        if let Some(executor) = executor {
+            executor.reveal_secrets(reveal).map_err(RevealError::Task)?;
+        }
+        tasks.iter_mut().try_for_each(|task| task.reveal_secrets(reveal)).map_err(RevealError::Task)
     }
 
-    fn reveal(&self, name: &str, principal: Option<&str>) -> Result<Bytes, String> {
-        let shown = name.escape_debug();
-        let key = self.key.get().ok_or_else(|| format!("Cannot use the secret '{shown}': {OPEN}"))?;
+    fn reveal(&self, name: &str, principal: Option<&str>) -> Result<Bytes, RevealError> {
+        let key = self.key.get().ok_or_else(|| RevealError::OpenCluster(name.to_owned()))?;
         let stored = self.stored.borrow();
         let Some(secret) = stored.0.get(name).filter(|secret| secret.is_for(principal)) else {
-            let who = principal.map_or_else(String::new, |name| format!(" for the principal '{name}'"));
-            return Err(format!("There is no secret '{shown}'{who}: an administrator can set it"));
+            let name = name.to_owned();
+            return Err(match principal {
+                Some(principal) => RevealError::MissingFor { name, principal: principal.to_owned() },
+                None => RevealError::Missing(name),
+            });
         };
-        key.open(name, &secret.value.0).map(Bytes::from).ok_or_else(|| {
-            format!("The secret '{shown}' cannot be decrypted: an administrator must set it again")
-        })
+        let value = key.open(name, &secret.value.0);
+        value.map(Bytes::from).ok_or_else(|| RevealError::Undecryptable(name.to_owned()))
     }
 }
 
@@ -100,7 +133,7 @@ mod tests {
     fn secrets_are_added_for_their_principals_only() {
         let (publish, stored) = watch::channel(Arc::new(Secrets::default()));
         let values = SecretValues::new(stored);
-        assert!(values.seal("db", b"x").unwrap_err().contains("--insecure"));
+        assert!(values.seal("db", b"x").unwrap_err().to_string().contains("--insecure"));
         let event = |principal: Option<&str>, secret: &str| {
             let principal = principal.map(ToOwned::to_owned);
             let framework = FrameworkInfo { principal, ..FrameworkInfo::new("f") };
@@ -113,7 +146,7 @@ mod tests {
                 launch_executor: true,
             }
         };
-        assert!(values.add_to(&mut event(None, "db")).unwrap_err().contains("--insecure"));
+        assert!(values.add_to(&mut event(None, "db")).unwrap_err().to_string().contains("--insecure"));
         values.set_key(SealingKey::derive(b"key", "secrets").unwrap());
         let secret = Secret {
             value: values.seal("db", b"hunter2").unwrap(),
@@ -137,13 +170,15 @@ mod tests {
         let AgentEvent::RunTaskGroup { executor, .. } = &mut many else { unreachable!() };
         let variable = executor.command.secrets[0].clone();
         executor.command.secrets = vec![variable; MAX_REVEALED_BYTES / "hunter2".len() + 1];
-        assert!(values.add_to(&mut many).unwrap_err().contains("more than 15728640 bytes together"));
+        assert!(
+            values.add_to(&mut many).unwrap_err().to_string().contains("more than 15728640 bytes together")
+        );
         for (principal, secret, part) in [
             (Some("bob"), "db", "There is no secret 'db' for the principal 'bob'"),
             (None, "missing", "There is no secret 'missing': "),
             (Some("alice"), "other", "cannot be decrypted"),
         ] {
-            let error = values.add_to(&mut event(principal, secret)).unwrap_err();
+            let error = values.add_to(&mut event(principal, secret)).unwrap_err().to_string();
             assert!(error.contains(part), "{error}");
         }
     }

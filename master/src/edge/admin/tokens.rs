@@ -1,172 +1,143 @@
 //! Tokens and revoked nodes. Only administrators may use these endpoints. Not in Mesos.
 //!
-//! | path | content |
-//! |---|---|
-//! | `GET /tokens` | tokens without their secrets, and revoked nodes |
-//! | `POST /tokens/create` | creates a token. Body: `{"principal": "alice", "role": "operator", "lifetime_secs": 3600}`. Roles of nodes also have `uses`. |
-//! | `POST /tokens/revoke` | revokes a token. Body: `{"id": "abcdefgh"}` |
-//! | `POST /tokens/rotate` | replaces the tokens that the masters write to their work directories |
-//! | `POST /nodes/revoke` | rejects the certificates of a node. Body: `{"name": "node7"}` |
-//!
-//! Secrets appear only in the response to `/tokens/create`, and hashes nowhere.
+//! The secret of a token appears only in the response to its creation, and its hash nowhere.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use access::{AccessState, AccessToken, Level, NODE_ROLES, TokenHash};
-use libactor::http::{HttpRequest, HttpResponse};
+use ::access::{AccessToken, Level, NODE_ROLES, TokenHash};
+use api::tokens::{
+    CREATE, CreateToken, CreatedToken, LIST, REVOKE, REVOKE_NODE, ROTATE, RevokeNode, RevokedNode,
+    TokenDescription, TokenList, TokenReference,
+};
+use api::{ApiError, Empty, ErrorCode};
 use libactor::login::Token;
 use protocol::UnixTime;
-use serde::Deserialize;
-use serde_json::{Value, json};
-
-use super::Api;
-use super::administration::{self, valid_name};
-use super::masters::parse_body;
 use registry::AccessChange;
+use router::{Failure, Json};
+
+use super::administrator::{Administrator, check_name};
 
 /// Maximum size of a request body, in bytes: enough for a name with escaped characters.
-const MAX_BODY_BYTES: usize = 4096;
+pub(crate) const MAX_BODY_BYTES: usize = 4096;
 /// Period for which a revoked node is remembered: longer than the validity of any node certificate.
 const REVOCATION_PERIOD: Duration = Duration::from_secs(2 * 366 * 24 * 3600);
 
-/// Changes with their paths and help texts.
-pub(super) const CHANGES: [(&str, TokenEndpoint, &str); 4] = [
-    (
-        "/tokens/create",
-        TokenEndpoint::CreateToken,
-        "creates a token. Body: principal, role, lifetime_secs, uses",
-    ),
-    ("/tokens/revoke", TokenEndpoint::RevokeToken, "revokes a token. Body: id"),
-    (
-        "/tokens/rotate",
-        TokenEndpoint::RotateJoinTokens,
-        "replaces the join tokens in the work directories of the masters",
-    ),
-    ("/nodes/revoke", TokenEndpoint::RevokeNode, "rejects the certificates of a node. Body: name"),
-];
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum TokenEndpoint {
-    CreateToken,
-    RevokeToken,
-    RotateJoinTokens,
-    RevokeNode,
+/// Lists the tokens, without their secrets, and the revoked nodes.
+#[utoipa::path(get, path = LIST, tag = "access", responses(
+    (status = OK, description = "Tokens and revoked nodes", body = TokenList),
+))]
+pub(crate) async fn list_tokens(admin: Administrator) -> Result<Json<TokenList>, Failure> {
+    let registry = admin.registry().await?;
+    let revoked = registry.access.revoked_nodes.iter();
+    Ok(Json(TokenList {
+        tokens: registry.access.tokens.iter().map(|(id, token)| describe(id, token)).collect(),
+        revoked_nodes: revoked
+            .map(|(name, until)| RevokedNode { name: name.clone(), until: until.as_secs_f64() })
+            .collect(),
+    }))
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct CreateToken {
-    /// Optional for nodes.
-    principal: Option<String>,
-    role: String,
-    /// Absent: valid until it is revoked.
-    lifetime_secs: Option<u64>,
-    /// Number of nodes that can join with the token. Absent: unlimited.
-    uses: Option<u32>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RevokeToken {
-    id: String,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RevokeNode {
-    name: String,
-}
-
-/// Handles `GET /tokens`.
-pub(super) async fn list(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    administration::list(api, request, |state| access_json(&state.access)).await
-}
-
-/// Handles one of [`CHANGES`].
-pub(super) async fn change(api: Arc<Api>, request: HttpRequest, change: TokenEndpoint) -> HttpResponse {
-    let now = UnixTime(api.node.clock().now().as_nanos());
-    let plan = |body: &[u8]| match change {
-        TokenEndpoint::CreateToken => plan_token(&api, parse_body(body)?, now),
-        TokenEndpoint::RevokeToken => {
-            let RevokeToken { id } = parse_body(body)?;
-            Ok((AccessChange::RevokeToken { id: id.clone() }, json!({ "id": id })))
-        }
-        TokenEndpoint::RotateJoinTokens => Ok((AccessChange::RotateJoinTokens, json!({}))),
-        TokenEndpoint::RevokeNode => {
-            let RevokeNode { name } = parse_body(body)?;
-            let (name, until) = (valid_name("name", name)?, after(now, REVOCATION_PERIOD));
-            let response = json!({ "name": name, "until": until.as_secs_f64() });
-            Ok((AccessChange::RevokeNode { name, at: now, until }, response))
-        }
+/// Creates a token.
+#[utoipa::path(post, path = CREATE, tag = "access", request_body = CreateToken, responses(
+    (status = OK, description = "The token with its secret, which cannot be shown again", body = CreatedToken),
+))]
+pub(crate) async fn create_token(
+    admin: Administrator,
+    Json(request): Json<CreateToken>,
+) -> Result<Json<CreatedToken>, Failure> {
+    let principal = validate(&request)?;
+    let no_randomness =
+        || ApiError::new(ErrorCode::Internal, "the operating system provides no random numbers");
+    let mut generated = Token::generate().ok_or_else(no_randomness)?;
+    if let Some(fingerprint) = admin.api.authority.get() {
+        generated = generated.with_fingerprint(fingerprint.clone());
+    }
+    let now = admin.now();
+    let token = AccessToken {
+        hash: TokenHash(*generated.secret_hash().as_bytes()),
+        principal,
+        role: request.role,
+        created: now,
+        expires: request.lifetime_secs.map(|seconds| after(now, Duration::from_secs(seconds))),
+        remaining_uses: request.uses,
     };
-    administration::change(&api, request, MAX_BODY_BYTES, plan).await
+    let description = describe(generated.id(), &token);
+    admin.commit(AccessChange::CreateToken { id: generated.id().to_owned(), token }).await?;
+    Ok(Json(CreatedToken { description, token: generated.to_string() }))
 }
 
-/// Generates a token. Returns the change of the registry, and the response to the client.
-fn plan_token(api: &Api, body: CreateToken, now: UnixTime) -> Result<(AccessChange, Value), String> {
-    let CreateToken { principal, role, lifetime_secs, uses } = body;
+/// Revokes a token.
+#[utoipa::path(post, path = REVOKE, tag = "access", request_body = TokenReference, responses(
+    (status = OK, description = "The token is revoked", body = TokenReference),
+    (status = CONFLICT, description = "There is no such token", body = ApiError),
+))]
+pub(crate) async fn revoke_token(
+    admin: Administrator,
+    Json(token): Json<TokenReference>,
+) -> Result<Json<TokenReference>, Failure> {
+    admin.commit(AccessChange::RevokeToken { id: token.id.clone() }).await?;
+    Ok(Json(token))
+}
+
+/// Replaces the join tokens in the work directories of the masters.
+#[utoipa::path(post, path = ROTATE, tag = "access", responses(
+    (status = OK, description = "The join tokens are replaced", body = Empty),
+))]
+pub(crate) async fn rotate_join_tokens(admin: Administrator) -> Result<Json<Empty>, Failure> {
+    admin.commit(AccessChange::RotateJoinTokens).await?;
+    Ok(Json(Empty {}))
+}
+
+/// Rejects the certificates of a node.
+#[utoipa::path(post, path = REVOKE_NODE, tag = "access", request_body = RevokeNode, responses(
+    (status = OK, description = "The node is revoked", body = RevokedNode),
+))]
+pub(crate) async fn revoke_node(
+    admin: Administrator,
+    Json(RevokeNode { name }): Json<RevokeNode>,
+) -> Result<Json<RevokedNode>, Failure> {
+    check_name("name", &name)?;
+    let at = admin.now();
+    let until = after(at, REVOCATION_PERIOD);
+    admin.commit(AccessChange::RevokeNode { name: name.clone(), at, until }).await?;
+    Ok(Json(RevokedNode { name, until: until.as_secs_f64() }))
+}
+
+/// Checks the request for a token, and returns the principal of the token.
+fn validate(request: &CreateToken) -> Result<String, ApiError> {
+    let role = &request.role;
     let admits_nodes = NODE_ROLES.contains(&role.as_str());
     if !admits_nodes && role.parse::<Level>().is_err() {
         let roles = "expected admin, operator, framework, viewer, agent or master";
-        return Err(format!("unknown role '{role}': {roles}"));
+        return Err(ApiError::invalid(format!("unknown role '{role}': {roles}")));
     }
-    if uses == Some(0) || lifetime_secs == Some(0) {
-        return Err("'uses' and 'lifetime_secs' must not be 0".to_owned());
+    if request.uses == Some(0) || request.lifetime_secs == Some(0) {
+        return Err(ApiError::invalid("'uses' and 'lifetime_secs' must not be 0"));
     }
-    if uses.is_some() && !admits_nodes {
-        return Err(
-            "'uses' limits how many nodes can join: only the roles agent and master have it".to_owned()
-        );
+    if request.uses.is_some() && !admits_nodes {
+        let reason = "'uses' limits how many nodes can join: only the roles agent and master have it";
+        return Err(ApiError::invalid(reason));
     }
-    let principal = match principal {
-        Some(principal) => valid_name("principal", principal)?,
-        None if admits_nodes => role.clone(),
+    match &request.principal {
+        Some(principal) => check_name("principal", principal).map(|()| principal.clone()),
+        None if admits_nodes => Ok(role.clone()),
         None => {
-            return Err("'principal' is missing: name the person or framework that uses the token".to_owned());
+            Err(ApiError::invalid("'principal' is missing: name the person or framework that uses the token"))
         }
-    };
-    let generated = Token::generate().ok_or("the operating system provides no random numbers")?;
-    let secret_hash = TokenHash(*generated.secret_hash().as_bytes());
-    let generated = match api.authority.get() {
-        Some(fingerprint) => generated.with_fingerprint(fingerprint.clone()),
-        None => generated,
-    };
-    let token = AccessToken {
-        hash: secret_hash,
-        principal,
-        role,
-        created: now,
-        expires: lifetime_secs.map(|seconds| after(now, Duration::from_secs(seconds))),
-        remaining_uses: uses,
-    };
-    let id = generated.id().to_owned();
-    let mut response = token_json(&id, &token);
-    response["token"] = generated.to_string().into();
-    Ok((AccessChange::CreateToken { id, token }, response))
+    }
 }
 
 fn after(now: UnixTime, duration: Duration) -> UnixTime {
     UnixTime(now.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
 }
 
-fn access_json(access: &AccessState) -> Value {
-    let revoked = access.revoked_nodes.iter();
-    let revoked = revoked.map(|(name, until)| json!({ "name": name, "until": until.as_secs_f64() }));
-    json!({
-        "tokens": access.tokens.iter().map(|(id, token)| token_json(id, token)).collect::<Vec<_>>(),
-        "revoked_nodes": revoked.collect::<Vec<_>>(),
-    })
-}
-
-/// Describes a token without its secret and its hash. Times are seconds since 1970.
-fn token_json(id: &str, token: &AccessToken) -> Value {
-    json!({
-        "id": id,
-        "principal": token.principal,
-        "role": token.role,
-        "created": token.created.as_secs_f64(),
-        "expires": token.expires.map(UnixTime::as_secs_f64),
-        "remaining_uses": token.remaining_uses,
-    })
+fn describe(id: &str, token: &AccessToken) -> TokenDescription {
+    TokenDescription {
+        id: id.to_owned(),
+        principal: token.principal.clone(),
+        role: token.role.clone(),
+        created: token.created.as_secs_f64(),
+        expires: token.expires.map(UnixTime::as_secs_f64),
+        remaining_uses: token.remaining_uses,
+    }
 }

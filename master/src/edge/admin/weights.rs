@@ -6,13 +6,14 @@ use libactor::http::{HttpRequest, HttpResponse, Method};
 use protocol::wire::{self, v1};
 use protocol::{Role, Scalar};
 
-use super::Api;
-use super::access::subject;
-use super::operator;
-use super::responses::{bad_request, unavailable};
-use super::v0::list::List;
-use super::view_rights::ViewRights;
 use crate::core::OperatorRequest;
+use crate::edge::Api;
+use crate::edge::access::subject;
+use crate::edge::operator;
+use crate::edge::responses::InvalidCall;
+use crate::edge::responses::{bad_request, unavailable};
+use crate::edge::v0::list::List;
+use crate::edge::view_rights::ViewRights;
 
 /// An entry of `/weights`. They are sorted by name, unlike those of GET_WEIGHTS.
 #[derive(serde::Serialize)]
@@ -39,7 +40,8 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
         Method::PUT => {
             let infos = wire::decode_list::<v1::WeightInfo>(&request.body).map_err(|error| {
                 let body = String::from_utf8_lossy(&request.body);
-                format!("Failed to parse update weights request JSON '{body}': {}", error.reason())
+                let reason = error.reason();
+                InvalidCall::new(format!("Failed to parse update weights request JSON '{body}': {reason}"))
             });
             match infos.and_then(parse) {
                 Ok(weights) => {
@@ -55,13 +57,15 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
 
 /// Returns weights in thousandths. Source of the messages: Mesos `WeightsHandler`. The machine decides whose weights
 /// may be set.
-pub(crate) fn parse(infos: Vec<v1::WeightInfo>) -> Result<BTreeMap<Role, u64>, String> {
+pub(crate) fn parse(infos: Vec<v1::WeightInfo>) -> Result<BTreeMap<Role, u64>, InvalidCall> {
     let mut weights = BTreeMap::new();
     for info in infos {
         let role = info.role.unwrap_or_default();
         let role = role.trim().to_owned();
         let reject = |why: String| {
-            Err(format!("Failed to validate update weights request JSON for role '{role}': {why}"))
+            Err(InvalidCall::new(format!(
+                "Failed to validate update weights request JSON for role '{role}': {why}"
+            )))
         };
         if info.weight.is_nan() || info.weight <= 0.0 {
             return reject(format!("Invalid weight '{}': Weights must be positive", info.weight));

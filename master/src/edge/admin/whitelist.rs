@@ -28,20 +28,24 @@ fn read(path: &Path) -> io::Result<BTreeSet<String>> {
 /// Reads the file regularly and reports its content whenever it has changed. If the file becomes unreadable, the previous
 /// content stays valid. Ends when `report` returns `false`.
 pub(crate) async fn watch(path: PathBuf, clock: Clock, report: impl AsyncFn(BTreeSet<String>) -> bool) {
-    let mut previous: Option<Result<BTreeSet<String>, String>> = None;
+    let mut reported = None;
+    let mut logged_error = None;
     loop {
         let file = path.clone();
         let Ok(content) = tokio::task::spawn_blocking(move || read(&file)).await else { return };
-        let content = content.map_err(|error| error.to_string());
-        if previous.as_ref() != Some(&content) {
-            match &content {
-                Ok(hosts) if !report(hosts.clone()).await => return,
-                Ok(_) => {}
-                Err(error) => {
-                    tracing::error!(path = %path.display(), error, "cannot read the whitelist; the previous one stays valid");
+        match content {
+            Ok(hosts) => {
+                logged_error = None;
+                if reported.as_ref() != Some(&hosts) && !report(hosts.clone()).await {
+                    return;
                 }
+                reported = Some(hosts);
             }
-            previous = Some(content);
+            Err(error) if logged_error != Some(error.kind()) => {
+                tracing::error!(path = %path.display(), %error, "cannot read the whitelist; the previous one stays valid");
+                logged_error = Some(error.kind());
+            }
+            Err(_) => {}
         }
         clock.sleep(INTERVAL).await;
     }

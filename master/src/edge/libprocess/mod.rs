@@ -5,6 +5,7 @@ mod agents;
 mod login;
 mod peers;
 
+use std::fmt::Display;
 use std::sync::{Arc, Mutex, Weak};
 
 use access::{Level, Subject};
@@ -144,13 +145,14 @@ impl MasterWire {
 }
 
 /// Decodes a message; a large one on another thread.
-async fn decode<T: Send + 'static>(
+async fn decode<T: Send + 'static, E: Display + Send + 'static>(
     message: &ReceivedMessage,
-    read: impl FnOnce(&str, &[u8]) -> Result<Option<T>, String> + Send + 'static,
+    read: impl FnOnce(&str, &[u8]) -> Result<Option<T>, E> + Send + 'static,
 ) -> Result<T, DropReason> {
     let (name, body) = (message.name.clone(), message.body.clone());
     let decoded = LARGE_BODIES.read(body.len(), move || read(short_name(&name), &body)).await;
-    decoded.transpose().map_err(DropReason::Invalid)?.flatten().ok_or(DropReason::Unknown)
+    let decoded = decoded.transpose().map_err(|error| DropReason::Invalid(error.to_string()))?;
+    decoded.flatten().ok_or(DropReason::Unknown)
 }
 
 impl Receiver for MasterWire {

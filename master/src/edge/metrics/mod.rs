@@ -1,16 +1,19 @@
 //! Metrics of the master. The names are those of Mesos, including 'slave', because dashboards depend on them.
 
+mod frameworks;
+pub(crate) mod measured_allocator;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use libactor::{Counter, Gauge, Metrics, Time};
 use protocol::{Reason, Source, TaskState};
 
-use super::framework_metrics::FrameworkMetrics;
-use super::measured_allocator::AllocationMetrics;
-use super::mirror::Mirror;
-use super::mirror::totals::{AMOUNTS, Totals};
 use crate::core::{Change, Master};
+use crate::edge::mirror::Mirror;
+use crate::edge::mirror::totals::{AMOUNTS, Totals};
+use frameworks::FrameworkMetrics;
+use measured_allocator::AllocationMetrics;
 
 /// Maximum number of agents and frameworks with which the gauges are updated after every turn; with more, once a
 /// second. Not in Mesos.

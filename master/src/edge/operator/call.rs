@@ -2,9 +2,11 @@
 
 use protocol::wire::v1::master::{Call, call::Type};
 
+use crate::edge::responses::InvalidCall;
+
 /// Checks that the required field is present.
-pub(super) fn check(call: &Call) -> Result<(), String> {
-    let missing = |name: &str| Err(format!("Expecting '{name}' to be present"));
+pub(super) fn check(call: &Call) -> Result<(), InvalidCall> {
+    let missing = |name: &str| Err(InvalidCall::new(format!("Expecting '{name}' to be present")));
     if call.r#type.is_none() {
         return missing("type");
     }

@@ -3,14 +3,16 @@
 use protocol::wire::v1::master::Call;
 use protocol::wire::v1::master::call::Type;
 
-use super::{call, maintenance, of_agent, quotas, resources, weights};
+use super::{call, of_agent, resources};
 use crate::core::OperatorRequest;
+use crate::edge::admin::{maintenance, quotas, weights};
+use crate::edge::responses::InvalidCall;
 
 /// Validates a call, and converts it with the functions that the API uses.
 ///
 /// # Errors
 /// The call is invalid, or is none of those whose parameters need a conversion.
-pub fn operator_request(call: Call) -> Result<OperatorRequest, String> {
+pub fn operator_request(call: Call) -> Result<OperatorRequest, InvalidCall> {
     call::check(&call)?;
     match call.r#type() {
         Type::UpdateWeights => {
@@ -32,6 +34,6 @@ pub fn operator_request(call: Call) -> Result<OperatorRequest, String> {
         | Type::DestroyVolumes
         | Type::GrowVolume
         | Type::ShrinkVolume => resources::change(call),
-        other => Err(format!("{} needs no conversion", other.as_str_name())),
+        other => Err(InvalidCall::new(format!("{} needs no conversion", other.as_str_name()))),
     }
 }

@@ -6,11 +6,12 @@
 //! | [`small`] | responses that fit into one message: GET_HEALTH, GET_FLAGS, GET_METRICS, files, log levels |
 //! | [`call`], [`rights`] | required fields and permissions |
 //! | [`resources`] | reservations and persistent volumes |
-//! | [`missing`] | unsupported calls |
+//! | [`over_get`] | the calls that commands poll, as `GET` requests |
 
 mod call;
 pub(crate) mod fuzzing;
 mod lists;
+pub(super) mod over_get;
 mod reads;
 pub(crate) mod resources;
 mod rights;
@@ -26,12 +27,11 @@ use protocol::wire::v1::master::{Call, GoogleDuration};
 use protocol::wire::{self, Format, negotiate};
 
 use super::access::subject;
-use super::maintenance;
+use super::admin::{maintenance, quotas, weights};
 use super::pages::{Filter, Page};
-use super::responses::{self, bad_request, reject, unavailable};
+use super::responses::{self, InvalidCall, bad_request, reject, unavailable};
 use super::view_rights::ViewRights;
 use super::{Api, LARGE_BODIES};
-use super::{quotas, weights};
 use crate::core::{Input, OperatorRequest};
 use registry::Drain;
 
@@ -48,10 +48,10 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
     };
     let body = request.body.clone();
     let read = move || {
-        let call = wire::decode::<Call>(format, &body).map_err(|error| error.to_string())?;
+        let call = wire::decode::<Call>(format, &body).map_err(InvalidCall::new)?;
         match call::check(&call) {
             Ok(()) => Ok(call),
-            Err(reason) => Err(format!("Failed to validate master::Call: {reason}")),
+            Err(reason) => Err(InvalidCall::new(format!("Failed to validate master::Call: {reason}"))),
         }
     };
     let call = match LARGE_BODIES.read(request.body.len(), read).await {
@@ -61,15 +61,19 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
     };
     // An error is impossible: only this handler sets the name.
     let _ = request.call.set(call.r#type().as_str_name());
-    match negotiate::response(request.header("accept")) {
-        Ok(format) => {
-            let subject = subject(&request);
-            match rights::reject(&api.acls, &subject, &call) {
-                Some(rejection) => rejection,
-                None => answer(&api, subject, call, format).await,
-            }
-        }
-        Err(rejection) => reject(rejection),
+    execute(&api, &request, call).await
+}
+
+/// Executes a valid call, if its sender has the permission.
+async fn execute(api: &Arc<Api>, request: &HttpRequest, call: Call) -> HttpResponse {
+    let format = match negotiate::response(request.header("accept")) {
+        Ok(format) => format,
+        Err(rejection) => return reject(rejection),
+    };
+    let subject = subject(request);
+    match rights::reject(&api.acls, &subject, &call) {
+        Some(rejection) => rejection,
+        None => answer(api, subject, call, format).await,
     }
 }
 
@@ -149,7 +153,7 @@ async fn change_quotas(api: &Api, subject: Subject, call: Call) -> HttpResponse 
         Type::SetQuota => quotas::set(api, call.set_quota.unwrap_or_default().quota_request).await,
         _ => {
             let removed = quotas::remove(api, &call.remove_quota.unwrap_or_default().role).await;
-            removed.map_err(|reason| format!("Failed to remove quota: {reason}"))
+            removed.map_err(|reason| InvalidCall::new(format!("Failed to remove quota: {reason}")))
         }
     };
     let mut response = match change {
@@ -164,7 +168,7 @@ async fn change_quotas(api: &Api, subject: Subject, call: Call) -> HttpResponse 
 }
 
 /// Converts a call that changes an agent.
-fn of_agent(call: Call) -> Result<OperatorRequest, String> {
+fn of_agent(call: Call) -> Result<OperatorRequest, InvalidCall> {
     Ok(match call.r#type() {
         Type::DrainAgent => return drain(call.drain_agent.unwrap_or_default()),
         Type::DeactivateAgent => {
@@ -183,12 +187,12 @@ fn of_agent(call: Call) -> Result<OperatorRequest, String> {
 }
 
 /// Converts the parameters of DRAIN_AGENT.
-fn drain(call: DrainAgent) -> Result<OperatorRequest, String> {
+fn drain(call: DrainAgent) -> Result<OperatorRequest, InvalidCall> {
     let grace = |given: GoogleDuration| {
         let (seconds, nanos) = (given.seconds.unwrap_or_default(), given.nanos.unwrap_or_default());
         let span = || Some(Duration::new(u64::try_from(seconds).ok()?, u32::try_from(nanos).ok()?));
         let span = span().filter(|_| nanos < 1_000_000_000);
-        span.ok_or_else(|| "'drain_agent.max_grace_period' must not be negative".to_owned())
+        span.ok_or_else(|| InvalidCall::new("'drain_agent.max_grace_period' must not be negative"))
     };
     let max_grace_period = call.max_grace_period.map(grace).transpose()?;
     let drain = Drain { max_grace_period, mark_gone: call.mark_gone(), drained: false };

@@ -12,6 +12,7 @@ use super::super::snapshot::Snapshot;
 use super::super::view_rights::ViewRights;
 use crate::core::OperatorRequest;
 use crate::core::operations::OperationRecord;
+use crate::edge::responses::InvalidCall;
 
 /// Returns the operations that are pending or unacknowledged, as far as a subject may see them. `None` while the master is
 /// stopping or overloaded.
@@ -60,7 +61,7 @@ fn to_wire(agent_id: &protocol::AgentId, record: &OperationRecord) -> v1::Operat
 ///
 /// # Errors
 /// The reason for the client.
-pub(super) fn change(call: Call) -> Result<OperatorRequest, String> {
+pub(super) fn change(call: Call) -> Result<OperatorRequest, InvalidCall> {
     let kind = call.r#type();
     let (agent_id, operation) = match kind {
         Type::GrowVolume => {
@@ -95,7 +96,7 @@ pub(super) fn change(call: Call) -> Result<OperatorRequest, String> {
             (Some(call.agent_id), on_list(kind, call.volumes))
         }
     };
-    let AgentId { value } = agent_id.ok_or("Expecting 'agent_id' to be present")?;
+    let AgentId { value } = agent_id.ok_or_else(|| InvalidCall::new("Expecting 'agent_id' to be present"))?;
     request(&value, operation)
 }
 
@@ -107,11 +108,13 @@ pub(crate) fn reserve(
     agent_id: &str,
     source: &[Resource],
     target: Vec<Resource>,
-) -> Result<OperatorRequest, String> {
+) -> Result<OperatorRequest, InvalidCall> {
     if source.is_empty() {
         return request(agent_id, on_list(Type::ReserveResources, target));
     }
-    let steps = ResourceChange::between(&convert::resources(source)?, &convert::resources(&target)?)?;
+    let source = convert::resources(source).map_err(InvalidCall::new)?;
+    let target = convert::resources(&target).map_err(InvalidCall::new)?;
+    let steps = ResourceChange::between(&source, &target).map_err(InvalidCall::new)?;
     Ok(OperatorRequest::ReplaceReservations { agent_id: agent_id.into(), steps })
 }
 
@@ -140,12 +143,12 @@ pub(crate) fn on_list(kind: Type, list: Vec<Resource>) -> Operation {
 ///
 /// # Errors
 /// The reason for the client.
-pub(crate) fn request(agent_id: &str, operation: Operation) -> Result<OperatorRequest, String> {
-    match resource_change(operation)? {
+pub(crate) fn request(agent_id: &str, operation: Operation) -> Result<OperatorRequest, InvalidCall> {
+    match resource_change(operation).map_err(InvalidCall::new)? {
         (change, None) => Ok(OperatorRequest::ChangeResources { agent_id: agent_id.into(), change }),
-        (_, Some(role)) => Err(format!(
+        (_, Some(role)) => Err(InvalidCall::new(format!(
             "The resources are allocated to role '{role}', but operators can only change unallocated ones: remove \
              'allocation_info'"
-        )),
+        ))),
     }
 }

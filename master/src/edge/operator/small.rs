@@ -11,9 +11,10 @@ use protocol::wire::v1::master::{Call, Response, call::Type, response};
 use protocol::wire::{self, Format, common, convert, v1};
 
 use super::super::Api;
+use super::super::admin::quotas;
+use super::super::messages;
 use super::super::responses::{bad_request, unavailable};
 use super::super::view_rights::ViewRights;
-use super::super::{messages, quotas};
 use super::resources;
 
 /// Responds to a call that only reads.
@@ -129,10 +130,10 @@ pub(super) async fn read_file(api: &Api, call: &Call, format: Format) -> HttpRes
 pub(super) fn set_logging_level(api: &Api, call: &Call) -> HttpResponse {
     let set = call.set_logging_level.unwrap_or_default();
     let duration = u64::try_from(set.duration.nanoseconds).map(Duration::from_nanos);
-    let Ok(duration) = duration else { return bad_request("The duration is negative".to_owned()) };
+    let Ok(duration) = duration else { return bad_request("The duration is negative") };
     match api.node.set_log_level(set.level, duration) {
         Ok(()) => HttpResponse::empty(StatusCode::OK),
-        Err(error) => bad_request(error.to_string()),
+        Err(error) => bad_request(error),
     }
 }
 

@@ -1,25 +1,32 @@
 //! Sandbox files and resource usage for clients that cannot reach the agents. Not in Mesos.
 //!
-//! The master reads them over its own connection to the agent, one part at a time. Both apply their ACLs to the client.
+//! The master reads them over its own connection to the agent, one part at a time. Both apply their ACLs to the
+//! client.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::launch::user_of;
-use access::{Action, ActionKind, Level, Requirement, Subject, decide};
-use libactor::http::{HttpRequest, HttpResponse, StatusCode};
+use ::access::launch::user_of;
+use ::access::{Action, ActionKind, Level, Requirement, Subject, decide};
+use api::sandboxes::{
+    AgentQuery, BROWSE, DOWNLOAD, ExecutorUsage, FileEntry, FileRange, OUTPUT, READ, SandboxQuery, USAGE,
+};
+use api::{ApiError, ErrorCode};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use libactor::http::{HttpResponse, StatusCode};
 use libactor::{Node, Pid, message};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
 use protocol::output::OutputRequest;
-use protocol::{AgentId, Task, TaskId};
+use protocol::{AgentId, Task};
+use router::{Failure, Original, Query, Raw};
 use tokio::sync::{Semaphore, mpsc};
 
-use super::Api;
-use super::access::subject;
-use super::masters::only_get;
-use super::responses::unavailable;
-use super::snapshot::Snapshot;
-use super::task_search::{container_id, task_directory};
+use super::tasks::{container_id, task_directory};
+use crate::edge::Api;
+use crate::edge::access::subject;
+use crate::edge::responses::unavailable;
+use crate::edge::snapshot::Snapshot;
 
 /// Time for an agent to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,148 +39,200 @@ static PENDING: Semaphore = Semaphore::const_new(512);
 #[message(reply = InspectionResult, name = "meseta.agent.Inspect")]
 struct Inspect(Inspection);
 
-#[derive(Clone, Copy, Debug)]
-pub(super) enum InspectionKind {
-    Read,
-    Output,
-    Browse,
-    Download,
-    Usage,
+/// Reads the next part of both output streams of a task.
+///
+/// The response is one line of JSON, followed by the bytes. `docs/http-api.md` describes the line.
+#[utoipa::path(get, path = OUTPUT, tag = "sandboxes",
+    params(
+        SandboxQuery,
+        ("stdout" = Option<u64>, Query, description = "Offset at which standard output is continued"),
+        ("stderr" = Option<u64>, Query, description = "Offset at which standard error is continued"),
+        ("tail" = Option<u64>, Query, description = "Skips everything before this number of last lines"),
+        ("since" = Option<u64>, Query, description = "Skips the output before this time, in nanoseconds since 1970"),
+        ("length" = Option<u64>, Query, description = "Maximum number of bytes, up to 512 KiB"),
+        ("attached" = Option<bool>, Query, description = "Confirms the receipt of everything before the offsets"),
+    ),
+    responses((status = OK, description = "A part of the output", content_type = "application/octet-stream")),
+)]
+pub(crate) async fn read_output(
+    reader: SandboxReader,
+    Original(original): Original,
+    Query(file): Query<SandboxQuery>,
+) -> Result<Raw, Failure> {
+    let SandboxFile { agent, location } = reader.locate(&file).await?;
+    let request = OutputRequest::from_query(&original.query).map_err(ApiError::invalid)?;
+    let part = agent.read(InspectionTarget::Output { location, request }).await?;
+    Ok(Raw(HttpResponse::new(StatusCode::OK, BYTES, part.body)))
 }
 
-/// Paths of the endpoints, with their help texts.
-pub(super) const ENDPOINTS: [(&str, InspectionKind, &str); 5] = [
-    (
-        "/sandbox/output",
-        InspectionKind::Output,
-        "the output of a task. Parameters: framework_id, task_id, stdout, stderr, tail, since, length",
-    ),
-    (
-        "/sandbox/read",
-        InspectionKind::Read,
-        "a part of a task's file. Parameters: framework_id, task_id, path, offset, length",
-    ),
-    (
-        "/sandbox/browse",
-        InspectionKind::Browse,
-        "a directory of a task. Parameters: framework_id, task_id, path",
-    ),
-    (
-        "/sandbox/download",
-        InspectionKind::Download,
-        "a whole file of a task. Parameters: framework_id, task_id, path",
-    ),
-    ("/agents/usage", InspectionKind::Usage, "resource usage of an agent's containers. Parameter: agent_id"),
-];
-
-/// Status and text of an error response.
-type Refusal = (StatusCode, String);
-
-/// Handles a request.
-pub(super) async fn respond(api: Arc<Api>, request: HttpRequest, kind: InspectionKind) -> HttpResponse {
-    if let Some(rejection) = only_get(&request) {
-        return rejection;
-    }
-    let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
-    let response = answer(&api, &snapshot, &request, kind).await;
-    // Browsers must not guess a type from contents that a task has written.
-    response
-        .unwrap_or_else(|(status, text)| HttpResponse::text(status, text))
-        .with_header("x-content-type-options", "nosniff")
+/// Reads up to 64 KiB of a file in the sandbox of a task.
+#[utoipa::path(get, path = READ, tag = "sandboxes", params(SandboxQuery, FileRange), responses(
+    (status = OK, description = "A part of the file", content_type = "application/octet-stream", headers(
+        ("x-file-offset" = u64, description = "Position of the first byte"),
+        ("x-file-size" = u64, description = "Size of the whole file, in bytes"),
+    )),
+))]
+pub(crate) async fn read_file(
+    reader: SandboxReader,
+    Query(file): Query<SandboxQuery>,
+    Query(FileRange { offset, length }): Query<FileRange>,
+) -> Result<Raw, Failure> {
+    let SandboxFile { agent, location } = reader.locate(&file).await?;
+    let part = agent.read(InspectionTarget::FollowedFile { location, offset, length }).await?;
+    Ok(Raw(HttpResponse::new(StatusCode::OK, BYTES, part.body)
+        .with_header("x-file-offset", &part.offset.to_string())
+        .with_header("x-file-size", &part.size.to_string())))
 }
 
-async fn answer(
-    api: &Api,
-    snapshot: &Snapshot,
-    request: &HttpRequest,
-    kind: InspectionKind,
-) -> Result<HttpResponse, Refusal> {
-    let subject = subject(request);
-    // The flags that open the pages of a master to everyone must not open its agents.
-    if subject.principal.is_none() && subject.level != Some(Level::Admin) {
-        return Err((StatusCode::FORBIDDEN, "403 Forbidden. Reading from agents needs a login".to_owned()));
+/// Lists a directory in the sandbox of a task.
+#[utoipa::path(get, path = BROWSE, tag = "sandboxes", params(SandboxQuery), responses(
+    (status = OK, description = "The entries of the directory", body = Vec<FileEntry>),
+))]
+pub(crate) async fn browse_directory(
+    reader: SandboxReader,
+    Query(directory): Query<SandboxQuery>,
+) -> Result<Raw, Failure> {
+    let SandboxFile { agent, location } = reader.locate(&directory).await?;
+    let entries = agent.read(InspectionTarget::Directory(location)).await?;
+    Ok(Raw(HttpResponse::new(StatusCode::OK, JSON, entries.body)))
+}
+
+/// Downloads a file from the sandbox of a task.
+///
+/// After a failure, the response is shorter than its header `Content-Length` announces.
+#[utoipa::path(get, path = DOWNLOAD, tag = "sandboxes", params(SandboxQuery), responses(
+    (status = OK, description = "The whole file", content_type = "application/octet-stream"),
+))]
+pub(crate) async fn download_file(
+    reader: SandboxReader,
+    Query(file): Query<SandboxQuery>,
+) -> Result<Raw, Failure> {
+    let SandboxFile { agent, location } = reader.locate(&file).await?;
+    Ok(Raw(agent.download(location).await?))
+}
+
+/// Measures the resources that the executors of an agent use.
+#[utoipa::path(get, path = USAGE, tag = "sandboxes", params(AgentQuery), responses(
+    (status = OK, description = "The agent's `/monitor/statistics`", body = Vec<ExecutorUsage>),
+))]
+pub(crate) async fn agent_usage(
+    reader: SandboxReader,
+    Query(query): Query<AgentQuery>,
+) -> Result<Raw, Failure> {
+    let usage = reader.agent(&query.agent_id)?.read(InspectionTarget::Usage).await?;
+    Ok(Raw(HttpResponse::new(StatusCode::OK, JSON, usage.body)))
+}
+
+/// A client that may read from agents, with the state of the cluster at the time of its request.
+pub(crate) struct SandboxReader {
+    api: Arc<Api>,
+    snapshot: Snapshot,
+    subject: Subject,
+}
+
+/// A file that a client may read, and the connection to its agent.
+struct SandboxFile {
+    agent: AgentReader,
+    location: SandboxLocation,
+}
+
+impl FromRequestParts<Arc<Api>> for SandboxReader {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Self, Failure> {
+        let Original(request) = Original::from_request_parts(parts, api).await?;
+        let subject = subject(&request);
+        // The flags that open the pages of a master to everyone must not open its agents.
+        if subject.principal.is_none() && subject.level != Some(Level::Admin) {
+            return Err(forbidden("403 Forbidden. Reading from agents needs a login").into());
+        }
+        let snapshot = api.view.snapshot().await.ok_or_else(unavailable)?;
+        Ok(Self { api: api.clone(), snapshot, subject })
     }
-    let in_sandbox = async || {
-        let path = request.query.get("path").map_or("", String::as_str);
-        let location = match find_task(api, snapshot, request, &subject) {
-            Err((StatusCode::GONE, _)) if request.query.contains_key("agent_id") => {
-                locate_forgotten(api, snapshot, request, &subject, path).await?
-            }
-            task => locate(task?, path),
+}
+
+impl SandboxReader {
+    fn agent(&self, agent_id: &AgentId) -> Result<AgentReader, ApiError> {
+        let agent = self.snapshot.agents.get(agent_id).filter(|agent| agent.connected);
+        let agent = agent.ok_or_else(|| {
+            ApiError::new(ErrorCode::BadGateway, format!("Agent {agent_id} is not connected"))
+        })?;
+        let inspector = Pid::new(inspector_name(agent.pid.name()), agent.pid.address());
+        Ok(AgentReader { node: self.api.node.clone(), inspector, subject: self.subject.clone() })
+    }
+
+    async fn locate(&self, query: &SandboxQuery) -> Result<SandboxFile, ApiError> {
+        let path = query.path.as_deref().unwrap_or_default();
+        let location = if let Some(task) = self.find_task(query)? {
+            location_in(task, path)
+        } else if let Some(agent_id) = &query.agent_id {
+            self.locate_forgotten(query, agent_id, path).await?
+        } else {
+            let reason = format!("Framework {} has no task {}", query.framework_id, query.task_id);
+            return Err(ApiError::new(ErrorCode::Gone, reason));
         };
-        Ok::<_, Refusal>((AgentReader::new(api, snapshot, &location.agent_id, &subject)?, location))
-    };
-    match kind {
-        InspectionKind::Usage => {
-            let agent = AgentReader::new(api, snapshot, &required(request, "agent_id")?.into(), &subject)?;
-            Ok(HttpResponse::new(StatusCode::OK, JSON, agent.read(InspectionTarget::Usage).await?.body))
+        Ok(SandboxFile { agent: self.agent(&location.agent_id)?, location })
+    }
+
+    /// Returns the task that a query names, or `None` if it is unknown or hidden from the client.
+    ///
+    /// # Errors
+    /// The client may see the task, but not read its sandbox.
+    fn find_task(&self, query: &SandboxQuery) -> Result<Option<&Task>, ApiError> {
+        let completed = || self.snapshot.completed_frameworks.iter().find(|one| one.id == query.framework_id);
+        let Some(framework) = self.snapshot.frameworks.get(&query.framework_id).or_else(completed) else {
+            return Ok(None);
+        };
+        let lists = [&framework.tasks, &framework.unreachable_tasks, &framework.completed_tasks];
+        let Some(view) = lists.into_iter().find_map(|tasks| tasks.get(&query.task_id)) else {
+            return Ok(None);
+        };
+        let user = view.task.user.as_deref();
+        let decision = |kind, user| {
+            decide(&self.api.acls, &self.subject, &Action::on(kind, user_of(user, &framework.info.user)))
+        };
+        if !decision(ActionKind::ViewFramework, None).allowed || !decision(ActionKind::ViewTask, user).allowed
+        {
+            return Ok(None);
         }
-        InspectionKind::Browse => {
-            let (agent, location) = in_sandbox().await?;
-            Ok(HttpResponse::new(
-                StatusCode::OK,
-                JSON,
-                agent.read(InspectionTarget::Directory(location)).await?.body,
-            ))
+        let access = decision(ActionKind::AccessSandbox, user);
+        if access.allowed { Ok(Some(&view.task)) } else { Err(forbidden(access.rejection(&self.subject))) }
+    }
+
+    /// Locates a file of a task that this master no longer lists, and whose executor had the same ID. Its user
+    /// is unknown too, so the client needs the permissions for all users.
+    async fn locate_forgotten(
+        &self,
+        query: &SandboxQuery,
+        agent_id: &AgentId,
+        path: &str,
+    ) -> Result<SandboxLocation, ApiError> {
+        for kind in [ActionKind::ViewFramework, ActionKind::ViewTask, ActionKind::AccessSandbox] {
+            Requirement::all(kind).check(&self.api.acls, &self.subject).map_err(forbidden)?;
         }
-        InspectionKind::Read => {
-            let (agent, location) = in_sandbox().await?;
-            let (offset, length) = (number(request, "offset")?, number(request, "length")?);
-            let part = agent.read(InspectionTarget::FollowedFile { location, offset, length }).await?;
-            Ok(HttpResponse::new(StatusCode::OK, BYTES, part.body)
-                .with_header("x-file-offset", &part.offset.to_string())
-                .with_header("x-file-size", &part.size.to_string()))
-        }
-        InspectionKind::Output => {
-            let (agent, location) = in_sandbox().await?;
-            let request = OutputRequest::from_query(&request.query)
-                .map_err(|invalid| (StatusCode::BAD_REQUEST, invalid.to_string()))?;
-            let part = agent.read(InspectionTarget::Output { location, request }).await?;
-            Ok(HttpResponse::new(StatusCode::OK, BYTES, part.body))
-        }
-        InspectionKind::Download => {
-            let (agent, location) = in_sandbox().await?;
-            agent.download(location).await
-        }
+        let task_id = query.task_id.as_str();
+        let in_pod = SandboxLocation {
+            agent_id: agent_id.clone(),
+            framework_id: query.framework_id.clone(),
+            executor_id: task_id.into(),
+            container_id: None,
+            path: format!("tasks/{task_id}/stdout"),
+        };
+        let probe = InspectionTarget::File { location: in_pod.clone(), offset: None, length: None };
+        let path = match self.agent(agent_id)?.read(probe).await {
+            Ok(_) => format!("tasks/{task_id}/{path}"),
+            Err(error) if error.code == ErrorCode::NotFound => path.to_owned(),
+            Err(error) => return Err(error),
+        };
+        Ok(SandboxLocation { path, ..in_pod })
     }
 }
 
-fn required<'a>(request: &'a HttpRequest, name: &str) -> Result<&'a str, Refusal> {
-    let value = request.query.get(name).map(String::as_str);
-    value.ok_or_else(|| (StatusCode::BAD_REQUEST, format!("Missing parameter '{name}'")))
+fn forbidden(reason: impl std::fmt::Display) -> ApiError {
+    ApiError::new(ErrorCode::Forbidden, reason)
 }
 
-fn number(request: &HttpRequest, name: &str) -> Result<Option<u64>, Refusal> {
-    let number = request.query.get(name).map(|text| text.parse()).transpose();
-    number.map_err(|_| (StatusCode::BAD_REQUEST, format!("The parameter '{name}' is not a whole number")))
-}
-
-/// Returns the task that a request names, if the subject may read its sandbox. Hidden tasks appear to be unknown.
-fn find_task<'a>(
-    api: &Api,
-    snapshot: &'a Snapshot,
-    request: &HttpRequest,
-    subject: &Subject,
-) -> Result<&'a Task, Refusal> {
-    let (framework_id, task_id) =
-        (required(request, "framework_id")?, TaskId::from(required(request, "task_id")?));
-    let unknown = || (StatusCode::GONE, format!("Framework {framework_id} has no task {task_id}"));
-    let completed = || snapshot.completed_frameworks.iter().find(|one| one.id.as_str() == framework_id);
-    let framework = snapshot.frameworks.get(&framework_id.into()).or_else(completed).ok_or_else(unknown)?;
-    let lists = [&framework.tasks, &framework.unreachable_tasks, &framework.completed_tasks];
-    let task = &*lists.into_iter().find_map(|tasks| tasks.get(&task_id)).ok_or_else(unknown)?.task;
-    let decision =
-        |kind, user| decide(&api.acls, subject, &Action::on(kind, user_of(user, &framework.info.user)));
-    if !decision(ActionKind::ViewFramework, None).allowed
-        || !decision(ActionKind::ViewTask, task.user.as_deref()).allowed
-    {
-        return Err(unknown());
-    }
-    let access = decision(ActionKind::AccessSandbox, task.user.as_deref());
-    if access.allowed { Ok(task) } else { Err((StatusCode::FORBIDDEN, access.rejection(subject))) }
-}
-
-fn locate(task: &Task, path: &str) -> SandboxLocation {
+fn location_in(task: &Task, path: &str) -> SandboxLocation {
     let container = container_id(task);
     let run = std::iter::successors(container.as_ref(), |container| container.parent.as_deref()).last();
     SandboxLocation {
@@ -185,35 +244,6 @@ fn locate(task: &Task, path: &str) -> SandboxLocation {
     }
 }
 
-/// Locates a file of a task that this master no longer lists, and whose executor had the same ID. Its user is unknown too, so
-/// the subject needs the permissions for all users.
-async fn locate_forgotten(
-    api: &Api,
-    snapshot: &Snapshot,
-    request: &HttpRequest,
-    subject: &Subject,
-    path: &str,
-) -> Result<SandboxLocation, Refusal> {
-    for kind in [ActionKind::ViewFramework, ActionKind::ViewTask, ActionKind::AccessSandbox] {
-        Requirement::all(kind).check(&api.acls, subject).map_err(|reason| (StatusCode::FORBIDDEN, reason))?;
-    }
-    let task_id = required(request, "task_id")?;
-    let in_pod = SandboxLocation {
-        agent_id: required(request, "agent_id")?.into(),
-        framework_id: required(request, "framework_id")?.into(),
-        executor_id: task_id.into(),
-        container_id: None,
-        path: format!("tasks/{task_id}/stdout"),
-    };
-    let probe = InspectionTarget::File { location: in_pod.clone(), offset: None, length: None };
-    let path = match AgentReader::new(api, snapshot, &in_pod.agent_id, subject)?.read(probe).await {
-        Ok(_) => format!("tasks/{task_id}/{path}"),
-        Err((StatusCode::NOT_FOUND, _)) => path.to_owned(),
-        Err(refusal) => return Err(refusal),
-    };
-    Ok(SandboxLocation { path, ..in_pod })
-}
-
 /// Reads from one agent for one client.
 struct AgentReader {
     node: Node,
@@ -222,34 +252,25 @@ struct AgentReader {
 }
 
 impl AgentReader {
-    fn new(api: &Api, snapshot: &Snapshot, agent_id: &AgentId, subject: &Subject) -> Result<Self, Refusal> {
-        let agent = snapshot.agents.get(agent_id).filter(|agent| agent.connected);
-        let agent =
-            agent.ok_or_else(|| (StatusCode::BAD_GATEWAY, format!("Agent {agent_id} is not connected")))?;
-        let inspector = Pid::new(inspector_name(agent.pid.name()), agent.pid.address());
-        Ok(Self { node: api.node.clone(), inspector, subject: subject.clone() })
-    }
-
-    async fn read(&self, target: InspectionTarget) -> Result<InspectionResult, Refusal> {
-        let busy = |_| {
-            (StatusCode::SERVICE_UNAVAILABLE, "Too many reads are in progress; try again later".to_owned())
-        };
+    async fn read(&self, target: InspectionTarget) -> Result<InspectionResult, ApiError> {
+        let busy =
+            |_| ApiError::new(ErrorCode::Unavailable, "Too many reads are in progress; try again later");
         let _permit = PENDING.try_acquire().map_err(busy)?;
         let role = self.subject.level.map_or("", Level::name).to_owned();
         let inspection = Inspection { role, principal: self.subject.principal.clone(), target };
-        let result = self.node.ask(&self.inspector, Inspect(inspection), TIMEOUT).await;
-        let result = result
-            .map_err(|error| (StatusCode::BAD_GATEWAY, format!("The agent does not answer: {error}")))?;
-        let status = match StatusCode::from_u16(result.status) {
+        let result = self.node.ask(&self.inspector, Inspect(inspection), TIMEOUT).await.map_err(|error| {
+            ApiError::new(ErrorCode::BadGateway, format!("The agent does not answer: {error}"))
+        })?;
+        let code = match StatusCode::from_u16(result.status) {
             Ok(StatusCode::OK) => return Ok(result),
-            Ok(status) if status.is_client_error() => status,
-            _ => StatusCode::BAD_GATEWAY,
+            Ok(status) if status.is_client_error() => ErrorCode::of_status(result.status),
+            _ => ErrorCode::BadGateway,
         };
-        Err((status, String::from_utf8_lossy(&result.body).into_owned()))
+        Err(ApiError::new(code, String::from_utf8_lossy(&result.body).trim()))
     }
 
     /// Sends a file as fast as the client reads it. After a failure, the response is shorter than announced.
-    async fn download(self, location: SandboxLocation) -> Result<HttpResponse, Refusal> {
+    async fn download(self, location: SandboxLocation) -> Result<HttpResponse, ApiError> {
         let name = location.path.rsplit('/').next().unwrap_or_default();
         let name =
             name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !".-".contains(letter), "_");
@@ -270,8 +291,8 @@ impl AgentReader {
                     Ok(_) => {
                         return tracing::info!(agent = %self.inspector, "download aborted: the file was truncated");
                     }
-                    Err((_, reason)) => {
-                        return tracing::warn!(agent = %self.inspector, reason, "download failed");
+                    Err(error) => {
+                        return tracing::warn!(agent = %self.inspector, reason = error.message, "download failed");
                     }
                 }
             }

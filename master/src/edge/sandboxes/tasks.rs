@@ -1,89 +1,103 @@
-//! `GET /tasks/find`: selects tasks by names that people type, and describes them with their agents and frameworks.
+//! Selects tasks by names that people type, describes them with their agents and frameworks, and kills them.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
 
-use libactor::http::HttpRequest;
+use api::ApiError;
+use api::tasks::{FIND, FoundTask, KILL, KillTaskRequest, TaskList, TaskQuery};
+use axum::extract::State;
 use protocol::wire::v1;
-use protocol::{Task, UnixTime};
+use protocol::{KillPolicy, Task, UnixTime};
+use router::{Json, Original, Query, Raw};
 use serde::ser::{Serialize, SerializeMap, Serializer};
-use serde_json::{Map, Value, json};
 
-use super::snapshot::{FrameworkView, Snapshot, TaskView};
-use super::v0::list::List;
-use super::v0::resources::Summary;
-use super::v0::tasks::all_tasks;
-use super::wire_json;
+use crate::core::OperatorRequest;
+use crate::edge::access::subject;
+use crate::edge::pages::{Filter, Page};
+use crate::edge::snapshot::{FrameworkView, Snapshot, TaskView};
+use crate::edge::v0::list::List;
+use crate::edge::v0::resources::Summary;
+use crate::edge::v0::tasks::all_tasks;
+use crate::edge::view_rights::ViewRights;
+use crate::edge::{Api, operator};
 
 /// Label with the name of the job that a task belongs to.
 const JOB_LABEL: &str = "meseta.job";
 
-/// Parameters of a search.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TaskSearch {
-    /// ID, job or name of tasks, or else the start of their IDs, which may be followed by `*`.
-    name: Option<String>,
-    /// ID or name of a framework.
-    framework: Option<String>,
-    /// ID of an agent, its short form or last part, or its host name.
-    agent: Option<String>,
-    /// Whether terminated tasks are included.
-    all: bool,
-    /// Maximum number of tasks in the response.
-    limit: Option<usize>,
+/// Finds tasks of all frameworks.
+#[utoipa::path(get, path = FIND, tag = "tasks", params(TaskQuery), responses(
+    (status = OK, description = "The tasks that the client may see", body = TaskList),
+))]
+pub(crate) async fn find_tasks(
+    State(api): State<Arc<Api>>,
+    Original(request): Original,
+    Query(query): Query<TaskQuery>,
+) -> Raw {
+    let rights = ViewRights::of(&api.acls, &subject(&request));
+    Raw(router::with_error_code(api.pages.respond(Page::FoundTasks, Filter::searching(query), rights)))
 }
 
-impl TaskSearch {
-    /// Parses the query of a request.
-    ///
-    /// # Errors
-    /// A parameter is unknown or invalid.
-    pub(crate) fn of(request: &HttpRequest) -> Result<Self, String> {
-        let mut search = Self::default();
-        for (name, value) in &request.query {
-            let invalid = || format!("Invalid value of the parameter '{name}'");
-            match name.as_str() {
-                "name" => search.name = Some(value.clone()),
-                "framework" => search.framework = Some(value.clone()),
-                "agent" => search.agent = Some(value.clone()),
-                "all" => search.all = value.parse().map_err(|_| invalid())?,
-                "limit" => search.limit = Some(value.parse().map_err(|_| invalid())?),
-                _ => return Err(format!("Unknown parameter '{name}'")),
-            }
-        }
-        Ok(search)
-    }
+/// Kills a task of any framework.
+///
+/// The client needs the permission `teardown_frameworks`. In Mesos, only the framework can kill a task.
+#[utoipa::path(post, path = KILL, tag = "tasks", request_body = KillTaskRequest, responses(
+    (status = ACCEPTED, description = "The agent has been instructed"),
+    (status = CONFLICT, description = "The task has ended or is unreachable", body = ApiError),
+))]
+pub(crate) async fn kill_task(
+    State(api): State<Arc<Api>>,
+    Original(request): Original,
+    Json(kill): Json<KillTaskRequest>,
+) -> Raw {
+    let policy = |seconds: u32| KillPolicy { grace_period: Some(Duration::from_secs(seconds.into())) };
+    let kill = OperatorRequest::KillTask {
+        framework_id: kill.framework_id,
+        task_id: kill.task_id,
+        kill_policy: kill.grace_period_secs.map(policy),
+    };
+    Raw(router::with_error_code(operator::request_change(&api, subject(&request), kill).await))
+}
 
-    /// Returns the selected tasks, the newest first.
-    fn select<'a>(&self, snapshot: &'a Snapshot) -> Vec<(&'a FrameworkView, &'a TaskView)> {
-        let is_on_agent = |task: &Task, name: &str| {
-            task.agent_id.is_named(name)
-                || snapshot.agents.get(&task.agent_id).is_some_and(|agent| agent.info.hostname == name)
+/// A task that a search has selected.
+struct Candidate<'a> {
+    framework: &'a FrameworkView,
+    view: &'a TaskView,
+}
+
+/// Returns the selected tasks, the newest first.
+fn select<'a>(query: &TaskQuery, snapshot: &'a Snapshot) -> Vec<Candidate<'a>> {
+    let is_on_agent = |task: &Task, name: &str| {
+        task.agent_id.is_named(name)
+            || snapshot.agents.get(&task.agent_id).is_some_and(|agent| agent.info.hostname == name)
+    };
+    let mut tasks: Vec<_> = snapshot
+        .all_frameworks()
+        .filter(|one| {
+            query.framework.as_ref().is_none_or(|name| one.id.as_str() == name || one.info.name == *name)
+        })
+        .flat_map(|framework| all_tasks(framework).map(move |view| Candidate { framework, view }))
+        .filter(|one| query.agent.as_ref().is_none_or(|name| is_on_agent(&one.view.task, name)))
+        .collect();
+    // Terminated tasks count here: when `web-1` has ended, its name must not select `web-10`.
+    if let Some(name) = query.name.as_deref() {
+        let is_named = |one: &Candidate<'_>| {
+            let task = &one.view.task;
+            task.task_id.as_str() == name || task.name == name || job(task) == Some(name)
         };
-        let mut tasks: Vec<_> = snapshot
-            .all_frameworks()
-            .filter(|one| {
-                self.framework.as_ref().is_none_or(|name| one.id.as_str() == name || one.info.name == *name)
-            })
-            .flat_map(|framework| all_tasks(framework).map(move |view| (&**framework, view)))
-            .filter(|(_, view)| self.agent.as_ref().is_none_or(|name| is_on_agent(&view.task, name)))
-            .collect();
-        // Terminated tasks count here: when `web-1` has ended, its name must not select `web-10`.
-        if let Some(name) = self.name.as_deref() {
-            let is_named =
-                |task: &Task| task.task_id.as_str() == name || task.name == name || job(task) == Some(name);
-            match tasks.iter().any(|(_, view)| is_named(&view.task)) {
-                true => tasks.retain(|(_, view)| is_named(&view.task)),
-                false => tasks
-                    .retain(|(_, view)| view.task.task_id.as_str().starts_with(name.trim_end_matches('*'))),
-            }
+        if tasks.iter().any(is_named) {
+            tasks.retain(is_named);
+        } else {
+            tasks.retain(|one| one.view.task.task_id.as_str().starts_with(name.trim_end_matches('*')));
         }
-        tasks.retain(|(_, view)| self.all || !view.task.state.is_terminal());
-        tasks.sort_by_cached_key(|(_, view)| started_at(&view.task).map(Reverse));
-        tasks
     }
+    tasks.retain(|one| query.all || !one.view.task.state.is_terminal());
+    tasks.sort_by_cached_key(|one| started_at(&one.view.task).map(Reverse));
+    tasks
 }
 
-fn job(task: &Task) -> Option<&str> {
+/// Returns the name of the job that has launched a task.
+pub(crate) fn job(task: &Task) -> Option<&str> {
     task.labels.iter().find(|label| label.key == JOB_LABEL)?.value.as_deref()
 }
 
@@ -99,62 +113,63 @@ pub(super) fn container_id(task: &Task) -> Option<v1::ContainerId> {
         .find_map(|status| status.unread.as_ref()?.read().container_status?.container_id)
 }
 
-/// Returns the directory of a task within the sandbox of its executor. Source: Mesos, whose default executor links the sandboxes
-/// of nested containers there.
+/// Returns the directory of a task within the sandbox of its executor. Source: Mesos, whose default executor
+/// links the sandboxes of nested containers there.
 pub(super) fn task_directory(task: &Task, container: Option<&v1::ContainerId>) -> String {
-    match container.is_some_and(|container| container.parent.is_some()) {
-        true => format!("/tasks/{}", task.task_id),
-        false => String::new(),
+    if container.is_some_and(|container| container.parent.is_some()) {
+        format!("/tasks/{}", task.task_id)
+    } else {
+        String::new()
     }
 }
 
-/// Content of the page.
-pub(crate) struct FoundTasks<'a>(pub(crate) &'a Snapshot, pub(crate) &'a TaskSearch);
+/// A [`TaskList`] that is written task by task, so that a large one is never in memory as a whole.
+pub(crate) struct FoundTasks<'a>(pub(crate) &'a Snapshot, pub(crate) &'a TaskQuery);
 
 impl Serialize for FoundTasks<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self(snapshot, search) = self;
-        let tasks = search.select(snapshot);
-        let shown = || tasks.iter().take(search.limit.unwrap_or(usize::MAX));
+        let Self(snapshot, query) = self;
+        let tasks = select(query, snapshot);
+        let shown = || tasks.iter().take(query.limit.unwrap_or(usize::MAX));
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("total", &tasks.len())?;
-        map.serialize_entry(
-            "tasks",
-            &List(|| shown().map(|(framework, view)| describe(snapshot, framework, view))),
-        )?;
+        map.serialize_entry("tasks", &List(|| shown().map(|task| describe(snapshot, task))))?;
         map.end()
     }
 }
 
-fn describe(snapshot: &Snapshot, framework: &FrameworkView, view: &TaskView) -> Value {
+fn describe(snapshot: &Snapshot, &Candidate { framework, view }: &Candidate<'_>) -> FoundTask {
     let task = &*view.task;
-    let (agent, status, container) =
-        (snapshot.agents.get(&task.agent_id), task.statuses.last(), container_id(task));
-    let labels: Map<_, _> = task.labels.iter().map(|label| (label.key.clone(), json!(label.value))).collect();
+    let agent = snapshot.agents.get(&task.agent_id);
+    let status = task.statuses.last();
+    let container = container_id(task);
     let ended_at = status.filter(|status| status.state.is_terminal()).and_then(|status| status.timestamp);
     let directory = task_directory(task, container.as_ref());
-    json!({
-        "id": task.task_id,
-        "name": task.name,
-        "job": job(task),
-        "state": task.state.name(),
-        "exit_status": status.and_then(|status| status.exit_status),
-        "healthy": status.and_then(|status| status.healthy),
-        "message": status.and_then(|status| status.message.as_ref()),
-        "reason": status.and_then(|status| status.reason).map(|reason| reason.name()),
-        "started_at": started_at(task).map(|time| time.as_secs_f64()),
-        "ended_at": ended_at.map(|time| time.as_secs_f64()),
-        "framework_id": framework.id,
-        "framework": framework.info.name,
-        "role": view.role,
-        "user": task.user.as_ref().unwrap_or(&framework.info.user),
-        "agent_id": task.agent_id,
-        "host": agent.map(|agent| &agent.info.hostname),
-        "agent_address": agent.map(|agent| agent.pid.address().to_string()),
-        "executor_id": task.executor_id,
-        "container_id": container.as_ref().map(wire_json::message),
-        "sandbox": format!("/frameworks/{}/executors/{}/runs/latest{directory}", framework.id, task.executor_id),
-        "resources": Summary(&task.resources),
-        "labels": labels,
-    })
+    FoundTask {
+        id: task.task_id.clone(),
+        name: task.name.clone(),
+        job: job(task).map(str::to_owned),
+        state: task.state,
+        exit_status: status.and_then(|status| status.exit_status),
+        healthy: status.and_then(|status| status.healthy),
+        message: status.and_then(|status| status.message.clone()),
+        reason: status.and_then(|status| status.reason).map(|reason| reason.name()),
+        started_at: started_at(task).map(UnixTime::as_secs_f64),
+        ended_at: ended_at.map(UnixTime::as_secs_f64),
+        framework_id: framework.id.clone(),
+        framework: framework.info.name.clone(),
+        role: view.role.to_string(),
+        user: task.user.as_ref().unwrap_or(&framework.info.user).clone(),
+        agent_id: task.agent_id.clone(),
+        host: agent.map(|agent| agent.info.hostname.clone()),
+        agent_address: agent.map(|agent| agent.pid.address().to_string()),
+        executor_id: task.executor_id.clone(),
+        container_id: container.as_ref().map(Into::into),
+        sandbox: format!(
+            "/frameworks/{}/executors/{}/runs/latest{directory}",
+            framework.id, task.executor_id
+        ),
+        resources: Summary(&task.resources).amounts(),
+        labels: task.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect(),
+    }
 }

@@ -1,70 +1,58 @@
-//! `GET /explain`: why a framework, a role or a task gets no resources.
+//! Explains why a framework, a role or a task gets no resources.
 
-use libactor::http::{HttpRequest, HttpResponse, Method};
+use std::sync::Arc;
+
+use api::explain::{EXPLAIN, ExplainQuery, OfferExplanation, OfferExplanations, OfferObstacle};
+use api::{ApiError, ErrorCode};
+use axum::extract::State;
 use protocol::{Resources, Role};
-use serde::Deserialize;
-use serde_json::json;
+use router::{Failure, Json, Original, Query};
 
-use super::Api;
-use super::access::subject;
-use super::responses::{self, bad_request};
-use crate::core::Input;
 use crate::core::explain::{Cause, Explanation, Question};
+use crate::core::{Input, RejectionKind, Response};
+use crate::edge::access::subject;
+use crate::edge::{Api, responses};
 
-/// Path of the endpoint.
-pub(crate) const PATH: &str = "/explain";
-
-/// The parameters in the query of a GET request, or in the JSON body of a POST request.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Parameters {
-    /// The ID or name of a framework, the name of a role, or the ID of a task.
-    about: String,
-    /// A role of the framework.
-    role: Option<String>,
-    /// What one offer must contain, such as `cpus:4;gpus:1`.
-    resources: Option<String>,
+/// Explains why a framework, a role or a task gets no resources.
+#[utoipa::path(get, path = EXPLAIN, tag = "tasks", params(ExplainQuery), responses(
+    (status = OK, description = "The causes for each role", body = OfferExplanations),
+    (status = NOT_FOUND, description = "Nothing that the client may see has this name", body = ApiError),
+))]
+pub(crate) async fn explain(
+    State(api): State<Arc<Api>>,
+    Original(request): Original,
+    Query(query): Query<ExplainQuery>,
+) -> Result<Json<OfferExplanations>, Failure> {
+    let needed = query.resources.map(|text| Resources::parse(&text)).transpose();
+    let needed =
+        needed.map_err(|error| ApiError::invalid(format!("Invalid parameter 'resources': {error}")))?;
+    let question =
+        Question { about: query.about, role: query.role.map(Role::from), needed: needed.unwrap_or_default() };
+    let subject = subject(&request);
+    match api.request(|request_id| Input::Explain { request_id, subject, question }).await {
+        Response::Explained(explanations) => Ok(Json(page(explanations))),
+        // An unknown name is the only question that the machine considers invalid.
+        Response::Rejected(RejectionKind::Invalid, reason) => {
+            Err(ApiError::new(ErrorCode::NotFound, reason).into())
+        }
+        other => Err(responses::respond(other).into()),
+    }
 }
 
-/// Handles a request.
-pub(crate) async fn respond(api: &Api, request: &HttpRequest) -> HttpResponse {
-    let parameters = match request.method {
-        Method::GET | Method::HEAD => serde_json::to_value(&request.query)
-            .and_then(serde_json::from_value::<Parameters>)
-            .map_err(|error| format!("Invalid parameters: {error}")),
-        Method::POST => request.json(),
-        _ => return HttpResponse::method_not_allowed(&[Method::GET, Method::POST], &request.method),
+/// Converts the explanations of the machine.
+pub(crate) fn page(explanations: Vec<Explanation>) -> OfferExplanations {
+    let obstacle = |cause: Cause| OfferObstacle {
+        cause: cause.kind.to_owned(),
+        text: cause.text,
+        seconds: cause.seconds,
+        agents: cause.agents,
+        examples: cause.examples,
     };
-    let Parameters { about, role, resources } = match parameters {
-        Ok(parameters) => parameters,
-        Err(reason) => return bad_request(reason),
+    let explanation = |one: Explanation| OfferExplanation {
+        framework_id: one.framework_id,
+        framework_name: one.framework_name,
+        role: one.role,
+        causes: one.causes.into_iter().map(obstacle).collect(),
     };
-    let needed = match resources.map(|text| Resources::parse(&text)).transpose() {
-        Ok(needed) => needed.unwrap_or_default(),
-        Err(error) => return bad_request(format!("Invalid parameter 'resources': {error}")),
-    };
-    let (subject, question) = (subject(request), Question { about, role: role.map(Role::from), needed });
-    responses::respond(api.request(|request_id| Input::Explain { request_id, subject, question }).await)
-}
-
-/// Returns the response with explanations.
-pub(super) fn page(explanations: &[Explanation]) -> HttpResponse {
-    let cause = |cause: &Cause| {
-        json!({
-            "cause": cause.kind,
-            "text": cause.text,
-            "seconds": cause.seconds,
-            "agents": cause.agents,
-            "examples": cause.examples,
-        })
-    };
-    let explanation = |one: &Explanation| {
-        json!({
-            "framework_id": one.framework_id,
-            "framework_name": one.framework_name,
-            "role": one.role,
-            "causes": one.causes.iter().map(cause).collect::<Vec<_>>(),
-        })
-    };
-    HttpResponse::json(&json!({ "explanations": explanations.iter().map(explanation).collect::<Vec<_>>() }))
+    OfferExplanations { explanations: explanations.into_iter().map(explanation).collect() }
 }

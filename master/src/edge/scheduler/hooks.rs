@@ -11,14 +11,17 @@ use std::sync::Arc;
 use access::Subject;
 use libactor::Pid;
 use protocol::messages::Call;
-use protocol::{AgentId, FrameworkId, Label, Operation, TaskInfo};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use protocol::{AgentId, FrameworkId, Label, Operation, TaskId, TaskInfo};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::Api;
-use super::limits::{MAX_CALLS_BEHIND_HOOKS, MAX_HOOK_ITEMS, MAX_RUNNING_HOOKS};
 use crate::core::{Change, Input, Master};
+use crate::edge::Api;
+use crate::edge::limits::{MAX_CALLS_BEHIND_HOOKS, MAX_HOOK_ITEMS, MAX_RUNNING_HOOKS};
+
+/// Reason why a [`Hook`] has failed. The master only logs it.
+pub type HookError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Code that a master calls for launched tasks and removed agents. `docs/plugins.md` lists the events.
 pub trait Hook: Debug + Send + Sync {
@@ -26,7 +29,32 @@ pub trait Hook: Debug + Send + Sync {
     ///
     /// # Errors
     /// The reason of a failure. The master logs it, and continues as if there were no output.
-    fn call(&self, event: &str, input: &Value) -> Result<Value, String>;
+    fn call(&self, event: &str, input: &Value) -> Result<Value, HookError>;
+}
+
+/// The input of the event `launch`.
+#[derive(Serialize)]
+struct LaunchInput<'a> {
+    framework_id: Option<&'a FrameworkId>,
+    principal: Option<&'a str>,
+    tasks: Vec<LaunchedTask<'a>>,
+}
+
+/// A task as hooks see it.
+#[derive(Serialize)]
+struct LaunchedTask<'a> {
+    task_id: &'a TaskId,
+    name: &'a str,
+    agent_id: &'a AgentId,
+    labels: BTreeMap<&'a str, Option<&'a str>>,
+    /// In the notation of flags, such as `cpus:1;mem:64`.
+    resources: String,
+}
+
+/// The input of the event `agents_removed`.
+#[derive(Serialize)]
+struct RemovedAgents<'a> {
+    agent_ids: &'a [AgentId],
 }
 
 /// The output of the event `launch`.
@@ -60,9 +88,11 @@ impl Hooks {
         for hook in &*self.all {
             let mut tasks: Vec<&mut TaskInfo> = operations.iter_mut().flat_map(launched_tasks).collect();
             for tasks in tasks.chunks_mut(MAX_HOOK_ITEMS) {
-                let described = Vec::from_iter(tasks.iter().map(|task| describe(task)));
-                let input =
-                    json!({"framework_id": framework_id, "principal": subject.principal, "tasks": described});
+                let input = LaunchInput {
+                    framework_id,
+                    principal: subject.principal.as_deref(),
+                    tasks: tasks.iter().map(|task| describe(task)).collect(),
+                };
                 let output = self.call(hook, "launch", input).await;
                 match Option::<LaunchOutput>::deserialize(output) {
                     Ok(output) => relabel(tasks, &output.unwrap_or_default()),
@@ -93,7 +123,7 @@ impl Hooks {
             tokio::spawn(async move {
                 for hook in &*hooks.all {
                     for agent_ids in removed.chunks(MAX_HOOK_ITEMS) {
-                        hooks.call(hook, "agents_removed", json!({"agent_ids": agent_ids})).await;
+                        hooks.call(hook, "agents_removed", RemovedAgents { agent_ids }).await;
                     }
                 }
             });
@@ -101,14 +131,18 @@ impl Hooks {
     }
 
     /// Returns the output of a hook, or `Null` if it has failed.
-    async fn call(&self, hook: &Arc<dyn Hook>, event: &'static str, input: Value) -> Value {
-        let (permit, hook) = (self.running.clone().acquire_owned().await, hook.clone());
+    async fn call(&self, hook: &Arc<dyn Hook>, event: &'static str, input: impl Serialize) -> Value {
+        let input = serde_json::to_value(input);
+        let permit = self.running.clone().acquire_owned().await;
+        let hook = hook.clone();
         let called = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            hook.call(event, &input)
+            hook.call(event, &input?)
         });
-        let output = called.await.unwrap_or_else(|error| Err(error.to_string()));
-        output.inspect_err(|error| tracing::warn!(error, "hook failed")).unwrap_or_default()
+        called.await.unwrap_or_else(|error| Err(error.into())).unwrap_or_else(|error| {
+            tracing::warn!(%error, "hook failed");
+            Value::Null
+        })
     }
 }
 
@@ -119,10 +153,14 @@ fn launched_tasks(operation: &mut Operation) -> &mut [TaskInfo] {
     }
 }
 
-fn describe(task: &TaskInfo) -> Value {
-    let labels: BTreeMap<_, _> = task.labels.iter().map(|label| (&label.key, &label.value)).collect();
-    let resources = task.resources.to_string();
-    json!({"task_id": task.task_id, "name": task.name, "agent_id": task.agent_id, "labels": labels, "resources": resources})
+fn describe(task: &TaskInfo) -> LaunchedTask<'_> {
+    LaunchedTask {
+        task_id: &task.task_id,
+        name: &task.name,
+        agent_id: &task.agent_id,
+        labels: task.labels.iter().map(|label| (label.key.as_str(), label.value.as_deref())).collect(),
+        resources: task.resources.to_string(),
+    }
 }
 
 fn relabel(tasks: &mut [&mut TaskInfo], output: &LaunchOutput) {
@@ -185,16 +223,17 @@ impl DriverQueues {
 #[cfg(test)]
 mod tests {
     use protocol::{CommandInfo, Filters};
+    use serde_json::json;
 
     use super::*;
 
-    type HookFunction = fn(&Value) -> Result<Value, String>;
+    type HookFunction = fn(&Value) -> Result<Value, HookError>;
 
     #[derive(Debug)]
     struct FunctionHook(HookFunction);
 
     impl Hook for FunctionHook {
-        fn call(&self, _: &str, input: &Value) -> Result<Value, String> {
+        fn call(&self, _: &str, input: &Value) -> Result<Value, HookError> {
             self.0(input)
         }
     }
@@ -222,7 +261,7 @@ mod tests {
         hooks.decorate(&Subject::ADMIN, None, &mut call).await;
         let Call::Accept { mut operations, .. } = call else { unreachable!() };
         let labels = Vec::from_iter(
-            launched_tasks(&mut operations[0]).iter().map(|task| describe(task)["labels"].take()),
+            launched_tasks(&mut operations[0]).iter().map(|task| json!(describe(task).labels)),
         );
         assert_eq!(labels[0], json!({"team": "red", "seen": r#"{"team":"red"}"#}));
         assert_eq!(labels[1], json!({"old": null}));

@@ -1,5 +1,15 @@
 //! The scheduler API, `POST /api/v1/scheduler`. Decodes a call, sends it to the machine, and returns the machine's
 //! response. The order of the checks is that of Mesos.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`streams`] | the event streams of subscribed schedulers |
+//! | [`hooks`] | plug-ins for launched tasks and removed agents |
+//! | [`explain`] | answers why there are no offers |
+
+pub(super) mod explain;
+pub(crate) mod hooks;
+pub(crate) mod streams;
 
 use std::sync::Arc;
 
@@ -11,11 +21,11 @@ use protocol::wire::negotiate::Rejection;
 use protocol::wire::v1::scheduler::call::Type;
 use protocol::wire::{self, DecodeError, Format, negotiate, v1};
 
-use super::access::subject;
-use super::responses::{self, bad_request, not_implemented, reject, unavailable};
-use super::streams::{self, NewSchedulerStream};
-use super::{Api, LARGE_BODIES};
 use crate::core::{Input, Response};
+use crate::edge::access::subject;
+use crate::edge::responses::{self, bad_request, not_implemented, reject, unavailable};
+use crate::edge::{Api, LARGE_BODIES};
+use streams::NewSchedulerStream;
 
 /// Path of the scheduler API.
 pub(crate) const PATH: &str = "/api/v1/scheduler";

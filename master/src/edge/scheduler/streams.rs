@@ -10,8 +10,8 @@ use protocol::messages::Event;
 use protocol::wire::convert::{self, EventContext};
 use protocol::wire::{self, Format, recordio};
 
-use super::limits::MAX_STREAMS;
 use crate::core::Input;
+use crate::edge::limits::MAX_STREAMS;
 
 /// Last event of a stream that was cut because its client did not read.
 const CUT: &str = "Connection closed: this subscriber does not read its events";

@@ -1,10 +1,12 @@
 //! Resources as one value per name.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use api::mesos::{Amounts, NumberOrText};
 use protocol::resources::Value;
 use protocol::{Ranges, Resources, Scalar};
-use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde::ser::{Serialize, Serializer};
 
 /// Names that are always present, in Mesos's order.
 const ALWAYS: [&str; 4] = ["disk", "mem", "gpus", "cpus"];
@@ -14,30 +16,41 @@ const ALWAYS: [&str; 4] = ["disk", "mem", "gpus", "cpus"];
 pub(crate) struct Summary<'a>(pub(crate) &'a Resources);
 
 /// Returns the name under which a resource is shown.
-fn shown_name(resource: &protocol::Resource) -> std::borrow::Cow<'_, str> {
+fn shown_name(resource: &protocol::Resource) -> Cow<'_, str> {
     if resource.revocable { format!("{}_revocable", resource.name).into() } else { (*resource.name).into() }
+}
+
+impl<'a> Summary<'a> {
+    /// Returns the sums as Meseta's own API reports them.
+    pub(crate) fn amounts(&self) -> Amounts {
+        Amounts(self.entries().map(|(name, sum)| (name.into_owned(), sum)).collect())
+    }
+
+    /// Returns names and sums in Mesos's order.
+    fn entries(&self) -> impl Iterator<Item = (Cow<'a, str>, NumberOrText)> + use<'a> {
+        let resources = self.0;
+        let always = ALWAYS.into_iter().map(move |name| {
+            let amounts = resources.named(name).iter().filter(|one| !one.revocable).map(|one| &one.value);
+            (Cow::Borrowed(name), NumberOrText::Number(sum(amounts).as_f64()))
+        });
+        let mut others: BTreeMap<_, Vec<&Value>> = BTreeMap::new();
+        for resource in resources.iter().filter(|one| !ALWAYS.contains(&&*one.name) || one.revocable) {
+            others.entry(shown_name(resource)).or_default().push(&resource.value);
+        }
+        always.chain(others.into_iter().map(|(name, values)| {
+            let total = match values[0] {
+                Value::Scalar(_) => NumberOrText::Number(sum(values.into_iter()).as_f64()),
+                Value::Ranges(_) => NumberOrText::Text(ranges(&values).to_string()),
+                Value::Set(_) => NumberOrText::Text(set(&values)),
+            };
+            (name, total)
+        }))
+    }
 }
 
 impl Serialize for Summary<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        for name in ALWAYS {
-            let amount = self.0.named(name).iter().filter(|one| !one.revocable).map(|one| &one.value);
-            map.serialize_entry(name, &sum(amount).as_f64())?;
-        }
-        let plain = |one: &&protocol::Resource| !ALWAYS.contains(&&*one.name) || one.revocable;
-        let mut others: BTreeMap<_, Vec<&Value>> = BTreeMap::new();
-        for resource in self.0.iter().filter(plain) {
-            others.entry(shown_name(resource)).or_default().push(&resource.value);
-        }
-        for (name, values) in others {
-            match values[0] {
-                Value::Scalar(_) => map.serialize_entry(&name, &sum(values.into_iter()).as_f64())?,
-                Value::Ranges(_) => map.serialize_entry(&name, &ranges(&values).to_string())?,
-                Value::Set(_) => map.serialize_entry(&name, &set(&values))?,
-            }
-        }
-        map.end()
+        serializer.collect_map(self.entries())
     }
 }
 

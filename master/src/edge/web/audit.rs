@@ -22,7 +22,7 @@ pub(super) fn read(path: &Path, query: &WebQuery) -> io::Result<Value> {
     // The first and the last line can be incomplete.
     let entries: Vec<Value> = lines.filter_map(|line| serde_json::from_str(line).ok()).collect();
     let rows = entries.iter().map(|entry| {
-        let state = match entry["status"].as_u64() {
+        let state = match entry.get("status").and_then(Value::as_u64) {
             Some(401 | 403 | 429) => "denied",
             Some(400..) => "failed",
             _ => "accepted",
@@ -31,5 +31,5 @@ pub(super) fn read(path: &Path, query: &WebQuery) -> io::Result<Value> {
         let key = &entry[query.column()];
         (state, key.as_str().map_or(SortKey::Number(key.as_u64().unwrap_or(0)), SortKey::Text), entry)
     });
-    Ok(query.page(rows, |entry| (*entry).clone()))
+    Ok(query.page(rows, |&entry| entry))
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use libactor::Time;
 use libactor::sync::lock;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::READERS;
+use super::query::to_result;
 use super::views::amounts::Capacity;
 use crate::edge::Api;
 
@@ -37,7 +38,7 @@ impl CapacityHistory {
     pub(super) fn json(&self) -> Value {
         let sample = |(at, capacity): &(Time, Capacity)| {
             let second = Duration::from_nanos(at.as_nanos()).as_secs();
-            (second.to_string(), json!([capacity.total, capacity.used, capacity.reserved]))
+            (second.to_string(), to_result([capacity.total, capacity.used, capacity.reserved]))
         };
         self.0.iter().map(sample).collect()
     }

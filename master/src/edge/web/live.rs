@@ -27,7 +27,7 @@ use super::source::ResultSource;
 use super::timeline::Timeline;
 use super::{on_other_thread, patch};
 use crate::edge::Api;
-use crate::edge::masters::only_get;
+use crate::edge::responses::only_get;
 
 /// Path of the endpoint.
 pub(crate) const PATH: &str = "/ui/api/watch";

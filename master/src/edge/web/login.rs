@@ -1,14 +1,15 @@
 //! Endpoints for the login of browsers. The policy of the node has checked the header `Authorization` before.
 
 use access::{Action, ActionKind, decide};
+use api::permissions::{LOGIN_LINK, LoginLink};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
-use serde_json::json;
+use serde::Serialize;
 
 use super::seconds;
 use super::sessions::{GrantKind, TICKET_LIFETIME};
 use crate::edge::Api;
 use crate::edge::access::subject;
-use crate::edge::masters::{only_get, only_post};
+use crate::edge::responses::{only_get, only_post};
 
 type LoginHandler = fn(&Api, &HttpRequest) -> HttpResponse;
 
@@ -17,11 +18,32 @@ pub(crate) const ROUTES: [(&str, LoginHandler, &str); 4] = [
     ("/ui/api/session", session, "the login of the client, and its permissions"),
     ("/ui/api/login", log_in, "exchanges a login for the session of a browser"),
     ("/ui/api/logout", log_out, "ends the session of a browser"),
-    ("/ui/api/link", link, "creates a link to the web interface that logs in once"),
+    (LOGIN_LINK, link, "creates a link to the web interface that logs in once"),
 ];
 
 /// Maximum size of a request body, in bytes. The endpoints have no parameters.
 const MAX_BODY_BYTES: usize = 16;
+
+/// The login of a browser, and what its pages need to know about the master.
+#[derive(Serialize)]
+struct SessionInfo<'a> {
+    principal: Option<&'a str>,
+    role: &'a str,
+    /// The actions that the pages offer.
+    actions: Vec<&'static str>,
+    /// Whether the cluster is open to everyone.
+    insecure: bool,
+    version: &'a str,
+    /// The time of the master, in seconds since 1970.
+    now: f64,
+}
+
+/// The response to a login.
+#[derive(Serialize)]
+struct NewSession {
+    /// Absent if the cluster is open to everyone.
+    session: Option<String>,
+}
 
 fn session(api: &Api, request: &HttpRequest) -> HttpResponse {
     let subject = subject(request);
@@ -32,19 +54,19 @@ fn session(api: &Api, request: &HttpRequest) -> HttpResponse {
     };
     let actions: Vec<_> = ActionKind::ALL.iter().filter(may_try).map(|kind| kind.name()).collect();
     only_get(request).unwrap_or_else(|| {
-        HttpResponse::json(&json!({
-            "principal": request.identity.principal(),
-            "role": request.identity.role(),
-            "actions": actions,
-            "insecure": api.web.sessions.is_none(),
-            "version": api.process_info.version.meseta_version,
-            "now": seconds(api.node.clock().now().as_nanos()),
-        }))
+        HttpResponse::json(&SessionInfo {
+            principal: request.identity.principal(),
+            role: request.identity.role(),
+            actions,
+            insecure: api.web.sessions.is_none(),
+            version: &api.process_info.version.meseta_version,
+            now: seconds(api.node.clock().now().as_nanos()),
+        })
     })
 }
 
 fn log_in(api: &Api, request: &HttpRequest) -> HttpResponse {
-    grant(api, request, GrantKind::Session, |secret| json!({ "session": secret }))
+    grant(api, request, GrantKind::Session, |session| NewSession { session })
 }
 
 fn link(api: &Api, request: &HttpRequest) -> HttpResponse {
@@ -65,17 +87,17 @@ fn link(api: &Api, request: &HttpRequest) -> HttpResponse {
             let scheme = if needs_tls { "https" } else { "http" };
             let lifetime = secret.is_some().then_some(TICKET_LIFETIME.as_secs());
             let page = secret.map(|secret| format!("#/?ticket={secret}")).unwrap_or_default();
-            json!({ "url": format!("{scheme}://{host}/{page}"), "lifetime_secs": lifetime })
+            LoginLink { url: format!("{scheme}://{host}/{page}"), lifetime_secs: lifetime }
         })
     })
 }
 
 /// Responds with a new secret. An open cluster needs none.
-fn grant(
+fn grant<T: Serialize>(
     api: &Api,
     request: &HttpRequest,
     kind: GrantKind,
-    body: impl FnOnce(Option<String>) -> serde_json::Value,
+    body: impl FnOnce(Option<String>) -> T,
 ) -> HttpResponse {
     if let Some(rejection) = only_post(request, MAX_BODY_BYTES) {
         return rejection;

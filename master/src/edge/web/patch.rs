@@ -1,6 +1,6 @@
 //! Differences between two JSON values. `web/lib/live.js` applies them.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// Returns the steps from one value to another: `[path, value]` sets a part, and `[path]` removes a field.
 pub(super) fn between(old: &Value, new: &Value) -> Vec<Value> {
@@ -17,7 +17,7 @@ fn compare(old: Option<&Value>, new: &Value, path: &mut Vec<Value>, steps: &mut 
                 path.push(name.as_str().into());
                 match new.get(name) {
                     Some(value) => compare(old.get(name), value, path, steps),
-                    None => steps.push(json!([path])),
+                    None => steps.push(Value::Array(vec![path.clone().into()])),
                 }
                 path.pop();
             }
@@ -29,12 +29,14 @@ fn compare(old: Option<&Value>, new: &Value, path: &mut Vec<Value>, steps: &mut 
                 path.pop();
             }
         }
-        _ => steps.push(json!([path, new])),
+        _ => steps.push(Value::Array(vec![path.clone().into(), new.clone()])),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use protocol::{AgentId, FrameworkId, Role};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 const DEFAULT_ROWS: usize = 50;
 /// Maximum number of rows in a result, and in the map of agents, whose rows are short.
@@ -85,6 +85,26 @@ pub(super) enum SortKey<'a> {
     Text(&'a str),
 }
 
+/// The part of a list that a browser shows.
+#[derive(Serialize)]
+struct ListPage<R> {
+    /// Number of rows on all pages.
+    total: usize,
+    /// Position of the first row.
+    offset: usize,
+    /// Number of rows in each state, without the filter for a state.
+    counts: BTreeMap<&'static str, usize>,
+    rows: Vec<R>,
+}
+
+/// The result of a query that has failed.
+#[derive(Serialize)]
+struct FailedQuery<'a> {
+    error: &'a str,
+    /// The HTTP status that an endpoint would have.
+    status: u16,
+}
+
 impl WebQuery {
     /// Returns the reason why the query exceeds a limit.
     pub(super) fn exceeded_limit(&self) -> Option<String> {
@@ -110,10 +130,10 @@ impl WebQuery {
 
     /// Returns the requested page of rows, each given with its state and key, and the number of rows in each state. Only
     /// the page itself is sorted, so that the time is linear in the number of rows.
-    pub(super) fn page<'a, T>(
+    pub(super) fn page<'a, T, R: Serialize>(
         &self,
         rows: impl Iterator<Item = (&'static str, SortKey<'a>, T)>,
-        json: impl Fn(&T) -> Value,
+        describe: impl Fn(&T) -> R,
     ) -> Value {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut selected = Vec::new();
@@ -139,8 +159,8 @@ impl WebQuery {
             selected.select_nth_unstable_by(offset, order);
         }
         selected[offset..].sort_unstable_by(order);
-        let rows: Vec<_> = selected[offset..].iter().map(|(_, _, row)| json(row)).collect();
-        json!({ "total": total, "offset": offset, "counts": counts, "rows": Value::from(rows) })
+        let rows: Vec<_> = selected[offset..].iter().map(|(_, _, row)| describe(row)).collect();
+        to_result(ListPage { total, offset, counts, rows })
     }
 }
 
@@ -177,5 +197,10 @@ fn compare(one: SortKey<'_>, other: SortKey<'_>) -> Ordering {
 
 /// Returns the result of a query that has failed.
 pub(super) fn failure(status: u16, reason: &str) -> Value {
-    json!({ "error": reason, "status": status })
+    serde_json::to_value(FailedQuery { error: reason, status }).expect("a text and a number are valid JSON")
+}
+
+/// Converts a result to the untyped form in which it is compared with the previous one.
+pub(super) fn to_result(result: impl Serialize) -> Value {
+    serde_json::to_value(result).unwrap_or_else(|error| failure(500, &format!("Invalid result: {error}")))
 }

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use access::{Level, Requirement, Subject};
+use api::{ApiError, sandboxes};
 use libactor::http::{HeaderMap, HttpBody, HttpRequest};
 use libactor::sync::lock;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
-use super::query::{ViewName, WebQuery, failure};
+use super::query::{ViewName, WebQuery, failure, to_result};
 use super::{audit, history, on_other_thread, views};
 use crate::edge::Api;
 use crate::edge::access::subject;
@@ -19,18 +21,25 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Endpoints that browsers can watch, with the seconds between two requests. None of them changes anything.
 const ENDPOINTS: [(&str, u64); 7] = [
     ("/flags", 10),
-    ("/masters/status", 2),
+    (api::masters::STATUS, 2),
     ("/maintenance/schedule", 1),
     ("/maintenance/status", 1),
-    ("/jobs/list", 1),
-    ("/jobs/status", 1),
+    ("/meseta/v1/jobs", 1),
+    ("/meseta/v1/jobs/status", 1),
     // The machine itself answers this one.
-    ("/explain", 5),
+    (api::explain::EXPLAIN, 5),
 ];
 
 /// Further endpoints, which an agent answers. The result for a file is its size, so that a browser reads only new output.
 const RELAYED_ENDPOINTS: [(&str, u64); 3] =
-    [("/agents/usage", 2), ("/sandbox/browse", 3), ("/sandbox/read", 1)];
+    [(sandboxes::USAGE, 2), (sandboxes::BROWSE, 3), (sandboxes::READ, 1)];
+
+/// The result for a watched file.
+#[derive(Serialize)]
+struct FileSize {
+    /// In bytes.
+    size: Option<u64>,
+}
 
 /// A query with the request of a reader.
 #[derive(Debug)]
@@ -120,12 +129,12 @@ impl ResultSource {
                     return Some(failure(500, "The response of this endpoint is a stream"));
                 };
                 if !response.status.is_success() {
-                    return Some(failure(response.status.as_u16(), String::from_utf8_lossy(&body).trim()));
+                    let status = response.status.as_u16();
+                    return Some(failure(status, &ApiError::from_response(status, &body).message));
                 }
                 if let Some(size) = response.headers.get("x-file-size") {
-                    return Some(
-                        json!({ "size": size.to_str().ok().and_then(|size| size.parse::<u64>().ok()) }),
-                    );
+                    let size = size.to_str().ok().and_then(|size| size.parse().ok());
+                    return Some(to_result(FileSize { size }));
                 }
                 let value = super::READERS.read(body.len(), move || serde_json::from_slice(&body)).await?;
                 Some(value.unwrap_or_else(|error| failure(500, &format!("Invalid response: {error}"))))

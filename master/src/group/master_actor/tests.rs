@@ -13,10 +13,10 @@ use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
 use super::*;
+use crate::edge::admin::masters;
+use crate::edge::admin::secret_values::SecretValues;
 use crate::edge::leader::Leader;
-use crate::edge::masters;
 use crate::edge::process_info::ProcessInfo;
-use crate::edge::secret_values::SecretValues;
 use registry::replication::Input;
 
 /// Replaces the replica and shows the proposals.

@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
 
 use libactor::{Edge, Me, NodeConfig, ShellHandle, Time, shell};
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::LocalSet;

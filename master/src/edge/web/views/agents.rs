@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 
-use protocol::{AgentId, AgentInfo};
-use serde_json::{Value, json};
+use protocol::{AgentId, AgentInfo, FaultDomain};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::Selection;
 use super::amounts::{Capacity, MainAmounts};
 use crate::edge::snapshot::AgentView;
-use crate::edge::web::query::{SortKey, passes};
+use crate::edge::web::query::{SortKey, passes, to_result};
 use crate::edge::web::seconds;
 use crate::edge::web::timeline::agent_state;
 
@@ -24,6 +25,40 @@ pub(super) struct ListedAgent<'a> {
     view: Option<&'a AgentView>,
 }
 
+/// An agent in a list.
+#[derive(Serialize)]
+struct AgentRow<'a> {
+    id: &'a AgentId,
+    host: &'a str,
+    state: &'static str,
+    deactivated: bool,
+    capacity: Capacity,
+    attributes: String,
+    /// Number of tasks that hold resources.
+    tasks: u64,
+}
+
+/// An agent on its own page.
+#[derive(Serialize)]
+struct AgentDetails<'a> {
+    #[serde(flatten)]
+    row: AgentRow<'a>,
+    #[serde(flatten)]
+    registration: Option<AgentRegistration<'a>>,
+}
+
+/// The facts that the master has only about registered agents.
+#[derive(Serialize)]
+struct AgentRegistration<'a> {
+    /// As `ip:port`.
+    address: String,
+    ip: String,
+    version: &'a str,
+    domain: Option<&'a FaultDomain>,
+    registered_at: f64,
+    resources: Vec<String>,
+}
+
 impl<'a> ListedAgent<'a> {
     fn host(&self) -> &'a str {
         self.info.map_or(self.id.as_str(), |info| &info.hostname)
@@ -37,16 +72,16 @@ impl<'a> ListedAgent<'a> {
         self.info.map(|info| info.attributes.to_string()).unwrap_or_default()
     }
 
-    fn row(&self, tasks: &HashMap<&AgentId, u64>) -> Value {
-        json!({
-            "id": self.id,
-            "host": self.host(),
-            "state": self.state,
-            "deactivated": self.view.is_some_and(|view| view.deactivated),
-            "capacity": self.capacity(),
-            "attributes": self.attributes(),
-            "tasks": tasks.get(self.id).unwrap_or(&0),
-        })
+    fn row(&self, tasks: &HashMap<&AgentId, u64>) -> AgentRow<'a> {
+        AgentRow {
+            id: self.id,
+            host: self.host(),
+            state: self.state,
+            deactivated: self.view.is_some_and(|view| view.deactivated),
+            capacity: self.capacity(),
+            attributes: self.attributes(),
+            tasks: tasks.get(self.id).copied().unwrap_or(0),
+        }
     }
 }
 
@@ -80,7 +115,11 @@ impl Selection<'_> {
         counts
     }
 
-    fn agent_page(&self, tasks: &HashMap<&AgentId, u64>, json: impl Fn(&ListedAgent<'_>) -> Value) -> Value {
+    fn agent_page<'a, R: Serialize>(
+        &'a self,
+        tasks: &HashMap<&AgentId, u64>,
+        describe: impl Fn(&ListedAgent<'a>) -> R,
+    ) -> Value {
         let column = self.query.column();
         let rows = self.agents().map(|agent| {
             let key = match (column, MainAmounts::index(column)) {
@@ -93,7 +132,7 @@ impl Selection<'_> {
             };
             (agent.state, key, agent)
         });
-        self.query.page(rows, json)
+        self.query.page(rows, describe)
     }
 
     pub(super) fn agent_list(&self) -> Value {
@@ -106,21 +145,20 @@ impl Selection<'_> {
         self.agent_page(&HashMap::new(), |agent| {
             let capacity = agent.capacity();
             let used = [0, 1, 2, 3].map(|index| capacity.percent(index));
-            json!([agent.id, agent.host(), agent.state, used])
+            (agent.id, agent.host(), agent.state, used)
         })
     }
 
     pub(super) fn agent(&self) -> Option<Value> {
         let agent = self.agents().next()?;
-        let mut row = agent.row(&self.tasks_by_agent());
-        if let Some(view) = agent.view {
-            row["address"] = view.pid.address().to_string().into();
-            row["ip"] = view.pid.address().ip().to_string().into();
-            row["version"] = view.version.as_str().into();
-            row["domain"] = json!(view.info.domain);
-            row["registered_at"] = seconds(view.registered_at.as_nanos()).into();
-            row["resources"] = view.info.resources.iter().map(ToString::to_string).collect();
-        }
-        Some(row)
+        let registration = agent.view.map(|view| AgentRegistration {
+            address: view.pid.address().to_string(),
+            ip: view.pid.address().ip().to_string(),
+            version: &view.version,
+            domain: view.info.domain.as_ref(),
+            registered_at: seconds(view.registered_at.as_nanos()),
+            resources: view.info.resources.iter().map(ToString::to_string).collect(),
+        });
+        Some(to_result(AgentDetails { row: agent.row(&self.tasks_by_agent()), registration }))
     }
 }

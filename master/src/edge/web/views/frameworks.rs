@@ -1,16 +1,66 @@
 //! Views of frameworks and their offers.
 
-use serde_json::{Value, json};
+use protocol::{AgentId, Capability, FrameworkId, OfferId, Role};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::amounts::MainAmounts;
 use super::{Selection, labels};
 use crate::edge::snapshot::FrameworkView;
-use crate::edge::web::query::{SortKey, passes};
+use crate::edge::web::query::{SortKey, passes, to_result};
 use crate::edge::web::seconds;
 use crate::edge::web::timeline::shorten;
 
 /// Label with the resources of the task that a framework wants to launch, so that pages can explain why it waits.
 const NEEDS_LABEL: &str = "meseta.task_resources";
+
+/// A framework in a list.
+#[derive(Serialize)]
+struct FrameworkRow<'a> {
+    id: &'a FrameworkId,
+    name: &'a str,
+    state: &'static str,
+    user: &'a str,
+    roles: Vec<&'a Role>,
+    tasks: usize,
+    /// The value of [`NEEDS_LABEL`].
+    needs: Option<&'a str>,
+    offers: usize,
+    /// The resources of its tasks and executors.
+    amounts: MainAmounts,
+    registered_at: Option<f64>,
+}
+
+/// A framework on its own page.
+#[derive(Serialize)]
+struct FrameworkDetails<'a> {
+    #[serde(flatten)]
+    row: FrameworkRow<'a>,
+    principal: Option<&'a str>,
+    host: Option<&'a str>,
+    webui_url: Option<&'a str>,
+    checkpoint: bool,
+    /// In seconds.
+    failover_timeout: u64,
+    capabilities: Vec<&'a Capability>,
+    labels: Vec<String>,
+    unregistered_at: Option<f64>,
+}
+
+/// An offer in a list.
+#[derive(Serialize)]
+struct OfferRow<'a> {
+    id: &'a OfferId,
+    state: &'static str,
+    framework_id: &'a FrameworkId,
+    /// The name of the framework.
+    framework: &'a str,
+    agent_id: &'a AgentId,
+    host: &'a str,
+    role: &'a Role,
+    amounts: MainAmounts,
+    made_at: f64,
+}
 
 /// Returns the state of a framework. It waits if it wants offers and has no task.
 pub(super) fn state(view: &FrameworkView) -> &'static str {
@@ -29,20 +79,20 @@ fn used(view: &FrameworkView) -> MainAmounts {
     MainAmounts::of(tasks.chain(executors).flatten())
 }
 
-fn row(view: &FrameworkView) -> Value {
+fn row(view: &FrameworkView) -> FrameworkRow<'_> {
     let needs = view.info.labels.iter().find(|label| label.key == NEEDS_LABEL);
-    json!({
-        "id": view.id,
-        "name": shorten(&view.info.name),
-        "state": state(view),
-        "user": shorten(&view.info.user),
-        "roles": view.info.roles,
-        "tasks": view.tasks.len(),
-        "needs": needs.and_then(|label| label.value.as_deref()).map(shorten),
-        "offers": view.offers.len(),
-        "amounts": used(view),
-        "registered_at": view.registered_at.map(|at| seconds(at.as_nanos())),
-    })
+    FrameworkRow {
+        id: &view.id,
+        name: shorten(&view.info.name),
+        state: state(view),
+        user: shorten(&view.info.user),
+        roles: view.info.roles.iter().collect(),
+        tasks: view.tasks.len(),
+        needs: needs.and_then(|label| label.value.as_deref()).map(shorten),
+        offers: view.offers.len(),
+        amounts: used(view),
+        registered_at: view.registered_at.map(|at| seconds(at.as_nanos())),
+    }
 }
 
 impl Selection<'_> {
@@ -71,21 +121,23 @@ impl Selection<'_> {
             };
             (state(view), key, view)
         });
-        query.page(rows, |view| row(view))
+        query.page(rows, |&view| row(view))
     }
 
     pub(super) fn framework(&self) -> Option<Value> {
         let view = self.frameworks().next()?;
-        let (mut row, info) = (row(view), &view.info);
-        row["principal"] = json!(info.principal);
-        row["host"] = json!(info.hostname);
-        row["webui_url"] = json!(info.webui_url);
-        row["checkpoint"] = info.checkpoint.into();
-        row["failover_timeout"] = info.failover_timeout.as_secs().into();
-        row["capabilities"] = json!(info.capabilities);
-        row["labels"] = labels(&info.labels).into();
-        row["unregistered_at"] = view.unregistered_at.map(|at| seconds(at.as_nanos())).into();
-        Some(row)
+        let info = &view.info;
+        Some(to_result(FrameworkDetails {
+            row: row(view),
+            principal: info.principal.as_deref(),
+            host: info.hostname.as_deref(),
+            webui_url: info.webui_url.as_deref(),
+            checkpoint: info.checkpoint,
+            failover_timeout: info.failover_timeout.as_secs(),
+            capabilities: info.capabilities.iter().collect(),
+            labels: labels(&info.labels),
+            unregistered_at: view.unregistered_at.map(|at| seconds(at.as_nanos())),
+        }))
     }
 
     pub(super) fn offer_list(&self) -> Value {
@@ -112,18 +164,16 @@ impl Selection<'_> {
             let state = if offer.held { "held" } else { "sent" };
             (state, key, (state, view, id, offer))
         });
-        query.page(rows, |(state, view, id, offer)| {
-            json!({
-                "id": id,
-                "state": state,
-                "framework_id": view.id,
-                "framework": shorten(&view.info.name),
-                "agent_id": offer.agent_id,
-                "host": self.host(&offer.agent_id),
-                "role": offer.role,
-                "amounts": MainAmounts::of(&offer.resources),
-                "made_at": seconds(offer.made_at.as_nanos()),
-            })
+        query.page(rows, |&(state, view, id, offer)| OfferRow {
+            id,
+            state,
+            framework_id: &view.id,
+            framework: shorten(&view.info.name),
+            agent_id: &offer.agent_id,
+            host: self.host(&offer.agent_id),
+            role: &offer.role,
+            amounts: MainAmounts::of(&offer.resources),
+            made_at: seconds(offer.made_at.as_nanos()),
         })
     }
 }

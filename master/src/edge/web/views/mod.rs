@@ -7,10 +7,11 @@ mod tasks;
 
 use std::collections::BTreeMap;
 
-use protocol::{AgentId, Label};
-use serde_json::{Value, json};
+use protocol::{AgentId, FrameworkId, Label, TaskId};
+use serde::Serialize;
+use serde_json::Value;
 
-use super::query::{SortKey, StateView, WebQuery, failure, passes};
+use super::query::{SortKey, StateView, WebQuery, failure, passes, to_result};
 use super::seconds;
 use super::timeline::{Timeline, TimelineEvent};
 use crate::edge::snapshot::Snapshot;
@@ -23,6 +24,32 @@ struct Selection<'a> {
     query: &'a WebQuery,
     snapshot: &'a Snapshot,
     timeline: &'a Timeline,
+}
+
+/// The figures of the start page. The maps have numbers by state.
+#[derive(Serialize)]
+struct Overview<'a> {
+    cluster: Option<&'a str>,
+    /// Host name of the leading master.
+    leader: &'a str,
+    elected_at: f64,
+    capacity: Capacity,
+    agents: BTreeMap<&'static str, u64>,
+    frameworks: BTreeMap<&'static str, u64>,
+    tasks: BTreeMap<&'static str, u64>,
+}
+
+/// A [`TimelineEvent`] in a list.
+#[derive(Serialize)]
+struct EventRow<'a> {
+    at: f64,
+    kind: &'static str,
+    state: &'static str,
+    name: &'a str,
+    message: &'a str,
+    task_id: Option<&'a TaskId>,
+    agent_id: Option<&'a AgentId>,
+    framework_id: Option<&'a FrameworkId>,
 }
 
 /// Computes the result of a query.
@@ -49,7 +76,7 @@ pub(super) fn result(
         StateView::Agent => selection.agent().unwrap_or_else(|| unknown("agent")),
         StateView::Frameworks => selection.framework_list(),
         StateView::Framework => selection.framework().unwrap_or_else(|| unknown("framework")),
-        StateView::Roles => json!(RolesPage(&snapshot)),
+        StateView::Roles => to_result(RolesPage(&snapshot)),
         StateView::Offers => selection.offer_list(),
         StateView::Events => selection.event_list(rights.is_some()),
     }
@@ -58,14 +85,14 @@ pub(super) fn result(
 impl Selection<'_> {
     fn summary(&self) -> Value {
         let snapshot = self.snapshot;
-        json!({
-            "cluster": snapshot.cluster,
-            "leader": snapshot.info.hostname,
-            "elected_at": seconds(snapshot.started_at.as_nanos()),
-            "capacity": Capacity::of_cluster(snapshot),
-            "agents": count(self.agents().map(|agent| agent.state)),
-            "frameworks": count(snapshot.all_frameworks().map(|framework| frameworks::state(framework))),
-            "tasks": count(self.tasks().map(|(_, view)| tasks::group(view.task.state))),
+        to_result(Overview {
+            cluster: snapshot.cluster.as_deref(),
+            leader: &snapshot.info.hostname,
+            elected_at: seconds(snapshot.started_at.as_nanos()),
+            capacity: Capacity::of_cluster(snapshot),
+            agents: count(self.agents().map(|agent| agent.state)),
+            frameworks: count(snapshot.all_frameworks().map(|framework| frameworks::state(framework))),
+            tasks: count(self.tasks().map(|(_, view)| tasks::group(view.task.state))),
         })
     }
 
@@ -110,24 +137,24 @@ impl Selection<'_> {
             };
             (event.kind, key, event)
         });
-        query.page(rows, |event| {
-            json!({
-                "at": seconds(event.at.as_nanos()),
-                "kind": event.kind,
-                "state": event.state,
-                "name": event.name,
-                "message": event.message,
-                "task_id": event.task,
-                "agent_id": event.agent,
-                "framework_id": event.framework,
-            })
+        query.page(rows, |&event| EventRow {
+            at: seconds(event.at.as_nanos()),
+            kind: event.kind,
+            state: event.state,
+            name: &event.name,
+            message: &event.message,
+            task_id: event.task.as_ref(),
+            agent_id: event.agent.as_ref(),
+            framework_id: event.framework.as_ref(),
         })
     }
 }
 
 fn count<T: Ord>(items: impl Iterator<Item = T>) -> BTreeMap<T, u64> {
     let mut counts = BTreeMap::new();
-    items.for_each(|item| *counts.entry(item).or_default() += 1);
+    for item in items {
+        *counts.entry(item).or_default() += 1;
+    }
     counts
 }
 

@@ -4,20 +4,62 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use protocol::{Task, TaskState, TaskStatus};
-use serde_json::{Value, json};
+use protocol::{AgentId, ExecutorId, FrameworkId, TaskId, TaskState, TaskStatus};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::amounts::MainAmounts;
 use super::{Selection, labels};
+use crate::edge::sandboxes::tasks::job;
 use crate::edge::snapshot::{FrameworkView, TaskView};
 use crate::edge::v0;
 use crate::edge::web::history::{INTERVAL, PERIOD};
-use crate::edge::web::query::{SortKey, passes};
+use crate::edge::web::query::{SortKey, passes, to_result};
 use crate::edge::web::seconds;
 use crate::edge::web::timeline::shorten;
 
-/// Label with the name of a task's job.
-const JOB_LABEL: &str = "meseta.job";
+/// A task in a list.
+#[derive(Serialize)]
+struct TaskRow<'a> {
+    id: &'a TaskId,
+    name: &'a str,
+    state: &'static str,
+    ended: bool,
+    healthy: Option<bool>,
+    message: Option<&'a str>,
+    framework_id: &'a FrameworkId,
+    /// The name of the framework.
+    framework: &'a str,
+    job: Option<&'a str>,
+    agent_id: &'a AgentId,
+    host: &'a str,
+    amounts: MainAmounts,
+    started_at: Option<f64>,
+    updated_at: Option<f64>,
+}
+
+/// A task on its own page.
+#[derive(Serialize)]
+struct TaskDetails<'a> {
+    #[serde(flatten)]
+    row: TaskRow<'a>,
+    statuses: Vec<StatusRow<'a>>,
+    executor_id: &'a ExecutorId,
+    user: &'a str,
+    labels: Vec<String>,
+    /// The task as `/state` shows it.
+    definition: v0::tasks::Task<'a>,
+}
+
+/// An entry in the history of a task.
+#[derive(Serialize)]
+struct StatusRow<'a> {
+    at: Option<f64>,
+    state: &'static str,
+    message: Option<&'a str>,
+    reason: Option<&'static str>,
+    exit_status: Option<i32>,
+}
 
 /// Returns the filter that selects a state.
 pub(super) fn group(state: TaskState) -> &'static str {
@@ -29,10 +71,6 @@ pub(super) fn group(state: TaskState) -> &'static str {
         TaskState::Unreachable => "unreachable",
         _ => "failed",
     }
-}
-
-fn job(task: &Task) -> Option<&str> {
-    task.labels.iter().find(|label| label.key == JOB_LABEL)?.value.as_deref()
 }
 
 fn nanos(status: Option<&TaskStatus>) -> Option<u64> {
@@ -82,48 +120,48 @@ impl Selection<'_> {
             };
             (group(task.state), key, (framework, view))
         });
-        query.page(rows, |(framework, view)| self.task_row(framework, view))
+        query.page(rows, |&(framework, view)| self.task_row(framework, view))
     }
 
-    fn task_row(&self, framework: &FrameworkView, view: &TaskView) -> Value {
-        let (task, last) = (&view.task, view.task.statuses.last());
-        json!({
-            "id": task.task_id,
-            "name": shorten(&task.name),
-            "state": task.state.name(),
-            "ended": task.state.is_terminal(),
-            "healthy": last.and_then(|status| status.healthy),
-            "message": last.and_then(|status| status.message.as_deref()).map(shorten),
-            "framework_id": framework.id,
-            "framework": shorten(&framework.info.name),
-            "job": job(task).map(shorten),
-            "agent_id": task.agent_id,
-            "host": self.host(&task.agent_id),
-            "amounts": MainAmounts::of(&task.resources),
-            "started_at": nanos(task.statuses.first()).map(seconds),
-            "updated_at": nanos(last).map(seconds),
-        })
+    fn task_row<'a>(&'a self, framework: &'a FrameworkView, view: &'a TaskView) -> TaskRow<'a> {
+        let task = &view.task;
+        let last = task.statuses.last();
+        TaskRow {
+            id: &task.task_id,
+            name: shorten(&task.name),
+            state: task.state.name(),
+            ended: task.state.is_terminal(),
+            healthy: last.and_then(|status| status.healthy),
+            message: last.and_then(|status| status.message.as_deref()).map(shorten),
+            framework_id: &framework.id,
+            framework: shorten(&framework.info.name),
+            job: job(task).map(shorten),
+            agent_id: &task.agent_id,
+            host: self.host(&task.agent_id),
+            amounts: MainAmounts::of(&task.resources),
+            started_at: nanos(task.statuses.first()).map(seconds),
+            updated_at: nanos(last).map(seconds),
+        }
     }
 
     pub(super) fn task(&self) -> Option<Value> {
         let (framework, view) = self.tasks().next()?;
         let task = &view.task;
-        let status = |status: &TaskStatus| {
-            json!({
-                "at": nanos(Some(status)).map(seconds),
-                "state": status.state.name(),
-                "message": status.message,
-                "reason": status.reason.map(|reason| reason.as_str()),
-                "exit_status": status.exit_status,
-            })
-        };
-        let mut row = self.task_row(framework, view);
-        row["statuses"] = task.statuses.iter().map(status).collect();
-        row["executor_id"] = task.executor_id.as_str().into();
-        row["user"] = task.user.as_deref().unwrap_or(&framework.info.user).into();
-        row["labels"] = labels(&task.labels).into();
-        row["definition"] = json!(v0::tasks::Task(view));
-        Some(row)
+        let statuses = task.statuses.iter().map(|status| StatusRow {
+            at: nanos(Some(status)).map(seconds),
+            state: status.state.name(),
+            message: status.message.as_deref(),
+            reason: status.reason.map(|reason| reason.as_str()),
+            exit_status: status.exit_status,
+        });
+        Some(to_result(TaskDetails {
+            row: self.task_row(framework, view),
+            statuses: statuses.collect(),
+            executor_id: &task.executor_id,
+            user: task.user.as_deref().unwrap_or(&framework.info.user),
+            labels: labels(&task.labels),
+            definition: v0::tasks::Task(view),
+        }))
     }
 
     /// Returns the resources of the selected tasks by second, from their starts and ends. This needs no samples for each agent,
@@ -145,7 +183,7 @@ impl Selection<'_> {
         let mut used = MainAmounts::default();
         let sample = |(at, [started, ended]): (u64, [MainAmounts; 2])| {
             used = used.plus(started).minus(ended);
-            (at.to_string(), json!(used))
+            (at.to_string(), to_result(used))
         };
         changes.into_iter().map(sample).collect()
     }

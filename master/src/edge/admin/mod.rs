@@ -1,0 +1,23 @@
+//! Endpoints by which operators and administrators change the cluster.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`tokens`], [`secrets`] | tokens, revoked nodes, and secrets for tasks |
+//! | [`administrator`] | the check of their clients, and their requests to the replica |
+//! | [`secret_values`] | the encryption of secrets |
+//! | [`can_i`] | explains permissions |
+//! | [`masters`] | endpoints of the replica: members and registry |
+//! | [`changes`], [`weights`], [`quotas`], [`maintenance`] | Mesos's older endpoints that change something |
+//! | [`whitelist`] | the file with the hosts whose agents are offered |
+
+mod administrator;
+pub(super) mod can_i;
+pub(super) mod changes;
+pub(super) mod maintenance;
+pub(crate) mod masters;
+pub(super) mod quotas;
+pub(crate) mod secret_values;
+pub(super) mod secrets;
+pub(super) mod tokens;
+pub(super) mod weights;
+pub(crate) mod whitelist;

@@ -1,0 +1,227 @@
+//! Meseta's own API below [`api::PREFIX`]: the table of its endpoints, their router, and their description.
+//!
+//! The node authenticates a client, and [`access`](super::access) checks the requirement of the endpoint,
+//! before the router is called. The scheduler of jobs adds its endpoints with an actor of its own.
+
+use std::sync::Arc;
+
+use ::access::{Level, Requirement};
+use api::{ApiError, ErrorCode};
+use axum::Router;
+use axum::routing::{MethodRouter, get, post};
+use libactor::http::{HttpRequest, HttpResponse};
+use utoipa::OpenApi;
+
+use super::Api;
+use super::admin::{can_i, secrets, tokens};
+use super::operator::over_get;
+use super::sandboxes::{container_relay, inspection, tasks};
+use super::scheduler::explain;
+
+/// Start of the paths that the scheduler of jobs serves, if it runs in this master.
+const JOBS: &str = "/meseta/v1/jobs";
+
+/// The masters that can handle a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ServedBy {
+    Any,
+    /// Only the leader; other masters redirect to it.
+    Leader,
+}
+
+/// An endpoint of the API.
+pub(super) struct Endpoint {
+    pub(super) path: &'static str,
+    /// The path that the endpoint had before the API got versions.
+    pub(super) old_path: Option<&'static str>,
+    /// The line in `/help`.
+    pub(super) help: &'static str,
+    served_by: ServedBy,
+    /// The permission that every request needs. Handlers also check the objects of a request.
+    requirement: fn() -> Requirement,
+    /// Maximum size of a request body, in bytes, if it is below the limit of the server.
+    max_body_bytes: Option<usize>,
+    handler: fn() -> MethodRouter<Arc<Api>>,
+}
+
+impl Endpoint {
+    /// Describes an endpoint of the leader that filters its response, or lets the machine decide.
+    const fn new(path: &'static str, help: &'static str, handler: fn() -> MethodRouter<Arc<Api>>) -> Self {
+        Self {
+            path,
+            old_path: None,
+            help,
+            served_by: ServedBy::Leader,
+            requirement: || Requirement::Level(Level::Viewer),
+            max_body_bytes: None,
+            handler,
+        }
+    }
+
+    const fn formerly(self, old_path: &'static str) -> Self {
+        Self { old_path: Some(old_path), ..self }
+    }
+
+    const fn requiring(self, requirement: fn() -> Requirement) -> Self {
+        Self { requirement, ..self }
+    }
+
+    /// Lets the replica of any master serve the endpoint, for administrators. The replica redirects changes.
+    const fn of_registry(self, max_body_bytes: usize) -> Self {
+        Self {
+            served_by: ServedBy::Any,
+            requirement: || Requirement::Level(Level::Admin),
+            max_body_bytes: Some(max_body_bytes),
+            ..self
+        }
+    }
+
+    /// Handles a request whose sender has met the requirement.
+    pub(super) async fn respond(&self, api: &Api, router: Router, request: HttpRequest) -> HttpResponse {
+        if self.served_by == ServedBy::Leader
+            && let Some(redirect) = api.gate.redirect(&request)
+        {
+            return router::with_error_code(redirect);
+        }
+        if let Some(limit) = self.max_body_bytes.filter(|limit| request.body.len() > *limit) {
+            let reason = format!("The body is longer than {limit} bytes");
+            return router::error_response(&ApiError::new(ErrorCode::TooLarge, reason));
+        }
+        // Browsers must not guess a type from contents that a task has written.
+        router::serve(router, request).await.with_header("x-content-type-options", "nosniff")
+    }
+}
+
+/// All endpoints of the master. Each handler is also listed in [`MasterApi`].
+pub(super) static ENDPOINTS: [Endpoint; 19] = [
+    Endpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks))
+        .formerly("/tasks/find"),
+    Endpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
+    Endpoint::new(api::explain::EXPLAIN, "why a framework gets no offers", || get(explain::explain))
+        .formerly("/explain"),
+    Endpoint::new(api::permissions::CAN_I, "explains permissions", || post(can_i::can_i)).formerly("/can-i"),
+    Endpoint::new(api::mesos::OPERATOR, "reading calls of the operator API", || {
+        get(over_get::read_operator_api)
+    }),
+    Endpoint::new(api::sandboxes::OUTPUT, "the output of a task", || get(inspection::read_output))
+        .formerly("/sandbox/output"),
+    Endpoint::new(api::sandboxes::READ, "a part of a task's file", || get(inspection::read_file))
+        .formerly("/sandbox/read"),
+    Endpoint::new(api::sandboxes::BROWSE, "a directory of a task", || get(inspection::browse_directory))
+        .formerly("/sandbox/browse"),
+    Endpoint::new(api::sandboxes::DOWNLOAD, "a whole file of a task", || get(inspection::download_file))
+        .formerly("/sandbox/download"),
+    Endpoint::new(api::sandboxes::USAGE, "usage of an agent's containers", || get(inspection::agent_usage))
+        .formerly("/agents/usage")
+        .requiring(|| Requirement::endpoint("/monitor/statistics")),
+    Endpoint::new(api::sandboxes::CONTAINERS, "relays calls on containers", || {
+        post(container_relay::relay_call)
+    })
+    .formerly("/agents/containers")
+    .requiring(|| Requirement::Level(Level::Framework)),
+    Endpoint::new(api::tokens::LIST, "tokens and revoked nodes", || get(tokens::list_tokens))
+        .formerly("/tokens")
+        .of_registry(tokens::MAX_BODY_BYTES),
+    Endpoint::new(api::tokens::CREATE, "creates a token", || post(tokens::create_token))
+        .formerly("/tokens/create")
+        .of_registry(tokens::MAX_BODY_BYTES),
+    Endpoint::new(api::tokens::REVOKE, "revokes a token", || post(tokens::revoke_token))
+        .formerly("/tokens/revoke")
+        .of_registry(tokens::MAX_BODY_BYTES),
+    Endpoint::new(api::tokens::ROTATE, "replaces the join tokens", || post(tokens::rotate_join_tokens))
+        .formerly("/tokens/rotate")
+        .of_registry(tokens::MAX_BODY_BYTES),
+    Endpoint::new(api::tokens::REVOKE_NODE, "rejects the certificates of a node", || {
+        post(tokens::revoke_node)
+    })
+    .formerly("/nodes/revoke")
+    .of_registry(tokens::MAX_BODY_BYTES),
+    Endpoint::new(api::secrets::LIST, "secrets without their values", || get(secrets::list_secrets))
+        .formerly("/secrets")
+        .of_registry(secrets::MAX_BODY_BYTES),
+    Endpoint::new(api::secrets::SET, "stores a secret", || post(secrets::set_secret))
+        .formerly("/secrets/set")
+        .of_registry(secrets::MAX_BODY_BYTES),
+    Endpoint::new(api::secrets::REMOVE, "removes a secret", || post(secrets::remove_secret))
+        .formerly("/secrets/remove")
+        .of_registry(secrets::MAX_BODY_BYTES),
+];
+
+#[derive(OpenApi)]
+#[openapi(paths(
+    tasks::find_tasks,
+    tasks::kill_task,
+    explain::explain,
+    can_i::can_i,
+    over_get::read_operator_api,
+    inspection::read_output,
+    inspection::read_file,
+    inspection::browse_directory,
+    inspection::download_file,
+    inspection::agent_usage,
+    container_relay::relay_call,
+    tokens::list_tokens,
+    tokens::create_token,
+    tokens::revoke_token,
+    tokens::rotate_join_tokens,
+    tokens::revoke_node,
+    secrets::list_secrets,
+    secrets::set_secret,
+    secrets::remove_secret,
+))]
+struct MasterApi;
+
+/// Returns the master's part of `docs/openapi.json`.
+pub fn openapi() -> utoipa::openapi::OpenApi {
+    MasterApi::openapi()
+}
+
+/// Returns the router of all endpoints.
+pub(super) fn router(api: &Arc<Api>) -> Router {
+    let mut router = Router::new();
+    for endpoint in &ENDPOINTS {
+        router = router.route(endpoint.path, (endpoint.handler)());
+    }
+    router.with_state(api.clone())
+}
+
+/// Returns the requirement of a route, if it belongs to this API now or did before. The old path of an
+/// endpoint has the requirement of the new one.
+pub(super) fn requirement(route: &str) -> Option<Requirement> {
+    if route == api::PREFIX {
+        return Some(Requirement::Level(Level::Viewer));
+    }
+    let endpoint = ENDPOINTS.iter().find(|one| one.path == route || one.old_path == Some(route))?;
+    Some((endpoint.requirement)())
+}
+
+/// Responds to a path below the prefix that no endpoint has.
+pub(super) fn unknown_path(api: &Api, request: &HttpRequest) -> HttpResponse {
+    // The scheduler of jobs installs its endpoints after those of the master.
+    if api.node.readiness().is_starting() {
+        return router::with_error_code(HttpResponse::retry_soon("the process is starting"));
+    }
+    let error = if request.path.starts_with(JOBS) {
+        let advice =
+            "the master runs no jobs; remove its flag --no-jobs, or name the scheduler with --scheduler";
+        ApiError::new(ErrorCode::UnknownEndpoint, advice)
+    } else {
+        router::unknown_endpoint(&request.path)
+    };
+    router::error_response(&error)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_description_lists_exactly_the_endpoints_that_are_served() {
+        let described = openapi().paths.paths;
+        let served: BTreeSet<_> = ENDPOINTS.iter().map(|endpoint| endpoint.path).collect();
+        assert_eq!(described.keys().map(String::as_str).collect::<BTreeSet<_>>(), served);
+        assert!(served.iter().all(|path| path.starts_with(api::PREFIX)), "{served:?}");
+    }
+}
