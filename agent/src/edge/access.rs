@@ -47,7 +47,7 @@ fn requirement(actor: &str, request: &HttpRequest) -> Requirement {
             Requirement::Nothing
         }
         (_, "/flags") => Requirement::all(ActionKind::ViewFlags),
-        (_, "/images") => Requirement::all(ActionKind::ViewContainer),
+        (_, ::api::images::LIST) => Requirement::all(ActionKind::ViewContainer),
         (_, "/containers") => Requirement::endpoint("/containers"),
         (_, "/monitor/statistics" | "/monitor/statistics.json") => {
             Requirement::endpoint("/monitor/statistics")

@@ -34,7 +34,7 @@ pub(crate) fn install<E: Edge<Agent>>(api: &Arc<Api>, install: &mut ShellInstall
     route.add("/api/v1/executor", "Executor API (POST).", executor_api::handle);
     route.add("/state", "State of the agent with its frameworks, executors and tasks.", state);
     route.add("/state.json", "Same as /state.", state);
-    route.add("/images", "Images in the store of the agent.", super::images::list);
+    route.add(::api::images::LIST, "Images in the store of the agent.", super::images::list);
     route.add("/flags", "The agent's flags.", flags);
     route.add("/health", "200 while the agent is running.", |_, _| async {
         HttpResponse::empty(StatusCode::OK)
