@@ -15,6 +15,7 @@ mod http;
 mod masters;
 mod mesos_compatibility;
 mod odd_requests;
+mod openapi;
 mod operations;
 mod scheduler_drill;
 mod sharing;
