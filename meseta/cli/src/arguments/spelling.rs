@@ -154,7 +154,9 @@ pub fn for_display(command: Command) -> Command {
         let name = if is_on || has_no_default { format!("[no-]{name}") } else { name };
         let mut shown = Arg::new(flag.get_id().clone()).long(name).action(ArgAction::SetTrue);
         shown = shown.short(flag.get_short()).hide(flag.is_hide_set());
-        shown = shown.help_heading(flag.get_help_heading().map(str::to_owned).map(clap::builder::Str::from));
+        if let Some(heading) = flag.get_help_heading() {
+            shown = shown.help_heading(heading.to_owned());
+        }
         let help = flag.get_long_help().or(flag.get_help()).map(ToString::to_string).unwrap_or_default();
         shown.help(if is_on { format!("{help} [default: on]") } else { help })
     };

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use client::Client;
 use protocol::notation::Span;
-use protocol::wire::v1::maintenance::{MaintenanceWindow, Schedule};
+use protocol::wire::v1::maintenance::{Schedule, Window};
 use protocol::wire::v1::{DurationInfo, MachineId, TimeInfo, Unavailability};
 use serde::Serialize;
 
@@ -63,7 +63,7 @@ impl MaintenanceVerb {
                     let machine_ids: Vec<MachineId> = target.hosts.iter().map(known_or_new).collect();
                     remove(&mut schedule, &machine_ids);
                     let unavailability = unavailability(client, delay, duration)?;
-                    schedule.windows.push(MaintenanceWindow { machine_ids, unavailability });
+                    schedule.windows.push(Window { machine_ids, unavailability });
                     client.set_maintenance_schedule(schedule).context("cannot schedule the maintenance")
                 })
             }
@@ -112,14 +112,18 @@ fn find(schedule: &Schedule, host: &str) -> Option<MachineId> {
     let is_address = host.parse::<IpAddr>().is_ok();
     let host = host.to_lowercase();
     let mut machines = schedule.windows.iter().flat_map(|window| &window.machine_ids);
-    machines.find(|machine| host == *if is_address { &machine.ip } else { &machine.hostname }).cloned()
+    let is_host = |machine: &&MachineId| {
+        let name = if is_address { &machine.ip } else { &machine.hostname };
+        name.as_ref() == Some(&host)
+    };
+    machines.find(is_host).cloned()
 }
 
 fn new_machine(host: &str) -> MachineId {
     if host.parse::<IpAddr>().is_ok() {
-        MachineId { ip: host.to_owned(), ..MachineId::default() }
+        MachineId { ip: Some(host.to_owned()), hostname: None }
     } else {
-        MachineId { hostname: host.to_owned(), ..MachineId::default() }
+        MachineId { hostname: Some(host.to_owned()), ip: None }
     }
 }
 
@@ -162,10 +166,11 @@ fn listing(client: &Client) -> anyhow::Result<Listing> {
     let status = client.maintenance_status().context("cannot read the status of the maintenance")?;
     let seconds = |nanoseconds: i64| nanoseconds as f64 / 1e9;
     let mut listing = Listing::new(&["HOST", "STATE", "START", "DURATION"], &[]);
-    for MaintenanceWindow { machine_ids, unavailability } in &schedule.windows {
+    for Window { machine_ids, unavailability } in &schedule.windows {
         for machine in machine_ids {
+            let mut names = machine.hostname.iter().chain(&machine.ip);
             let window = ListedWindow {
-                host: if machine.hostname.is_empty() { &machine.ip } else { &machine.hostname },
+                host: names.find(|name| !name.is_empty()).map_or("", String::as_str),
                 state: if status.down_machines.contains(machine) { "down" } else { "scheduled" },
                 start: seconds(unavailability.start.nanoseconds),
                 duration_secs: unavailability.duration.as_ref().map(|length| seconds(length.nanoseconds)),

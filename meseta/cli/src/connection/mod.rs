@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::{Client, Cluster, Selection};
-use libactor::Address;
+use libactor::detect::Address;
 use protocol::notation::Span;
 
 use crate::output::print_error;

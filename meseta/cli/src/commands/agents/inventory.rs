@@ -216,7 +216,7 @@ impl fmt::Display for KnownAgent {
 
 #[cfg(test)]
 pub mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
