@@ -1,35 +1,46 @@
 //! The built-in scheduler: it keeps services running, and runs batch jobs and scheduled jobs.
 //!
-//! The scheduler is a framework. It uses `scheduler-driver`, the masters' key-value store and the list of agents, as any other may.
+//! The scheduler is a framework. It uses `scheduler-driver`, the masters' key-value store and the list of agents,
+//! as any other may. The job file and the types of its API are in the crate `api`. The APIs of Marathon and Chronos
+//! are [adapters](http::Adapter) in the crate `marathon`.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`spec`] | the job file |
 //! | [`core`] | the machine, which makes all decisions |
 //! | `launch` | the Mesos tasks for an instance of a job |
 //! | [`storage`] | the machine's records in the key-value store |
-//! | `api` | HTTP: Meseta's own API, Marathon's and Chronos's |
-//! | [`report`] | the responses of Meseta's own API |
+//! | [`http`] | the routes of the API, and the permissions of its clients |
 //! | [`shell`] | runs the machine with its drivers |
-//! | [`discovery`] | DNS records and HAProxy's configuration for running tasks |
+//! | [`discovery`] | the DNS server and the load balancer for running tasks |
+//! | `model` | with the feature `model`: a small cluster for tests |
 //!
 //! ```
-//! let spec = jobs::spec::JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = './sim.sh'\narray = '0-499%20'")?;
-//! assert_eq!(spec.size(), 500);
-//! # Ok::<(), String>(())
+//! use std::time::Duration;
+//!
+//! use api::job_file::JobSpec;
+//! use jobs::core::{Jobs, Submission, Tables};
+//! use libactor::{Machine, Time};
+//!
+//! let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = './sim.sh'")?;
+//! let mut jobs = Jobs::recover(Tables::default(), Duration::from_secs(3600), 1, Time::default());
+//! jobs.submit(vec![Submission { spec, ..Submission::default() }])?;
+//! jobs.tick(Time::default(), &mut Vec::new());
+//! assert_eq!(jobs.explain(&"sim".into()), "waits for agents: none is connected and active");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod api;
+#![warn(missing_docs)]
+
 pub mod core;
 pub mod discovery;
-mod json;
+pub mod http;
 mod launch;
-mod limits;
-pub mod report;
+pub mod limits;
+#[cfg(any(test, feature = "model"))]
+pub mod model;
 pub mod shell;
-pub mod spec;
 pub mod storage;
+pub mod time;
 
-#[doc(hidden)]
-pub use api::respond_without_shell;
-pub use launch::JOB_LABEL;
+pub use http::openapi;
+pub use launch::{JOB_LABEL, sidecar_id};

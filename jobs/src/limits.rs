@@ -1,20 +1,8 @@
-//! Bounds and timeouts of the scheduler.
+//! Bounds and timeouts of the scheduler. Those of a single job are in [`api::job_file::limits`].
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// Maximum length of a job's name, in bytes: task IDs contain it, and have at most 255.
-pub(crate) const MAX_NAME_BYTES: usize = 128;
-/// Maximum size of a job's description as JSON, in bytes. A version with its original must fit into a value of the store.
-pub(crate) const MAX_SPEC_BYTES: usize = 256 << 10;
-/// Maximum number of tasks of a job at one time. The indices between them must fit into one `Ranges`.
-pub(crate) const MAX_INSTANCES: u32 = 30_000;
-/// Maximum number of tasks of an array.
-pub(crate) const MAX_ARRAY_TASKS: u32 = 10_000_000;
-/// Maximum number of nodes of a gang: the list of their hosts must fit into a variable.
-pub(crate) const MAX_NODES: u32 = 1000;
-/// Maximum number of ports, volumes, constraints or sidecars of a job.
-pub(crate) const MAX_LIST_ITEMS: usize = 64;
 /// Maximum number of jobs, including ended ones.
 pub(crate) const MAX_JOBS: usize = 100_000;
 /// Maximum number of frameworks. Each one has a thread.
@@ -29,6 +17,8 @@ pub(crate) const MAX_STORED_BYTES: u64 = 256 << 20;
 pub(crate) const MAX_VERSIONS: usize = 50;
 /// Number of ended tasks of a job that are retained.
 pub(crate) const MAX_ENDED_TASKS: usize = 1000;
+/// Number of ended attached jobs of each owner that are retained, besides those that have just ended.
+pub(crate) const MAX_ENDED_ATTACHED: usize = 100;
 /// Number of runs of a scheduled job that are retained, and that may be active at once.
 pub(crate) const MAX_RUNS: usize = 100;
 /// Number of events of a job that are retained.
@@ -40,7 +30,7 @@ pub(crate) const MAX_RETRYING: usize = 1000;
 /// Maximum number of tasks that are launched or reconciled in one turn. A driver queues at most 4,096 replies.
 pub(crate) const TASKS_PER_TURN: usize = 2000;
 /// Service ports that are assigned automatically. Source: Marathon.
-pub(crate) const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
+pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
 /// Minimum delay after a failed launch.
 pub(crate) const MIN_LAUNCH_DELAY: Duration = Duration::from_secs(1);
 /// Maximum pause of a batch job after failed launches.
@@ -71,4 +61,16 @@ pub(crate) const CLOCK_PROBATION: Duration = Duration::from_secs(3600);
 /// Longest time until the scheduler notices that the clock was set.
 pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of HTTP requests that wait for the scheduler, and of event streams.
-pub(crate) const MAX_REQUESTS: usize = 1024;
+pub const MAX_REQUESTS: usize = 1024;
+/// Maximum number of HTTP requests that wait for a change of a job.
+pub(crate) const MAX_WATCHES: usize = 4096;
+/// Time for which a watch collects changes other than the end of its job. A large array changes all the time.
+pub(crate) const WATCH_COALESCING: Duration = Duration::from_millis(25);
+/// Maximum size of a request body, in bytes.
+pub(crate) const MAX_BODY_BYTES: usize = 2 << 20;
+/// Time that a request waits for a scheduler, or for a list of the agents.
+pub(crate) const FAILOVER_WAIT: Duration = Duration::from_secs(5);
+/// Interval in which the agents are listed while jobs are active.
+pub(crate) const AGENTS_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum age of the list of agents for explanations. Plans and submissions always get a new one.
+pub(crate) const AGENTS_AGE: Duration = Duration::from_millis(200);

@@ -7,12 +7,31 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use protocol::store::{MAX_TRANSACTION_BYTES, StoreEntry, Transaction, entry_bytes};
 
-use crate::core::{StoredRecord, Tables};
+use crate::core::{RecordChange, Tables};
 
 /// The start of all keys of the scheduler.
 pub const PREFIX: &str = "jobs/";
 /// Sorts first, so that a write during a read of several pages makes the next transaction fail.
 const FENCE: &str = "jobs/0-fence";
+
+/// The stored records cannot be used. Skipping one could kill or duplicate tasks, so the scheduler does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    /// A record is damaged, or was written by a newer release.
+    #[error("cannot read the key '{key}': {error}; run the newest version that this cluster has run")]
+    Unreadable {
+        /// The key in the store.
+        key: String,
+        /// The complaint of the parser.
+        error: serde_json::Error,
+    },
+    /// A key does not have the form that its record needs.
+    #[error("the key '{0}' does not fit its record; remove it from the store")]
+    MalformedKey(String),
+    /// A record refers to another one that does not exist.
+    #[error("the key '{0}' refers to a missing record; remove it from the store")]
+    Dangling(String),
+}
 
 /// Converts between records and transactions.
 #[derive(Debug, Default)]
@@ -28,29 +47,26 @@ impl RecordStorage {
     /// Decodes all entries below [`PREFIX`].
     ///
     /// # Errors
-    /// A record is damaged, missing, or of a newer version. Skipping it could kill or duplicate tasks.
-    pub fn load(entries: Vec<StoreEntry>) -> Result<(Self, Tables), String> {
-        let (mut storage, mut tables) = (Self::default(), Tables::default());
+    /// A record is damaged, missing, or of a newer version.
+    pub fn load(entries: Vec<StoreEntry>) -> Result<(Self, Tables), LoadError> {
+        let mut storage = Self::default();
+        let mut tables = Tables::default();
         for StoreEntry { key, value, version } in entries {
             if key == FENCE {
                 storage.fence = version;
                 continue;
             }
-            let unreadable = |error| {
-                format!(
-                    "cannot read the key '{key}': {error}; run the newest version that this cluster has run"
-                )
+            let record = match serde_json::from_slice(&value) {
+                Ok(record) => record,
+                Err(error) => return Err(LoadError::Unreadable { key, error }),
             };
-            tables.restore(
-                key.strip_prefix(PREFIX).unwrap_or(&key),
-                serde_json::from_slice(&value).map_err(unreadable)?,
-            );
+            if !tables.restore(key.strip_prefix(PREFIX).unwrap_or(&key), record) {
+                return Err(LoadError::MalformedKey(key));
+            }
             storage.count(&key, Some(&value));
         }
         match tables.dangling() {
-            Some(key) => {
-                Err(format!("the key '{PREFIX}{key}' refers to a missing record; remove it from the store"))
-            }
+            Some(key) => Err(LoadError::Dangling(format!("{PREFIX}{key}"))),
             None => Ok((storage, tables)),
         }
     }
@@ -69,8 +85,8 @@ impl RecordStorage {
     }
 
     /// Returns the first transaction for changed records.
-    pub fn write(&mut self, changes: Vec<(String, Option<StoredRecord>)>) -> Transaction {
-        for (key, record) in changes {
+    pub fn write(&mut self, changes: Vec<RecordChange>) -> Transaction {
+        for RecordChange { key, record } in changes {
             let value = record.map(|record| {
                 serde_json::to_vec(&record).expect("records must have only textual and numeric keys").into()
             });

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use api::job_file::JobId;
 use libactor::Time;
 use protocol::{Reason, TaskState};
 
@@ -20,13 +21,13 @@ use crate::limits::{MAX_LAUNCH_PAUSE, MIN_LAUNCH_DELAY, SHORT_RUN};
 impl Instance {
     /// Reports whether a task that has just ended counts as a failed launch: it has never run, whatever the state and the reason
     /// are, or it was lost right after its start.
-    pub(super) fn is_failed_launch(&self, reason: Option<Reason>, now: Time) -> bool {
+    pub(super) fn is_failed_launch(&self, now: Time) -> bool {
         if self.kill_at.is_some() || self.state == TaskState::Finished {
             return false;
         }
         let Some(started_at) = self.started_at else { return true };
-        // These agents get no further tasks, so the loss cannot repeat itself.
-        let has_left = reason == Some(Reason::AgentDraining) || self.state == TaskState::Unreachable;
+        // A drained or unreachable agent gets no further tasks, so the loss cannot repeat itself.
+        let has_left = self.reason == Some(Reason::AgentDraining) || self.state == TaskState::Unreachable;
         !self.failed && !has_left && now.since(started_at) < SHORT_RUN
     }
 
@@ -75,7 +76,7 @@ impl JobRecord {
 
 impl Jobs {
     /// Delays the next launch of a service after an instance has failed.
-    pub(super) fn back_off(&mut self, name: &str, task: &Instance) {
+    pub(super) fn back_off(&mut self, name: &JobId, task: &Instance) {
         let policy = self.current(name).spec.restart.clone();
         let now = self.now;
         let has_run_long = task.started_at.is_some_and(|start| now.since(start) >= policy.max_delay.0);

@@ -1,127 +1,165 @@
 //! Batch jobs: arrays, gangs and retries.
 
-use protocol::{Ranges, Reason};
+use api::job_file::limits::MAX_INSTANCES;
+use api::job_file::{JobId, JobSpec};
+use protocol::{Ranges, Reason, TaskState};
 
+use super::pods::Verdict;
 use super::records::Tally;
 use super::review::{Wanted, free_positions};
 use super::{Instance, JobResult, Jobs};
-use crate::limits::{MAX_ENDED_TASKS, MAX_INSTANCES, MAX_RETRYING};
-
-/// The exit status of a task that has exceeded its time limit. Source: timeout(1).
-pub(super) const TIMED_OUT: i32 = 124;
+use crate::limits::{MAX_ENDED_TASKS, MAX_RETRYING};
 
 fn only(number: u32) -> Ranges {
     [(number.into(), number.into())].into_iter().collect()
 }
 
+/// Returns the key of a position in [`JobRecord::retries`](super::JobRecord::retries). A gang has only one.
+pub(super) fn retry_key(spec: &JobSpec, position: u32) -> u64 {
+    if spec.nodes.is_some() { 0 } else { position.into() }
+}
+
+/// Returns the number of a job's tasks that may be active at once.
+pub(super) fn max_active(spec: &JobSpec) -> usize {
+    let limit = spec.array.as_ref().and_then(|array| array.limit);
+    limit.unwrap_or(u32::MAX).min(MAX_INSTANCES) as usize
+}
+
+impl Instance {
+    /// Reports whether an ended task is known not to have reached its agent.
+    fn was_never_delivered(&self) -> bool {
+        // The leader can fail before it sends a task. The agent then does not know the task when it is reconciled.
+        let is_unknown = self.state == TaskState::Gone && self.reason == Some(Reason::Reconciliation);
+        self.started_at.is_none() && (self.state == TaskState::Dropped || is_unknown)
+    }
+}
+
 impl Jobs {
-    pub(super) fn review_batch(&mut self, name: &str) -> Option<Wanted> {
-        let (job, version) = (&self.tables.jobs[name], self.current(name).clone());
-        let (size, active) = (version.spec.size(), self.tasks(name).count());
+    pub(super) fn review_batch(&mut self, name: &JobId) -> Option<Wanted> {
+        let job = &self.tables.jobs[name];
+        let version = self.current(name).clone();
+        let size = version.spec.size();
         if job.tally.done.count() == u64::from(size) {
-            let last = self.tables.ended.of(name).rev().find(|(_, task)| task.failed);
-            let last = last.map(|(_, task)| task.message.clone()).unwrap_or_default();
-            match job.tally.failed {
-                0 => self.decide(name, JobResult::Succeeded, String::new()),
-                _ if size == 1 => self.decide(name, JobResult::Failed, last),
-                failed => self.decide(
-                    name,
-                    JobResult::Failed,
-                    format!("{failed} of {size} tasks failed, the last with: {last}"),
-                ),
-            }
+            self.conclude_batch(name);
             return None;
         }
         if job.pause.is_some_and(|pause| pause.at > self.now) {
             return None;
         }
+        let active = self.tasks(name).count();
         let delayed =
             job.retries.iter().filter(|(_, retry)| retry.at > self.now).map(|(position, _)| *position as u32);
         if version.spec.nodes.is_some() {
-            let may_start = active == 0 && delayed.count() == 0;
-            return may_start.then(|| Wanted {
-                version,
-                positions: free_positions(size, [].into_iter()),
-                count: size as usize,
-            });
+            if active > 0 || delayed.count() > 0 {
+                return None;
+            }
+            return Some(Wanted { version, positions: free_positions(size, []), count: size as usize });
         }
         let mut positions = free_positions(size, self.tasks(name).map(|task| task.position).chain(delayed));
         positions.subtract(&job.tally.done);
         if job.retries.len() >= MAX_RETRYING {
-            positions =
-                positions.intersection(&job.retries.keys().map(|position| (*position, *position)).collect());
+            let retrying = job.retries.keys().map(|position| (*position, *position)).collect();
+            positions = positions.intersection(&retrying);
         }
-        let mut limit =
-            version.spec.array.as_ref().and_then(|array| array.limit).unwrap_or(u32::MAX).min(MAX_INSTANCES)
-                as usize;
+        let mut limit = max_active(&version.spec);
         if version.spec.retries > 0 {
             // Each active task may add a retry to the job's record, which must fit into a value of the store.
             limit = limit.min(8 * MAX_RETRYING);
         }
-        Some(Wanted {
-            count: limit.saturating_sub(active).min(positions.count() as usize),
-            positions,
-            version,
-        })
+        let count = limit.saturating_sub(active).min(positions.count() as usize);
+        Some(Wanted { version, positions, count })
     }
 
-    /// Counts the end of a task. One that was lost with its agent runs again without using up a retry.
-    pub(super) fn count_batch_task(&mut self, name: &str, task: &Instance, reason: Option<Reason>) {
-        let (version, now) = (self.current(name).clone(), self.now);
-        let (spec, is_gang) = (&version.spec, version.spec.nodes.is_some());
+    /// Decides the result of a job that needs no further task.
+    fn conclude_batch(&mut self, name: &JobId) {
+        let failed = self.tables.jobs[name].tally.failed;
+        if failed == 0 {
+            self.decide(name, JobResult::Succeeded, String::new());
+            return;
+        }
+        let spec = &self.current(name).spec;
+        let ended = || self.tables.ended.of(name).rev().map(|(_, task)| task);
+        let submitted_at = self.tables.jobs[name].submitted_at;
+        let last = ended()
+            .find(|task| task.failed && task.launched_at >= submitted_at)
+            .or_else(|| ended().find(|task| task.state != TaskState::Finished));
+        let mut reason = last.map(|task| task.verdict(spec).message).unwrap_or_default();
+        if spec.size() > 1 {
+            reason = format!("{failed} of {} tasks failed, the last with: {reason}", spec.size());
+        }
+        self.decide(name, JobResult::Failed, reason);
+    }
+
+    /// Counts the end of a task. One that was lost with its agent runs again without using up a retry, unless the job
+    /// is attached: its client may have passed on the output already.
+    pub(super) fn count_batch_task(&mut self, name: &JobId, task: &Instance, verdict: &Verdict) {
+        let version = self.current(name).clone();
+        let spec = &version.spec;
+        let is_gang = spec.nodes.is_some();
+        let was_stopped = task.kill_at.is_some();
         let job = self.tables.jobs.edit(name);
         if job.tally.done.contains(&only(task.position)) {
             return;
         }
-        if is_gang && task.kill_at.is_some() {
-            return self.abort_gang(name);
+        if is_gang && was_stopped {
+            self.abort_gang(name);
+            return;
         }
-        let succeeded = task.state == protocol::TaskState::Finished && task.kill_at.is_none();
-        let mut is_final = succeeded || task.kill_at.is_some();
-        if task.failed {
-            let retry = job.retries.entry(if is_gang { 0 } else { task.position.into() }).or_default();
+        let succeeded = verdict.state == TaskState::Finished && !was_stopped;
+        let mut is_final = succeeded || was_stopped;
+        let is_lost_to_client = version.lease.is_some() && !is_final && !task.was_never_delivered();
+        if task.failed || is_lost_to_client {
+            let retry = job.retries.entry(retry_key(spec, task.position)).or_default();
             retry.failures = retry.failures.saturating_add(1);
             retry.delay = spec.restart.delay_after(retry.delay).max(task.min_delay());
-            retry.at = now + retry.delay;
-            let is_listed = task.exit_status.is_some_and(|status| spec.retry_on.contains(&status));
-            let may_retry =
-                is_listed || (spec.retry_on.is_empty() && reason != Some(Reason::MaxCompletionTimeReached));
+            retry.at = self.now + retry.delay;
+            let may_retry = if spec.retry_on.is_empty() {
+                verdict.reason != Some(Reason::MaxCompletionTimeReached)
+            } else {
+                verdict.exit_status.is_some_and(|status| spec.retry_on.contains(&status))
+            };
             is_final = !may_retry || retry.failures > spec.retries;
         }
         if task.launch_failed && !is_final {
-            job.extend_pause(now);
+            job.extend_pause(self.now);
         } else if !task.launch_failed && !is_gang {
-            job.shorten_pause(now);
+            job.shorten_pause(self.now);
         }
-        if is_final {
-            job.tally.add(task, spec.index(task.position), succeeded);
-        }
-        match (is_gang, is_final) {
-            (false, true) => drop(job.retries.remove(&task.position.into())),
-            (true, true) if !succeeded => {
-                self.decide(name, JobResult::Failed, format!("rank {}: {}", task.position, task.message))
+        if !is_final {
+            if is_gang {
+                self.abort_gang(name);
             }
-            (true, false) => self.abort_gang(name),
-            _ => {}
+            return;
+        }
+        if succeeded {
+            job.tally.add_success(task.position);
+        } else {
+            job.tally.add_failure(task.position, spec.index(task.position), verdict.failure_status());
+        }
+        if !is_gang {
+            job.retries.remove(&retry_key(spec, task.position));
+        } else if !succeeded {
+            self.decide(name, JobResult::Failed, format!("rank {}: {}", task.position, verdict.message));
         }
     }
 
     /// Stops the remaining members of a gang, so that all start again.
-    fn abort_gang(&mut self, name: &str) {
+    fn abort_gang(&mut self, name: &JobId) {
         self.tables.jobs.edit(name).tally = Tally::default();
         self.stop_tasks(name);
     }
 }
 
 impl Tally {
-    fn add(&mut self, task: &Instance, index: u32, succeeded: bool) {
-        self.done.add(&only(task.position));
-        if succeeded {
-            self.succeeded += 1;
-            return;
-        }
+    fn add_success(&mut self, position: u32) {
+        self.done.add(&only(position));
+        self.succeeded += 1;
+    }
+
+    fn add_failure(&mut self, position: u32, index: u32, exit_status: i32) {
+        self.done.add(&only(position));
         self.failed += 1;
-        self.exit_status = self.exit_status.max(task.exit_status.unwrap_or(1));
+        self.exit_status = self.exit_status.max(exit_status);
         if self.failed_indices.len() < MAX_ENDED_TASKS {
             self.failed_indices.add(&only(index));
         }

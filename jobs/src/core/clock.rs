@@ -3,19 +3,14 @@
 
 use std::time::Duration;
 
+use api::job_file::{JobId, Schedule};
 use libactor::Time;
 
-use super::table::Table;
 use super::{Instance, Jobs};
 use crate::limits::{
     CLOCK_CHECK_INTERVAL, CLOCK_PROBATION, CLOCK_TOLERANCE, MAX_EARLY_RUN, MIN_LAUNCH_DELAY,
 };
-use crate::spec::{Schedule, format_time};
-
-/// Returns the keys of the records that need a correction.
-fn keys_where<V>(table: &Table<V>, needs_correction: impl Fn(&V) -> bool) -> Vec<String> {
-    table.iter().filter(|(_, record)| needs_correction(record)).map(|(key, _)| key.clone()).collect()
-}
+use crate::time::{format_time, next_run};
 
 /// Returns the times of a task that decisions depend on, and that cannot be in the future.
 fn past_times(task: &mut Instance) -> impl Iterator<Item = &mut Time> {
@@ -26,11 +21,11 @@ fn past_times(task: &mut Instance) -> impl Iterator<Item = &mut Time> {
 
 /// Returns whether the next time of a schedule was computed by a clock that was ahead of `now` by more than `tolerance`.
 fn is_too_late(schedule: &Schedule, next: Time, origin: Time, now: Time, tolerance: Duration) -> bool {
-    let Some(first) = schedule.next(now + tolerance, origin).filter(|first| *first < next) else {
+    let Some(first) = next_run(schedule, now + tolerance, origin).filter(|first| *first < next) else {
         return false;
     };
     // A single run that has started a little early is not repeated. Source: cron.
-    first > now + MAX_EARLY_RUN || schedule.next(first, origin).is_some_and(|second| second < next)
+    first > now + MAX_EARLY_RUN || next_run(schedule, first, origin).is_some_and(|second| second < next)
 }
 
 impl Jobs {
@@ -60,7 +55,7 @@ impl Jobs {
         for alarm in alarms {
             self.timers.set(alarm, self.now);
         }
-        self.stale.extend(keys_where(&self.tables.jobs, |job| job.ended_at.is_none()));
+        self.stale.extend(self.tables.jobs.keys_where( |job| job.ended_at.is_none()));
     }
 
     /// Returns the reading of the clock at which the machine must handle an alarm, or notice that the clock was set.
@@ -79,7 +74,8 @@ impl Jobs {
             for retry in job.retries.values_mut().chain(&mut job.pause) {
                 retry.at = convert(retry.at);
             }
-            if let Some(rollout) = &mut job.rollout {
+            job.lease_ends_at = job.lease_ends_at.map(&convert);
+if let Some(rollout) = &mut job.rollout {
                 rollout.progress_at = convert(rollout.progress_at);
             }
         }
@@ -115,15 +111,16 @@ impl Jobs {
         let tasks = self.tables.tasks.edit_all_in_memory().chain(self.tables.ended.edit_all_in_memory());
         tasks.flat_map(past_times).for_each(correct);
         self.tables.volumes.edit_all_in_memory().flat_map(|claim| &mut claim.released_at).for_each(correct);
-        for name in keys_where(&self.tables.jobs, |job| job.timetable.next.is_some()) {
+        for name in self.tables.jobs.keys_where( |job| job.timetable.next.is_some()) {
             self.check_timetable(&name, tolerance);
         }
     }
 
-    fn check_timetable(&mut self, name: &str, tolerance: Duration) {
+    fn check_timetable(&mut self, name: &JobId, tolerance: Duration) {
         let version = self.current(name).clone();
         let timetable = &self.tables.jobs[name].timetable;
-        let (Some(schedule), Some(next)) = (&version.spec.schedule, timetable.next) else { return };
+        let Some(schedule) = &version.spec.schedule else { return };
+let Some(next) = timetable.next else { return };
         let mut origin = timetable.origin;
         let planned = format_time(next);
         if origin > self.now + tolerance {
@@ -138,7 +135,7 @@ impl Jobs {
             }
             return;
         }
-        let corrected = schedule.next(self.now, origin);
+        let corrected = next_run(schedule, self.now, origin);
         let timetable = &mut self.tables.jobs.edit(name).timetable;
         timetable.origin = origin;
         timetable.next = corrected;

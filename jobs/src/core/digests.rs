@@ -10,15 +10,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::job_file::{JobKind, JobSpec};
 use libactor::Time;
 use protocol::container::ResolvedImage;
 use protocol::{TaskState, TaskStatus};
 use serde::{Deserialize, Serialize};
 
 use super::review::Wanted;
-use super::{JobVersion, Jobs, job_of, key, parent_of};
+use super::{JobVersion, Jobs, TaskKey, VersionKey};
 use crate::limits::DIGEST_WAIT;
-use crate::spec::{JobKind, JobSpec};
+
 
 /// The builds that the tasks of a version run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,8 +83,8 @@ impl Jobs {
     }
 
     /// Records the digests that a task or one of its sidecars reports. Returns whether a record has changed.
-    pub(super) fn record_digests(&mut self, task_key: &str, status: &TaskStatus) -> bool {
-        let name = job_of(task_key);
+    pub(super) fn record_digests(&mut self, task_key: &TaskKey, status: &TaskStatus) -> bool {
+        let name = &task_key.job;
         let task = &self.tables.tasks[task_key];
         let is_main = task.id == status.task_id;
         let version = self.version(name, task.version).clone();
@@ -110,8 +111,7 @@ impl Jobs {
             return false;
         }
         self.store_digests(&version, &digests);
-        if let Some(parent) = parent_of(name).filter(|parent| self.tables.jobs.contains_key(*parent)) {
-            let schedule = self.current(parent).clone();
+        if let Some(schedule) = name.parent().and_then(|parent| self.find_current(&parent)).cloned() {
             let mut inherited = digests.inherited_by(&schedule.spec);
             inherited.by_name.extend(schedule.digests.by_name.clone());
             if inherited != schedule.digests {
@@ -122,8 +122,8 @@ impl Jobs {
     }
 
     /// Handles a task that has started before the digest of its version was known, and has got another build.
-    fn reject_build(&mut self, task_key: &str, image: &ResolvedImage, status: &TaskStatus) {
-        let name = job_of(task_key);
+    fn reject_build(&mut self, task_key: &TaskKey, image: &ResolvedImage, status: &TaskStatus) {
+        let name = &task_key.job;
         let task = &self.tables.tasks[task_key];
         let spec = &self.version(name, task.version).spec;
         let message = format!("{} has got another build than its version: {}", task.id, image.pinned_name());
@@ -132,7 +132,7 @@ impl Jobs {
         if is_replaced && !status.state.is_terminal() {
             self.stop_task(task_key);
         }
-        if self.tables.jobs[name].events.iter().all(|(_, recorded)| *recorded != message) {
+        if self.tables.jobs[name].events.iter().all(|event| event.message != message) {
             self.record_event(name, message);
         }
     }
@@ -143,7 +143,7 @@ impl Jobs {
         let same = self.tables.versions.of(name).filter(|(_, other)| other.template == version.template);
         let numbers: Vec<u64> = same.map(|(_, other)| other.number).collect();
         for number in numbers {
-            Arc::make_mut(self.tables.versions.edit(&key(name, number))).digests = digests.clone();
+            Arc::make_mut(self.tables.versions.edit(&VersionKey::new(name, number))).digests = digests.clone();
         }
         self.stale.insert(name.clone());
     }

@@ -11,13 +11,20 @@ use scheduler_driver::core::Callback;
 use super::gangs::GangRequest;
 use super::records::Tenant;
 use super::review::Rank;
-use super::{Alarm, Capacity, Instance, JobResult, Jobs, Output, Refusal, job_of};
+use super::{Alarm, Capacity, Instance, JobResult, Jobs, Output, Refusal};
 use crate::limits::{MAX_FRAMEWORKS, MAX_OWN_FRAMEWORKS, RETRY_INTERVAL, TASKS_PER_TURN};
 
 /// Time for which tasks continue without a scheduler.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 /// The error for a framework that an operator has removed. Source: Mesos.
 const REMOVED: &str = "Framework has been removed";
+
+/// An agent that only jobs of at least a certain priority may use, so that small ones cannot starve a large one.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct ReservedAgent {
+    pub(super) agent_id: AgentId,
+    pub(super) min_priority: i32,
+}
 
 /// The state of a framework that a failover discards.
 #[derive(Debug, Default)]
@@ -32,8 +39,7 @@ pub(super) struct Subscription {
     /// The time at which offers were last used or declined.
     pub(super) offered_at: Option<Time>,
     pub(super) gang: Option<GangRequest>,
-    /// An agent that only jobs of at least this priority may use, so that small ones cannot starve a large one.
-    pub(super) reserved: Option<(AgentId, i32)>,
+    pub(super) reserved: Option<ReservedAgent>,
     pub(super) must_revive: bool,
     is_revived: bool,
     to_reconcile: Vec<ReconcileTask>,
@@ -65,8 +71,12 @@ impl Jobs {
     }
 
     pub(super) fn framework_of(&self, tenant: &Tenant) -> Option<FrameworkId> {
-        self.tables.frameworks.iter().find(|(_, other)| *other == tenant).map(|(id, _)| id.as_str().into())
-    }
+        self.tables.frameworks.iter().find(|(_, other)| *other == tenant).map(|(id, _)| id.clone())
+}
+
+pub(super) fn framework_ids(&self) -> Vec<FrameworkId> {
+self.subscriptions.keys().cloned().collect()
+}
 
     /// Checks that there is room for the frameworks of some tenants.
     pub(super) fn check_tenants(&self, mut tenants: BTreeSet<Tenant>) -> Result<(), Refusal> {
@@ -87,14 +97,14 @@ impl Jobs {
     pub(super) fn ensure_framework(&mut self, tenant: Tenant) -> FrameworkId {
         self.framework_of(&tenant).unwrap_or_else(|| {
             let id = FrameworkId::from(format!("{}-{:016x}", tenant.name, self.random.next_u64()));
-            self.tables.frameworks.insert(id.to_string(), tenant);
+            self.tables.frameworks.insert(id.clone(), tenant);
             self.subscribe(&id);
             id
         })
     }
 
     pub(super) fn subscribe(&mut self, id: &FrameworkId) {
-        let Some(tenant) = self.tables.frameworks.get(id.as_str()) else { return };
+        let Some(tenant) = self.tables.frameworks.get(id) else { return };
         self.subscriptions.entry(id.clone()).or_default().is_revived = false;
         self.must_write = true;
         self.held.push(Output::Subscribe(
@@ -107,7 +117,9 @@ impl Jobs {
         let Some(subscription) = self.subscriptions.get_mut(id) else { return };
         match callback {
             Callback::Registered { .. } | Callback::Reregistered { .. } => {
-                (subscription.connected, subscription.error, subscription.must_revive) = (true, None, true);
+                subscription.connected = true;
+subscription.error = None;
+subscription.must_revive = true;
                 self.reconcile_all(id);
             }
             Callback::Disconnected => self.disconnected(id),
@@ -117,7 +129,8 @@ impl Jobs {
                 subscription.gang = None;
             }
             Callback::Update(status) => self.status_update(id, status, out),
-            Callback::Error(message) if message == REMOVED => self.remove_framework(id),
+            // Mesos's ERROR event has no code, so its sentence is the only sign of a removal.
+Callback::Error(message) if message == REMOVED => self.remove_framework(id),
             Callback::Error(message) => {
                 if subscription.error.replace(message.clone()).as_ref() != Some(&message) {
                     tracing::warn!(framework_id = %id, reason = message, "framework of jobs rejected; retrying");
@@ -135,38 +148,33 @@ impl Jobs {
         }
     }
 
-    fn task_keys_of(&self, id: &FrameworkId) -> Vec<String> {
-        self.tables
-            .tasks
-            .iter()
-            .filter(|(_, task)| task.framework_id == *id)
-            .map(|(key, _)| key.clone())
-            .collect()
-    }
 
     fn disconnected(&mut self, id: &FrameworkId) {
         let subscription = self.subscription(id);
-        (subscription.connected, subscription.gang) = (false, None);
+        subscription.connected = false;
+subscription.gang = None;
         subscription.offers.clear();
-        for key in self.task_keys_of(id) {
+        for key in self.tables.tasks.keys_where(|task| task.framework_id == *id) {
             self.tables.tasks.edit_in_memory(&key).confirmed = false;
         }
     }
 
     /// Removes a framework. Its jobs are stopped: their old tasks may still be running, and nothing reports their end.
     pub(super) fn remove_framework(&mut self, id: &FrameworkId) {
-        for key in self.task_keys_of(id) {
-            self.decide(job_of(&key), JobResult::Stopped, REMOVED.to_owned());
+        for key in self.tables.tasks.keys_where(|task| task.framework_id == *id) {
+            self.decide(&key.job, JobResult::Stopped, REMOVED.to_owned());
             let task = self.tables.tasks.edit(&key);
-            (task.state, task.message) = (TaskState::Gone, REMOVED.to_owned());
-            self.end_task(&key, None);
+            task.state = TaskState::Gone;
+task.reason = None;
+task.message = REMOVED.to_owned();
+self.end_task(&key);
         }
-        for (_, _, name) in self.subscription(id).queue.clone() {
-            self.set_demand(&name, None);
-            self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
+        for rank in self.subscription(id).queue.clone() {
+self.set_demand(&rank.job, None);
+self.decide(&rank.job, JobResult::Stopped, REMOVED.to_owned());
         }
         self.subscriptions.remove(id);
-        self.tables.frameworks.remove(id.as_str());
+        self.tables.frameworks.remove(id);
         self.held.push(Output::Teardown(id.clone()));
     }
 
@@ -174,9 +182,9 @@ impl Jobs {
     pub(super) fn reconcile_all(&mut self, id: &FrameworkId) {
         let tasks = self.tables.abandoned.values().chain(self.tables.tasks.values());
         self.subscription(id).to_reconcile =
-            tasks.filter(|task| task.framework_id == *id).map(reference).collect();
+            tasks.filter(|task| task.framework_id == *id).flat_map(references).collect();
         let stopping = self.tables.tasks.iter().filter(|(_, task)| task.kill_at.is_some());
-        self.stale.extend(stopping.map(|(key, _)| job_of(key).to_owned()));
+        self.stale.extend(stopping.map(|(key, _)| key.job.clone()));
         self.reconcile(id);
     }
 
@@ -191,7 +199,7 @@ impl Jobs {
                     .tasks
                     .values()
                     .filter(|task| task.framework_id == *id && !task.confirmed)
-                    .map(reference),
+                    .flat_map(references),
             );
         }
         let tasks = to_reconcile.split_off(to_reconcile.len().saturating_sub(TASKS_PER_TURN));
@@ -203,37 +211,36 @@ impl Jobs {
 
     /// Revives the frameworks that need resources, and suppresses the others.
     pub(super) fn request_offers(&mut self) {
-        let mut gangs = Vec::new();
-        for (id, subscription) in
-            self.subscriptions.iter_mut().filter(|(_, subscription)| subscription.connected)
-        {
-            let (tenant, must_revive) =
-                (&self.tables.frameworks[id.as_str()], std::mem::take(&mut subscription.must_revive));
-            if tenant.gangs {
-                gangs.push((id.clone(), must_revive));
+        for id in self.framework_ids() {
+            let subscription = self.subscription(&id);
+            if !subscription.connected {
                 continue;
             }
-            let has_demand = !subscription.queue.is_empty()
-                || self.tables.released_volumes().any(|(_, claim)| claim.tenant == *tenant);
-            let call = match (std::mem::replace(&mut subscription.is_revived, has_demand), has_demand) {
-                (was_revived, true) if must_revive || !was_revived => Call::Revive { roles: BTreeSet::new() },
-                (true, false) => Call::Suppress { roles: BTreeSet::new() },
-                _ => continue,
-            };
-            self.held.push(Output::Call(id.clone(), call));
+            let must_revive = std::mem::take(&mut subscription.must_revive);
+            let has_queue = !subscription.queue.is_empty();
+            let tenant = &self.tables.frameworks[&id];
+            if tenant.gangs {
+                self.request_gang(&id, must_revive);
+                continue;
+            }
+            let has_demand = has_queue || self.tables.released_volumes().any(|(_, claim)| claim.tenant == *tenant);
+            let was_revived = std::mem::replace(&mut self.subscription(&id).is_revived, has_demand);
+            if has_demand && (must_revive || !was_revived) {
+                self.held.push(Output::Call(id, Call::Revive { roles: BTreeSet::new() }));
+            } else if was_revived && !has_demand {
+                self.held.push(Output::Call(id, Call::Suppress { roles: BTreeSet::new() }));
+            }
         }
-        gangs.into_iter().for_each(|(id, has_news)| self.request_gang(&id, has_news));
     }
 
     pub(super) fn update_agents(&mut self, agents: BTreeMap<AgentId, Capacity>) {
         let has_changed = !agents.keys().eq(self.agents.keys());
         self.agents = agents;
-        self.stale.extend(
-            self.tables.jobs.iter().filter(|(_, job)| job.rollout.is_some()).map(|(name, _)| name.clone()),
-        );
+        self.stale.extend(self.tables.jobs.keys_where(|job| job.rollout.is_some()));
         self.forget_destroyed_volumes();
-        for id in self.subscriptions.keys().cloned().collect::<Vec<_>>() {
-            let (reserved, is_gang) = (self.agent_to_reserve(&id), self.tables.frameworks[id.as_str()].gangs);
+        for id in self.framework_ids() {
+            let reserved = self.agent_to_reserve(&id);
+            let is_gang = self.tables.frameworks[&id].gangs;
             let subscription = self.subscription(&id);
             subscription.must_revive |= has_changed || is_gang || subscription.reserved != reserved;
             subscription.reserved = reserved;
@@ -241,6 +248,6 @@ impl Jobs {
     }
 }
 
-fn reference(task: &Instance) -> ReconcileTask {
-    ReconcileTask { task_id: task.id.clone(), agent_id: Some(task.agent_id.clone()) }
+fn references(task: &Instance) -> impl Iterator<Item = ReconcileTask> {
+    task.live_ids().into_iter().map(|task_id| ReconcileTask { task_id, agent_id: Some(task.agent_id.clone()) })
 }

@@ -1,52 +1,57 @@
 //! Retention of ended jobs, tasks and versions.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
+use api::job_file::JobId;
 use libactor::Time;
 use protocol::FrameworkId;
 
-use super::{Alarm, Instance, Jobs, job_of, key, parent_of};
-use crate::limits::{HISTORY_BYTES, MAX_ENDED_TASKS, MAX_JOBS, MAX_VERSIONS, RETRY_INTERVAL, SWEEP_INTERVAL};
+use super::{Alarm, Instance, Jobs, TaskKey, VersionKey};
+use crate::limits::{
+    HISTORY_BYTES, MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_JOBS, MAX_VERSIONS, RETRY_INTERVAL, SWEEP_INTERVAL,
+};
 
 /// Number of launches after which the ended tasks of a job are counted again.
 const TRIM_INTERVAL: u64 = 50;
 
 impl Jobs {
     /// Returns the most recently launched task of a job that has failed, or whose launch has.
-    pub(crate) fn last_failure(&self, name: &str) -> Option<&Instance> {
+    pub fn last_failure(&self, name: &JobId) -> Option<&Instance> {
         self.tables.ended.of(name).rev().map(|(_, task)| task).find(|task| task.failed || task.launch_failed)
     }
 
     /// Adds a task to the history. Failed tasks stay longer than others.
-    pub(super) fn archive(&mut self, task_key: &str, task: Instance) {
-        self.tables.ended.insert(task_key.to_owned(), task);
-        let name = job_of(task_key);
-        if !task_key[name.len() + 1..].parse().is_ok_and(|serial: u64| serial.is_multiple_of(TRIM_INTERVAL)) {
+    pub(super) fn archive(&mut self, key: &TaskKey, task: Instance) {
+        self.tables.ended.insert(key.clone(), task);
+        if !key.serial.is_multiple_of(TRIM_INTERVAL) {
             return;
         }
-        let mut ended: Vec<_> = self.tables.ended.of(name).collect();
-        ended.sort_by_key(|(_, task)| task.failed);
-        let surplus = ended.iter().take(ended.len().saturating_sub(MAX_ENDED_TASKS));
-        for key in surplus.map(|(key, _)| (*key).clone()).collect::<Vec<_>>() {
+        let mut keys = self.tables.ended.keys_of(&key.job);
+        keys.sort_by_cached_key(|key| self.tables.ended[key].failed);
+        keys.truncate(keys.len().saturating_sub(MAX_ENDED_TASKS));
+        for key in keys {
             self.tables.ended.remove(&key);
         }
     }
 
-    pub(super) fn trim_versions(&mut self, name: &str) {
+    pub(super) fn trim_versions(&mut self, name: &JobId) {
         let used: BTreeSet<u64> =
             self.tasks(name).map(|task| task.version).chain(self.tables.jobs[name].stable).collect();
         let old = self.tables.versions.of(name).rev().skip(MAX_VERSIONS).map(|(_, version)| version.number);
-        for number in old.filter(|number| !used.contains(number)).collect::<Vec<_>>() {
-            self.tables.versions.remove(&key(name, number));
+        let unused: Vec<u64> = old.filter(|number| !used.contains(number)).collect();
+        for number in unused {
+            self.tables.versions.remove(&VersionKey::new(name, number));
         }
     }
 
     /// Removes an ended job with its runs.
-    pub(super) fn forget(&mut self, name: &str) {
-        let runs: Vec<String> = self.runs(name).into_iter().map(|(run, _)| run.clone()).collect();
-        runs.iter().for_each(|run| self.forget(run));
-        self.tables.ended.keys_of(name).iter().for_each(|key| drop(self.tables.ended.remove(key)));
-        self.tables.versions.keys_of(name).iter().for_each(|key| drop(self.tables.versions.remove(key)));
+    pub(super) fn forget(&mut self, name: &JobId) {
+        for run in self.runs(name) {
+            self.forget(&run);
+        }
+        self.tables.ended.remove_all_of(name);
+        self.tables.versions.remove_all_of(name);
         self.tables.jobs.remove(name);
         self.wake_dependents(name);
     }
@@ -72,30 +77,60 @@ impl Jobs {
         self.schedule_sweep();
         let horizon = self.horizon();
         let is_old = |end: Option<Time>| end.is_some_and(|end| end <= horizon);
-        let waiting = self.tables.jobs.iter().filter(|(_, job)| !job.released && job.result.is_none());
-        let awaited: BTreeSet<_> =
-            waiting.flat_map(|(name, _)| &self.current(name).spec.after).map(|after| &after.job).collect();
-        let old = self.tables.jobs.iter().filter(|(name, job)| {
-            is_old(job.ended_at) && !awaited.contains(name) && self.tables.volumes.of(name).next().is_none()
-        });
-        old.map(|(name, _)| name.clone()).collect::<Vec<_>>().iter().for_each(|name| self.forget(name));
+        let awaited = self.awaited_jobs();
+        let mut removable = self.tables.jobs.keys_where(|job| is_old(job.ended_at));
+        removable.extend(self.surplus_attached_jobs());
+        for name in removable {
+            if !awaited.contains(&name) && !self.tables.volumes.has_any(&name) {
+                self.forget(&name);
+            }
+        }
         self.tables.ended.retain(|task| !is_old(task.ended_at));
         self.tables.abandoned.retain(|task| self.subscriptions.contains_key(&task.framework_id));
-        // The master shows the ended tasks of a framework, and thus their logs, as long as that exists.
-        let names = self.tables.jobs.keys().filter(|name| parent_of(name).is_none());
+        self.sweep_frameworks();
+    }
+
+    /// Returns the jobs that others still wait for.
+    fn awaited_jobs(&self) -> BTreeSet<JobId> {
+        let waiting = self.tables.jobs.iter().filter(|(_, job)| !job.released && job.is_active());
+        waiting.flat_map(|(name, _)| &self.current(name).spec.after).map(|after| after.job.clone()).collect()
+    }
+
+    /// Returns the ended attached jobs beyond the newest ones of each owner. A client that was disconnected may
+    /// still ask for the result, so each job stays at least for the length of its lease.
+    fn surplus_attached_jobs(&self) -> Vec<JobId> {
+        let mut ended: Vec<_> = self.tables.jobs.iter().filter(|(_, job)| job.ended_at.is_some()).collect();
+        ended.sort_by_key(|(_, job)| Reverse(job.ended_at));
+        let mut counts: BTreeMap<Option<&str>, usize> = BTreeMap::new();
+        let mut surplus = Vec::new();
+        for (name, job) in ended {
+            let Some(lease) = self.current(name).lease else { continue };
+            let count = counts.entry(job.owner.as_deref()).or_default();
+            *count += 1;
+            if *count > MAX_ENDED_ATTACHED && job.ended_at.is_some_and(|end| end + lease <= self.now) {
+                surplus.push(name.clone());
+            }
+        }
+        surplus
+    }
+
+    /// Removes the frameworks that nothing refers to, and reconciles the others. The master shows the ended tasks of
+    /// a framework, and thus their logs, only as long as that framework exists.
+    fn sweep_frameworks(&mut self) {
+        let names = self.tables.jobs.keys().filter(|name| !name.is_run());
         let of_volumes = self.tables.volumes.values().map(|claim| claim.tenant.clone());
         let tenants: BTreeSet<_> = names.map(|name| self.current(name).tenant()).chain(of_volumes).collect();
         let tasks = self.tables.tasks.values().chain(self.tables.ended.values());
         let used: BTreeSet<FrameworkId> = tasks.map(|task| task.framework_id.clone()).collect();
-        for id in self.subscriptions.keys().cloned().collect::<Vec<_>>() {
+        for id in self.framework_ids() {
             let subscription = &self.subscriptions[&id];
             let is_needed = used.contains(&id)
                 || !subscription.queue.is_empty()
-                || tenants.contains(&self.tables.frameworks[id.as_str()]);
+                || tenants.contains(&self.tables.frameworks[&id]);
             if is_needed || !subscription.connected {
-                self.reconcile_all(&id)
+                self.reconcile_all(&id);
             } else {
-                self.remove_framework(&id)
+                self.remove_framework(&id);
             }
         }
     }

@@ -8,19 +8,21 @@
 //!   changed records ──► Output::Persist ──► Input::Persisted ──► launches, kills, acknowledgements, responses
 //! ```
 //!
-//! A review depends only on the records, so a new leader continues every update and schedule by reviewing all jobs. No effect leaves
-//! the machine before its records are durable: a task is recorded before it is launched, and its end before it is acknowledged.
+//! A review depends only on the records, so a new leader continues every update and schedule by reviewing all
+//! jobs. No effect leaves the machine before its records are durable: a task is recorded before it is launched,
+//! and its end before it is acknowledged.
 //!
 //! | module | content |
 //! |---|---|
-//! | `records`, `table` | the durable state |
-//! | `changes` | requests of users |
+//! | `records`, `keys`, `table` | the durable state |
+//! | `submissions`, `changes`, `service_ports`, `deployments` | requests of users |
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
 //! | `backoff` | delays after failures |
-//! | `frameworks`, `updates` | subscriptions, reconciliation and status updates |
+//! | `leases`, `revisions` | clients that follow a job |
+//! | `frameworks`, `updates`, `pods` | subscriptions, reconciliation and status updates |
 //! | `offers`, `placement`, `gangs`, `volumes` | the choice of agents, and launches |
 //! | `digests` | the builds of images that versions record |
-//! | `explain` | reasons for waiting, and plans |
+//! | `explain`, `plan` | reasons for waiting, and the effects of a submission |
 //! | `clock` | clocks that were wrong, or are set |
 //! | `history` | removal of old records |
 
@@ -28,20 +30,28 @@ mod backoff;
 mod batch;
 mod changes;
 mod clock;
+mod deployments;
 mod digests;
 mod explain;
 mod frameworks;
 mod gangs;
 mod history;
+mod keys;
+mod leases;
 mod offers;
 mod placement;
+mod plan;
+mod pods;
 mod records;
 mod review;
+mod revisions;
 mod scheduled;
 mod service;
+mod service_ports;
+mod submissions;
 mod table;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod updates;
 mod volumes;
 
@@ -49,23 +59,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
 use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Resources, TaskId};
 use scheduler_driver::core::Callback;
 
-pub use changes::{Refusal, Submission};
+pub use changes::Refusal;
+pub use deployments::DeploymentStage;
 pub use digests::ImageDigests;
-pub(crate) use placement::Obstacle;
+pub use explain::{UnfitAgent, Wait};
+pub use keys::{TaskKey, VersionKey, VolumeKey};
+pub use placement::Obstacle;
 pub use records::{
-    AppGroup, Deployment, Instance, JobOrigin, JobRecord, JobResult, JobVersion, StoredRecord, Tables,
+    AppGroup, Deployment, Instance, JobOrigin, JobRecord, JobResult, JobVersion, RecordChange, SidecarTask,
+    StoredRecord, Tables,
 };
-pub(crate) use scheduled::parent_of;
-pub(crate) use table::{job_of, key};
+pub use submissions::Submission;
 
 use crate::limits::{MAX_CLOCK_SKEW, MAX_EVENTS, MAX_MESSAGE_CHARS};
 use frameworks::Subscription;
+use records::RecordedEvent;
 use review::Demand;
+use revisions::Revisions;
 
 /// Facts for the scheduler. Users change jobs with methods such as [`Jobs::submit`].
 #[derive(Clone, Debug)]
@@ -87,11 +103,12 @@ pub enum Input {
 #[derive(Clone, Debug)]
 pub enum Output {
     /// Write and remove records, unless another scheduler has written any. One such output is pending at a time.
-    Persist(Vec<(String, Option<StoredRecord>)>),
+    Persist(Vec<RecordChange>),
     /// Start a driver with explicit acknowledgements and a suppressed role, in place of any earlier one for this ID.
     Subscribe(FrameworkId, FrameworkInfo),
     /// Stop a driver, and remove its framework.
     Teardown(FrameworkId),
+    /// Send a call through the driver of a framework.
     Call(FrameworkId, Call),
     /// The response to [`Input::Confirm`].
     Durable(RequestId),
@@ -102,28 +119,41 @@ pub enum Output {
 /// A change that clients can subscribe to.
 #[derive(Clone, Debug)]
 pub enum JobEvent {
-    Submitted(Arc<JobVersion>),
-    Ended(Arc<JobVersion>),
+    /// A version has become the current one.
+ Submitted(Arc<JobVersion>),
+/// The job has a result, and no task left.
+Ended(Arc<JobVersion>),
     /// A task has another state, or is being stopped.
     Task(Arc<JobVersion>, Instance),
+    /// The health check of a task has another result.
     Health(Arc<JobVersion>, Instance),
-    /// A deployment has started (`None`), succeeded or failed.
-    Deployment(String, Deployment, Option<bool>),
+    /// A deployment has started or ended.
+    Deployment {
+        /// The ID of the deployment.
+        id: String,
+        /// The services that it changes.
+        deployment: Deployment,
+        /// The moment that it has reached.
+        stage: DeploymentStage,
+    },
 }
 
 /// An agent with the resources that no task uses.
 #[derive(Clone, Debug)]
 pub struct Capacity {
-    pub info: Arc<AgentInfo>,
-    pub free: Resources,
-    pub connected: bool,
+    /// The agent with its total resources.
+pub info: Arc<AgentInfo>,
+/// The part of the total that no task uses.
+pub free: Resources,
+/// Whether the agent has a connection to the master.
+pub connected: bool,
     /// Whether an operator has deactivated or drained the agent.
     pub deactivated: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Alarm {
-    Review(String),
+    Review(JobId),
     Reconcile(FrameworkId),
     Subscribe(FrameworkId),
     Sweep,
@@ -146,16 +176,17 @@ pub struct Jobs {
     agents: BTreeMap<AgentId, Capacity>,
     subscriptions: BTreeMap<FrameworkId, Subscription>,
     /// The key of each active task.
-    task_keys: BTreeMap<TaskId, String>,
+    task_keys: BTreeMap<TaskId, TaskKey>,
     /// Tasks that wait for resources, by job.
-    demands: BTreeMap<String, Demand>,
+    demands: BTreeMap<JobId, Demand>,
     /// Jobs that need a review.
-    stale: BTreeSet<String>,
+    stale: BTreeSet<JobId>,
     /// Jobs that wait for another job, by its name.
-    dependents: BTreeMap<String, BTreeSet<String>>,
+    dependents: BTreeMap<JobId, BTreeSet<JobId>>,
     /// Whether an input has arrived since the last tick.
     is_due: bool,
     stored_bytes: u64,
+revisions: Revisions,
     /// Outputs that wait for changes which are not being written yet.
     held: Vec<Output>,
     /// Outputs that wait for the pending write.
@@ -169,13 +200,11 @@ impl Jobs {
     pub fn recover(tables: Tables, history: Duration, seed: u64, reading: Time) -> Self {
         let now = reading.time_of_day();
         let mut timers = Timers::default();
-        tables.frameworks.keys().for_each(|id| timers.set(Alarm::Subscribe(id.as_str().into()), now));
+        for id in tables.frameworks.keys() {
+            timers.set(Alarm::Subscribe(id.clone()), now);
+        }
         let mut jobs = Self {
-            subscriptions: tables
-                .frameworks
-                .keys()
-                .map(|id| (id.as_str().into(), Subscription::default()))
-                .collect(),
+            subscriptions: tables.frameworks.keys().map(|id| (id.clone(), Subscription::default())).collect(),
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
             tables,
@@ -190,12 +219,16 @@ impl Jobs {
             dependents: BTreeMap::new(),
             is_due: true,
             stored_bytes: 0,
+revisions: Revisions::new(now.as_nanos()),
             held: Vec::new(),
             writing: None,
             must_write: false,
         };
         jobs.check_stored_times(MAX_CLOCK_SKEW);
         jobs.extend_deadlines();
+for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
+jobs.grant_lease(&name);
+}
         jobs.schedule_sweep();
         jobs
     }
@@ -218,23 +251,43 @@ impl Jobs {
     }
 
     /// Returns the current version of an existing job.
-    pub fn current(&self, name: &str) -> &Arc<JobVersion> {
+    pub fn current(&self, name: &JobId) -> &Arc<JobVersion> {
         self.version(name, self.tables.jobs[name].version)
     }
 
     /// Returns a version that an existing job or one of its active tasks refers to.
-    pub fn version(&self, name: &str, number: u64) -> &Arc<JobVersion> {
-        &self.tables.versions[&key(name, number)]
+    pub fn version(&self, name: &JobId, number: u64) -> &Arc<JobVersion> {
+        &self.tables.versions[&VersionKey::new(name, number)]
+    }
+
+    /// Returns the current version of a job, unless there is no job with this name.
+    pub fn find_current(&self, name: &JobId) -> Option<&Arc<JobVersion>> {
+        self.tables.jobs.get(name).map(|job| self.version(name, job.version))
+    }
+
+    /// Returns a version of a job, unless it has left the history.
+    pub fn find_version(&self, name: &JobId, number: u64) -> Option<&Arc<JobVersion>> {
+        self.tables.versions.get(&VersionKey::new(name, number))
+    }
+
+    /// Reports whether a job exists, and has no result yet.
+    pub fn is_active(&self, name: &JobId) -> bool {
+        self.tables.jobs.get(name).is_some_and(JobRecord::is_active)
+    }
+
+    /// Returns the names of the jobs and runs that have no result yet.
+    pub fn active_jobs(&self) -> impl Iterator<Item = &JobId> {
+        self.tables.jobs.iter().filter(|(_, job)| job.is_active()).map(|(name, _)| name)
     }
 
     /// Returns the active tasks of a job, the oldest first.
-    pub fn tasks(&self, name: &str) -> impl DoubleEndedIterator<Item = &Instance> + Clone + use<'_> {
+    pub fn tasks(&self, name: &JobId) -> impl DoubleEndedIterator<Item = &Instance> + Clone + use<'_> {
         self.tables.tasks.of(name).map(|(_, task)| task)
     }
 
     /// Returns an active task with the name of its job.
-    pub fn task(&self, id: &TaskId) -> Option<(&str, &Instance)> {
-        self.task_keys.get(id).map(|key| (job_of(key), &self.tables.tasks[key]))
+    pub fn task(&self, id: &TaskId) -> Option<(&JobId, &Instance)> {
+        self.task_keys.get(id).map(|key| (&key.job, &self.tables.tasks[key]))
     }
 
     /// Reports whether decisions depend on [`Input::Agents`] at present.
@@ -242,13 +295,14 @@ impl Jobs {
         !(self.tables.tasks.is_empty() && self.demands.is_empty() && self.tables.volumes.is_empty())
     }
 
-    fn record_event(&mut self, name: &str, message: String) {
-        tracing::info!(job = name, "job {message}");
+    fn record_event(&mut self, name: &JobId, message: String) {
+        tracing::info!(job = name.as_str(), "job {message}");
         let events = &mut self.tables.jobs.edit(name).events;
         if events.len() >= MAX_EVENTS {
             events.pop_front();
         }
-        events.push_back((self.now, message.chars().take(2 * MAX_MESSAGE_CHARS).collect()));
+        let message = message.chars().take(2 * MAX_MESSAGE_CHARS).collect();
+events.push_back(RecordedEvent { at: self.now, message });
     }
 
     /// Starts the next write, or releases the held outputs if there is nothing to write.
@@ -276,7 +330,7 @@ impl Machine for Jobs {
             Input::Agents(agents) => self.update_agents(agents),
             Input::Persisted { bytes } => {
                 self.stored_bytes = bytes;
-                out.extend(self.writing.take().into_iter().flatten());
+                out.extend(self.writing.take().unwrap_or_default());
             }
             Input::Confirm(request_id) => self.held.push(Output::Durable(request_id)),
         }
@@ -291,10 +345,13 @@ impl Machine for Jobs {
     }
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
-        self.at(now).is_due = false;
+        self.read_clock(now);
+self.is_due = false;
         while let Some(alarm) = self.timers.pop(self.now) {
             match alarm {
-                Alarm::Review(name) => drop(self.stale.insert(name)),
+                Alarm::Review(name) => {
+self.stale.insert(name);
+}
                 Alarm::Reconcile(id) => self.reconcile(&id),
                 Alarm::Subscribe(id) => self.subscribe(&id),
                 Alarm::Sweep => self.sweep(),
@@ -312,9 +369,13 @@ impl Machine for Jobs {
         assert_eq!(self.task_keys.len(), self.tables.tasks.len(), "each task must have one key");
         let queued: usize = self.subscriptions.values().map(|subscription| subscription.queue.len()).sum();
         assert_eq!(queued, self.demands.len(), "each demand must be in one queue");
+        for (name, job) in self.tables.jobs.iter() {
+            let needs_lease = job.is_active() && self.current(name).lease.is_some();
+            assert_eq!(job.lease_ends_at.is_some(), needs_lease, "{name} must have a lease while it is attached");
+        }
         let mut positions = BTreeSet::new();
         for (key, task) in self.tables.tasks.iter() {
-            let name = job_of(key);
+            let name = &key.job;
             assert!(self.tables.jobs[name].ended_at.is_none(), "an ended job has the task {key}");
             assert!(self.subscriptions.contains_key(&task.framework_id), "{key} has no framework");
             let is_exclusive = self.version(name, task.version).spec.is_exclusive();

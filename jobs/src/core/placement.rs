@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use api::job_file::{JobSpec, Rule};
 use protocol::{AgentId, AgentInfo, Ranges, Resources, Role, Scalar};
 
 use super::records::VolumeClaim;
 use super::volumes::{self, VolumePlan};
-use super::{Instance, JobVersion, Jobs, key};
+use super::{Instance, JobVersion, Jobs, TaskKey, VolumeKey};
 use crate::launch::{port_resources, sizes};
-use crate::spec::{JobSpec, Rule};
+
 
 /// Resources of one agent that tasks can be placed on.
 #[derive(Clone, Debug)]
@@ -27,10 +28,20 @@ pub(super) struct Fit {
     pub(super) volumes: Option<VolumePlan>,
 }
 
+/// An instance with the place that was found for it.
+#[derive(Clone, Debug)]
+pub(super) struct Placement {
+    pub(super) position: u32,
+    /// The index of the agent among the vacancies.
+    pub(super) vacancy: usize,
+    pub(super) fit: Fit,
+}
+
 /// The reason why an instance does not fit on an agent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Obstacle {
-    Constraint(String),
+pub enum Obstacle {
+/// The agent does not meet the constraint with this text.
+Constraint(String),
     /// The agent has another member of the gang.
     Member,
     /// The instance's volumes are on this host, or are in use.
@@ -58,17 +69,17 @@ impl<'a> Placer<'a> {
     pub(super) fn new(
         jobs: &'a Jobs,
         version: &'a JobVersion,
-        tasks: impl Iterator<Item = &'a Instance>,
+        tasks: impl IntoIterator<Item = &'a Instance>,
     ) -> Self {
         let spec = &version.spec;
-        let (sizes, counts) = (sizes(spec), vec![BTreeMap::new(); spec.constraints.len()]);
+        
         let mut placer = Self {
             jobs,
             version,
             role: spec.role(),
-            sizes,
-            counts,
-            by_agent: BTreeMap::new(),
+            sizes: sizes(spec),
+counts: vec![BTreeMap::new(); spec.constraints.len()],
+by_agent: BTreeMap::new(),
             salt: jobs.random.clone().next_u64(),
         };
         for (constraint, counts) in spec.constraints.iter().zip(&mut placer.counts) {
@@ -98,7 +109,9 @@ impl<'a> Placer<'a> {
             let Some(value) = constraint.value(info) else { continue };
             match constraint.rule {
                 Rule::GroupBy(_) => {
-                    counts.get_mut(&value).into_iter().for_each(|count| *count += usize::from(stays))
+                    if let Some(count) = counts.get_mut(&value) {
+*count += usize::from(stays);
+}
                 }
                 Rule::Cluster if !stays => {}
                 _ => *counts.entry(value).or_default() += 1,
@@ -121,7 +134,7 @@ impl<'a> Placer<'a> {
                     counts.values().all(|other| here <= *other)
                         && here < (spec.size() as usize).div_ceil(groups)
                 }
-                Rule::Is(..) | Rule::Like(..) => true,
+                Rule::Is(_) | Rule::IsNot(_) | Rule::Like(_) | Rule::Unlike(_) => true,
             };
             if !has_room || !constraint.admits(vacancy.info) {
                 return Err(Obstacle::Constraint(constraint.to_string()));
@@ -132,12 +145,16 @@ impl<'a> Placer<'a> {
 
     fn claim(&self, position: u32) -> Option<&'a VolumeClaim> {
         let spec = &self.version.spec;
-        spec.has_data().then(|| self.jobs.tables.volumes.get(&key(&spec.name, position.into())))?
+        if !spec.has_data() {
+return None;
+}
+self.jobs.tables.volumes.get(&VolumeKey::of_instance(&spec.name, position))
     }
 
     /// Returns the resources for an instance, and those that remain.
     pub(super) fn fit(&self, vacancy: &Vacancy<'_>, position: u32) -> Result<(Fit, Resources), Obstacle> {
-        let (spec, claim) = (&self.version.spec, self.claim(position));
+        let spec = &self.version.spec;
+let claim = self.claim(position);
         match claim {
             Some(claim) if claim.agent_id != *vacancy.agent_id => {
                 return Err(Obstacle::Volume(claim.host.clone()));
@@ -145,7 +162,7 @@ impl<'a> Placer<'a> {
             Some(_) => {}
             None => self.check_constraints(vacancy)?,
         }
-        // Agents on one host may offer the same ports.
+        // Agents on one host may offer the same ports, so each position starts its search at another one.
         let salt = self.salt.wrapping_add(u64::from(position) * (spec.ports.len() as u64 + 1));
         let mut free = vacancy.free.clone();
         let plan = || volumes::plan(self.version, claim, salt, &mut free);
@@ -167,12 +184,12 @@ impl<'a> Placer<'a> {
         Ok((Fit { parts, ports, volumes }, free))
     }
 
-    /// Places as many instances as possible, one per agent in turn. Returns each position with the index of its vacancy.
+    /// Places as many instances as possible, one per agent in turn. Agents whose GPUs the job would block come last.
     pub(super) fn place(
         &mut self,
         vacancies: &mut [Vacancy<'a>],
         positions: impl Iterator<Item = u32>,
-    ) -> Vec<(u32, usize, Fit)> {
+    ) -> Vec<Placement> {
         let wastes_gpus = |vacancy: &Vacancy<'_>| {
             self.version.spec.resources.gpus == 0 && vacancy.free.gpus() > Scalar::ZERO
         };
@@ -180,12 +197,14 @@ impl<'a> Placer<'a> {
         order.sort_by_key(|index| self.by_agent.get(vacancies[*index].agent_id).copied().unwrap_or(0));
         let (last, first): (VecDeque<_>, VecDeque<_>) =
             order.into_iter().partition(|index| wastes_gpus(&vacancies[*index]));
-        let (mut tiers, mut placed) = ([first, last], Vec::new());
+        let mut tiers = [first, last];
+let mut placed = Vec::new();
         for position in positions {
             match tiers.iter_mut().find_map(|turns| self.next_fit(turns, vacancies, position)) {
-                Some((index, fit)) => {
-                    self.count(vacancies[index].agent_id, vacancies[index].info, true);
-                    placed.push((position, index, fit));
+                Some(placement) => {
+let vacancy = &vacancies[placement.vacancy];
+self.count(vacancy.agent_id, vacancy.info, true);
+placed.push(placement);
                 }
                 None if self.version.spec.has_data() => {}
                 None => break,
@@ -199,14 +218,14 @@ impl<'a> Placer<'a> {
         turns: &mut VecDeque<usize>,
         vacancies: &mut [Vacancy<'a>],
         position: u32,
-    ) -> Option<(usize, Fit)> {
+    ) -> Option<Placement> {
         for _ in 0..turns.len() {
             let index = turns.pop_front()?;
             match self.fit(&vacancies[index], position) {
                 Ok((fit, rest)) => {
                     vacancies[index].free = rest;
                     turns.push_back(index);
-                    return Some((index, fit));
+                    return Some(Placement { position, vacancy: index, fit });
                 }
                 Err(Obstacle::Resource(_) | Obstacle::Port(_) | Obstacle::Member)
                     if !self.version.spec.has_data() => {}
@@ -253,14 +272,16 @@ impl Jobs {
     pub(super) fn idle_vacancies(&self) -> Vec<Vacancy<'_>> {
         let mut vacancies = self.vacancies();
         vacancies.sort_by_key(|vacancy| std::cmp::Reverse(vacancy.free.cpus()));
-        vacancies.iter_mut().for_each(|vacancy| vacancy.free = vacancy.info.resources.clone());
+        for vacancy in &mut vacancies {
+vacancy.free = vacancy.info.resources.clone();
+}
         vacancies
     }
 
     /// Returns the resources of an active task, without their reservations and volumes.
-    pub(super) fn resources_of(&self, task_key: &str) -> Resources {
-        let task = &self.tables.tasks[task_key];
-        let sizes = sizes(&self.version(super::job_of(task_key), task.version).spec);
+    pub(super) fn resources_of(&self, key: &TaskKey) -> Resources {
+        let task = &self.tables.tasks[key];
+        let sizes = sizes(&self.version(&key.job, task.version).spec);
         sizes.into_iter().chain([port_resources(&task.ports)]).sum()
     }
 }

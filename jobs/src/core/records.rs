@@ -4,33 +4,43 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
-use protocol::{AgentId, FrameworkId, Ranges, Role, TaskId, TaskState};
+use protocol::{AgentId, FrameworkId, Ranges, Reason, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
-use super::ImageDigests;
-use super::table::{Table, job_of, key};
-use crate::spec::JobSpec;
+use super::table::Table;
+use super::{ImageDigests, TaskKey, VersionKey, VolumeKey};
+
+/// A record to write or to remove.
+#[derive(Clone, Debug)]
+pub struct RecordChange {
+    /// The name of the table, a slash, and the key within the table.
+    pub key: String,
+    /// The new content; absent if the record is removed.
+    pub record: Option<StoredRecord>,
+}
 
 /// Declares the tables, in the order in which their records are written: a record refers only to earlier ones.
 macro_rules! tables {
-    ($($(#[$doc:meta])* $table:ident: $variant:ident($value:ty),)*) => {
+    ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty),)*) => {
         /// A record of any table.
         #[derive(Clone, Debug, Serialize, Deserialize)]
         pub enum StoredRecord {
-            $($variant($value),)*
+            $(#[doc = concat!("A record of the table `", stringify!($table), "`.")] $variant($value),)*
         }
 
         /// All durable state.
         #[derive(Debug, Default)]
         pub struct Tables {
-            $($(#[$doc])* pub $table: Table<$value>,)*
+            $($(#[$doc])* pub $table: Table<$key, $value>,)*
         }
 
         impl Tables {
-            /// Adds a record under the key with which it was written.
-            pub fn restore(&mut self, key: &str, record: StoredRecord) {
-                let key = key.split_once('/').map_or(key, |(_, key)| key).to_owned();
+            /// Adds a record under the key with which it was written. Returns whether that key is well-formed.
+            #[must_use]
+            pub(crate) fn restore(&mut self, key: &str, record: StoredRecord) -> bool {
+                let Some((_, key)) = key.split_once('/') else { return false };
                 match record {
                     $(StoredRecord::$variant(value) => self.$table.restore(key, value),)*
                 }
@@ -40,12 +50,15 @@ macro_rules! tables {
                 $(self.$table.has_changed())||*
             }
 
-            /// Returns the changed records, and then the removed ones in reverse order. Every prefix of the list is consistent.
-            pub(super) fn take_changes(&mut self) -> Vec<(String, Option<StoredRecord>)> {
-                let (mut written, mut removed) = (Vec::new(), Vec::new());
-                $(for (key, value) in self.$table.take_changes() {
-                    let list = if value.is_some() { &mut written } else { &mut removed };
-                    list.push((format!("{}/{key}", stringify!($table)), value.map(StoredRecord::$variant)));
+            /// Returns the changed records, and then the removed ones in reverse order. Every prefix of the list
+            /// is consistent.
+            pub(super) fn take_changes(&mut self) -> Vec<RecordChange> {
+                let mut written = Vec::new();
+                let mut removed = Vec::new();
+                $(for key in self.$table.take_changed_keys() {
+                    let record = self.$table.get(&key).cloned().map(StoredRecord::$variant);
+                    let list = if record.is_some() { &mut written } else { &mut removed };
+                    list.push(RecordChange { key: format!("{}/{key}", stringify!($table)), record });
                 })*
                 written.extend(removed.into_iter().rev());
                 written
@@ -55,40 +68,43 @@ macro_rules! tables {
 }
 
 tables! {
-    /// Frameworks by ID.
-    frameworks: Framework(Tenant),
-    /// Versions by job and number.
-    versions: Version(Arc<JobVersion>),
-    /// Jobs by name.
-    jobs: Job(JobRecord),
-    /// Volumes by job and position; those that wait for their destruction by ID.
-    volumes: Volume(VolumeClaim),
-    /// Unreachable tasks that were replaced, by task ID. They are killed if they return.
-    abandoned: Abandoned(Instance),
-    /// Recently ended tasks by job and serial number.
-    ended: Ended(Instance),
-    /// Active tasks by job and serial number.
-    tasks: Task(Instance),
+    /// The frameworks that launch the tasks.
+    frameworks: Framework(FrameworkId => Tenant),
+    /// The retained versions of all jobs.
+    versions: Version(VersionKey => Arc<JobVersion>),
+    /// The jobs, including the runs of scheduled jobs.
+    jobs: Job(JobId => JobRecord),
+    /// The persistent volumes of instances, and those that wait for their destruction.
+    volumes: Volume(VolumeKey => VolumeClaim),
+    /// Unreachable tasks that were replaced. They are killed if they return.
+    abandoned: Abandoned(TaskId => Instance),
+    /// Tasks that have recently ended.
+    ended: Ended(TaskKey => Instance),
+    /// Tasks that have not ended.
+    tasks: Task(TaskKey => Instance),
     /// Marathon's unfinished deployments by ID.
-    deployments: Deployment(Deployment),
+    deployments: Deployment(String => Deployment),
     /// Marathon's groups by name.
-    groups: Group(AppGroup),
+    groups: Group(String => AppGroup),
 }
 
 impl Tables {
     /// Returns the key of a record that refers to a missing one.
     pub(crate) fn dangling(&self) -> Option<String> {
-        let has_version = |name: &str, number| {
-            self.versions.contains_key(&key(name, number)) && self.jobs.contains_key(name)
+        let has_version = |name: &JobId, number| {
+            self.versions.contains_key(&VersionKey::new(name, number)) && self.jobs.contains_key(name)
         };
-        let job = self.jobs.iter().find(|(name, job)| {
-            !job.stable.into_iter().chain([job.version]).all(|number| has_version(name, number))
-        });
-        let task = self.tasks.iter().find(|(key, task)| {
-            !has_version(job_of(key), task.version)
-                || !self.frameworks.contains_key(task.framework_id.as_str())
-        });
-        job.map(|(name, _)| format!("jobs/{name}")).or(task.map(|(key, _)| format!("tasks/{key}")))
+        for (name, job) in self.jobs.iter() {
+            if !has_version(name, job.version) || job.stable.is_some_and(|stable| !has_version(name, stable)) {
+                return Some(format!("jobs/{name}"));
+            }
+        }
+        for (key, task) in self.tasks.iter() {
+            if !has_version(&key.job, task.version) || !self.frameworks.contains_key(&task.framework_id) {
+                return Some(format!("tasks/{key}"));
+            }
+        }
+        None
     }
 }
 
@@ -99,7 +115,9 @@ pub struct Tenant {
     pub name: String,
     /// Absent for administrators.
     pub principal: Option<String>,
+    /// The account on the agents.
     pub user: String,
+    /// The role whose resources the tasks use.
     pub role: Role,
     /// Whether the framework launches gangs, one at a time.
     pub gangs: bool,
@@ -108,11 +126,15 @@ pub struct Tenant {
 /// The API through which a job was submitted, with the JSON that it shows for the job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobOrigin {
-    #[default]
-    Native,
-    App(String),
-    Pod(String),
-    Chronos(String),
+    /// Meseta's own API, which needs no further JSON.
+#[default]
+Native,
+/// An app of Marathon.
+App(String),
+/// A pod of Marathon.
+Pod(String),
+/// A job of Chronos.
+Chronos(String),
 }
 
 impl JobOrigin {
@@ -145,7 +167,9 @@ pub struct JobVersion {
     pub at: Time,
     /// The time of the last change other than scaling.
     pub configured_at: Time,
+    /// The job file.
     pub spec: JobSpec,
+    /// The API through which the version was submitted.
     pub origin: JobOrigin,
     /// The principal whose rights the tasks have; absent for administrators.
     pub principal: Option<String>,
@@ -156,16 +180,20 @@ pub struct JobVersion {
     /// Whether `spec.user` replaces the user of the job's images. The default, which is the submitter, does not.
     #[serde(default)]
     pub sets_image_user: bool,
+    /// The builds of the images, as far as tasks have reported them.
     #[serde(default)]
     pub digests: ImageDigests,
+    /// The length of the lease, if the job is attached to a client.
+    #[serde(default)]
+    pub lease: Option<Duration>,
 }
 
 impl JobVersion {
-    pub(crate) fn tenant(&self) -> Tenant {
-        let (name, principal) = (self.origin.framework().to_owned(), self.principal.clone());
-        Tenant {
-            name,
-            principal,
+    /// Returns the identity under which the tasks of this version are launched.
+pub fn tenant(&self) -> Tenant {
+Tenant {
+name: self.origin.framework().to_owned(),
+principal: self.principal.clone(),
             user: protocol::container::host_account(&self.spec.user).to_owned(),
             role: self.spec.role(),
             gangs: self.spec.nodes.is_some(),
@@ -185,19 +213,21 @@ pub struct JobRecord {
     pub version: u64,
     /// The serial number of the last task.
     pub launched: u64,
+    /// The time at which the job was created, or started again.
     pub submitted_at: Time,
     /// The client's token of the last change, by which a repeated request is recognized.
     pub token: Option<String>,
     /// Whether the dependencies were met.
     pub released: bool,
     /// Set as soon as it is decided. The remaining tasks are killed.
-    pub result: Option<(JobResult, String)>,
+    #[serde(rename = "result")]
+pub outcome: Option<Outcome>,
     /// The time at which the job had a result and no task.
     pub ended_at: Option<Time>,
     /// Remove the job as soon as it has ended.
     pub purge: bool,
     /// Recent events, the oldest first.
-    pub events: VecDeque<(Time, String)>,
+    pub events: VecDeque<RecordedEvent>,
     /// Services: the last version whose instances all became ready.
     pub stable: Option<u64>,
     /// Services: present until all instances of the current version are ready.
@@ -208,16 +238,84 @@ pub struct JobRecord {
     pub retries: BTreeMap<u64, Retry>,
     /// Batch jobs: the delay of all launches after one has failed.
     pub pause: Option<Retry>,
+    /// The results of the tasks or runs so far.
     pub tally: Tally,
+    /// Scheduled jobs: the state of the schedule.
     pub timetable: Timetable,
+    /// The time at which an attached job is stopped, unless its client renews the lease.
+    #[serde(skip)]
+    pub(super) lease_ends_at: Option<Time>,
+    /// The number of the last change of the job or of one of its tasks.
+    #[serde(skip)]
+    pub(super) revision: u64,
+}
+
+impl JobRecord {
+    /// Reports whether the job has no result yet.
+    pub fn is_active(&self) -> bool {
+        self.outcome.is_none()
+    }
+
+    /// Reports whether the job has a result, while tasks or runs of it remain.
+    pub fn is_stopping(&self) -> bool {
+        self.outcome.is_some() && self.ended_at.is_none()
+    }
+
+    /// Returns the result as soon as it is decided.
+    pub fn result(&self) -> Option<JobResult> {
+        self.outcome.as_ref().map(|outcome| outcome.result)
+    }
+
+    /// Returns why the job has failed or was stopped. Empty if there is nothing to explain.
+    pub fn result_reason(&self) -> &str {
+        self.outcome.as_ref().map_or("", |outcome| &outcome.reason)
+    }
+
+    /// Reports whether the current version of a service has missed its deadline.
+    pub fn is_overdue(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| rollout.failure.is_some())
+    }
+}
+
+/// The result of a job with its reason. It is stored as a pair.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Outcome {
+    /// The way in which the job ends.
+    pub result: JobResult,
+    /// Empty if there is nothing to explain.
+    pub reason: String,
+}
+
+impl Serialize for Outcome {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.result, &self.reason).serialize(serializer)
+    }
+}
+
+/// An event in the life of a job. It is stored as a pair.
+#[derive(Clone, Debug, Deserialize)]
+pub struct RecordedEvent {
+    /// The time of the event.
+    pub at: Time,
+    /// The rest of a sentence about the job.
+    pub message: String,
+}
+
+impl Serialize for RecordedEvent {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.at, &self.message).serialize(serializer)
+    }
 }
 
 /// The ways in which a job ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobResult {
-    Succeeded,
-    Failed,
-    Stopped,
+    /// All tasks of a batch job have succeeded.
+Succeeded,
+/// A task has failed, or a dependency can never be met.
+Failed,
+/// A user has stopped the job, or its lease has expired.
+Stopped,
 }
 
 /// The progress of a service toward its current version.
@@ -236,8 +334,11 @@ pub struct Rollout {
 /// The backoff after failures.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Retry {
+    /// Number of failed attempts.
     pub failures: u32,
+    /// The length of the last delay.
     pub delay: Duration,
+    /// The end of the last delay.
     pub at: Time,
 }
 
@@ -246,7 +347,9 @@ pub struct Retry {
 pub struct Tally {
     /// Positions that need no further task. Waiting tasks have no records: they are the remaining positions.
     pub done: Ranges,
+    /// Number of successful tasks or runs.
     pub succeeded: u64,
+    /// Number of tasks or runs that have failed in their last attempt.
     pub failed: u64,
     /// The first ranges of failed indices.
     pub failed_indices: Ranges,
@@ -259,24 +362,32 @@ pub struct Tally {
 pub struct Timetable {
     /// The time at which the schedule was set.
     pub origin: Time,
+    /// The time of the next run.
     pub next: Option<Time>,
     /// Number of runs that count against the repetitions of an interval.
     pub repetitions: u64,
     /// The scheduled time of a run that waits for the active one.
     pub queued: Option<Time>,
     /// The parents that have had a run since the last run of this job.
-    pub parents_done: BTreeSet<String>,
+    pub parents_done: BTreeSet<JobId>,
+    /// The end of the last successful run.
     pub last_success: Option<Time>,
+    /// The end of the last failed run.
     pub last_failure: Option<Time>,
+    /// Number of failed runs since the last successful one.
     pub consecutive_failures: u64,
 }
 
 /// A task of a job, together with its sidecars.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Instance {
+    /// The ID at the master.
     pub id: TaskId,
+    /// The framework that has launched the task.
     pub framework_id: FrameworkId,
+    /// The agent that runs the task.
     pub agent_id: AgentId,
+    /// The host name of the agent.
     pub host: String,
     /// The IP address of the agent.
     pub ip: String,
@@ -284,30 +395,82 @@ pub struct Instance {
     pub ports: Vec<u16>,
     /// The number of the instance, the position in the array, or the rank.
     pub position: u32,
+    /// The number of the version that the task runs.
     pub version: u64,
+    /// The template of that version.
     pub template: u64,
+    /// The state in the last status update.
     pub state: TaskState,
+    /// The last result of the health check.
     pub healthy: Option<bool>,
     /// The last result of the readiness check.
     pub passes_check: bool,
+    /// The time at which the offer was accepted.
     pub launched_at: Time,
+    /// The time at which the task was first reported as running.
     pub started_at: Option<Time>,
     /// Since when the task runs and passes all checks.
     pub ready_since: Option<Time>,
+    /// Since when the agent does not respond.
     pub unreachable_since: Option<Time>,
     /// The time of the next kill, for a task that is being stopped.
     pub kill_at: Option<Time>,
+    /// The time at which the task entered the history.
     pub ended_at: Option<Time>,
+    /// The exit status of the command, if it has one.
     pub exit_status: Option<i32>,
     /// Whether the task has ended by a fault of its own.
     pub failed: bool,
     /// Whether the task has ended before it ran, or was lost right afterwards.
     #[serde(default)]
     pub launch_failed: bool,
+    /// The message of the last status update.
     pub message: String,
     /// Whether the state was reported since the last subscription.
     #[serde(skip)]
     pub confirmed: bool,
+    /// The reason of the last status update.
+    #[serde(default)]
+    pub reason: Option<Reason>,
+    /// The address of the agent at the launch, as `ip:port`.
+    #[serde(default)]
+    pub agent_address: Option<String>,
+    /// Batch jobs: the further containers, in the order of the job file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sidecars: Vec<SidecarTask>,
+    /// The number of the last change.
+    #[serde(skip)]
+    pub(super) revision: u64,
+}
+
+/// A further container of a batch task.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SidecarTask {
+    /// The name in the job file.
+    pub name: String,
+    /// The state in the last status update.
+    pub state: TaskState,
+    /// The reason of the last status update.
+    pub reason: Option<Reason>,
+    /// Whether the container was reported as running.
+    pub started: bool,
+    /// The exit status of the command, if it has one.
+    pub exit_status: Option<i32>,
+    /// The message of the last status update.
+    pub message: String,
+}
+
+impl SidecarTask {
+    fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            state: TaskState::Staging,
+            reason: None,
+            started: false,
+            exit_status: None,
+            message: String::new(),
+        }
+    }
 }
 
 impl Instance {
@@ -317,6 +480,8 @@ impl Instance {
         agent_id: AgentId,
         version: &JobVersion,
     ) -> Self {
+        let is_service = version.spec.kind() == JobKind::Service;
+        let tracked = if is_service { &[] } else { version.spec.sidecars.as_slice() };
         Self {
             id,
             framework_id,
@@ -341,6 +506,10 @@ impl Instance {
             launch_failed: false,
             message: String::new(),
             confirmed: true,
+reason: None,
+agent_address: None,
+sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
+revision: 0,
         }
     }
 
@@ -355,8 +524,11 @@ impl Instance {
 pub struct VolumeClaim {
     /// The label of the reservation, and the start of the volumes' IDs.
     pub id: String,
+    /// The agent that has the volumes.
     pub agent_id: AgentId,
+    /// The host name of that agent.
     pub host: String,
+    /// The identity under which the volumes are reserved.
     pub tenant: Tenant,
     /// Whether a task has used the volumes. They are never created again then.
     pub created: bool,
@@ -367,15 +539,18 @@ pub struct VolumeClaim {
 /// A change of several services that clients of Marathon wait for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Deployment {
+    /// The time of the change, which is its version for Marathon's clients.
     pub at: Time,
     /// The changed services, with their versions before the change.
-    pub jobs: BTreeMap<String, Option<u64>>,
+    pub jobs: BTreeMap<JobId, Option<u64>>,
 }
 
 /// A group that was created through Marathon's API.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AppGroup {
+    /// The time of the last change.
     pub at: Time,
+    /// The principal that has created the group; absent for administrators.
     pub owner: Option<String>,
     /// Names of apps and groups.
     pub dependencies: Vec<String>,

@@ -4,13 +4,15 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::job_file::{Dependency, JobId, JobKind};
 use libactor::Time;
 use protocol::messages::Call;
 use protocol::{FrameworkId, Ranges, Resources};
 
-use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, job_of};
+use super::records::Outcome;
+use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
 use crate::limits::KILL_INTERVAL;
-use crate::spec::{Dependency, JobKind};
+
 
 /// Time that load balancers get by default to remove a task.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
@@ -26,12 +28,23 @@ pub(super) struct Wanted {
 
 impl Wanted {
     pub(super) fn positions(&self) -> impl Iterator<Item = u32> {
-        self.positions.iter().flat_map(|(first, last)| first as u32..=last as u32).take(self.count)
+        each_position(&self.positions).take(self.count)
     }
 }
 
 /// The order of waiting jobs: by priority, then by the time of submission.
-pub(super) type Rank = (Reverse<i32>, Time, String);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    priority: Reverse<i32>,
+    submitted_at: Time,
+    pub(super) job: JobId,
+}
+
+impl Rank {
+    pub(super) fn priority(&self) -> i32 {
+        self.priority.0
+    }
+}
 
 /// Tasks that wait for the offers of a framework.
 #[derive(Debug)]
@@ -46,30 +59,38 @@ pub(super) struct Demand {
 }
 
 /// Returns the positions below `size` that are not among `used`.
-pub(super) fn free_positions(size: u32, used: impl Iterator<Item = u32>) -> Ranges {
+pub(super) fn free_positions(size: u32, used: impl IntoIterator<Item = u32>) -> Ranges {
     let mut free: Ranges = size.checked_sub(1).map(|last| (0, u64::from(last))).into_iter().collect();
-    free.subtract(&used.map(|position| (position.into(), position.into())).collect());
+    free.subtract(&used.into_iter().map(|position| (position.into(), position.into())).collect());
     free
+}
+
+pub(super) fn each_position(positions: &Ranges) -> impl Iterator<Item = u32> {
+    positions.iter().flat_map(|(first, last)| first as u32..=last as u32)
 }
 
 impl Jobs {
     pub(super) fn review_stale(&mut self) {
         while let Some(name) = self.stale.pop_first() {
-            if self.tables.jobs.contains_key(&name) {
-                let wanted = self.review(&name).map(|wanted| self.limit_until_resolved(wanted));
-                self.set_demand(&name, wanted.filter(|wanted| wanted.count > 0));
-                self.send_kills(&name);
-                self.set_alarm(&name);
-                if self.tables.jobs[&name].purge && self.tables.jobs[&name].ended_at.is_some() {
-                    self.forget(&name);
-                }
+            if !self.tables.jobs.contains_key(&name) {
+                continue;
+            }
+            let wanted = self.review(&name).map(|wanted| self.limit_until_resolved(wanted));
+            self.set_demand(&name, wanted.filter(|wanted| wanted.count > 0));
+            self.send_kills(&name);
+            self.set_alarm(&name);
+            self.touch_job(&name);
+            let job = &self.tables.jobs[&name];
+            if job.purge && job.ended_at.is_some() {
+                self.forget(&name);
             }
         }
     }
 
-    fn review(&mut self, name: &str) -> Option<Wanted> {
-        self.abandon_lost(name);
-        if self.tables.jobs[name].result.is_some() {
+    fn review(&mut self, name: &JobId) -> Option<Wanted> {
+        self.expire_lease(name);
+self.abandon_lost(name);
+if !self.is_active(name) {
             self.wind_down(name);
             return None;
         }
@@ -86,43 +107,45 @@ impl Jobs {
     }
 
     /// Schedules the next review for the first time at which a decision can change.
-    fn set_alarm(&mut self, name: &str) {
-        let (job, update) = (&self.tables.jobs[name], &self.current(name).spec.update);
+    fn set_alarm(&mut self, name: &JobId) {
+        let job = &self.tables.jobs[name];
+        let update = &self.current(name).spec.update;
         let of_tasks = self.tasks(name).flat_map(|task| {
-            let settles_at = task
-                .ready_since
-                .filter(|_| job.rollout.is_some())
-                .map(|since| since + update.min_healthy_time.0);
+            let ready_since = task.ready_since.filter(|_| job.rollout.is_some());
+            let settles_at = ready_since.map(|since| since + update.min_healthy_time.0);
             [task.kill_at, self.lost_at(name, task), settles_at]
         });
-        let of_job =
-            [job.timetable.next, job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0)];
+        let update_deadline = job.rollout.as_ref().map(|rollout| rollout.progress_at + update.deadline.0);
+        let of_job = [job.timetable.next, job.lease_ends_at, update_deadline];
         let launching = [self.current(name)].into_iter().chain(self.fallback(name));
         let of_digests = launching.map(|version| self.digest_deadline(version));
         let times = of_tasks.chain(of_job).chain(of_digests).flatten().chain(job.retry_times());
-        match times.filter(|time| *time > self.now).min() {
-            Some(time) => self.timers.set(Alarm::Review(name.to_owned()), time),
-            None => drop(self.timers.cancel(&Alarm::Review(name.to_owned()))),
+        let alarm = Alarm::Review(name.clone());
+        if let Some(time) = times.filter(|time| *time > self.now).min() {
+            self.timers.set(alarm, time);
+        } else {
+            self.timers.cancel(&alarm);
         }
     }
 
     /// Reports whether a dependency is met, or can never be. Returns `None` while that is open.
     pub(super) fn is_met(&self, dependency: &Dependency) -> Option<bool> {
         let Some(job) = self.tables.jobs.get(&dependency.job) else { return Some(false) };
-        match &job.result {
-            Some((result, _)) => job.ended_at.map(|_| {
-                dependency.success.is_none_or(|success| success == (*result == JobResult::Succeeded))
-            }),
-            None => (job.stable == Some(job.version) && dependency.success == Some(true)).then_some(true),
+        if job.ended_at.is_some() {
+            let has_succeeded = job.result() == Some(JobResult::Succeeded);
+            return Some(dependency.success.is_none_or(|wanted| wanted == has_succeeded));
         }
+        let is_ready_service = job.is_active() && job.stable == Some(job.version);
+        (is_ready_service && dependency.success == Some(true)).then_some(true)
     }
 
     /// Checks the dependencies of a job. Returns whether it may launch tasks.
-    fn release(&mut self, name: &str) -> bool {
+    fn release(&mut self, name: &JobId) -> bool {
         if self.tables.jobs[name].released {
             return true;
         }
-        let (version, mut is_released) = (self.current(name).clone(), true);
+        let version = self.current(name).clone();
+let mut is_released = true;
         let is_update = self.tables.jobs[name].stable.is_some();
         for dependency in &version.spec.after {
             match self.is_met(dependency) {
@@ -136,45 +159,51 @@ impl Jobs {
                         format!("the dependency '{dependency}' can never be met"),
                     );
                 }
-                _ => drop(self.dependents.entry(dependency.job.clone()).or_default().insert(name.to_owned())),
+                Some(false) | None => {
+self.dependents.entry(dependency.job.clone()).or_default().insert(name.clone());
+}
             }
             is_released = false;
         }
         if is_released {
             let job = self.tables.jobs.edit(name);
             job.released = true;
-            job.rollout.iter_mut().for_each(|rollout| rollout.progress_at = self.now);
+            if let Some(rollout) = &mut job.rollout {
+rollout.progress_at = self.now;
+}
         }
         is_released
     }
 
-    pub(super) fn wake_dependents(&mut self, name: &str) {
-        self.stale.extend(self.dependents.remove(name).into_iter().flatten());
+    pub(super) fn wake_dependents(&mut self, name: &JobId) {
+        self.stale.extend(self.dependents.remove(name).unwrap_or_default());
     }
 
     /// Sets the result of a job, unless it has one.
-    pub(super) fn decide(&mut self, name: &str, result: JobResult, reason: String) {
-        self.stale.insert(name.to_owned());
-        if self.tables.jobs[name].result.is_some() {
+    pub(super) fn decide(&mut self, name: &JobId, result: JobResult, reason: String) {
+        self.stale.insert(name.clone());
+        if !self.is_active(name) {
             return;
         }
-        self.record_event(
-            name,
-            match result {
-                JobResult::Succeeded => "succeeded".to_owned(),
-                JobResult::Failed => format!("failed: {reason}"),
-                JobResult::Stopped => "stopped".to_owned(),
-            },
-        );
+        let event = match result {
+            JobResult::Succeeded => "succeeded".to_owned(),
+            JobResult::Failed => format!("failed: {reason}"),
+            JobResult::Stopped if reason.is_empty() => "stopped".to_owned(),
+            JobResult::Stopped => format!("stopped: {reason}"),
+        };
+        self.record_event(name, event);
         let job = self.tables.jobs.edit(name);
-        (job.result, job.rollout, job.timetable.next, job.timetable.queued) =
-            (Some((result, reason)), None, None, None);
+        job.outcome = Some(Outcome { result, reason });
+        job.rollout = None;
+        job.timetable.next = None;
+        job.timetable.queued = None;
+        job.lease_ends_at = None;
         job.clear_delays();
         self.stop_tasks(name);
         self.stop_runs(name);
     }
 
-    fn wind_down(&mut self, name: &str) {
+    fn wind_down(&mut self, name: &JobId) {
         self.stop_tasks(name);
         if self.tables.jobs[name].ended_at.is_none()
             && self.tasks(name).next().is_none()
@@ -187,91 +216,108 @@ impl Jobs {
         }
     }
 
-    pub(super) fn stop_tasks(&mut self, name: &str) {
-        self.tables.tasks.keys_of(name).iter().for_each(|key| self.stop_task(key));
+    pub(super) fn stop_tasks(&mut self, name: &JobId) {
+        for key in self.tables.tasks.keys_of(name) {
+self.stop_task(&key);
+}
     }
 
     /// Removes a task from discovery, and kills it after the shutdown delay.
-    pub(super) fn stop_task(&mut self, key: &str) {
-        let (name, task) = (job_of(key), &self.tables.tasks[key]);
+    pub(super) fn stop_task(&mut self, key: &TaskKey) {
+        let task = &self.tables.tasks[key];
         if task.kill_at.is_some() {
             return;
         }
-        let (spec, version) = (&self.current(name).spec, self.version(name, task.version).clone());
-        let default = (spec.kind() == JobKind::Service && !task.ports.is_empty()).then_some(SHUTDOWN_DELAY);
-        let delay =
-            spec.shutdown_delay.as_ref().map(|delay| delay.0).or(default).filter(|_| task.is_serving());
+        let delay = self.shutdown_delay(&key.job, task);
+        let version = self.version(&key.job, task.version).clone();
         let task = self.tables.tasks.edit(key);
-        task.kill_at = Some(self.now + delay.unwrap_or_default());
+        task.kill_at = Some(self.now + delay);
         self.held.push(Output::Notify(JobEvent::Task(version, task.clone())));
-        self.stale.insert(name.to_owned());
+        self.touch_task(key);
+        self.stale.insert(key.job.clone());
     }
 
-    fn send_kills(&mut self, name: &str) {
-        let due =
-            self.tables.tasks.of(name).filter(|(_, task)| task.kill_at.is_some_and(|at| at <= self.now));
-        for key in due.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+    fn shutdown_delay(&self, name: &JobId, task: &Instance) -> Duration {
+        let spec = &self.current(name).spec;
+        if !task.is_serving() {
+            return Duration::ZERO;
+        }
+        match &spec.shutdown_delay {
+            Some(delay) => delay.0,
+            None if spec.kind() == JobKind::Service && !task.ports.is_empty() => SHUTDOWN_DELAY,
+            None => Duration::ZERO,
+        }
+    }
+
+    fn send_kills(&mut self, name: &JobId) {
+        for key in self.tables.tasks.keys_of_where(name, |task| task.kill_at.is_some_and(|at| at <= self.now)) {
             let task = self.tables.tasks.edit_in_memory(&key);
-            if self.subscriptions[&task.framework_id].connected {
-                task.kill_at = Some(self.now + KILL_INTERVAL);
-                let call = Call::Kill {
-                    task_id: task.id.clone(),
-                    agent_id: Some(task.agent_id.clone()),
-                    kill_policy: None,
-                };
+            if !self.subscriptions[&task.framework_id].connected {
+                continue;
+            }
+            task.kill_at = Some(self.now + KILL_INTERVAL);
+            for task_id in task.live_ids() {
+                let call = Call::Kill { task_id, agent_id: Some(task.agent_id.clone()), kill_policy: None };
                 self.held.push(Output::Call(task.framework_id.clone(), call));
             }
         }
     }
 
     /// Returns the time from which an unreachable task may be replaced.
-    fn lost_at(&self, name: &str, task: &Instance) -> Option<Time> {
-        let (since, spec) = (task.unreachable_since?, &self.current(name).spec);
-        let delay = spec.replace_after.as_ref().filter(|_| task.kill_at.is_none()).map(|delay| delay.0);
-        (!spec.is_exclusive() && !self.version(name, task.version).spec.is_exclusive())
-            .then(|| since + delay.unwrap_or_default())
+    fn lost_at(&self, name: &JobId, task: &Instance) -> Option<Time> {
+        let since = task.unreachable_since?;
+        let current = self.current(name);
+        if current.spec.is_exclusive() || self.version(name, task.version).spec.is_exclusive() {
+            return None;
+        }
+        if task.kill_at.is_some() {
+            return Some(since);
+        }
+        match &current.spec.replace_after {
+            Some(delay) => Some(since + delay.0),
+            // The client of an attached job is waiting for this very task, and can give up itself.
+            None if current.lease.is_some() => None,
+            None => Some(since),
+        }
     }
 
-    pub(super) fn is_lost(&self, name: &str, task: &Instance) -> bool {
+    pub(super) fn is_lost(&self, name: &JobId, task: &Instance) -> bool {
         self.lost_at(name, task).is_some_and(|at| at <= self.now)
     }
 
     /// Gives up unreachable tasks. A service retains them until it has replacements, so that they continue after a partition of the
     /// whole cluster.
-    fn abandon_lost(&mut self, name: &str) {
+    fn abandon_lost(&mut self, name: &JobId) {
         let spec = &self.current(name).spec;
         let others =
             self.tasks(name).filter(|task| task.kill_at.is_none() && !self.is_lost(name, task)).count();
         let are_needed = spec.kind() == JobKind::Service && others < spec.size() as usize;
-        let lost = self
-            .tables
-            .tasks
-            .of(name)
-            .filter(|(_, task)| self.is_lost(name, task) && (!are_needed || task.kill_at.is_some()));
-        for (key, task) in lost.map(|(key, task)| (key.clone(), task.clone())).collect::<Vec<_>>() {
-            self.tables.abandoned.insert(task.id.to_string(), task);
-            self.end_task(&key, None);
+        let is_given_up = |task: &Instance| self.is_lost(name, task) && (!are_needed || task.kill_at.is_some());
+        for key in self.tables.tasks.keys_of_where(name, is_given_up) {
+            let task = self.tables.tasks[&key].clone();
+            self.tables.abandoned.insert(task.id.clone(), task);
+            self.end_task(&key);
         }
     }
 
-    pub(super) fn set_demand(&mut self, name: &str, wanted: Option<Wanted>) {
+    pub(super) fn set_demand(&mut self, name: &JobId, wanted: Option<Wanted>) {
         let old = self.demands.remove(name);
         if let Some(old) = &old {
             self.subscription(&old.framework_id).queue.remove(&old.rank);
         }
         let Some(wanted) = wanted else { return };
         let old = old.filter(|old| old.wanted.version.number == wanted.version.number);
-        // Offers that were declined before may be useful now.
+        // The framework has declined offers while it needed fewer tasks. If it needs more now, it must get them again.
         let has_grown = old.as_ref().is_none_or(|old| old.wanted.count < wanted.count);
         let demand = match old {
             Some(old) => Demand { wanted, ..old },
             None => {
                 let framework_id = self.ensure_framework(wanted.version.tenant());
-                let rank = (
-                    Reverse(self.current(name).spec.priority),
-                    self.tables.jobs[name].submitted_at,
-                    name.to_owned(),
-                );
+                let rank = Rank {
+                    priority: Reverse(self.current(name).spec.priority),
+                    submitted_at: self.tables.jobs[name].submitted_at,
+                    job: name.clone(),
+                };
                 Demand {
                     size: crate::launch::sizes(&wanted.version.spec).iter().sum(),
                     wanted,
@@ -284,6 +330,6 @@ impl Jobs {
         let subscription = self.subscription(&demand.framework_id);
         subscription.queue.insert(demand.rank.clone());
         subscription.must_revive |= has_grown;
-        self.demands.insert(name.to_owned(), demand);
+        self.demands.insert(name.clone(), demand);
     }
 }

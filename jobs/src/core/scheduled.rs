@@ -1,162 +1,196 @@
-//! Scheduled jobs. Each run is a batch job with the name `JOB:NUMBER`. It is stored together with the next time of the schedule, so that
-//! a failover neither loses nor repeats it.
+//! Scheduled jobs. Each run is a batch job with the name `JOB:NUMBER`. It is stored together with the next time of
+//! the schedule, so that a failover neither loses nor repeats it.
 
 use std::time::Duration;
 
+use api::job_file::{CommandLine, JobId, JobKind, JobSpec, Missed, Overlap, Schedule};
 use libactor::Time;
 
 use super::{JobRecord, JobResult, JobVersion, Jobs, Refusal, Submission};
+use crate::launch::SCHEDULED_AT;
 use crate::limits::{MAX_RUNS, MISSED_AFTER};
-use crate::spec::{CommandLine, JobKind, JobSpec, Missed, Overlap, Schedule, format_time};
+use crate::time::{format_time, next_run};
 
-/// Returns the scheduled job of a run.
-pub(crate) fn parent_of(name: &str) -> Option<&str> {
-    name.split_once(':').map(|(parent, _)| parent)
+fn append_arguments(spec: &mut JobSpec, arguments: &str) {
+    if arguments.is_empty() {
+        return;
+    }
+    let words = arguments.split_whitespace().map(str::to_owned);
+    match &mut spec.command {
+        Some(CommandLine::Shell(text)) => *text = format!("{text} {arguments}"),
+        Some(CommandLine::Words(command)) => command.extend(words),
+        None => spec.args.extend(words),
+    }
 }
 
 impl Jobs {
-    /// Returns the runs of a scheduled job, the oldest first.
-    pub fn runs(&self, name: &str) -> Vec<(&String, &JobRecord)> {
-        let mut runs: Vec<_> = self.tables.jobs.below(name, ':').collect();
-        runs.sort_by_key(|(name, _)| name.len());
+    /// Returns the retained runs of a scheduled job, the oldest first.
+    pub fn runs(&self, name: &JobId) -> Vec<JobId> {
+        let mut runs: Vec<JobId> = self.tables.jobs.range(name.runs()).map(|(run, _)| run.clone()).collect();
+        // The names are in textual order, in which the run 10 precedes the run 9.
+        runs.sort_by_key(|run| run.len());
         runs
     }
 
-    pub(crate) fn active_runs(&self, name: &str) -> Vec<String> {
-        self.tables
-            .jobs
-            .below(name, ':')
-            .filter(|(_, run)| run.ended_at.is_none())
-            .map(|(name, _)| name.clone())
-            .collect()
+    /// Returns the runs of a scheduled job that have not ended.
+    pub fn active_runs(&self, name: &JobId) -> Vec<JobId> {
+        let active = self.tables.jobs.range(name.runs()).filter(|(_, run)| run.ended_at.is_none());
+        active.map(|(run, _)| run.clone()).collect()
     }
 
-    pub(crate) fn stop_runs(&mut self, name: &str) {
-        self.active_runs(name).iter().for_each(|run| self.stop(run));
+    /// Stops the active runs of a scheduled job, whose schedule continues.
+    pub fn stop_runs(&mut self, name: &JobId) {
+        for run in self.active_runs(name) {
+            self.stop(&run);
+        }
     }
 
     /// Computes the next time for a new version. Times in the past have no runs.
     pub(super) fn reset_timetable(&mut self, version: &JobVersion, old: Option<&JobVersion>) {
+        let Some(schedule) = &version.spec.schedule else { return };
         let old = old.and_then(|old| old.spec.schedule.as_ref());
-        let Some(schedule) = version.spec.schedule.as_ref().filter(|schedule| Some(*schedule) != old) else {
+        if old == Some(schedule) {
             return;
-        };
+        }
         let timetable = &mut self.tables.jobs.edit(&version.spec.name).timetable;
         let mut after = self.now;
         if old.is_none_or(|old| old.interval != schedule.interval) {
-            (timetable.origin, timetable.repetitions) = (self.now, 0);
-            // An interval without a start begins now.
+            timetable.origin = self.now;
+            timetable.repetitions = 0;
+            // An interval without a start begins at the origin, so the search must include this very moment.
             after = after - Duration::from_nanos(1);
         }
-        timetable.next = schedule.next(after, timetable.origin).filter(|_| !schedule.paused);
+        timetable.next = if schedule.paused { None } else { next_run(schedule, after, timetable.origin) };
     }
 
-    pub(super) fn review_schedule(&mut self, name: &str) {
+    pub(super) fn review_schedule(&mut self, name: &JobId) {
         let version = self.current(name).clone();
         let Some(schedule) = &version.spec.schedule else { return };
-        let repetitions =
-            schedule.interval.as_ref().and_then(|interval| interval.repetitions).unwrap_or(u64::MAX);
-        if let Some(due) =
-            self.tables.jobs[name].timetable.queued.filter(|_| self.active_runs(name).is_empty())
+        if let Some(due) = self.tables.jobs[name].timetable.queued
+            && self.active_runs(name).is_empty()
         {
             self.tables.jobs.edit(name).timetable.queued = None;
             self.run_due(name, schedule, due);
         }
+        let repetitions =
+            schedule.interval.as_ref().and_then(|interval| interval.repetitions).unwrap_or(u64::MAX);
         while let Some(due) = self.tables.jobs[name].timetable.next {
             if self.tables.jobs[name].timetable.repetitions >= repetitions {
                 self.tables.jobs.edit(name).timetable.next = None;
             } else if due > self.now {
                 break;
             } else {
-                let is_missed = due + MISSED_AFTER < self.now;
-                let timetable = &mut self.tables.jobs.edit(name).timetable;
-                timetable.next = schedule.next(if is_missed { self.now } else { due }, timetable.origin);
-                if is_missed {
-                    self.record_event(
-                        name,
-                        format!(
-                            "missed the runs since {}: no scheduler was running, or the clock has jumped",
-                            format_time(due)
-                        ),
-                    );
-                }
-                if !is_missed || schedule.missed == Missed::RunOnce {
-                    self.run_due(name, schedule, due);
-                }
+                self.advance_schedule(name, schedule, due);
             }
         }
     }
 
-    fn run_due(&mut self, name: &str, schedule: &Schedule, due: Time) {
-        let skipped = match schedule.overlap {
-            overlap if overlap == Overlap::Allow || self.active_runs(name).is_empty() => {
+    /// Handles a time that has come, and computes the next one.
+    fn advance_schedule(&mut self, name: &JobId, schedule: &Schedule, due: Time) {
+        let is_missed = due + MISSED_AFTER < self.now;
+        let after = if is_missed { self.now } else { due };
+        let timetable = &mut self.tables.jobs.edit(name).timetable;
+        timetable.next = next_run(schedule, after, timetable.origin);
+        if is_missed {
+            let cause = "no scheduler was running, or the clock has jumped";
+            self.record_event(name, format!("missed the runs since {}: {cause}", format_time(due)));
+        }
+        if !is_missed || schedule.missed == Missed::RunOnce {
+            self.run_due(name, schedule, due);
+        }
+    }
+
+    fn run_due(&mut self, name: &JobId, schedule: &Schedule, due: Time) {
+        let overlap = if self.active_runs(name).is_empty() { Overlap::Allow } else { schedule.overlap };
+        match overlap {
+            Overlap::Allow => {
                 self.tables.jobs.edit(name).timetable.repetitions += 1;
-                self.start_run(name, due, "").err().map(|refusal| (due, refusal.to_string()))
-            }
-            Overlap::Skip => Some((due, "the previous run is still active".to_owned())),
-            overlap => {
-                if overlap == Overlap::Replace {
-                    self.stop_runs(name);
+                if let Err(refusal) = self.start_run(name, due, "") {
+                    self.record_skipped_run(name, due, &refusal.to_string());
                 }
-                let earlier = self.tables.jobs.edit(name).timetable.queued.replace(due);
-                earlier.map(|earlier| (earlier, "a later one is due".to_owned()))
             }
-        };
-        if let Some((time, reason)) = skipped {
-            self.record_event(name, format!("skipped the run of {}: {reason}", format_time(time)));
+            Overlap::Skip => self.record_skipped_run(name, due, "the previous run is still active"),
+            Overlap::Queue => self.queue_run(name, due),
+            Overlap::Replace => {
+                self.stop_runs(name);
+                self.queue_run(name, due);
+            }
         }
     }
 
-    /// Starts a run, also outside of the schedule. `arguments` are appended to the command. Returns the name of the run.
-    pub fn start_run(&mut self, name: &str, due: Time, arguments: &str) -> Result<String, Refusal> {
-        let Submission { spec, origin, principal, sets_image_user } = Submission::from(&**self.current(name));
-        if spec.schedule.is_none() || self.tables.jobs[name].result.is_some() {
+    fn queue_run(&mut self, name: &JobId, due: Time) {
+        if let Some(earlier) = self.tables.jobs.edit(name).timetable.queued.replace(due) {
+            self.record_skipped_run(name, earlier, "a later one is due");
+        }
+    }
+
+    fn record_skipped_run(&mut self, name: &JobId, due: Time, reason: &str) {
+        self.record_event(name, format!("skipped the run of {}: {reason}", format_time(due)));
+    }
+
+    /// Starts a run, also outside of the schedule, and returns its name. `arguments` are appended to the command.
+    ///
+    /// # Errors
+    /// The job is not an active scheduled job, it has too many active runs, or the scheduler is full.
+    pub fn start_run(&mut self, name: &JobId, due: Time, arguments: &str) -> Result<JobId, Refusal> {
+        let mut submission = Submission::from(&**self.current(name));
+        if submission.spec.schedule.is_none() || !self.tables.jobs[name].is_active() {
             return Err(Refusal::Invalid(format!("'{name}' is not an active scheduled job")));
         }
-        if self.active_runs(name).len() >= if spec.single { 1 } else { MAX_RUNS } {
+        let max_active = if submission.spec.single { 1 } else { MAX_RUNS };
+        if self.active_runs(name).len() >= max_active {
             return Err(Refusal::Conflict(format!("'{name}' has too many active runs")));
         }
         self.check_room(1)?;
         let job = self.tables.jobs.edit(name);
         job.launched += 1;
-        let (run, owner) = (format!("{name}:{}", job.launched), job.owner.clone());
+        let run = name.run(job.launched);
+        let owner = job.owner.clone();
         if self.tables.jobs.contains_key(&run) {
-            // The previous leader has stored only the first part of a very large write.
+            // The previous leader has stored only the first part of a very large write, which contains this run.
             return Ok(run);
         }
-        let mut spec = JobSpec { name: run.clone(), kind: Some(JobKind::Batch), schedule: None, ..spec };
-        spec.env.insert(crate::launch::SCHEDULED_AT.to_owned(), format_time(due));
-        match &mut spec.command {
-            _ if arguments.is_empty() => {}
-            Some(CommandLine::Shell(text)) => *text = format!("{text} {arguments}"),
-            Some(CommandLine::Words(words)) => words.extend(arguments.split_whitespace().map(Into::into)),
-            None => spec.args.extend(arguments.split_whitespace().map(Into::into)),
-        }
-        let digests = self.current(name).digests.inherited_by(&spec);
-        let version = self.next_version(Submission { spec, origin, principal, sets_image_user });
+        let spec = &mut submission.spec;
+        spec.name = run.clone();
+        spec.kind = Some(JobKind::Batch);
+        spec.schedule = None;
+        spec.env.insert(SCHEDULED_AT.to_owned(), format_time(due));
+        append_arguments(spec, arguments);
+        let digests = self.current(name).digests.inherited_by(spec);
+        let version = self.next_version(submission);
         self.install(JobVersion { digests, ..version });
         self.tables.jobs.edit(&run).owner = owner;
-        let runs = self.runs(name);
-        let ended =
-            runs.iter().filter(|(_, run)| run.ended_at.is_some()).take(runs.len().saturating_sub(MAX_RUNS));
-        ended.map(|(name, _)| (*name).clone()).collect::<Vec<_>>().iter().for_each(|old| self.forget(old));
+        self.trim_runs(name);
         Ok(run)
     }
 
-    pub(super) fn run_ended(&mut self, run: &str) {
-        let Some(name) = parent_of(run).filter(|name| self.tables.jobs.contains_key(*name)) else { return };
-        self.stale.insert(name.to_owned());
-        if let Some((result @ (JobResult::Succeeded | JobResult::Failed), _)) = self.tables.jobs[run].result {
-            self.count_run(name, result == JobResult::Succeeded);
+    fn trim_runs(&mut self, name: &JobId) {
+        let mut runs = self.runs(name);
+        let surplus = runs.len().saturating_sub(MAX_RUNS);
+        runs.retain(|run| self.tables.jobs[run].ended_at.is_some());
+        for run in runs.iter().take(surplus) {
+            self.forget(run);
+        }
+    }
+
+    /// Reports the end of a job to its scheduled job, if it is a run.
+    pub(super) fn run_ended(&mut self, run: &JobId) {
+        let Some(name) = run.parent().filter(|name| self.tables.jobs.contains_key(name)) else { return };
+        self.stale.insert(name.clone());
+        match self.tables.jobs[run].result() {
+            Some(JobResult::Succeeded) => self.count_run(&name, true),
+            Some(JobResult::Failed) => self.count_run(&name, false),
+            Some(JobResult::Stopped) | None => {}
         }
     }
 
     /// Counts the result of a run, and starts the jobs that have waited for it.
-    pub(crate) fn count_run(&mut self, name: &str, succeeded: bool) {
+    pub fn count_run(&mut self, name: &JobId, succeeded: bool) {
         let JobRecord { tally, timetable, .. } = self.tables.jobs.edit(name);
         if succeeded {
             tally.succeeded += 1;
-            (timetable.last_success, timetable.consecutive_failures) = (Some(self.now), 0);
+            timetable.last_success = Some(self.now);
+            timetable.consecutive_failures = 0;
         } else {
             tally.failed += 1;
             timetable.last_failure = Some(self.now);
@@ -168,9 +202,11 @@ impl Jobs {
                 continue;
             };
             let done = &mut self.tables.jobs.edit(&child).timetable.parents_done;
-            if schedule.parents.iter().any(|parent| parent.job == name && parent.success != Some(!succeeded))
-            {
-                done.insert(name.to_owned());
+            let is_awaited = schedule.parents.iter().any(|parent| {
+                parent.job == *name && parent.success.is_none_or(|wanted| wanted == succeeded)
+            });
+            if is_awaited {
+                done.insert(name.clone());
             }
             if schedule.parents.iter().all(|parent| done.contains(&parent.job)) {
                 done.clear();
@@ -180,17 +216,12 @@ impl Jobs {
     }
 
     /// Returns the active jobs whose schedule names this one as a parent.
-    pub(crate) fn children(&self, name: &str) -> Vec<String> {
-        let is_child = |other: &str| {
-            self.current(other)
-                .spec
-                .schedule
-                .iter()
-                .flat_map(|schedule| &schedule.parents)
-                .any(|parent| parent.job == name)
-        };
-        let without_times =
-            self.tables.jobs.iter().filter(|(_, job)| job.result.is_none() && job.timetable.next.is_none());
-        without_times.map(|(other, _)| other).filter(|other| is_child(other)).cloned().collect()
+    fn children(&self, name: &JobId) -> Vec<JobId> {
+        let mut children = self.tables.jobs.keys_where(|job| job.is_active() && job.timetable.next.is_none());
+        children.retain(|other| {
+            let schedule = self.current(other).spec.schedule.as_ref();
+            schedule.is_some_and(|schedule| schedule.parents.iter().any(|parent| parent.job == *name))
+        });
+        children
     }
 }

@@ -10,13 +10,16 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::job_file::{JobId, JobSpec, Rule};
+
 use super::records::Rollout;
 use super::review::{Wanted, free_positions};
-use super::{Instance, JobVersion, Jobs};
+use super::{Instance, JobVersion, Jobs, TaskKey};
 use crate::limits::ROOM_DELAY;
-use crate::spec::{JobSpec, Rule};
 
-type Keyed<'a> = (&'a String, &'a Instance);
+
+/// An entry of the table of tasks.
+type Keyed<'a> = (&'a TaskKey, &'a Instance);
 
 /// The instances of a service that are neither lost nor being stopped. The lists start with those that are stopped first.
 struct Census<'a> {
@@ -31,40 +34,61 @@ struct Census<'a> {
 /// The next actions for a service.
 #[derive(Default)]
 struct Moves {
-    stop: Vec<String>,
-    start: Option<(Arc<JobVersion>, usize)>,
+    stop: Vec<TaskKey>,
+    start: Option<Start>,
 }
 
-fn keys<'a>(tasks: impl IntoIterator<Item = &'a Keyed<'a>>) -> Vec<String> {
+/// Further instances of a version.
+struct Start {
+    version: Arc<JobVersion>,
+    count: usize,
+}
+
+impl Start {
+    fn new(version: &Arc<JobVersion>, count: usize) -> Self {
+        Self { version: version.clone(), count }
+    }
+}
+
+/// The limits within which an update replaces instances.
+struct Bounds {
+    min_ready: usize,
+    max_total: usize,
+}
+
+fn keys<'a>(tasks: impl IntoIterator<Item = &'a Keyed<'a>>) -> Vec<TaskKey> {
     tasks.into_iter().map(|(key, _)| (*key).clone()).collect()
 }
 
-/// Returns the minimum of ready instances and the maximum of all instances during an update.
-fn bounds(spec: &JobSpec) -> (usize, usize) {
-    let size = spec.size() as usize;
-    let min = spec.update.min_healthy.as_ref().map_or(size, |min| min.at_least(size).min(size));
-    match spec.is_exclusive() {
-        true => (min.min(size.saturating_sub(1)), size),
-        false => (min, (size + spec.update.max_surge.at_most(size)).max(min + 1)),
+impl Bounds {
+    fn of(spec: &JobSpec) -> Self {
+        let size = spec.size() as usize;
+        let min_ready = spec.update.min_healthy.as_ref().map_or(size, |min| min.at_least(size).min(size));
+        if spec.is_exclusive() {
+            return Self { min_ready: min_ready.min(size.saturating_sub(1)), max_total: size };
+        }
+        let surged = size + spec.update.max_surge.at_most(size);
+        Self { min_ready, max_total: surged.max(min_ready + 1) }
     }
 }
 
 impl Jobs {
     /// Returns the last working version, if its tasks differ from those of the current one.
-    pub(crate) fn fallback(&self, name: &str) -> Option<&Arc<JobVersion>> {
+    pub(crate) fn fallback(&self, name: &JobId) -> Option<&Arc<JobVersion>> {
         let stable = self.version(name, self.tables.jobs[name].stable?);
         (stable.template != self.current(name).template).then_some(stable)
     }
 
     /// Returns the number of canaries of an update that has not been promoted.
-    pub(crate) fn canaries(&self, name: &str) -> Option<usize> {
-        let (rollout, spec) = (self.tables.jobs[name].rollout.as_ref()?, &self.current(name).spec);
+    pub(crate) fn canaries(&self, name: &JobId) -> Option<usize> {
+        let rollout = self.tables.jobs[name].rollout.as_ref()?;
+let spec = &self.current(name).spec;
         let count = spec.update.canaries.min(spec.size()) as usize;
         (count > 0 && !rollout.promoted && self.fallback(name).is_some()).then_some(count)
     }
 
     /// Reports whether an update waits for a decision of the user.
-    pub(crate) fn is_paused(&self, name: &str) -> bool {
+    pub(crate) fn is_paused(&self, name: &JobId) -> bool {
         self.tables.jobs[name].rollout.as_ref().is_some_and(|rollout| {
             (rollout.failure.is_some() && self.fallback(name).is_some())
                 || self.canaries(name).is_some_and(|count| rollout.ready >= count)
@@ -74,18 +98,12 @@ impl Jobs {
     /// Restarts the deadlines of updates: the time without a scheduler says nothing about a version. Restarts shutdown delays too,
     /// because load balancers could not ask for changes.
     pub(super) fn extend_deadlines(&mut self) {
-        let stopping = self.tables.tasks.iter().filter(|(_, task)| task.kill_at.is_some());
-        for key in stopping.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+        for key in self.tables.tasks.keys_where(|task| task.kill_at.is_some()) {
             self.tables.tasks.edit_in_memory(&key).kill_at = None;
             self.stop_task(&key);
         }
-        for name in &self.stale {
-            self.tables
-                .jobs
-                .edit_in_memory(name)
-                .rollout
-                .iter_mut()
-                .for_each(|rollout| rollout.progress_at = self.now);
+        for rollout in self.tables.jobs.edit_all_in_memory().filter_map(|job| job.rollout.as_mut()) {
+            rollout.progress_at = self.now;
         }
     }
 
@@ -96,7 +114,7 @@ impl Jobs {
             && self.agents.get(&task.agent_id).is_some_and(|agent| agent.connected)
     }
 
-    fn census(&self, name: &str) -> Census<'_> {
+    fn census(&self, name: &JobId) -> Census<'_> {
         let JobVersion { spec, template, .. } = &**self.current(name);
         let present = self.tables.tasks.of(name).filter(|(_, task)| !self.is_lost(name, task));
         let (stopping, live): (Vec<_>, Vec<_>) = present.partition(|(_, task)| task.kill_at.is_some());
@@ -125,11 +143,14 @@ impl Jobs {
     fn sort_for_stopping(&self, spec: &JobSpec, tasks: &mut [Keyed<'_>]) {
         let spread = spec.constraints.iter().find(|constraint| matches!(constraint.rule, Rule::GroupBy(_)));
         tasks.sort_by_key(|(_, task)| (!task.is_serving(), task.position));
-        let (mut sizes, mut ranks) = (BTreeMap::new(), BTreeMap::new());
+        let mut sizes = BTreeMap::new();
+let mut ranks = BTreeMap::new();
         for (key, task) in tasks.iter() {
             let group =
                 spread.and_then(|constraint| constraint.value(&self.agents.get(&task.agent_id)?.info));
-            ranks.insert(*key, *sizes.entry(group).and_modify(|size| *size += 1).or_insert(0_usize));
+            let size = sizes.entry(group).or_insert(0_usize);
+ranks.insert(*key, *size);
+*size += 1;
         }
         let is_surplus = |task: &Instance| spec.has_data() && task.position >= spec.size();
         tasks.sort_by_cached_key(|(key, task)| {
@@ -143,18 +164,13 @@ impl Jobs {
         });
     }
 
-    pub(super) fn review_service(&mut self, name: &str) -> Option<Wanted> {
+    pub(super) fn review_service(&mut self, name: &JobId) -> Option<Wanted> {
         self.track_rollout(name);
-        let (job, census) = (&self.tables.jobs[name], self.census(name));
-        let has_failed = job.rollout.as_ref().is_some_and(|rollout| rollout.failure.is_some());
-        let Moves { stop, start } = match (self.fallback(name), self.canaries(name)) {
-            (Some(stable), _) if has_failed || !job.released => self.hold(name, &census, stable),
-            (None, _) if !job.released => Moves::default(),
-            (Some(stable), Some(count)) => self.try_canaries(name, &census, stable, count),
-            _ => self.roll(name, &census),
-        };
-        stop.iter().for_each(|key| self.stop_task(key));
-        let (version, count) = start?;
+        let Moves { stop, start } = self.choose_moves(name);
+        for key in &stop {
+            self.stop_task(key);
+        }
+        let Start { version, count } = start?;
         if self.tables.jobs[name].retries.get(&version.template).is_some_and(|retry| retry.at > self.now) {
             return None;
         }
@@ -168,21 +184,37 @@ impl Jobs {
         Some(Wanted { count: count.min(positions.count() as usize), positions, version })
     }
 
+    fn choose_moves(&self, name: &JobId) -> Moves {
+        let job = &self.tables.jobs[name];
+        let census = self.census(name);
+        let Some(stable) = self.fallback(name) else {
+            return if job.released { self.roll(name, &census) } else { Moves::default() };
+        };
+        if job.is_overdue() || !job.released {
+            return self.hold(name, &census, stable);
+        }
+        match self.canaries(name) {
+            Some(count) => self.try_canaries(name, &census, stable, count),
+            None => self.roll(name, &census),
+        }
+    }
+
     /// Replaces old instances within the bounds of the update, and corrects the number of new ones.
-    fn roll(&self, name: &str, census: &Census<'_>) -> Moves {
-        let (version, Census { new, old, settled, leaving }) = (self.current(name), census);
-        let (spec, size) = (&version.spec, version.spec.size() as usize);
-        let (min, max) = bounds(spec);
+    fn roll(&self, name: &JobId, census: &Census<'_>) -> Moves {
+        let Census { new, old, settled, leaving } = census;
+        let version = self.current(name);
+        let spec = &version.spec;
+        let size = spec.size() as usize;
+        let Bounds { min_ready, max_total } = Bounds::of(spec);
         let misplaced =
             new.iter().filter(|(_, task)| spec.has_data() && task.position >= spec.size()).count();
         let mut stop = keys(&new[..new.len().saturating_sub(size).max(misplaced)]);
         let mut available = settled + old.iter().filter(|(_, task)| self.is_available(task)).count();
         for (key, task) in old {
             let remaining = available - usize::from(self.is_available(task));
-            // An unreachable task may still serve.
-            if remaining >= min
-                || (task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none())
-            {
+            // An unreachable task may still serve, so only one that is known not to be ready is free to go.
+let is_useless = task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none();
+if remaining >= min_ready || is_useless {
                 available = remaining;
                 stop.push((*key).clone());
             }
@@ -197,77 +229,91 @@ impl Jobs {
         {
             stop.extend(self.blocker(name, old.iter().map(|(key, _)| *key)));
         }
-        let count = size.saturating_sub(new.len()).min(max.saturating_sub(new.len() + old.len() + leaving));
-        Moves { stop, start: Some((version.clone(), count)) }
+        let count = size.saturating_sub(new.len()).min(max_total.saturating_sub(new.len() + old.len() + leaving));
+        Moves { stop, start: Some(Start::new(version, count)) }
     }
 
     /// Runs some new instances beside a full set of old ones.
-    fn try_canaries(&self, name: &str, census: &Census<'_>, stable: &Arc<JobVersion>, count: usize) -> Moves {
-        let (version, size) = (self.current(name), self.current(name).spec.size() as usize);
+    fn try_canaries(&self, name: &JobId, census: &Census<'_>, stable: &Arc<JobVersion>, count: usize) -> Moves {
+        let version = self.current(name);
+let size = version.spec.size() as usize;
         // Canaries of a version that was never promoted go first.
         let mut old = census.old.clone();
         old.sort_by_key(|(_, task)| task.template == stable.template);
-        let start = match old.len() < size {
-            true => (stable.clone(), size - old.len()),
-            false => (version.clone(), count.saturating_sub(census.new.len())),
+        let start = if old.len() < size {
+            Start::new(stable, size - old.len())
+        } else {
+            Start::new(version, count.saturating_sub(census.new.len()))
         };
         Moves { stop: keys(&old[..old.len().saturating_sub(size)]), start: Some(start) }
     }
 
     /// Retains the new instances that serve, and fills up with the stable version.
-    fn hold(&self, name: &str, census: &Census<'_>, stable: &Arc<JobVersion>) -> Moves {
+    fn hold(&self, name: &JobId, census: &Census<'_>, stable: &Arc<JobVersion>) -> Moves {
         let size = self.current(name).spec.size() as usize;
         let (mut kept, broken): (Vec<Keyed<'_>>, Vec<Keyed<'_>>) =
             census.new.iter().partition(|(_, task)| task.is_serving());
         kept.extend(&census.old);
         kept.sort_by_key(|(_, task)| task.is_serving());
         let stop = keys(broken.iter().chain(&kept[..kept.len().saturating_sub(size)]));
-        Moves { stop, start: Some((stable.clone(), size.saturating_sub(kept.len()))) }
+        Moves { stop, start: Some(Start::new(stable, size.saturating_sub(kept.len()))) }
     }
 
     /// Records the progress of an update, and detects its end.
-    fn track_rollout(&mut self, name: &str) {
-        let (job, version) = (&self.tables.jobs[name], self.current(name).clone());
+    fn track_rollout(&mut self, name: &JobId) {
+        let job = &self.tables.jobs[name];
         let Some(mut rollout) = job.rollout.clone().filter(|_| job.released) else { return };
-        let (settled, size) = (self.census(name).settled, version.spec.size() as usize);
+        let version = self.current(name).clone();
+        let settled = self.census(name).settled;
+        let size = version.spec.size() as usize;
         if settled == size && self.tasks(name).count() == size {
-            let job = self.tables.jobs.edit(name);
-            job.update_failure.take_if(|_| rollout.failure.is_some());
-            (job.rollout, job.stable) = (None, Some(version.number));
-            self.record_event(name, format!("version {} is ready", version.number));
-            return self.wake_dependents(name);
+            self.complete_rollout(name);
+            return;
         }
-        let canaries = self.canaries(name);
-        let goal = canaries.unwrap_or(size);
+        let goal = self.canaries(name).unwrap_or(size);
         // The deadline also starts again when an instance fails after the goal was reached.
         if settled > rollout.ready || (rollout.ready >= goal && settled < goal) {
-            rollout = Rollout { ready: settled, progress_at: self.now, ..rollout };
+            rollout.ready = settled;
+            rollout.progress_at = self.now;
         }
         rollout.promoted |= settled >= goal && version.spec.update.auto_promote;
-        let fails = settled < goal
-            && rollout.failure.is_none()
-            && rollout.progress_at + version.spec.update.deadline.0 <= self.now;
-        if fails {
-            let (deadline, cause) = (&version.spec.update.deadline, self.cause_of_stall(name));
-            let failure = format!(
-                "version {} failed: no further instance became ready in {deadline} ({cause})",
-                version.number
-            );
-            self.record_event(name, failure.clone());
-            rollout.failure = Some(failure);
+        let is_late = rollout.progress_at + version.spec.update.deadline.0 <= self.now;
+        if settled < goal && is_late && rollout.failure.is_none() {
+            self.fail_rollout(name, rollout);
+        } else if job.rollout.as_ref() != Some(&rollout) {
+            self.tables.jobs.edit(name).rollout = Some(rollout);
         }
-        if self.tables.jobs[name].rollout.as_ref() != Some(&rollout) {
-            self.tables.jobs.edit(name).rollout = Some(rollout.clone());
+    }
+
+    fn complete_rollout(&mut self, name: &JobId) {
+        let job = self.tables.jobs.edit(name);
+        if job.is_overdue() {
+            // The version has become ready after all. A failure that a rollback has left behind stays visible.
+            job.update_failure = None;
         }
-        if fails
-            && version.spec.update.auto_rollback
+        job.rollout = None;
+        job.stable = Some(job.version);
+        let event = format!("version {} is ready", job.version);
+        self.record_event(name, event);
+        self.wake_dependents(name);
+    }
+
+    fn fail_rollout(&mut self, name: &JobId, rollout: Rollout) {
+        let version = self.current(name).clone();
+        let failure = format!(
+            "version {} failed: no further instance became ready in {} ({})",
+            version.number,
+            version.spec.update.deadline,
+            self.cause_of_stall(name)
+        );
+        self.record_event(name, failure.clone());
+        self.tables.jobs.edit(name).rollout = Some(Rollout { failure: Some(failure.clone()), ..rollout });
+        if version.spec.update.auto_rollback
             && self.fallback(name).is_some()
             && let Err(refusal) = self.roll_back(name, None)
         {
             self.record_event(name, format!("cannot roll back: {refusal}"));
         }
-        if fails {
-            self.tables.jobs.edit(name).update_failure = rollout.failure;
-        }
+        self.tables.jobs.edit(name).update_failure = Some(failure);
     }
 }

@@ -1,21 +1,32 @@
 //! Status updates of tasks.
 
+use api::job_file::{CheckSpec, JobKind, JobSpec};
+use api::jobs::exit_status::TIMED_OUT;
 use libactor::Time;
 use protocol::messages::Call;
-use protocol::{FrameworkId, Reason, TaskState, TaskStatus};
+use protocol::{FrameworkId, Reason, TaskId, TaskState, TaskStatus};
 
-use super::batch::TIMED_OUT;
-use super::{Instance, JobEvent, Jobs, Output, job_of, key};
+use super::{Instance, JobEvent, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::SIDECAR_SEPARATOR;
 use crate::limits::MAX_MESSAGE_CHARS;
-use crate::spec::{CheckSpec, JobKind, JobSpec};
 
-fn has_ended(state: TaskState) -> bool {
+/// Reports whether no further update follows a state.
+pub(super) fn has_ended(state: TaskState) -> bool {
     state.is_terminal() || matches!(state, TaskState::GoneByOperator | TaskState::Unknown)
 }
 
-fn message_of(status: &TaskStatus) -> String {
-    status.message.iter().flat_map(|message| message.chars()).take(MAX_MESSAGE_CHARS).collect()
+/// Reports whether a task has ended on its agent, rather than being lost or rejected.
+pub(super) fn has_exited(state: TaskState) -> bool {
+    matches!(state, TaskState::Finished | TaskState::Failed | TaskState::Killed)
+}
+
+/// Reports whether the master reconciles an exit. The agent repeats the original update, which also has the reason.
+pub(super) fn is_repeated_later(status: &TaskStatus) -> bool {
+    has_exited(status.state) && status.reason == Some(Reason::Reconciliation)
+}
+
+pub(super) fn message_of(status: &TaskStatus) -> String {
+    status.message.as_deref().unwrap_or_default().chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
 /// Returns the result of a readiness check, if the status has one.
@@ -33,76 +44,89 @@ fn passes(check: &CheckSpec, status: &TaskStatus) -> Option<bool> {
 
 impl Instance {
     fn update(&mut self, spec: &JobSpec, status: &TaskStatus, now: Time) {
+        let is_reconciled = status.reason == Some(Reason::Reconciliation);
+        let is_running = status.state == TaskState::Running;
         self.state = status.state;
+        self.exit_status = status.exit_status;
         self.healthy = status.healthy.or(self.healthy);
         self.passes_check =
             spec.readiness.as_ref().is_none_or(|check| passes(check, status).unwrap_or(self.passes_check));
-        let since = |start: Option<Time>, holds: bool| holds.then(|| start.unwrap_or(now));
-        let is_running = status.state == TaskState::Running;
-        let start = if status.reason == Some(Reason::Reconciliation) { self.launched_at } else { now };
-        self.started_at = self.started_at.or(is_running.then_some(start));
-        self.ready_since = since(
-            self.ready_since,
-            is_running && self.passes_check && (spec.health.is_none() || self.healthy == Some(true)),
-        );
-        self.unreachable_since = since(self.unreachable_since, status.state == TaskState::Unreachable);
-        self.exit_status = status.exit_status;
-        if let (Some(Reason::MaxCompletionTimeReached), Some(limit)) = (status.reason, &spec.time_limit) {
-            (self.message, self.exit_status) = (format!("timed out after {limit}"), Some(TIMED_OUT));
-        } else if status.reason != Some(Reason::Reconciliation) || has_ended(status.state) {
+        if is_running && self.started_at.is_none() {
+            self.started_at = Some(if is_reconciled { self.launched_at } else { now });
+        }
+        let is_healthy = spec.health.is_none() || self.healthy == Some(true);
+        let is_ready = is_running && self.passes_check && is_healthy;
+        self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
+        let is_unreachable = status.state == TaskState::Unreachable;
+        self.unreachable_since = is_unreachable.then(|| self.unreachable_since.unwrap_or(now));
+        if !is_reconciled || has_ended(status.state) {
+            self.reason = status.reason;
             self.message = message_of(status);
+        }
+        if status.reason == Some(Reason::MaxCompletionTimeReached)
+            && let Some(limit) = &spec.time_limit
+        {
+            self.message = format!("timed out after {limit}");
+            self.exit_status = Some(TIMED_OUT);
         }
     }
 }
 
 impl Jobs {
     pub(super) fn status_update(&mut self, id: &FrameworkId, status: TaskStatus, out: &mut Vec<Output>) {
-        let (main, sidecar) =
-            status.task_id.as_str().split_once(SIDECAR_SEPARATOR).unwrap_or((status.task_id.as_str(), ""));
-        let has_ended = has_ended(status.state);
-        let task_key = self.task_keys.get(&main.into()).cloned();
-        let has_new_digests = task_key.as_ref().is_some_and(|key| self.record_digests(key, &status));
-        match task_key {
-            Some(key) if sidecar.is_empty() => self.update_task(&key, &status),
-            // The failure of a sidecar ends the main task, whose message names it.
-            Some(_) => {}
-            None if has_ended => drop(self.tables.abandoned.remove(status.task_id.as_str())),
-            None if matches!(status.state, TaskState::Unreachable | TaskState::Killing) => {}
-            None => {
-                // The write fails if the task belongs to a newer scheduler.
-                self.must_write = true;
-                let call = Call::Kill {
-                    task_id: status.task_id.clone(),
-                    agent_id: status.agent_id.clone(),
-                    kill_policy: None,
-                };
-                self.held.push(Output::Call(id.clone(), call));
+        let (main, sidecar) = match status.task_id.as_str().split_once(SIDECAR_SEPARATOR) {
+            Some((main, sidecar)) => (TaskId::from(main), Some(sidecar)),
+            None => (status.task_id.clone(), None),
+        };
+        let mut has_new_digests = false;
+        if let Some(key) = self.task_keys.get(&main).cloned() {
+            has_new_digests = self.record_digests(&key, &status);
+            match sidecar {
+                Some(name) => self.update_sidecar(&key, name, &status),
+                None => self.update_task(&key, &status),
             }
+        } else {
+            self.update_unknown_task(id, &status);
         }
-        if let (Some(uuid), Some(agent_id)) = (status.uuid, status.agent_id) {
-            // Reconciliation recovers every state but the last one. It may lack the digests.
-            let list = if has_ended || has_new_digests { &mut self.held } else { out };
-            list.push(Output::Call(
-                id.clone(),
-                Call::Acknowledge { agent_id, task_id: status.task_id, uuid },
-            ));
+        let Some(uuid) = status.uuid else { return };
+        let Some(agent_id) = status.agent_id else { return };
+        let acknowledgement =
+            Output::Call(id.clone(), Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
+        // After a failover, reconciliation recovers the state of an active task, but neither an end nor the digests.
+        // Only these must be durable before the agent stops repeating them.
+        if has_ended(status.state) || has_new_digests {
+            self.held.push(acknowledgement);
+        } else {
+            out.push(acknowledgement);
         }
     }
 
-    fn update_task(&mut self, task_key: &str, status: &TaskStatus) {
-        let (name, old) = (job_of(task_key), self.tables.tasks[task_key].clone());
-        let has_exited = matches!(status.state, TaskState::Finished | TaskState::Failed | TaskState::Killed);
-        if has_exited && status.reason == Some(Reason::Reconciliation) {
-            // The agent repeats the original update, which has the reason.
+    /// Kills a task that has no record, such as one that was replaced while it was unreachable.
+    fn update_unknown_task(&mut self, id: &FrameworkId, status: &TaskStatus) {
+        if has_ended(status.state) {
+            self.tables.abandoned.remove(&status.task_id);
+        } else if !matches!(status.state, TaskState::Unreachable | TaskState::Killing) {
+            // The task may belong to a newer scheduler. A write fails in that case, and the kill is never sent.
+            self.must_write = true;
+            let task_id = status.task_id.clone();
+            let call = Call::Kill { task_id, agent_id: status.agent_id.clone(), kill_policy: None };
+            self.held.push(Output::Call(id.clone(), call));
+        }
+    }
+
+    fn update_task(&mut self, key: &TaskKey, status: &TaskStatus) {
+        let old = self.tables.tasks[key].clone();
+        if is_repeated_later(status) || old.awaits_sidecars() {
             return;
         }
-        let version = self.version(name, old.version).clone();
-        let task = self.tables.tasks.edit_in_memory(task_key);
+        let version = self.version(&key.job, old.version).clone();
+        let task = self.tables.tasks.edit_in_memory(key);
         task.update(&version.spec, status, self.now);
         let has_changed = *task != old;
         task.confirmed = true;
-        if has_ended(status.state) {
-            return self.end_task(task_key, status.reason);
+        if has_ended(status.state) && !task.awaits_sidecars() {
+            self.end_task(key);
+            return;
         }
         if task.state != old.state || task.is_serving() != old.is_serving() {
             self.held.push(Output::Notify(JobEvent::Task(version.clone(), task.clone())));
@@ -110,14 +134,20 @@ impl Jobs {
         if task.healthy != old.healthy {
             self.held.push(Output::Notify(JobEvent::Health(version.clone(), task.clone())));
         }
-        // The start of a batch task changes no decision, and is not worth a write.
-        if version.spec.kind() == JobKind::Service || task.unreachable_since != old.unreachable_since {
-            self.stale.insert(name.to_owned());
-            if has_changed {
-                self.tables.tasks.edit(task_key);
-            }
+        // The start of a batch task changes no decision, so it is worth neither a review nor a write.
+        let affects_decisions = version.spec.kind() == JobKind::Service
+            || task.unreachable_since != old.unreachable_since
+            || task.awaits_sidecars();
+        if affects_decisions {
+            self.stale.insert(key.job.clone());
         }
-        let volume_key = key(name, old.position.into());
+        if affects_decisions && has_changed {
+            self.tables.tasks.persist(key);
+        }
+        if has_changed {
+            self.touch_task(key);
+        }
+        let volume_key = VolumeKey::of_instance(&key.job, old.position);
         if status.state == TaskState::Running
             && self.tables.volumes.get(&volume_key).is_some_and(|claim| !claim.created)
         {
@@ -126,12 +156,14 @@ impl Jobs {
     }
 
     /// Moves a task into the history, and counts its end.
-    pub(super) fn end_task(&mut self, task_key: &str, reason: Option<Reason>) {
-        let (name, Some(mut task)) = (job_of(task_key), self.tables.tasks.remove(task_key)) else { return };
+    pub(super) fn end_task(&mut self, key: &TaskKey) {
+        let Some(mut task) = self.tables.tasks.remove(key) else { return };
+        let name = &key.job;
         let version = self.version(name, task.version).clone();
         let is_service = version.spec.kind() == JobKind::Service;
+        let verdict = task.verdict(&version.spec);
         let was_moved = matches!(
-            reason,
+            verdict.reason,
             Some(
                 Reason::AgentDraining
                     | Reason::ContainerPreempted
@@ -139,26 +171,29 @@ impl Jobs {
                     | Reason::AgentRemoved
             )
         );
-        let is_failure = matches!(task.state, TaskState::Failed | TaskState::Error | TaskState::Killed)
-            || (is_service && task.state == TaskState::Finished);
+        let is_failure = matches!(verdict.state, TaskState::Failed | TaskState::Error | TaskState::Killed)
+            || (is_service && verdict.state == TaskState::Finished);
         task.failed = is_failure && !was_moved && task.kill_at.is_none();
-        task.launch_failed = task.is_failed_launch(reason, self.now);
-        (task.ended_at, task.ready_since) = (Some(self.now), None);
+        task.launch_failed = task.is_failed_launch(self.now);
+        task.ended_at = Some(self.now);
+        task.ready_since = None;
+        task.revision = self.revisions.advance();
+        task.end_sidecars();
         self.task_keys.remove(&task.id);
-        self.archive(task_key, task.clone());
+        self.archive(key, task.clone());
         if task.state == TaskState::GoneByOperator {
-            self.tables.volumes.remove(&key(name, task.position.into()));
+            self.tables.volumes.remove(&VolumeKey::of_instance(name, task.position));
         }
-        if self.tables.jobs[name].result.is_none() {
+        if self.tables.jobs[name].is_active() {
             if !is_service {
-                self.count_batch_task(name, &task, reason);
+                self.count_batch_task(name, &task, &verdict);
             } else if task.failed || task.launch_failed {
                 self.back_off(name, &task);
             }
         }
-        // Constraints may admit agents whose offers were declined.
+        // The job's constraints counted this task, so they may now admit agents whose offers were declined.
         self.subscription(&task.framework_id).must_revive |= !version.spec.constraints.is_empty();
-        self.stale.insert(name.to_owned());
+        self.stale.insert(name.clone());
         self.held.push(Output::Notify(JobEvent::Task(version, task)));
     }
 }

@@ -3,12 +3,13 @@
 use std::collections::btree_map;
 use std::sync::Arc;
 
+use api::job_file::JobId;
 use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
 use protocol::{Label, Operation, Resource, ResourceChange, Resources};
 
 use super::placement::Obstacle;
 use super::records::VolumeClaim;
-use super::{JobVersion, Jobs, Tables};
+use super::{JobVersion, Jobs, Tables, VolumeKey};
 use crate::limits::KILL_INTERVAL;
 
 /// The label of a reservation that names its claim.
@@ -95,30 +96,31 @@ pub(super) fn plan(
 
 impl Tables {
     /// Returns the volumes that wait for their destruction. They belong to no job.
-    pub(super) fn released_volumes(&self) -> btree_map::Range<'_, String, VolumeClaim> {
-        self.volumes.of("")
+    pub(super) fn released_volumes(&self) -> btree_map::Range<'_, VolumeKey, VolumeClaim> {
+self.volumes.range(VolumeKey::Released(String::new())..)
     }
 }
 
 impl Jobs {
     /// Destroys the volumes of a job as soon as no task uses them.
-    pub(crate) fn release_volumes(&mut self, name: &str) {
-        self.tables.volumes.keys_of(name).iter().for_each(|key| self.release_volume(key));
+    pub fn release_volumes(&mut self, name: &JobId) {
+        for key in self.tables.volumes.keys_of(name) {
+self.release_volume(&key);
+}
     }
 
-    pub(crate) fn release_volume(&mut self, key: &str) {
+    pub(super) fn release_volume(&mut self, key: &VolumeKey) {
         let Some(claim) = self.tables.volumes.remove(key) else { return };
         let id = self.ensure_framework(claim.tenant.clone());
         self.subscription(&id).must_revive = true;
-        self.tables
-            .volumes
-            .insert(format!("@{}", claim.id), VolumeClaim { released_at: Some(self.now), ..claim });
+        let released = VolumeKey::Released(claim.id.clone());
+self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
     }
 
     /// Returns the operations that destroy the released volumes among offered resources.
     pub(super) fn destroy_volumes(&self, offered: &Resources) -> Vec<Operation> {
         let released = offered.filtered(|resource| {
-            claim_of(resource).is_some_and(|id| self.tables.volumes.contains_key(&format!("@{id}")))
+            claim_of(resource).is_some_and(|id| self.tables.volumes.contains_key(&VolumeKey::Released(id.to_owned())))
         });
         let mut operations = Vec::new();
         for resource in released {
@@ -136,7 +138,7 @@ impl Jobs {
         let trusts_clock = self.trusts_clock();
         self.tables.volumes.retain(|claim| {
             claim.released_at.is_none_or(|since| match self.agents.get(&claim.agent_id) {
-                // The creation may still be on its way.
+                // The operation that creates the volumes may still be on its way, so their absence proves nothing at first.
                 Some(agent) => {
                     self.now < since + KILL_INTERVAL
                         || agent.info.resources.iter().any(|resource| claim_of(resource) == Some(&claim.id))

@@ -1,14 +1,17 @@
-//! DNS records for the running tasks of all frameworks. Source of the names and of the JSON: Mesos-DNS.
+//! DNS records for the running tasks of all frameworks. Source of the names: Mesos-DNS.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use api::job_file::JobId;
+use api::mesos::NumberOrText;
 use libactor::Random;
-use serde_json::{Value, json};
+use protocol::container::BRIDGE_NETWORK;
+use protocol::{Ranges, Resources, TaskId, TaskState};
 use simple_dns::rdata::{OPT, RData, SOA, SRV};
 use simple_dns::{CLASS, Name, OPCODE, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 
-use crate::json::{items, text};
+use super::state::{ClusterState, DiscoveryPort, StateFramework, StateNetwork, StateTask};
 
 /// Size of a UDP response without EDNS, in bytes.
 const CLASSIC_BYTES: u16 = 512;
@@ -22,20 +25,27 @@ const MAX_RECORDS: usize = 4096;
 /// All records of a domain. Names are in lower case, without the final dot.
 #[derive(Debug, Default, PartialEq)]
 pub struct DnsZone {
-    domain: String,
-    /// Time for which clients may cache records, in seconds.
-    ttl: u32,
-    hosts: BTreeMap<String, BTreeSet<IpAddr>>,
-    /// Targets and ports by name.
-    services: BTreeMap<String, BTreeSet<(String, u16)>>,
+    pub(super) domain: String,
+/// Time for which clients may cache records, in seconds.
+    pub(super) ttl: u32,
+pub(super) hosts: BTreeMap<String, BTreeSet<IpAddr>>,
+    pub(super) services: BTreeMap<String, BTreeSet<ServiceTarget>>,
     /// All names, including those that only have others below them.
     names: BTreeSet<String>,
+}
+
+/// The content of an SRV record.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ServiceTarget {
+pub(super) host: String,
+pub(super) port: u16,
 }
 
 /// The response to a query.
 #[derive(Debug)]
 pub struct DnsReply {
-    pub message: Vec<u8>,
+    /// The encoded DNS message.
+pub message: Vec<u8>,
     /// Whether the query is for another domain, so that the message refuses it.
     pub is_foreign: bool,
 }
@@ -49,8 +59,8 @@ fn label(name: &str, spare: usize) -> String {
 }
 
 /// Returns the first label of a job's DNS names. Jobs with different names can have the same one.
-pub(crate) fn dns_label(job: &str) -> String {
-    label(&crate::launch::task_name(job), 0)
+pub(crate) fn dns_label(job: &JobId) -> String {
+    label(&job.task_name(), 0)
 }
 
 /// Returns five characters that distinguish the tasks on an agent.
@@ -61,8 +71,39 @@ fn short_hash(id: &str) -> String {
         .collect()
 }
 
-fn address_of(pid: &Value) -> Option<SocketAddr> {
-    text(pid).rsplit('@').next()?.parse().ok()
+fn address_of(pid: Option<&str>) -> Option<SocketAddr> {
+    pid?.rsplit('@').next()?.parse().ok()
+}
+
+impl StateTask {
+    fn is_healthy(&self) -> bool {
+        self.statuses.last().and_then(|status| status.healthy).unwrap_or(self.health_check.is_none())
+    }
+
+    /// Returns the addresses of the task's own networks. Those in a bridge are reachable only from their own host.
+    fn routable_ips(&self) -> Vec<IpAddr> {
+        let is_bridge = |network: &StateNetwork| network.name.as_deref() == Some(BRIDGE_NETWORK);
+        let is_bridged = self.container.docker.network.as_deref() == Some("BRIDGE")
+            || self.container.network_infos.first().is_some_and(is_bridge);
+        let Some(status) = self.statuses.last().filter(|_| !is_bridged) else { return Vec::new() };
+        let networks = status.container_status.network_infos.iter().filter(|network| !is_bridge(network));
+        networks.flat_map(|network| &network.ip_addresses).filter_map(|one| one.ip_address.parse().ok()).collect()
+    }
+
+    fn host_ports(&self) -> Ranges {
+        let Some(NumberOrText::Text(ranges)) = &self.resources.ports else { return Ranges::default() };
+        Resources::parse(&format!("ports:{ranges}")).unwrap_or_default().ranges("ports")
+    }
+
+    /// Returns the ports that the task announces, or else those of its resources.
+    fn ports(&self) -> Vec<DiscoveryPort> {
+        if !self.discovery.ports.ports.is_empty() {
+            return self.discovery.ports.ports.clone();
+        }
+        let host_ports = self.host_ports();
+        let numbers = host_ports.iter().flat_map(|(first, last)| first..=last).take(MAX_PORTS);
+        numbers.map(|number| DiscoveryPort { number, name: None, protocol: None }).collect()
+    }
 }
 
 impl DnsZone {
@@ -70,41 +111,50 @@ impl DnsZone {
     pub fn new(
         domain: &str,
         ttl: u32,
-        state: &Value,
+        state: &ClusterState,
         masters: &[IpAddr],
-        serving: &BTreeMap<String, bool>,
+        serving: &BTreeMap<TaskId, bool>,
     ) -> Self {
         let mut zone =
             Self { domain: domain.to_owned(), ttl, names: [domain.to_owned()].into(), ..Self::default() };
-        zone.add_daemon("leader", "_leader._tcp", &state["leader"]);
-        zone.add_daemon("leader", "_leader._udp", &state["leader"]);
+        zone.add_daemon("leader", "_leader._tcp", state.leader.as_deref());
+        zone.add_daemon("leader", "_leader._udp", state.leader.as_deref());
         zone.add_host("master", masters);
-        masters.iter().enumerate().for_each(|(index, ip)| zone.add_host(&format!("master{index}"), &[*ip]));
-        items(&state["slaves"])
-            .iter()
-            .for_each(|agent| zone.add_daemon("slave", "_slave._tcp", &agent["pid"]));
-        let agents: BTreeMap<_, _> = items(&state["slaves"])
-            .iter()
-            .filter_map(|agent| Some((text(&agent["id"]), address_of(&agent["pid"])?.ip())))
-            .collect();
-        for framework in items(&state["frameworks"]) {
-            let name =
-                text(&framework["name"]).split('.').map(|part| label(part, 0)).collect::<Vec<_>>().join(".");
-            if ["leader", "master", "slave"].contains(&name.trim_end_matches(char::is_numeric)) {
-                continue;
-            }
-            zone.add_daemon(&name, &format!("_framework._tcp.{name}"), &framework["pid"]);
-            for task in items(&framework["tasks"]).iter().filter(|task| task["state"] == "TASK_RUNNING") {
-                let status = items(&task["statuses"]).last().unwrap_or(&Value::Null);
-                let is_healthy = status["healthy"].as_bool().unwrap_or(task["health_check"].is_null());
-                if serving.get(text(&task["id"])).copied().unwrap_or(is_healthy)
-                    && let Some(agent) = agents.get(text(&task["slave_id"]))
-                {
-                    zone.add_task(&name, task, status, *agent);
-                }
+        for (index, ip) in masters.iter().enumerate() {
+            zone.add_host(&format!("master{index}"), &[*ip]);
+        }
+        let mut agents = BTreeMap::new();
+        for agent in &state.agents {
+            zone.add_daemon("slave", "_slave._tcp", agent.pid.as_deref());
+            if let Some(address) = address_of(agent.pid.as_deref()) {
+                agents.insert(agent.id.as_str(), address.ip());
             }
         }
+        for framework in &state.frameworks {
+            zone.add_framework(framework, &agents, serving);
+        }
         zone
+    }
+
+    fn add_framework(
+        &mut self,
+        framework: &StateFramework,
+        agents: &BTreeMap<&str, IpAddr>,
+        serving: &BTreeMap<TaskId, bool>,
+    ) {
+        let name = framework.name.split('.').map(|part| label(part, 0)).collect::<Vec<_>>().join(".");
+        // Any user chooses the name of a framework, and must not take over the names of the daemons with it.
+        if ["leader", "master", "slave"].contains(&name.trim_end_matches(char::is_numeric)) {
+            return;
+        }
+        self.add_daemon(&name, &format!("_framework._tcp.{name}"), framework.pid.as_deref());
+        for task in framework.tasks.iter().filter(|task| task.state == TaskState::Running) {
+            if serving.get(&task.id).copied().unwrap_or_else(|| task.is_healthy())
+                && let Some(agent) = agents.get(task.agent_id.as_str())
+            {
+                self.add_task(&name, task, *agent);
+            }
+        }
     }
 
     /// Returns the complete name, if it is valid, and registers it.
@@ -126,126 +176,60 @@ impl DnsZone {
     }
 
     fn add_service(&mut self, name: &str, target: &str, port: u16) {
-        if let (Some(name), Some(target)) = (self.add_name(name), self.add_name(target)) {
-            self.services.entry(name).or_default().insert((target, port));
-        }
+        let Some(name) = self.add_name(name) else { return };
+        let Some(host) = self.add_name(target) else { return };
+        self.services.entry(name).or_default().insert(ServiceTarget { host, port });
     }
 
-    fn add_daemon(&mut self, host: &str, service: &str, pid: &Value) {
+    fn add_daemon(&mut self, host: &str, service: &str, pid: Option<&str>) {
         if let Some(address) = address_of(pid) {
             self.add_host(host, &[address.ip()]);
             self.add_service(service, host, address.port());
         }
     }
 
-    fn add_task(&mut self, framework: &str, task: &Value, status: &Value, agent: IpAddr) {
-        let given = task["discovery"]["name"].as_str().unwrap_or(text(&task["name"]));
-        let suffix = format!(
-            "-{}-{}",
-            short_hash(text(&task["id"])),
-            label(text(&task["slave_id"]).rsplit('-').next().unwrap_or_default(), 50)
-        );
-        let (name, unique) = (label(given, 0), label(given, suffix.len()) + &suffix);
-        // Addresses in a bridge are reachable only from their own host.
-        let is_bridged = task["container"]["docker"]["network"] == "BRIDGE"
-            || task["container"]["network_infos"][0]["name"] == "bridge";
-        let networks = items(&status["container_status"]["network_infos"])
-            .iter()
-            .filter(|network| !is_bridged && network["name"] != "bridge");
-        let mut own: Vec<IpAddr> = networks
-            .flat_map(|network| items(&network["ip_addresses"]))
-            .filter_map(|one| text(&one["ip_address"]).parse().ok())
-            .collect();
-        own.extend(own.is_empty().then_some(agent));
-        let host_ports = protocol::Resources::parse(&format!("ports:{}", text(&task["resources"]["ports"])))
-            .unwrap_or_default()
-            .ranges("ports");
-        let mut ports = items(&task["discovery"]["ports"]["ports"]).to_vec();
-        if ports.is_empty() {
-            ports.extend(
-                host_ports
-                    .iter()
-                    .flat_map(|(first, last)| first..=last)
-                    .take(MAX_PORTS)
-                    .map(|number| json!({ "number": number })),
-            );
+    fn add_task(&mut self, framework: &str, task: &StateTask, agent: IpAddr) {
+        let given = task.discovery.name.as_deref().unwrap_or(&task.name);
+        let agent_label = label(task.agent_id.rsplit('-').next().unwrap_or_default(), 50);
+        let suffix = format!("-{}-{agent_label}", short_hash(task.id.as_str()));
+        let name = label(given, 0);
+        let unique = label(given, suffix.len()) + &suffix;
+        let mut own = task.routable_ips();
+        if own.is_empty() {
+            own.push(agent);
         }
-        for (scope, ips) in [(framework.to_owned(), own), (format!("{framework}.slave"), vec![agent])] {
+        let host_ports = task.host_ports();
+        let ports = task.ports();
+        let agent_scope = format!("{framework}.slave");
+        for (scope, ips) in [(framework, own), (agent_scope.as_str(), vec![agent])] {
             self.add_host(&format!("{name}.{scope}"), &ips);
             self.add_host(&format!("{unique}.{scope}"), &ips);
             for port in &ports {
-                let Some(number) = port["number"].as_u64().and_then(|number| u16::try_from(number).ok())
-                else {
-                    continue;
-                };
-                let is_mapped = ips != [agent]
-                    && host_ports.iter().any(|(first, last)| (first..=last).contains(&number.into()));
-                let target = if is_mapped {
-                    format!("{unique}.{framework}.slave")
-                } else {
-                    format!("{unique}.{scope}")
-                };
-                for protocol in ["tcp", "udp"]
-                    .into_iter()
-                    .filter(|one| port["protocol"].as_str().is_none_or(|own| own.eq_ignore_ascii_case(one)))
-                {
-                    let service = format!("_{name}._{protocol}.{scope}");
-                    self.add_service(&service, &target, number);
-                    port["name"].as_str().into_iter().for_each(|port| {
-                        self.add_service(&format!("_{}.{service}", label(port, 1)), &target, number)
-                    });
-                }
+                // A port of the agent that is mapped into the container is reachable only at the agent's address.
+                let is_mapped =
+                    ips != [agent] && host_ports.iter().any(|(first, last)| (first..=last).contains(&port.number));
+                let target = format!("{unique}.{}", if is_mapped { &agent_scope } else { scope });
+                self.add_port(&name, scope, port, &target);
             }
         }
     }
 
-    fn ips(&self, name: &str) -> impl Iterator<Item = &IpAddr> + use<'_> {
-        self.hosts.get(name).into_iter().flatten()
+    fn add_port(&mut self, task: &str, scope: &str, port: &DiscoveryPort, target: &str) {
+        let Ok(number) = u16::try_from(port.number) else { return };
+        for protocol in ["tcp", "udp"] {
+            if port.protocol.as_ref().is_some_and(|own| !own.eq_ignore_ascii_case(protocol)) {
+                continue;
+            }
+            let service = format!("_{task}._{protocol}.{scope}");
+            self.add_service(&service, target, number);
+            if let Some(name) = &port.name {
+                self.add_service(&format!("_{}.{service}", label(name, 1)), target, number);
+            }
+        }
     }
 
-    /// Returns the JSON for a path below `/v1/`, such as `hosts/web.jobs.mesos`.
-    pub fn lookup(&self, path: &str) -> Option<Value> {
-        let (kind, given) = path.split_once('/').unwrap_or((path, ""));
-        let name = given.trim_end_matches('.').to_ascii_lowercase();
-        let or_empty =
-            |found: Vec<Value>, empty| if found.is_empty() { json!([empty]) } else { found.into() };
-        Some(match kind {
-            "hosts" => or_empty(
-                self.ips(&name).map(|ip| json!({ "host": format!("{name}."), "ip": ip })).collect(),
-                json!({ "host": "", "ip": "" }),
-            ),
-            "services" => {
-                let targets = self.services.get(&name).into_iter().flatten();
-                let found = targets.map(|(host, port)| json!({ "service": given, "host": format!("{host}."), "ip": self.ips(host).next(), "port": port.to_string() }));
-                or_empty(found.collect(), json!({ "service": "", "host": "", "ip": "", "port": "" }))
-            }
-            "axfr" => {
-                let hosts = |v4: bool| {
-                    self.hosts
-                        .iter()
-                        .filter(|(_, ips)| ips.iter().any(|ip| ip.is_ipv4() == v4))
-                        .map(|(name, ips)| {
-                            (
-                                format!("{name}."),
-                                json!(ips.iter().filter(|ip| ip.is_ipv4() == v4).collect::<Vec<_>>()),
-                            )
-                        })
-                        .collect::<Value>()
-                };
-                let services = self.services.iter().map(|(name, targets)| {
-                    (
-                        format!("{name}."),
-                        targets.iter().map(|(host, port)| format!("{host}.:{port}")).collect::<Value>(),
-                    )
-                });
-                json!({ "Domain": self.domain, "TTL": self.ttl, "Records": { "As": hosts(true), "AAAAs": hosts(false), "SRVs": services.collect::<Value>() } })
-            }
-            "config" => json!({ "Domain": self.domain, "TTL": self.ttl }),
-            "version" => {
-                json!({ "Service": "Mesos-DNS", "Version": concat!("meseta-", env!("CARGO_PKG_VERSION")) })
-            }
-            _ => return None,
-        })
+    pub(super) fn ips(&self, name: &str) -> impl Iterator<Item = &IpAddr> + use<'_> {
+        self.hosts.get(name).into_iter().flatten()
     }
 
     fn record<'a>(&self, name: Name<'a>, data: RData<'a>) -> ResourceRecord<'a> {
@@ -315,10 +299,9 @@ impl DnsZone {
             self.ips(name).map(address).filter(|data| wants(data.type_code())).take(MAX_RECORDS).collect();
         let targets =
             self.services.get(name).into_iter().flatten().filter(|_| wants(TYPE::SRV)).take(MAX_RECORDS);
-        answers.extend(targets.clone().map(|(host, port)| {
-            RData::SRV(SRV { priority: 0, weight: 1, port: *port, target: Name::new_unchecked(host) })
+        answers.extend(targets.clone().map(|ServiceTarget { host, port }| { RData::SRV(SRV { priority: 0, weight: 1, port: *port, target: Name::new_unchecked(host) })
         }));
-        for host in targets.map(|(host, _)| host).collect::<BTreeSet<_>>() {
+        for host in targets.map(|target| &target.host).collect::<BTreeSet<_>>() {
             reply
                 .additional_records
                 .extend(self.ips(host).map(|ip| self.record(Name::new_unchecked(host), address(ip))));

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use crate::report::{ServiceEndpoints, ServicePort};
-use crate::spec::JobSpec;
+use api::job_file::JobSpec;
+use api::jobs::{ServiceEndpoints, ServicePort};
 
 const SUPPORTED: [&str; 8] = ["GROUP", "VHOST", "PATH", "PORT", "MODE", "BALANCE", "STICKY", "ENABLED"];
 /// Labels that restrict access. A port with one of them is not served rather than served to everyone.
@@ -48,6 +48,23 @@ struct BackendPool<'a> {
     path: &'a str,
 }
 
+/// The reason why a port is not served.
+#[derive(Debug, thiserror::Error)]
+enum LabelError {
+    #[error("an unsupported label restricts its access")]
+    Protective,
+    #[error("PORT is invalid, or belongs to another service")]
+    Port,
+    #[error("VHOST must list host names")]
+    Hosts,
+    #[error("PATH must be one path")]
+    Path,
+    #[error("BALANCE is not a supported algorithm")]
+    Balance,
+    #[error("MODE must be http, or tcp without VHOST and STICKY")]
+    Mode,
+}
+
 /// Returns the host names and ports that a job asks for at load balancers.
 pub(crate) fn claims(spec: &JobSpec) -> impl Iterator<Item = String> {
     let is_claim =
@@ -71,45 +88,39 @@ fn is_plain(text: &str, signs: &str) -> bool {
 
 impl<'a> Routing<'a> {
     /// Selects the ports with one of these groups. Without groups, it selects those with any group or with an explicit service port.
-    pub fn new(services: &'a [ServiceEndpoints], groups: &[&str]) -> Self {
+    pub fn new(services: &'a [ServiceEndpoints], groups: &[String]) -> Self {
         let mut routing = Self::default();
         for service in services {
             for (index, port) in service.ports.iter().enumerate().filter(|(_, port)| port.tcp) {
-                let prefix = format!("HAPROXY_{index}_");
-                let labels: BTreeMap<_, _> = service
-                    .labels
-                    .iter()
-                    .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value.as_str())))
-                    .collect();
-                let own =
-                    labels.get("GROUP").copied().or(service.labels.get("HAPROXY_GROUP").map(String::as_str));
-                let is_selected = match own {
-                    Some(own) => {
-                        groups.is_empty()
-                            || own.split(',').any(|own| own == "*" || groups.contains(&own.trim()))
-                    }
-                    None => groups.is_empty() && (port.explicit || !labels.is_empty()),
-                };
-                if is_selected
-                    && !labels.get("ENABLED").is_some_and(|value| value.eq_ignore_ascii_case("false"))
-                {
-                    let unknown = labels.keys().filter(|name| !SUPPORTED.contains(name));
-                    routing.warnings.extend(unknown.map(|name| {
-                        format!(
-                            "{}: the label {prefix}{} is not supported",
-                            service.name,
-                            name.escape_debug()
-                        )
-                    }));
-                    if let Err(problem) = routing.add(service, port, &labels) {
-                        routing
-                            .warnings
-                            .insert(format!("{}: port {index} is not served: {problem}", service.name));
-                    }
-                }
+                routing.consider(service, index, port, groups);
             }
         }
         routing
+    }
+
+    fn consider(&mut self, service: &'a ServiceEndpoints, index: usize, port: &'a ServicePort, groups: &[String]) {
+        let prefix = format!("HAPROXY_{index}_");
+        let labels: BTreeMap<&str, &str> = service
+            .labels
+            .iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value.as_str())))
+            .collect();
+        let is_wanted = |own: &str| own == "*" || groups.iter().any(|group| group == own.trim());
+        let is_selected = match labels.get("GROUP").copied().or(service.labels.get("HAPROXY_GROUP").map(String::as_str)) {
+            Some(own) => groups.is_empty() || own.split(',').any(is_wanted),
+            None => groups.is_empty() && (port.explicit || !labels.is_empty()),
+        };
+        let is_disabled = labels.get("ENABLED").is_some_and(|value| value.eq_ignore_ascii_case("false"));
+        if !is_selected || is_disabled {
+            return;
+        }
+        for name in labels.keys().filter(|name| !SUPPORTED.contains(name)) {
+            let label = name.escape_debug();
+            self.warnings.insert(format!("{}: the label {prefix}{label} is not supported", service.name));
+        }
+        if let Err(problem) = self.add(service, port, &labels) {
+            self.warnings.insert(format!("{}: port {index} is not served: {problem}", service.name));
+        }
     }
 
     fn add(
@@ -117,32 +128,30 @@ impl<'a> Routing<'a> {
         service: &ServiceEndpoints,
         port: &'a ServicePort,
         labels: &BTreeMap<&str, &'a str>,
-    ) -> Result<(), &'static str> {
+    ) -> Result<(), LabelError> {
         let label = |name, default| labels.get(name).copied().unwrap_or(default);
         let require = |holds: bool, problem| if holds { Ok(()) } else { Err(problem) };
         require(
             !labels.keys().any(|name| PROTECTIVE.iter().any(|word| name.contains(word))),
-            "an unsupported label restricts its access",
+            LabelError::Protective,
         )?;
         let number = labels.get("PORT").map_or(Ok(port.service_port), |number| number.parse()).unwrap_or(0);
         require(
             number > 0 && !self.pools.contains_key(&number),
-            "PORT is invalid, or belongs to another service",
+            LabelError::Port,
         )?;
         let hosts: Vec<_> = words(label("VHOST", "")).collect();
-        let (path, balance, is_sticky) = (
-            label("PATH", "/"),
-            label("BALANCE", ALGORITHMS[0]),
-            label("STICKY", "").eq_ignore_ascii_case("true"),
-        );
-        require(hosts.iter().all(|host| is_plain(host, "-._")), "VHOST must list host names")?;
-        require(path.starts_with('/') && is_plain(path, "-._/~"), "PATH must be one path")?;
-        require(ALGORITHMS.contains(&balance), "BALANCE is not a supported algorithm")?;
+        let path = label("PATH", "/");
+        let balance = label("BALANCE", ALGORITHMS[0]);
+        let is_sticky = label("STICKY", "").eq_ignore_ascii_case("true");
+        require(hosts.iter().all(|host| is_plain(host, "-._")), LabelError::Hosts)?;
+        require(path.starts_with('/') && is_plain(path, "-._/~"), LabelError::Path)?;
+        require(ALGORITHMS.contains(&balance), LabelError::Balance)?;
         let needs_http = !hosts.is_empty() || is_sticky;
         let mode = label("MODE", if needs_http || port.http { "http" } else { "tcp" });
         require(
             mode == "http" || (mode == "tcp" && !needs_http),
-            "MODE must be http, or tcp without VHOST and STICKY",
+            LabelError::Mode,
         )?;
         let name =
             format!("{}_{number}", service.name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_"));
@@ -162,7 +171,8 @@ impl<'a> Routing<'a> {
         named.sort_by_key(|pool| std::cmp::Reverse(pool.path.len()));
         let shared_port = (!named.is_empty()).then_some(http_port);
         for number in self.pools.keys().copied().chain(shared_port).collect::<BTreeSet<_>>() {
-            let (Some(socket), pool) = (bind(number), self.pools.get(&number)) else { continue };
+            let Some(socket) = bind(number) else { continue };
+let pool = self.pools.get(&number);
             let is_http = shared_port == Some(number) || pool.is_some_and(|pool| pool.is_http);
             let _ = write!(
                 text,

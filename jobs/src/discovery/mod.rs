@@ -1,6 +1,47 @@
-//! Service discovery as plain functions. `meseta dns` and `meseta lb` fetch the inputs and own the sockets.
+//! Service discovery. The servers are clients of the masters, and run in processes of their own.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`name_server`] | the sockets of `meseta dns`, and the refresh of its records |
+//! | [`dns`], `state`, `lookup` | the records as plain functions |
+//! | [`balancer`] | the sockets and the processes of `meseta lb` |
+//! | [`haproxy`] | HAProxy's configuration as a plain function |
 
+pub mod balancer;
 pub mod dns;
 pub mod haproxy;
+mod lookup;
+pub mod name_server;
+mod state;
 #[cfg(test)]
 mod tests;
+
+use client::{Client, ClientError};
+use tokio::sync::oneshot;
+
+pub use lookup::Lookup;
+pub use state::ClusterState;
+
+/// The cluster could not be asked.
+#[derive(Debug, thiserror::Error)]
+pub enum AskError {
+    /// The masters or the scheduler are unreachable, or reject the request.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The thread for the request cannot be started.
+    #[error("cannot start a thread for a request: {0}")]
+    Thread(#[from] std::io::Error),
+}
+
+/// Makes a blocking call on a thread of its own. Tokio's pool would delay the exit of the process until the call
+/// has returned, which can take as long as the search for a leader.
+async fn ask<T: Send + 'static>(
+    client: &Client,
+    call: impl FnOnce(&Client) -> Result<T, ClientError> + Send + 'static,
+) -> Result<T, AskError> {
+    let client = client.clone();
+    let (sender, result) = oneshot::channel();
+    // An error of the sender means that the server has stopped.
+    std::thread::Builder::new().name("discovery".to_owned()).spawn(move || drop(sender.send(call(&client))))?;
+    Ok(result.await.map_err(std::io::Error::other)??)
+}

@@ -1,10 +1,11 @@
+use api::jobs::{ServiceEndpoints, ServicePort};
 use libactor::Random;
 use serde_json::{Value, json};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 
 use super::dns::DnsZone;
 use super::haproxy::Routing;
-use crate::report::{ServiceEndpoints, ServicePort};
+
 
 /// Returns the records for 502 tasks, of which one is unhealthy and one is being stopped.
 fn zone() -> DnsZone {
@@ -17,7 +18,7 @@ fn zone() -> DnsZone {
         "slaves": [{ "id": "m-S1", "pid": "slave(1)@10.0.0.1:5051" }],
         "frameworks": [{ "name": "marathon", "tasks": tasks.collect::<Value>() }, { "name": "Leader", "pid": "s@10.6.6.6:1" }],
     });
-    DnsZone::new("mesos", 1, &state, &[], &[("t1".to_owned(), false)].into())
+    DnsZone::new("mesos", 1, &serde_json::from_value(state).unwrap(), &[], &[("t1".into(), false)].into())
 }
 
 fn query(name: &str, kind: TYPE) -> Vec<u8> {
@@ -44,7 +45,7 @@ fn names_lead_to_serving_tasks() {
     }
     let message = zone.answer(&query(service, TYPE::SRV), true, random).unwrap().message;
     assert!(message.len() <= 512 && Packet::parse(&message).unwrap().has_flags(PacketFlag::TRUNCATION));
-    assert_eq!(zone.lookup(&format!("services/{service}.")).unwrap()[499]["ip"], "10.0.0.1");
+    assert_eq!(json!(zone.lookup(&format!("services/{service}.")))[499]["ip"], "10.0.0.1");
 }
 
 #[test]
@@ -89,7 +90,7 @@ fn labels_select_ports_and_cannot_inject_configuration() {
         }];
         let labels = [(format!("HAPROXY_{label}"), value.to_owned())].into();
         let services = [ServiceEndpoints { name: "shop/web".into(), labels, ports, tasks: [].into() }];
-        let groups: Vec<_> = group.split_terminator(',').collect();
+        let groups: Vec<_> = group.split_terminator(',').map(str::to_owned).collect();
         let text = Routing::new(&services, &groups).configuration(80, |port| Some(format!(":{port}")));
         assert!(expected.map_or(!text.contains("backend"), |line| text.contains(line)), "{label}: {text}");
     }

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use protocol::output::{ATTACHED, MODE_VARIABLE};
+
 use super::{SCHEDULED_AT, TaskContext};
 use crate::core::JobOrigin;
-use crate::spec::{format_time, parse_time};
+use crate::time::{format_time, parse_time};
 
 /// Labels with longer values get no variable. Source: Marathon.
 const MAX_LABEL_BYTES: usize = 512;
@@ -25,12 +27,16 @@ fn upper(name: &str) -> String {
 
 impl TaskContext<'_> {
     pub(super) fn variables(&self) -> BTreeMap<String, String> {
-        let (spec, mut all) = (&self.version.spec, Variables::default());
+        let spec = &self.version.spec;
+let mut all = Variables::default();
         all.set("MESETA_JOB", &spec.name);
         all.set("MESETA_INDEX", spec.index(self.task.position));
         all.set("MESETA_ATTEMPT", self.attempt);
         all.set("HOST", &self.task.host);
         self.add_ports(&mut all);
+if self.version.lease.is_some() {
+all.set(MODE_VARIABLE, ATTACHED);
+}
         if spec.array.is_some() {
             all.set("SLURM_ARRAY_TASK_ID", spec.index(self.task.position));
             all.set("MESETA_COUNT SLURM_ARRAY_TASK_COUNT", spec.size());
@@ -86,11 +92,14 @@ impl TaskContext<'_> {
     }
 
     fn add_marathon(&self, all: &mut Variables) {
-        let (spec, size) = (&self.version.spec, &self.version.spec.resources);
+        let spec = &self.version.spec;
+let size = &spec.resources;
         all.set("MARATHON_APP_ID", format!("/{}", spec.name));
         all.set("MARATHON_APP_VERSION", format_time(self.version.at));
-        spec.image.iter().for_each(|image| all.set("MARATHON_APP_DOCKER_IMAGE", image));
-        for (name, amount) in [("CPUS", *size.cpus), ("MEM", size.mem.0), ("DISK", size.disk.0)] {
+        if let Some(image) = &spec.image {
+all.set("MARATHON_APP_DOCKER_IMAGE", image);
+}
+        for (name, amount) in [("CPUS", *size.cpus), ("MEM", size.mem.amount()), ("DISK", size.disk.amount())] {
             all.set(&format!("MARATHON_APP_RESOURCE_{name}"), format!("{:?}", amount.as_f64()));
         }
         all.set("MARATHON_APP_RESOURCE_GPUS", size.gpus);
@@ -99,6 +108,8 @@ impl TaskContext<'_> {
             "MARATHON_APP_LABELS",
             labels.clone().map(|(name, _)| upper(name)).collect::<Vec<_>>().join(" "),
         );
-        labels.for_each(|(name, value)| all.set(&format!("MARATHON_APP_LABEL_{}", upper(name)), value));
+        for (name, value) in labels {
+all.set(&format!("MARATHON_APP_LABEL_{}", upper(name)), value);
+}
     }
 }

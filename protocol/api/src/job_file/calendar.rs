@@ -3,13 +3,13 @@
 //! When the clocks change, a job with fixed hours runs once: a skipped time moves forward by the change, and a repeated time counts the
 //! first time. A job for every hour runs in every real hour.
 
-use std::str::FromStr;
-
 use jiff::civil::{Date, DateTime};
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp};
-use libactor::Time;
+use protocol::UnixTime;
+
+use super::{Notation, ValueError};
 
 /// Number of days within which every possible date recurs: 29 February can take eight years.
 const SEARCH_DAYS: usize = 8 * 366 + 2;
@@ -17,23 +17,23 @@ const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-fn timestamp(time: Time) -> Timestamp {
-    Timestamp::from_nanosecond(time.as_nanos().into())
+fn timestamp(time: UnixTime) -> Timestamp {
+    Timestamp::from_nanosecond(time.0.into())
         .expect("64 bits of nanoseconds end before the year 9999")
 }
 
 /// Converts a timestamp. Those before 1970 become zero, and those after 2554 have no result.
-fn time(timestamp: Timestamp) -> Option<Time> {
-    timestamp.as_nanosecond().max(0).try_into().ok().map(Time::from_nanos)
+fn time(timestamp: Timestamp) -> Option<UnixTime> {
+    timestamp.as_nanosecond().max(0).try_into().ok().map(UnixTime)
 }
 
 /// Formats a time in UTC with milliseconds, such as `2026-12-18T10:00:00.000Z`.
-pub fn format_time(time: Time) -> String {
+pub fn format_time(time: UnixTime) -> String {
     format!("{:.3}", timestamp(time))
 }
 
 /// Parses a time in ISO 8601 with an offset.
-pub fn parse_time(text: &str) -> Option<Time> {
+pub fn parse_time(text: &str) -> Option<UnixTime> {
     time(text.parse().ok()?)
 }
 
@@ -41,16 +41,14 @@ pub fn parse_time(text: &str) -> Option<Time> {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Zone(TimeZone);
 
-impl FromStr for Zone {
-    type Err = String;
-
-    fn from_str(name: &str) -> Result<Self, String> {
+impl Notation for Zone {
+    fn read(name: &str) -> Result<Self, ValueError> {
         let zone = if name.starts_with(['+', '-']) {
             DateTimeParser::new().parse_time_zone(name)
         } else {
             TimeZoneDatabase::bundled().get(name)
         };
-        zone.map(Self).map_err(|_| format!("'{name}' is not a time zone such as UTC or Europe/Berlin"))
+        zone.map(Self).map_err(|_| ValueError::Zone(name.to_owned()))
     }
 }
 
@@ -116,23 +114,25 @@ impl Cron {
 
     fn has_date(&self, date: Date) -> bool {
         let has = |bits: u64, number: i8| bits >> number & 1 == 1;
-        let (day, weekday) =
-            (has(self.days, date.day()), has(self.weekdays, date.weekday().to_sunday_zero_offset()));
-        has(self.months, date.month()) && if self.either_day { day || weekday } else { day && weekday }
+        let has_day = has(self.days, date.day());
+        let has_weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset());
+        let matches_day = if self.either_day { has_day || has_weekday } else { has_day && has_weekday };
+        has(self.months, date.month()) && matches_day
     }
 
     /// Returns the moments at which a time of day counts.
     fn moments(&self, local: DateTime, zone: &TimeZone) -> [Option<Timestamp>; 2] {
         let moment = zone.to_ambiguous_timestamp(local);
-        match (self.hours.count_ones() == 24, moment.offset()) {
-            (true, AmbiguousOffset::Gap { .. }) => [None, None],
-            (true, AmbiguousOffset::Fold { .. }) => [moment.earlier().ok(), moment.later().ok()],
+        let is_hourly = self.hours.count_ones() == 24;
+        match moment.offset() {
+            AmbiguousOffset::Gap { .. } if is_hourly => [None, None],
+            AmbiguousOffset::Fold { .. } if is_hourly => [moment.earlier().ok(), moment.later().ok()],
             _ => [moment.compatible().ok(), None],
         }
     }
 
     /// Returns the first scheduled time after another one.
-    pub fn next(&self, after: Time, zone: Option<&Zone>) -> Option<Time> {
+    pub fn next(&self, after: UnixTime, zone: Option<&Zone>) -> Option<UnixTime> {
         let zone = zone.map_or(TimeZone::UTC, |zone| zone.0.clone());
         let after = timestamp(after);
         // A skipped time of yesterday may have moved into this day.
@@ -142,28 +142,18 @@ impl Cron {
         dates.take(SEARCH_DAYS).filter(|date| self.has_date(*date)).find_map(|date| {
             let times = members(self.hours)
                 .flat_map(|hour| members(self.minutes).map(move |minute| date.at(hour, minute, 0, 0)));
-            time(
-                times
-                    .flat_map(|local| self.moments(local, &zone))
-                    .flatten()
-                    .filter(|moment| *moment > after)
-                    .min()?,
-            )
+            let moments = times.flat_map(|local| self.moments(local, &zone)).flatten();
+            time(moments.filter(|moment| *moment > after).min()?)
         })
     }
 }
 
-impl FromStr for Cron {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || {
-            format!(
-                "'{text}' is not a cron expression: expected minute, hour, day, month and weekday, such as '20 2 * * mon-fri'"
-            )
-        };
-        let cron = Self::parse(text).ok_or_else(invalid)?;
-        cron.next(Time::default(), None).ok_or_else(|| format!("'{text}' names a date that never comes"))?;
+impl Notation for Cron {
+    fn read(text: &str) -> Result<Self, ValueError> {
+        let cron = Self::parse(text).ok_or_else(|| ValueError::Cron(text.to_owned()))?;
+        if cron.next(UnixTime::default(), None).is_none() {
+            return Err(ValueError::ImpossibleDate(text.to_owned()));
+        }
         Ok(cron)
     }
 }
@@ -173,9 +163,18 @@ impl FromStr for Cron {
 pub struct Interval {
     /// Number of runs; absent for no limit.
     pub repetitions: Option<u64>,
-    /// The first time as it is written, and as a moment if it has an offset. Absent: the time of the submission.
-    start: Option<(DateTime, Option<Timestamp>)>,
+    /// Absent if the first run is at the time of the submission.
+    start: Option<FirstRun>,
     period: jiff::SpanFieldwise,
+}
+
+/// The start of an interval.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct FirstRun {
+    /// The date and the time of day as they are written.
+    local: DateTime,
+    /// Present if the text has an offset.
+    moment: Option<Timestamp>,
 }
 
 impl Interval {
@@ -192,7 +191,7 @@ impl Interval {
             start: if start.is_empty() {
                 None
             } else {
-                Some((start.trim_end_matches('Z').parse().ok()?, start.parse().ok()))
+                Some(FirstRun { local: start.trim_end_matches('Z').parse().ok()?, moment: start.parse().ok() })
             },
             period: period.fieldwise(),
         })
@@ -200,27 +199,26 @@ impl Interval {
 
     /// Returns the first scheduled time after another one. Each time is computed from the start, so that months do not drift. A zone
     /// overrides the offset of the start, as in Chronos.
-    pub fn next(&self, after: Time, zone: Option<&Zone>, submitted: Time) -> Option<Time> {
+    pub fn next(&self, after: UnixTime, zone: Option<&Zone>, submitted: UnixTime) -> Option<UnixTime> {
         let own = zone.map_or(TimeZone::UTC, |zone| zone.0.clone());
         let start = match self.start {
-            Some((_, Some(moment))) if zone.is_none() => moment.to_zoned_datetime(own),
-            Some((local, _)) => local.to_zoned_datetime(own).ok()?,
+            Some(FirstRun { moment: Some(moment), .. }) if zone.is_none() => moment.to_zoned_datetime(own),
+            Some(FirstRun { local, .. }) => local.to_zoned_datetime(own).ok()?,
             None => timestamp(submitted).to_zoned_datetime(own),
         };
         let nth = |count| time(start.checked_add(self.period.0.checked_mul(count).ok()?).ok()?.timestamp());
-        let (mut low, mut high) = (0, 1_i64 << 40);
+        let mut low = 0;
+        let mut high = 1_i64 << 40;
         while low < high {
             let middle = low.midpoint(high);
-            if nth(middle).is_none_or(|time| time > after) { high = middle } else { low = middle + 1 }
+            if nth(middle).is_none_or(|time| time > after) { high = middle; } else { low = middle + 1; }
         }
         nth(low)
     }
 }
 
-impl FromStr for Interval {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        Self::parse(text).ok_or_else(|| format!("'{text}' is not an interval of at least a second, such as 15m or R5/2026-12-18T10:00:00Z/PT1H"))
+impl Notation for Interval {
+    fn read(text: &str) -> Result<Self, ValueError> {
+        Self::parse(text).ok_or_else(|| ValueError::Interval(text.to_owned()))
     }
 }

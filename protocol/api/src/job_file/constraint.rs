@@ -1,6 +1,5 @@
 //! Constraints on the agents of a job. Source of the operators: Marathon.
 
-use std::str::FromStr;
 use std::sync::Arc;
 
 use protocol::{AgentInfo, AttributeValue, Scalar};
@@ -8,8 +7,8 @@ use regex_automata::meta::Regex;
 use regex_automata::util::syntax;
 use serde::{Deserialize, Deserializer, de};
 
-use super::Written;
-use crate::limits::MAX_LIST_ITEMS;
+use super::limits::MAX_LIST_ITEMS;
+use super::{Notation, ValueError, Written};
 
 /// Maximum size of a compiled regular expression, in bytes.
 const MAX_REGEX_BYTES: usize = 32 << 10;
@@ -34,16 +33,21 @@ pub(super) fn read_list<'de, D: Deserializer<'de>>(
 pub struct Constraint {
     /// An attribute, `hostname`, `@region` or `@zone`.
     pub field: String,
+    /// The condition for the value of the field.
     pub rule: Rule,
 }
 
 /// The operator of a constraint, with its value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Rule {
-    /// The value equals this one, or differs from it.
-    Is(String, bool),
-    /// The whole value matches a pattern, or does not.
-    Like(Pattern, bool),
+    /// The value equals this one.
+    Is(String),
+    /// The value differs from this one, or is missing.
+    IsNot(String),
+    /// The whole value matches a pattern.
+    Like(Pattern),
+    /// The value does not match a pattern, or is missing.
+    Unlike(Pattern),
     /// At most this many tasks have the same value.
     MaxPer(usize),
     /// All tasks have the same value.
@@ -54,11 +58,25 @@ pub enum Rule {
 
 /// A regular expression with its source.
 #[derive(Clone, Debug)]
-pub struct Pattern(String, Arc<Regex>);
+pub struct Pattern {
+    source: String,
+    regex: Arc<Regex>,
+}
+
+impl Pattern {
+    fn compile(source: &str) -> Result<Self, ValueError> {
+        let regex = Regex::builder()
+            .configure(Regex::config().nfa_size_limit(Some(MAX_REGEX_BYTES)).utf8_empty(false))
+            .syntax(syntax::Config::new().unicode(false).utf8(false))
+            .build(&format!("^(?:{source})$"))
+            .map_err(|_| ValueError::Pattern(source.to_owned()))?;
+        Ok(Self { source: source.to_owned(), regex: regex.into() })
+    }
+}
 
 impl PartialEq for Pattern {
     fn eq(&self, other: &Self) -> bool {
-        self.0 == other.0
+        self.source == other.source
     }
 }
 
@@ -81,52 +99,40 @@ impl Constraint {
     pub fn admits(&self, agent: &AgentInfo) -> bool {
         let value = self.value(agent);
         match &self.rule {
-            Rule::Is(expected, wanted) => (value.as_ref() == Some(expected)) == *wanted,
-            Rule::Like(pattern, wanted) => value.is_some_and(|value| pattern.1.is_match(&value)) == *wanted,
+            Rule::Is(expected) => value.as_ref() == Some(expected),
+            Rule::IsNot(excluded) => value.as_ref() != Some(excluded),
+            Rule::Like(pattern) => value.is_some_and(|value| pattern.regex.is_match(&value)),
+            Rule::Unlike(pattern) => !value.is_some_and(|value| pattern.regex.is_match(&value)),
             Rule::MaxPer(_) | Rule::Cluster | Rule::GroupBy(_) => value.is_some(),
         }
     }
 }
 
-impl FromStr for Constraint {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
+impl Notation for Constraint {
+    fn read(text: &str) -> Result<Self, ValueError> {
         let mut words = text.splitn(3, ' ').map(str::trim);
-        let [field, operator, value] = [(); 3].map(|()| words.next().unwrap_or_default());
-        let count = || {
-            let count = value.parse().ok().filter(|count| *count > 0);
-            count.ok_or_else(|| format!("'{text}': {operator} needs a whole number above zero"))
+        let field = words.next().unwrap_or_default();
+        let operator = words.next().unwrap_or_default();
+        let value = words.next().unwrap_or_default();
+        let has_value = !value.is_empty();
+        let count = || match value.parse() {
+            Ok(count) if count > 0 => Ok(count),
+            _ => Err(ValueError::Count { text: text.to_owned(), operator: operator.to_owned() }),
         };
-        let pattern = || {
-            let config = Regex::config().nfa_size_limit(Some(MAX_REGEX_BYTES));
-            let regex = Regex::builder()
-                .configure(config.utf8_empty(false))
-                .syntax(syntax::Config::new().unicode(false).utf8(false))
-                .build(&format!("^(?:{value})$"));
-            regex
-                .map(|regex| Pattern(value.to_owned(), regex.into()))
-                .map_err(|_| format!("'{value}' is not a valid regular expression, or too large"))
-        };
-        // Agents show numbers in this form.
+        // Agents print numeric attributes in a canonical form, so a number is compared in that form.
         let constant =
             || value.parse::<Scalar>().map_or_else(|_| value.to_owned(), |number| number.to_string());
-        let rule = match (operator.to_ascii_uppercase().as_str(), value.is_empty()) {
-            ("UNIQUE", true) => Rule::MaxPer(1),
-            ("MAX_PER", _) => Rule::MaxPer(count()?),
-            ("CLUSTER", true) => Rule::Cluster,
-            ("GROUP_BY", true) => Rule::GroupBy(1),
-            ("GROUP_BY", false) => Rule::GroupBy(count()?),
-            ("CLUSTER" | "IS" | "EQUALS" | "==", false) => Rule::Is(constant(), true),
-            ("!=", false) => Rule::Is(constant(), false),
-            ("LIKE", false) => Rule::Like(pattern()?, true),
-            ("UNLIKE", false) => Rule::Like(pattern()?, false),
-            _ => {
-                return Err(format!(
-                    "'{text}' is not a constraint: expected a field, and then == VALUE, != VALUE, LIKE PATTERN, UNLIKE PATTERN, \
-                     UNIQUE, MAX_PER N, GROUP_BY or CLUSTER"
-                ));
-            }
+        let rule = match operator.to_ascii_uppercase().as_str() {
+            "UNIQUE" if !has_value => Rule::MaxPer(1),
+            "MAX_PER" => Rule::MaxPer(count()?),
+            "CLUSTER" if !has_value => Rule::Cluster,
+            "GROUP_BY" if !has_value => Rule::GroupBy(1),
+            "GROUP_BY" => Rule::GroupBy(count()?),
+            "CLUSTER" | "IS" | "EQUALS" | "==" if has_value => Rule::Is(constant()),
+            "!=" if has_value => Rule::IsNot(constant()),
+            "LIKE" if has_value => Rule::Like(Pattern::compile(value)?),
+            "UNLIKE" if has_value => Rule::Unlike(Pattern::compile(value)?),
+            _ => return Err(ValueError::Constraint(text.to_owned())),
         };
         Ok(Self { field: field.to_owned(), rule })
     }

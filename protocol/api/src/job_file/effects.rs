@@ -5,20 +5,23 @@
 use std::collections::BTreeMap;
 
 use super::validate::{Validity, require};
-use super::{CheckSpec, FetchSpec, JobKind, JobSpec, Missed, RestartPolicy, UpdatePolicy};
+use super::{CheckSpec, FetchSpec, JobKind, JobSpec, Missed, RestartPolicy, SpecError, UpdatePolicy};
 
 impl JobSpec {
-    /// Checks that each field of a valid job is applied.
+    /// Checks that a new job is [valid](Self::validate), and that each of its fields is applied.
     ///
     /// # Errors
-    /// The first field without an effect.
-    pub fn validate_effects(&self) -> Validity {
+    /// The first field that is invalid or has no effect.
+    pub fn validate_new(&self) -> Result<(), SpecError> {
+        self.validate()?;
         check_container("", &self.env, &self.secrets, &self.fetch)?;
         check_probe("health", self.health.as_ref())?;
         check_probe("readiness", self.readiness.as_ref())?;
+        check_probe("ready", self.ready.as_ref())?;
         for sidecar in &self.sidecars {
             check_container("sidecars.", &sidecar.env, &sidecar.secrets, &sidecar.fetch)?;
             check_probe("sidecars.health", sidecar.health.as_ref())?;
+            check_probe("sidecars.ready", sidecar.ready.as_ref())?;
         }
         require(
             self.restart == RestartPolicy::default() || self.kind() == JobKind::Service || self.retries > 0,
@@ -43,6 +46,7 @@ impl JobSpec {
                 "entrypoint" => ("command", self.command.is_some()),
                 "net" | "network" => ("network", self.network.is_some()),
                 "user" => ("user", !["", "root"].contains(&self.user.as_str())),
+                "hostname" => ("hostname", self.hostname.is_some()),
                 "workdir" => ("cwd", self.cwd.is_some()),
                 _ => continue,
             };

@@ -1,30 +1,55 @@
-//! The job file. The docstrings of its fields are also the descriptions in `docs/job.schema.json`.
+//! The job file, which describes a service, a batch job or a scheduled job.
+//!
+//! The docstrings of its fields are also the descriptions in `docs/job.schema.json`. CONTRIBUTING.md lists the
+//! steps for a new field.
+//!
+//! ```
+//! use api::job_file::JobSpec;
+//!
+//! let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = './sim.sh'\narray = '0-499%20'")?;
+//! assert_eq!(spec.size(), 500);
+//! # Ok::<(), api::job_file::JobFileError>(())
+//! ```
 
 mod calendar;
 mod constraint;
 mod effects;
+mod error;
+mod id;
+pub mod limits;
 mod parse;
 mod policies;
 #[cfg(test)]
 mod tests;
 mod validate;
 mod values;
+mod written;
 
 use std::collections::BTreeMap;
 
+use protocol::notation::{ByteSize, Span};
 use protocol::{Resource, Resources, Role, Scalar};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 pub use calendar::{Cron, Interval, Zone, format_time, parse_time};
-pub use constraint::{Constraint, Rule};
+pub use constraint::{Constraint, Pattern, Rule};
+pub use error::{FileProblem, JobFileError, SourceLine, SpecError, ValueError};
+pub use id::JobId;
 pub use policies::{CheckSpec, Missed, Overlap, RestartPolicy, Schedule, UpdatePolicy};
-pub use validate::{MAX_SCRIPT_BYTES, SpecError};
-pub use values::{Array, Dependency, Megabytes, Period, Portion, Written};
+pub use values::{Array, Dependency, Portion};
+pub use written::{Notation, Written};
 
 /// The JSON schema of job files.
-pub const SCHEMA: &str = include_str!("../../../docs/job.schema.json");
+pub const SCHEMA: &str = include_str!("../../../../docs/job.schema.json");
 /// The default role of jobs with persistent volumes, which cannot be reserved for `*`.
 const VOLUME_ROLE: &str = "jobs";
+
+/// Omits an unused field from the stored form of a job. Masters of an earlier release reject fields that they do
+/// not know, and must be able to lead during an upgrade.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
 
 /// A service, a batch job or a scheduled job.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -32,7 +57,8 @@ const VOLUME_ROLE: &str = "jobs";
 #[serde(default, deny_unknown_fields)]
 pub struct JobSpec {
     /// Required. Letters, digits, '-', '_' and '.', with '/' between groups.
-    pub name: String,
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub name: JobId,
     /// Required. A service runs until it is stopped, a batch job runs to completion, and a scheduled job starts batch runs.
     #[serde(rename = "type")]
     pub kind: Option<JobKind>,
@@ -56,6 +82,15 @@ pub struct JobSpec {
     pub docker: Option<DockerSpec>,
     /// A network such as "bridge". Default: the network of the host.
     pub network: Option<String>,
+    /// Further networks of CNI to join. Ports are mapped only into the first network.
+    #[serde(skip_serializing_if = "is_default")]
+    pub extra_networks: Vec<String>,
+    /// The host name that the containers see. Default: that of the agent, or the ID of a container with a network.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hostname: Option<String>,
+    /// Give the command a terminal, to which 'meseta attach' connects.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tty: bool,
     /// The user of the tasks; in an image also "UID:GID". Default: the user of the image, or else the submitter.
     pub user: String,
     /// The role whose resources the job uses. Default: "*", or "jobs" with persistent volumes.
@@ -64,6 +99,9 @@ pub struct JobSpec {
     pub priority: i32,
     /// Resources of each task.
     pub resources: TaskSize,
+    /// CPUs and memory that a task may use beyond its resources while the agent has them to spare.
+    #[serde(skip_serializing_if = "is_default")]
+    pub limits: TaskLimits,
     /// Constraints on agents, such as "hostname UNIQUE", "rack GROUP_BY" or "os == linux".
     #[serde(deserialize_with = "constraint::read_list")]
     pub constraints: Vec<Written<Constraint>>,
@@ -81,12 +119,18 @@ pub struct JobSpec {
     pub volumes: Vec<VolumeSpec>,
     /// Further containers that run with each task, on its agent and in its network.
     pub sidecars: Vec<Sidecar>,
+    /// With sidecars: the containers without limits share the sum of their resources. Default: each has its own.
+    #[serde(skip_serializing_if = "is_default")]
+    pub share_cgroups: bool,
+    /// With sidecars: a check that must pass once before the containers count as running.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ready: Option<CheckSpec>,
     /// A check whose repeated failure kills the task.
     pub health: Option<CheckSpec>,
     /// Time between SIGTERM and SIGKILL. Default: 3s.
-    pub kill_grace: Option<Written<Period>>,
+    pub kill_grace: Option<Written<Span>>,
     /// Time that a task may be unreachable before it is replaced. Default: 0s.
-    pub replace_after: Option<Written<Period>>,
+    pub replace_after: Option<Written<Span>>,
     /// Never run two copies of a task: stop the old one first, and wait for unreachable agents.
     pub single: bool,
     /// Delays after failures of tasks.
@@ -100,7 +144,7 @@ pub struct JobSpec {
     /// Services: the replacement of tasks by a new version.
     pub update: UpdatePolicy,
     /// Services: time between the removal of a task from DNS and load balancers, and SIGTERM. Default with ports: 2s.
-    pub shutdown_delay: Option<Written<Period>>,
+    pub shutdown_delay: Option<Written<Span>>,
     /// Batch: indices and a limit for simultaneous tasks, such as "0-499%20". A task finds its own in MESETA_INDEX.
     pub array: Option<Written<Array>>,
     /// Batch: a gang with one task on each of this many agents. All start together, and end if one fails.
@@ -110,19 +154,22 @@ pub struct JobSpec {
     /// Batch: retry only after these exit statuses. Default: after every failure.
     pub retry_on: Vec<i32>,
     /// Batch: kill a task after this time.
-    pub time_limit: Option<Written<Period>>,
+    pub time_limit: Option<Written<Span>>,
     /// Scheduled jobs: the times of the runs.
     pub schedule: Option<Schedule>,
 }
 
 /// The types of jobs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum JobKind {
+    /// Runs until it is stopped.
     Service,
+    /// Runs to completion.
     #[default]
     Batch,
+    /// Starts batch runs at certain times.
     Scheduled,
 }
 
@@ -131,7 +178,9 @@ pub enum JobKind {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "expected a shell command, or a list with a program and its arguments")]
 pub enum CommandLine {
+    /// A text for /bin/sh.
     Shell(String),
+    /// A program and its arguments.
     Words(Vec<String>),
 }
 
@@ -143,9 +192,9 @@ pub struct TaskSize {
     /// Number of CPUs, such as 0.5.
     pub cpus: Written<Scalar>,
     /// Memory, such as "2GB". A number counts megabytes.
-    pub mem: Written<Megabytes>,
+    pub mem: Written<ByteSize>,
     /// Disk space of the sandbox.
-    pub disk: Written<Megabytes>,
+    pub disk: Written<ByteSize>,
     /// Number of GPUs.
     pub gpus: u32,
     /// Amounts of the agents' custom resources by name.
@@ -168,9 +217,27 @@ impl TaskSize {
     /// Returns the size as unreserved resources.
     pub fn resources(&self) -> Resources {
         let gpus = Scalar::from_units(self.gpus.into());
-        let standard = [("cpus", *self.cpus), ("mem", self.mem.0), ("disk", self.disk.0), ("gpus", gpus)];
+        let standard = [("cpus", *self.cpus), ("mem", self.mem.amount()), ("disk", self.disk.amount()), ("gpus", gpus)];
         let custom = self.custom.iter().map(|(name, amount)| (name.as_str(), **amount));
         standard.into_iter().chain(custom).map(|(name, amount)| Resource::scalar(name, amount)).collect()
+    }
+}
+
+/// Upper bounds for the use of a container, which must not be below its resources.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct TaskLimits {
+    /// Number of CPUs at which the container is throttled.
+    pub cpus: Option<Written<Scalar>>,
+    /// Memory at which the container is killed.
+    pub mem: Option<Written<ByteSize>>,
+}
+
+impl TaskLimits {
+    /// Reports whether neither limit is set.
+    pub fn is_empty(&self) -> bool {
+        is_default(self)
     }
 }
 
@@ -236,7 +303,7 @@ pub struct VolumeSpec {
     /// Required. The path in the container; a relative one is in the sandbox.
     pub path: String,
     /// Services: a persistent volume of this size. An instance always returns to the agent with its data.
-    pub size: Option<Written<Megabytes>>,
+    pub size: Option<Written<ByteSize>>,
     /// A path of the agent.
     pub host_path: Option<String>,
     /// A file with this secret of the cluster.
@@ -254,17 +321,44 @@ pub struct VolumeSpec {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Sidecar {
+    /// Required. The ID of the container's task is that of the job's task, a '+', and this name.
     pub name: String,
     /// Run to completion before the other containers start.
     pub init: bool,
+    /// Batch: run to completion beside the job's own container. Default: stop when that container has ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub main: bool,
+    /// Let the other containers continue if this one fails.
+    #[serde(skip_serializing_if = "is_default")]
+    pub may_fail: bool,
+    /// A shell command, or a list with a program and its arguments. Default: the command of the image.
     pub command: Option<CommandLine>,
+    /// A container image. Default: the file system of the agent.
     pub image: Option<String>,
+    /// The user of this container. Default: as for the job's own container.
+    #[serde(skip_serializing_if = "is_default")]
+    pub user: Option<String>,
+    /// Give the command a terminal, to which 'meseta attach' connects.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tty: bool,
+    /// Resources of this container.
     pub resources: TaskSize,
+    /// CPUs and memory that this container may use beyond its resources.
+    #[serde(skip_serializing_if = "is_default")]
+    pub limits: TaskLimits,
+    /// Environment variables by name.
     pub env: BTreeMap<String, String>,
+    /// Environment variables with the names of the cluster's secrets that they contain.
     pub secrets: BTreeMap<String, String>,
+    /// Files to download into the sandbox of this container.
     pub fetch: Vec<FetchSpec>,
+    /// Volumes of this container.
     pub volumes: Vec<VolumeSpec>,
+    /// A check whose repeated failure kills the container.
     pub health: Option<CheckSpec>,
+    /// A check that must pass once before the containers count as running.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ready: Option<CheckSpec>,
 }
 
 impl JobSpec {
@@ -289,7 +383,7 @@ impl JobSpec {
     }
 
     /// Returns the images whose tags can move.
-    pub(crate) fn tagged_images(&self) -> impl Iterator<Item = &str> {
+    pub fn tagged_images(&self) -> impl Iterator<Item = &str> {
         self.images().filter(|name| protocol::container::has_movable_tag(name))
     }
 
@@ -300,7 +394,7 @@ impl JobSpec {
 
     /// Returns the persistent volumes with their sizes.
     pub fn persistent_volumes(&self) -> impl Iterator<Item = (&VolumeSpec, Scalar)> {
-        self.volumes.iter().filter_map(|volume| Some((volume, volume.size.as_ref()?.0)))
+        self.volumes.iter().filter_map(|volume| Some((volume, volume.size.as_ref()?.amount())))
     }
 
     /// Reports whether the job has persistent volumes.
@@ -314,34 +408,33 @@ impl JobSpec {
     }
 
     /// Returns the job without the fields that can change while its tasks continue.
-    pub(crate) fn task_fields(&self) -> Self {
-        let mut spec = self.clone();
-        spec.ports.iter_mut().for_each(|port| port.service_port = None);
+    pub fn task_fields(&self) -> Self {
+        let mut spec = Self {
+            instances: None,
+            priority: 0,
+            update: UpdatePolicy::default(),
+            restart: RestartPolicy::default(),
+            after: Vec::new(),
+            replace_after: None,
+            shutdown_delay: None,
+            retries: 0,
+            retry_on: Vec::new(),
+            array: self.array.as_ref().and_then(|array| array.with_limit(None).ok()),
+            ..self.clone()
+        };
+        for port in &mut spec.ports {
+            port.service_port = None;
+        }
         spec.labels.retain(|name, _| !name.starts_with("HAPROXY_"));
-        spec.array = spec.array.and_then(|array| array.to_string().split('%').next()?.parse().ok());
-        let Self {
-            instances,
-            priority,
-            update,
-            restart,
-            after,
-            replace_after,
-            shutdown_delay,
-            retries,
-            retry_on,
-            ..
-        } = Self::default();
-        Self {
-            instances,
-            priority,
-            update,
-            restart,
-            after,
-            replace_after,
-            shutdown_delay,
-            retries,
-            retry_on,
-            ..spec
+        spec
+    }
+
+    /// Returns the port that a check connects to, given the ports that the task listens on.
+    pub fn port_of(&self, check: &CheckSpec, ports: &[u16]) -> Option<u16> {
+        let Some(wanted) = check.port.as_deref() else { return ports.first().copied() };
+        match self.ports.iter().position(|port| port.name.as_ref() == Some(wanted)) {
+            Some(position) => ports.get(position).copied(),
+            None => wanted.parse().ok(),
         }
     }
 }

@@ -1,52 +1,74 @@
 //! Reading and writing of job files.
 
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use super::JobSpec;
+use super::{FileProblem, JobFileError, JobSpec, SourceLine};
+
+/// Maximum length of a line in an error, in characters.
+const MAX_EXCERPT_CHARS: usize = 80;
 
 impl JobSpec {
     /// Reads and validates a job file in TOML or JSON.
     ///
     /// # Errors
-    /// The message names the line, the field and the remedy.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let spec: Self = if text.trim_start().starts_with('{') {
-            serde_json::from_str(text).map_err(|error| {
-                let message = error.to_string();
-                located(
-                    text,
-                    Some(error.line()),
-                    message.rsplit_once(" at line ").map_or(&message, |(start, _)| start),
-                )
-            })?
+    /// The error names the line, the field and the remedy.
+    pub fn parse(text: &str) -> Result<Self, JobFileError> {
+        let spec = Self::parse_incomplete(text)?;
+        match spec.validate_new() {
+            Ok(()) => Ok(spec),
+            Err(error) => Err(located(text, line_of(text, &error.field), FileProblem::Invalid(error))),
+        }
+    }
+
+    /// Reads a job file that flags will complete. The caller must call [`Self::validate_new`] afterwards.
+    ///
+    /// # Errors
+    /// The text has a syntax error, an unknown field or a malformed value.
+    pub fn parse_incomplete(text: &str) -> Result<Self, JobFileError> {
+        if text.trim_start().starts_with('{') {
+            serde_json::from_str(text).map_err(|error| json_error(text, &error))
         } else {
-            toml::from_str(text).map_err(|error| {
-                let line = error
-                    .span()
-                    .and_then(|span| text.get(..span.start))
-                    .map(|start| start.split('\n').count());
-                located(text, line, error.message())
-            })?
-        };
-        spec.validate()
-            .and_then(|()| spec.validate_effects())
-            .map_err(|error| located(text, line_of(text, &error.field), &error.to_string()))?;
-        Ok(spec)
+            toml::from_str(text).map_err(|error| toml_error(text, &error))
+        }
     }
 
     /// Returns the job as JSON, without the fields that have their defaults.
     pub fn to_json(&self) -> Value {
-        let mut own = serde_json::json!(self);
-        remove_defaults(&mut own, &serde_json::json!(Self::default()));
+        let mut own = self.to_complete_json();
+        remove_defaults(&mut own, &Self::default().to_complete_json());
         own
     }
 
+    /// Serializes the job as [`Self::to_json`] returns it. For serde's attribute `serialize_with`.
+    pub(crate) fn serialize_briefly<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.to_json().serialize(serializer)
+    }
+
+    pub(super) fn to_complete_json(&self) -> Value {
+        serde_json::to_value(self).expect("all maps of a job must have textual keys")
+    }
+
     /// Describes the differences from an older version, one field per line.
-    pub(crate) fn changes_since(&self, old: &Self) -> Vec<String> {
+    pub fn changes_since(&self, old: &Self) -> Vec<String> {
         let mut lines = Vec::new();
-        compare("", &serde_json::json!(old), &serde_json::json!(self), &mut lines);
+        compare("", &old.to_complete_json(), &self.to_complete_json(), &mut lines);
         lines
     }
+}
+
+fn json_error(text: &str, error: &serde_json::Error) -> JobFileError {
+    // The parser appends the position to its message, and our error names the line already.
+    let message = error.to_string();
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    let message = message.strip_suffix(&position).unwrap_or(&message);
+    located(text, Some(error.line()), FileProblem::Malformed(message.to_owned()))
+}
+
+fn toml_error(text: &str, error: &toml::de::Error) -> JobFileError {
+    let before = error.span().and_then(|span| text.get(..span.start));
+    let line = before.map(|before| before.split('\n').count());
+    located(text, line, FileProblem::Malformed(error.message().to_owned()))
 }
 
 fn remove_defaults(value: &mut Value, default: &Value) {
@@ -56,19 +78,21 @@ fn remove_defaults(value: &mut Value, default: &Value) {
             remove_defaults(field, &default[name]);
             differs
         }),
-        Value::Array(items) => items.iter_mut().for_each(|item| remove_defaults(item, &Value::Null)),
+        Value::Array(items) => {
+            for item in items {
+                remove_defaults(item, &Value::Null);
+            }
+        }
         _ => {}
     }
 }
 
 fn compare(path: &str, old: &Value, new: &Value, lines: &mut Vec<String>) {
-    let show = |value: &Value| {
-        let mut value = value.clone();
-        remove_defaults(&mut value, &Value::Null);
-        if value.is_null() { "none".to_owned() } else { value.to_string() }
-    };
-    if let (Value::Object(before), Value::Object(after)) = (old, new) {
-        for name in before.keys().chain(after.keys().filter(|name| !before.contains_key(*name))) {
+    if let Value::Object(before) = old
+        && let Value::Object(after) = new
+    {
+        let added = after.keys().filter(|name| !before.contains_key(*name));
+        for name in before.keys().chain(added) {
             compare(&format!("{path}.{name}"), &old[name], &new[name], lines);
         }
     } else if old != new {
@@ -76,31 +100,39 @@ fn compare(path: &str, old: &Value, new: &Value, lines: &mut Vec<String>) {
     }
 }
 
-/// Adds the number and the content of a line to a message.
-fn located(text: &str, line: Option<usize>, message: &str) -> String {
-    match line.and_then(|number| Some((number, text.lines().nth(number.checked_sub(1)?)?))) {
-        Some((number, content)) => format!("line {number} ({:.80}): {message}", content.trim()),
-        None => message.to_owned(),
-    }
+fn show(value: &Value) -> String {
+    let mut value = value.clone();
+    remove_defaults(&mut value, &Value::Null);
+    if value.is_null() { "none".to_owned() } else { value.to_string() }
 }
 
-/// Finds the line of a field such as `update.canaries`, or else that of its table.
+fn located(text: &str, number: Option<usize>, problem: FileProblem) -> JobFileError {
+    let line = number.and_then(|number| {
+        let content = text.lines().nth(number.checked_sub(1)?)?;
+        Some(SourceLine { number, excerpt: content.trim().chars().take(MAX_EXCERPT_CHARS).collect() })
+    });
+    JobFileError { line, problem }
+}
+
+/// Finds the number of the line with a field such as `update.canaries`, or else that of its table.
 fn line_of(text: &str, field: &str) -> Option<usize> {
-    field.split('.').filter(|name| !name.is_empty()).fold(None, |found: Option<usize>, name| {
-        let has_key = |line: &str| {
-            line.match_indices(name).any(|(at, _)| {
-                let is_start =
-                    !line[..at].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_');
-                is_start
-                    && line[at + name.len()..]
-                        .trim_start_matches(['"', ' '])
-                        .starts_with(['=', ':', ']', '.'])
-            })
-        };
-        let mut lines = (1..).zip(text.lines()).skip(found.map_or(0, |line| line - 1));
-        lines
-            .find(|(_, line)| !line.trim_start().starts_with('#') && has_key(line))
-            .map(|(number, _)| number)
-            .or(found)
+    let mut found: Option<usize> = None;
+    for name in field.split('.').filter(|name| !name.is_empty()) {
+        let skipped = found.map_or(0, |number| number - 1);
+        if let Some(offset) = text.lines().skip(skipped).position(|line| has_key(line, name)) {
+            found = Some(skipped + offset + 1);
+        }
+    }
+    found
+}
+
+fn has_key(line: &str, name: &str) -> bool {
+    if line.trim_start().starts_with('#') {
+        return false;
+    }
+    line.match_indices(name).any(|(at, _)| {
+        let continues_word = line[..at].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_');
+        let rest = line[at + name.len()..].trim_start_matches(['"', ' ']);
+        !continues_word && rest.starts_with(['=', ':', ']', '.'])
     })
 }

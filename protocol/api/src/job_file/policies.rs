@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use libactor::Time;
-use protocol::Scalar;
+use protocol::notation::Span;
+use protocol::{Scalar, UnixTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Cron, Dependency, Interval, Period, Portion, Written, Zone};
+use super::{Cron, Dependency, Interval, Portion, Written, Zone, is_default};
 
-/// A check that runs beside the task. Without http, https and command, it opens a TCP connection.
+/// A check that runs beside the task. Without http, https, grpc and command, it opens a TCP connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -17,18 +17,21 @@ pub struct CheckSpec {
     pub http: Option<String>,
     /// Health checks: a path as for http, over TLS. The certificate is not verified.
     pub https: Option<String>,
+    /// Health checks: the service to ask for with grpc.health.v1, without TLS; "" for the whole server.
+    #[serde(skip_serializing_if = "is_default")]
+    pub grpc: Option<String>,
     /// A shell command that must exit with 0.
     pub command: Option<String>,
     /// The name of one of the job's ports, or a number. Default: the first port.
     pub port: Option<Written<String>>,
     /// Time before the first probe.
-    pub delay: Written<Period>,
+    pub delay: Written<Span>,
     /// Time between two probes.
-    pub interval: Written<Period>,
+    pub interval: Written<Span>,
     /// Time after which a probe fails.
-    pub timeout: Written<Period>,
+    pub timeout: Written<Span>,
     /// Health checks: failures before the first success do not count for this long.
-    pub grace: Written<Period>,
+    pub grace: Written<Span>,
     /// Health checks: the number of consecutive failures that kills the task; 0 for never.
     pub failures: u32,
     /// Readiness checks: the HTTP statuses that mean ready. Default: 200 to 399.
@@ -37,16 +40,11 @@ pub struct CheckSpec {
 
 impl Default for CheckSpec {
     fn default() -> Self {
-        let [delay, interval, timeout, grace] = ["0s", "2s", "5s", "1m"].map(Written::of);
+        
         Self {
             http: None,
             https: None,
-            command: None,
-            port: None,
-            delay,
-            interval,
-            timeout,
-            grace,
+            grpc: None, command: None, port: None, delay: Written::of("0s"), interval: Written::of("2s"), timeout: Written::of("5s"), grace: Written::of("1m"),
             failures: 3,
             statuses: Vec::new(),
         }
@@ -63,13 +61,13 @@ pub struct UpdatePolicy {
     /// Additional instances during an update. One is added if the update could not proceed otherwise.
     pub max_surge: Written<Portion>,
     /// Time that a new instance must be ready before it replaces an old one.
-    pub min_healthy_time: Written<Period>,
+    pub min_healthy_time: Written<Span>,
     /// New instances that start first, beside all old ones. 'meseta job promote' continues the update.
     pub canaries: u32,
     /// Continue as soon as the canaries are ready.
     pub auto_promote: bool,
     /// The update fails if no further instance becomes ready for this long.
-    pub deadline: Written<Period>,
+    pub deadline: Written<Span>,
     /// Return to the last working version if the update fails. Otherwise it pauses.
     pub auto_rollback: bool,
 }
@@ -94,11 +92,11 @@ impl Default for UpdatePolicy {
 #[serde(default, deny_unknown_fields)]
 pub struct RestartPolicy {
     /// Delay after the first failure.
-    pub delay: Written<Period>,
+    pub delay: Written<Span>,
     /// Growth of the delay with each further failure.
     pub factor: Written<Scalar>,
     /// Maximum delay. An instance that has run for this long is restarted at once.
-    pub max_delay: Written<Period>,
+    pub max_delay: Written<Span>,
 }
 
 impl Default for RestartPolicy {
@@ -109,7 +107,7 @@ impl Default for RestartPolicy {
 
 impl RestartPolicy {
     /// Returns the delay that follows another one, or the first delay after zero.
-    pub(crate) fn delay_after(&self, previous: Duration) -> Duration {
+    pub fn delay_after(&self, previous: Duration) -> Duration {
         let factor = u32::try_from(self.factor.millis()).unwrap_or(u32::MAX);
         (previous.saturating_mul(factor) / 1000).max(self.delay.0).min(self.max_delay.0)
     }
@@ -138,7 +136,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// Returns the first scheduled time after another one, for a schedule that was submitted at `origin`.
-    pub(crate) fn next(&self, after: Time, origin: Time) -> Option<Time> {
+    pub fn next(&self, after: UnixTime, origin: UnixTime) -> Option<UnixTime> {
         let zone = self.time_zone.as_deref();
         match &self.cron {
             Some(cron) => cron.next(after, zone),

@@ -1,8 +1,8 @@
 use std::borrow::Cow;
 
-use libactor::Time;
+use protocol::UnixTime;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema, schema_for};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 
@@ -16,14 +16,26 @@ impl<T> JsonSchema for Written<T> {
     }
 }
 
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
+    }
+}
+
 #[test]
 fn published_schema_is_current() {
-    let mut schema = crate::json::without_nulls(schema_for!(JobSpec).to_value());
+    let mut schema = schema_for!(JobSpec).to_value();
+    remove_nulls(&mut schema);
     schema["required"] = json!(["name", "type"]);
     let text = format!("{schema:#}\n");
     match std::env::var_os("UPDATE_GOLDEN") {
         Some(_) => {
-            std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/job.schema.json"), text).unwrap()
+            std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/job.schema.json"), text).unwrap()
         }
         None => assert!(text == SCHEMA, "run this test with UPDATE_GOLDEN=1"),
     }
@@ -31,7 +43,7 @@ fn published_schema_is_current() {
 
 #[test]
 fn documented_files_are_valid_and_survive_json() {
-    let pages = [include_str!("../../../docs/services.md"), include_str!("../../../docs/batch.md")];
+    let pages = [include_str!("../../../../docs/services.md"), include_str!("../../../../docs/batch.md")];
     let files: Vec<_> = pages
         .iter()
         .flat_map(|page| page.split("```toml").skip(1))
@@ -61,10 +73,10 @@ fn errors_name_line_field_and_remedy() {
         ("single = true\ninstances = 2", "line 5 (instances = 2): 'instances' can be at most 1"),
     ] {
         let error =
-            JobSpec::parse(&format!("name = 'a'\ntype = 'service'\ncommand = 'x'\n{rest}")).unwrap_err();
+            JobSpec::parse(&format!("name = 'a'\ntype = 'service'\ncommand = 'x'\n{rest}")).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
-    let error = JobSpec::parse("{\n\"name\": \"a\",\n\"instances\": \"two\"\n}").unwrap_err();
+    let error = JobSpec::parse("{\n\"name\": \"a\",\n\"instances\": \"two\"\n}").unwrap_err().to_string();
     assert!(error.starts_with("line 3 (\"instances\": \"two\"): invalid type"), "{error}");
 }
 
@@ -79,6 +91,14 @@ fn fields_without_an_effect_are_refused() {
         ),
         ("type = 'batch'\nfetch = [{ uri = '/a.tgz', executable = true, extract = true }]", "fetch.extract"),
         ("type = 'batch'\nrestart.delay = '1m'", "restart"),
+        ("type = 'batch'\nshare_cgroups = true", "share_cgroups"),
+        ("type = 'batch'\nready.command = 'x'", "ready"),
+        ("type = 'batch'\nextra_networks = ['b']", "extra_networks"),
+        ("type = 'batch'\nimage = 'i'\ndocker = {}\ntty = true", "tty"),
+        ("type = 'batch'\nsidecars = [{ name = 's', command = 'x', init = true, ready.port = 1 }]", "sidecars.ready"),
+        ("type = 'batch'\nsidecars = [{ name = 's', command = 'x', user = '1:1' }]", "sidecars.user"),
+        ("type = 'service'\nsidecars = [{ name = 's', command = 'x', main = true }]", "sidecars.main"),
+        ("type = 'service'\nreadiness = { port = 80, grpc = '' }", "readiness"),
         ("type = 'batch'\nimage = 'i'\ndocker.parameters = ['entrypoint=y']", "command"),
         ("type = 'batch'\nimage = 'i'\nuser = 'app'\ndocker.parameters = ['user=0']", "user"),
         ("type = 'service'\nhealth = { command = 'x', port = 80 }", "health.port"),
@@ -86,12 +106,33 @@ fn fields_without_an_effect_are_refused() {
         ("type = 'service'\nsingle = true\nupdate.max_surge = 1", "update.max_surge"),
         ("type = 'scheduled'\nschedule = { parents = ['b'], time_zone = 'UTC' }", "schedule.time_zone"),
     ] {
-        let error = JobSpec::parse(&format!("name = 'a'\ncommand = 'x'\n{rest}")).unwrap_err();
+        let error = JobSpec::parse(&format!("name = 'a'\ncommand = 'x'\n{rest}")).unwrap_err().to_string();
         assert!(error.contains(&format!("'{field}' ")), "{error}");
     }
 }
 
-fn series(start: &str, next: impl Fn(Time) -> Option<Time>) -> String {
+/// Stored jobs have their values as they were written, so no notation of an earlier release may be dropped.
+#[test]
+fn durations_and_sizes_of_stored_jobs_stay_readable() {
+    for (text, millis) in [
+        ("90", 90_000),
+        ("0.5", 500),
+        ("1e3", 1_000_000),
+        ("1h30m", 5_400_000),
+        ("1 hour, 30 minutes", 5_400_000),
+        ("PT5M", 300_000),
+        ("2days", 172_800_000),
+        ("1.5mins", 90_000),
+    ] {
+        assert_eq!(Span::read(text).map(|span| span.0.as_millis()), Ok(millis), "{text}");
+    }
+    for (text, megabytes) in [("128", "128"), ("0.1", "0.1"), ("1e3", "1000"), ("1.5G", "1536"), ("2 Gi", "2048")] {
+        assert_eq!(text.parse::<Written<ByteSize>>().unwrap().amount().to_string(), megabytes, "{text}");
+    }
+    assert!(Span::read("3651days").is_err());
+}
+
+fn series(start: &str, next: impl Fn(UnixTime) -> Option<UnixTime>) -> String {
     let times = std::iter::successors(parse_time(start), |time| next(*time)).skip(1).take(3);
     times.map(|time| format_time(time)[5..16].to_owned()).collect::<Vec<_>>().join(" ")
 }
@@ -108,7 +149,8 @@ fn cron_jobs_run_once_when_the_clocks_change() {
         ("0 9 13 * 7", "UTC", "2026-03-02T00:00Z", "03-08T09:00 03-13T09:00 03-15T09:00"),
         ("*/30 9 * mar mon-fri", "UTC", "2026-03-06T00:00Z", "03-06T09:00 03-06T09:30 03-09T09:00"),
     ] {
-        let (parsed, zone): (Cron, Zone) = (cron.parse().unwrap(), zone.parse().unwrap());
+        let parsed = Cron::read(cron).unwrap();
+let zone = Zone::read(zone).unwrap();
         assert_eq!(series(start, |time| parsed.next(time, Some(&zone))), expected, "{cron}");
     }
 }
@@ -122,7 +164,7 @@ fn ranges_of_cron_wrap_around() {
         ("0 9 * * 7-1", "0 9 * * sun,mon"),
         ("58-1 22-2 1 nov-feb *", "58,59,0,1 22,23,0,1,2 1 11,12,1,2 *"),
     ] {
-        assert_eq!(range.parse::<Cron>().unwrap(), list.parse().unwrap(), "{range}");
+        assert_eq!(Cron::read(range).unwrap(), Cron::read(list).unwrap(), "{range}");
     }
 }
 
@@ -133,12 +175,12 @@ fn intervals_do_not_drift() {
         ("R/2026-03-28T10:00:00Z/P1D", Some("Europe/Berlin"), "03-28T09:00 03-29T08:00 03-30T08:00"),
         ("R/1960-01-01T00:00:00+00:10/PT1H", None, "01-01T00:50 01-01T01:50 01-01T02:50"),
     ] {
-        let (interval, zone): (Interval, Option<Zone>) =
-            (interval.parse().unwrap(), zone.map(|name| name.parse().unwrap()));
+        let interval = Interval::read(interval).unwrap();
+let zone = zone.map(|name| Zone::read(name).unwrap());
         assert_eq!(
-            series("2026-01-01T00:00Z", |time| interval.next(time, zone.as_ref(), Time::default())),
+            series("2026-01-01T00:00Z", |time| interval.next(time, zone.as_ref(), UnixTime::default())),
             expected
         );
     }
-    assert!(["PT0S", "-P1D", "R/x/P1D", "R/P1D"].iter().all(|text| text.parse::<Interval>().is_err()));
+    assert!(["PT0S", "-P1D", "R/x/P1D", "R/P1D"].iter().all(|text| Interval::read(text).is_err()));
 }

@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 
 use protocol::Scalar;
 
-use super::{CheckSpec, CommandLine, JobKind, JobSpec, TaskSize, UpdatePolicy, VolumeSpec};
-use crate::limits::{MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_SPEC_BYTES};
+use super::limits::{
+    MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_SCRIPT_BYTES, MAX_SPEC_BYTES,
+};
+use super::{CheckSpec, CommandLine, JobKind, JobSpec, Sidecar, SpecError, TaskSize, UpdatePolicy, VolumeSpec};
 
-/// Maximum size of a script, in bytes. It travels in a variable, for which Linux allows 128 KiB.
-pub const MAX_SCRIPT_BYTES: usize = 100 << 10;
-
-/// An invalid field of a job.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("'{field}' {problem}")]
-pub struct SpecError {
-    /// The path of the field, such as `update.canaries`.
-    pub field: String,
-    /// The rest of a sentence, with the remedy.
-    pub problem: String,
+/// The effect that the result of a check has.
+#[derive(Clone, Copy)]
+enum Purpose {
+    /// Failures kill the task.
+    Health,
+    /// The scheduler decides whether the task gets traffic.
+    Traffic,
+    /// The executor decides whether the containers of a pod have started.
+    Start,
 }
 
 pub(super) type Validity = Result<(), SpecError>;
@@ -41,11 +41,12 @@ fn count(conditions: &[bool]) -> usize {
 }
 
 impl JobSpec {
-    /// Checks everything that does not depend on the cluster or on other jobs.
+    /// Checks everything that does not depend on the cluster or on other jobs. The scheduler also applies
+    /// the master's rules for tasks.
     ///
     /// # Errors
     /// The first invalid field.
-    pub fn validate(&self) -> Validity {
+    pub fn validate(&self) -> Result<(), SpecError> {
         let rules = format!(
             "must have 1 to {MAX_NAME_BYTES} letters, digits, '-', '_' and '.', with '/' between groups"
         );
@@ -60,13 +61,14 @@ impl JobSpec {
             ("ports", self.ports.len()),
             ("volumes", self.volumes.len()),
             ("sidecars", self.sidecars.len()),
+("extra_networks", self.extra_networks.len()),
             ("constraints", self.constraints.len()),
         ];
         for (field, length) in lists {
             require(length <= MAX_LIST_ITEMS, field, &format!("can have at most {MAX_LIST_ITEMS} entries"))?;
         }
         let too_large = format!("has more than {MAX_SPEC_BYTES} bytes: download large files with 'fetch'");
-        require(serde_json::json!(self).to_string().len() <= MAX_SPEC_BYTES, &self.name, &too_large)?;
+        require(self.to_complete_json().to_string().len() <= MAX_SPEC_BYTES, &self.name, &too_large)?;
         require(
             protocol::validate::role(&self.role()).is_ok(),
             "role",
@@ -80,9 +82,9 @@ impl JobSpec {
         self.validate_kind()?;
         self.validate_policies()?;
         self.validate_containers()?;
-        self.validate_ports()?;
-        crate::launch::validate(self)
-            .or_else(|reason| require(false, &self.name, &format!("would launch invalid tasks: {reason}")))
+        self.validate_pod()?;
+        self.validate_network()?;
+        self.validate_ports()
     }
 
     fn validate_user(&self) -> Validity {
@@ -115,6 +117,7 @@ impl JobSpec {
             ("nodes", self.nodes.is_some()),
             ("retries", self.retries > 0),
             ("time_limit", self.time_limit.is_some()),
+("sidecars.main", self.sidecars.iter().any(|sidecar| sidecar.main)),
         ] {
             require(!is_service || !is_set, field, "is not for services: remove it, or change the type")?;
         }
@@ -226,34 +229,55 @@ impl JobSpec {
             )?;
         }
         self.validate_volumes("volumes", &self.volumes)?;
-        self.health.iter().try_for_each(|check| self.validate_check("health", check))?;
-        self.readiness.iter().try_for_each(|check| self.validate_check("readiness", check))?;
+        self.validate_check("health", self.health.as_ref(), Purpose::Health)?;
+        self.validate_check("readiness", self.readiness.as_ref(), Purpose::Traffic)?;
+        require(!self.tty || self.docker.is_none(), "tty", "does not work with 'docker'")
+    }
+
+    fn validate_pod(&self) -> Validity {
+        for (field, is_set) in [("ready", self.ready.is_some()), ("share_cgroups", self.share_cgroups)] {
+            require(!is_set || !self.sidecars.is_empty(), field, "has no effect without sidecars: remove it")?;
+        }
+        require(
+            self.ready.is_none() || self.readiness.is_none(),
+            "ready",
+            "cannot be combined with 'readiness', because a task has only one such check",
+        )?;
+        self.validate_check("ready", self.ready.as_ref(), Purpose::Start)?;
         require(
             are_distinct(self.sidecars.iter().map(|sidecar| &sidecar.name)),
             "sidecars.name",
             "must be unique",
         )?;
-        for sidecar in &self.sidecars {
-            require(
-                is_word(&sidecar.name) && sidecar.name.len() < 64,
-                "sidecars.name",
-                "must have 1 to 63 letters, digits, '-', '_' and '.'",
-            )?;
-            validate_container(
-                "sidecars.",
-                sidecar.command.as_ref(),
-                sidecar.image.is_some(),
-                &sidecar.resources,
-            )?;
-            self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
-            require(
-                sidecar.volumes.iter().all(|volume| volume.size.is_none()),
-                "sidecars.volumes.size",
-                "is only for the job's own volumes",
-            )?;
-            sidecar.health.iter().try_for_each(|check| self.validate_check("sidecars.health", check))?;
+        self.sidecars.iter().try_for_each(|sidecar| self.validate_sidecar(sidecar))
+    }
+
+    fn validate_sidecar(&self, sidecar: &Sidecar) -> Validity {
+        require(
+            is_word(&sidecar.name) && sidecar.name.len() < 64,
+            "sidecars.name",
+            "must have 1 to 63 letters, digits, '-', '_' and '.'",
+        )?;
+        require(!sidecar.init || !sidecar.main, "sidecars.main", "cannot be combined with 'init'")?;
+        require(
+            !sidecar.init || sidecar.ready.is_none(),
+            "sidecars.ready",
+            "is not for a container with 'init', which ends before the others start",
+        )?;
+        if let Some(user) = &sidecar.user {
+            let is_valid = !user.is_empty() && protocol::validate::user_in_image(user).is_ok();
+            let can_apply = sidecar.image.is_some() || !protocol::container::has_group(user);
+            require(is_valid && can_apply, "sidecars.user", "must be the name of a user, or USER:GROUP for an image")?;
         }
-        Ok(())
+        validate_container("sidecars.", sidecar.command.as_ref(), sidecar.image.is_some(), &sidecar.resources)?;
+        self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
+        require(
+            sidecar.volumes.iter().all(|volume| volume.size.is_none()),
+            "sidecars.volumes.size",
+            "is only for the job's own volumes",
+        )?;
+        self.validate_check("sidecars.health", sidecar.health.as_ref(), Purpose::Health)?;
+        self.validate_check("sidecars.ready", sidecar.ready.as_ref(), Purpose::Start)
     }
 
     fn validate_volumes(&self, field: &str, volumes: &[VolumeSpec]) -> Validity {
@@ -272,7 +296,7 @@ impl JobSpec {
                 "would leave a persistent volume empty",
             )?;
             require(
-                size.as_ref().is_none_or(|size| size.0 > Scalar::ZERO),
+                size.as_ref().is_none_or(|size| size.amount() > Scalar::ZERO),
                 &format!("{field}.size"),
                 "must be above zero",
             )?;
@@ -284,12 +308,13 @@ impl JobSpec {
         )
     }
 
-    fn validate_check(&self, field: &str, check: &CheckSpec) -> Validity {
-        let within = |name| format!("{field}.{name}");
+    fn validate_check(&self, field: &str, check: Option<&CheckSpec>, purpose: Purpose) -> Validity {
+let Some(check) = check else { return Ok(()) };
+ let within = |name| format!("{field}.{name}");
         require(
-            count(&[check.http.is_some(), check.https.is_some(), check.command.is_some()]) <= 1,
+            count(&[check.http.is_some(), check.https.is_some(), check.grpc.is_some(), check.command.is_some()]) <= 1,
             field,
-            "can have only one of http, https and command",
+            "can have only one of http, https, grpc and command",
         )?;
         require(
             check.http.iter().chain(&check.https).all(|path| path.starts_with('/')),
@@ -304,14 +329,31 @@ impl JobSpec {
         )?;
         require(check.interval.0.as_millis() >= 100, &within("interval"), "must be at least 100ms")?;
         let default = CheckSpec::default();
-        let kills =
-            check.https.is_some() || check.grace != default.grace || check.failures != default.failures;
-        match field {
-            "readiness" => {
-                require(!kills, field, "cannot have https, grace and failures, which are for health checks")
-            }
-            _ => require(check.statuses.is_empty(), &within("statuses"), "is only for readiness checks"),
-        }
+        let can_kill = check.grace != default.grace || check.failures != default.failures;
+        let is_for_health = can_kill || check.https.is_some() || check.grpc.is_some();
+        require(
+            !is_for_health || matches!(purpose, Purpose::Health),
+            field,
+            "cannot have https, grpc, grace and failures, which are for health checks",
+        )?;
+        require(
+            check.statuses.is_empty() || matches!(purpose, Purpose::Traffic),
+            &within("statuses"),
+            "is only for readiness checks",
+        )
+    }
+
+    fn validate_network(&self) -> Validity {
+        require(
+            self.network.as_deref() != Some("host"),
+            "network",
+            "is that of the host by default: remove it",
+        )?;
+        require(
+            self.extra_networks.is_empty() || (self.network.is_some() && self.docker.is_none()),
+            "extra_networks",
+            "need a first one in 'network', and do not work with 'docker'",
+        )
     }
 
     fn validate_ports(&self) -> Validity {
@@ -349,20 +391,7 @@ impl JobSpec {
                 "needs a network: add network = \"bridge\"",
             )?;
         }
-        require(
-            self.network.as_deref() != Some("host"),
-            "network",
-            "is that of the host by default: remove it",
-        )
-    }
-
-    /// Returns the port that a check connects to, given the ports that the task listens on.
-    pub(crate) fn port_of(&self, check: &CheckSpec, ports: &[u16]) -> Option<u16> {
-        let Some(wanted) = check.port.as_deref() else { return ports.first().copied() };
-        match self.ports.iter().position(|port| port.name.as_ref() == Some(wanted)) {
-            Some(position) => ports.get(position).copied(),
-            None => wanted.parse().ok(),
-        }
+        Ok(())
     }
 }
 
@@ -379,7 +408,7 @@ fn validate_container(
     };
     require(is_runnable, &format!("{prefix}command"), "is missing: set a command, or an image that has one")?;
     let field = format!("{prefix}resources");
-    require(*size.cpus > Scalar::ZERO && size.mem.0 > Scalar::ZERO, &field, "need cpus and mem above zero")?;
+    require(*size.cpus > Scalar::ZERO && size.mem.amount() > Scalar::ZERO, &field, "need cpus and mem above zero")?;
     let is_custom =
         |name: &String| is_word(name) && !["cpus", "mem", "disk", "gpus", "ports"].contains(&name.as_str());
     require(

@@ -1,0 +1,140 @@
+//! The keys of records. Their texts are a part of the stored format.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use api::job_file::JobId;
+use protocol::{FrameworkId, TaskId};
+
+/// Separates the name of a job from a number. No name contains it.
+const SEPARATOR: char = '@';
+
+/// The key of a table.
+pub trait RecordKey: Clone + Ord + fmt::Display {
+    /// Reads a key as [`fmt::Display`] has written it.
+    fn parse(text: &str) -> Option<Self>;
+}
+
+/// A key that belongs to a job. The keys of one job are adjacent.
+pub trait JobKey: RecordKey {
+    /// Returns the range that contains exactly the keys of a job.
+    fn all_of(job: &JobId) -> RangeInclusive<Self>;
+}
+
+macro_rules! textual_keys {
+    ($($key:ty),*) => {$(
+        impl RecordKey for $key {
+            fn parse(text: &str) -> Option<Self> {
+                Some(text.into())
+            }
+        }
+    )*};
+}
+
+textual_keys!(String, JobId, FrameworkId, TaskId);
+
+/// Identifies the record of a task, while it is active and after it has ended.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TaskKey {
+    /// The job that has launched the task.
+    pub job: JobId,
+    /// Counts the launches of the job from 1.
+    pub serial: u64,
+}
+
+impl fmt::Display for TaskKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{SEPARATOR}{:012}", self.job, self.serial)
+    }
+}
+
+impl RecordKey for TaskKey {
+    fn parse(text: &str) -> Option<Self> {
+        let (job, serial) = text.split_once(SEPARATOR)?;
+        Some(Self { job: job.into(), serial: serial.parse().ok()? })
+    }
+}
+
+impl JobKey for TaskKey {
+    fn all_of(job: &JobId) -> RangeInclusive<Self> {
+        Self { job: job.clone(), serial: 0 }..=Self { job: job.clone(), serial: u64::MAX }
+    }
+}
+
+/// Identifies a version of a job.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VersionKey {
+    job: JobId,
+    number: u64,
+}
+
+impl VersionKey {
+    /// Returns the key of the version with this number.
+    pub fn new(job: &JobId, number: u64) -> Self {
+        Self { job: job.clone(), number }
+    }
+}
+
+impl fmt::Display for VersionKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{SEPARATOR}{:012}", self.job, self.number)
+    }
+}
+
+impl RecordKey for VersionKey {
+    fn parse(text: &str) -> Option<Self> {
+        let (job, number) = text.split_once(SEPARATOR)?;
+        Some(Self { job: job.into(), number: number.parse().ok()? })
+    }
+}
+
+impl JobKey for VersionKey {
+    fn all_of(job: &JobId) -> RangeInclusive<Self> {
+        Self::new(job, 0)..=Self::new(job, u64::MAX)
+    }
+}
+
+/// Identifies the persistent volumes of an instance.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VolumeKey {
+    /// The volumes belong to an instance of a service.
+    Instance {
+        /// The name of the service.
+        job: JobId,
+        /// The number of the instance.
+        position: u32,
+    },
+    /// The volumes with this claim belong to no job any more, and wait for their destruction.
+    Released(String),
+}
+
+impl VolumeKey {
+    pub(super) fn of_instance(job: &JobId, position: u32) -> Self {
+        Self::Instance { job: job.clone(), position }
+    }
+}
+
+impl fmt::Display for VolumeKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Instance { job, position } => write!(f, "{job}{SEPARATOR}{position:012}"),
+            Self::Released(claim) => write!(f, "{SEPARATOR}{claim}"),
+        }
+    }
+}
+
+impl RecordKey for VolumeKey {
+    fn parse(text: &str) -> Option<Self> {
+        let (job, rest) = text.split_once(SEPARATOR)?;
+        if job.is_empty() {
+            return Some(Self::Released(rest.to_owned()));
+        }
+        Some(Self::Instance { job: job.into(), position: rest.parse().ok()? })
+    }
+}
+
+impl JobKey for VolumeKey {
+    fn all_of(job: &JobId) -> RangeInclusive<Self> {
+        Self::of_instance(job, 0)..=Self::of_instance(job, u32::MAX)
+    }
+}

@@ -1,0 +1,356 @@
+//! The server of `meseta dns`: it serves the names of Mesos-DNS, and its lookups over HTTP.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::str::FromStr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use api::ErrorCode;
+use api::masters::{self, MasterStatus};
+use client::{Client, ClientError};
+use libactor::http::HttpResponse;
+use libactor::{Context, Install, Node, NodeConfig, Random, SpawnError, Time};
+use protocol::TaskId;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket, lookup_host};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::timeout;
+
+use super::dns::DnsZone;
+use super::{AskError, ClusterState, ask};
+use crate::time::seconds;
+
+/// Interval in which the tasks of services are read.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum length of a domain, in bytes. The names of tasks need the rest of DNS's 253.
+const MAX_DOMAIN_BYTES: usize = 100;
+/// Time that a TCP client or a resolver has for one message.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of TCP connections, and of forwarded UDP queries.
+const MAX_CLIENTS: usize = 256;
+/// Maximum number of TCP connections from one address, so that no host excludes the others.
+const MAX_CONNECTIONS_OF_HOST: usize = MAX_CLIENTS / 8;
+/// Maximum size of a UDP message that is read, in bytes.
+const MAX_DATAGRAM_BYTES: usize = 4096;
+
+/// Settings of the DNS server.
+#[derive(Clone, Debug)]
+pub struct DnsSettings {
+    /// The address to listen on. Lookups need no login.
+    pub bind: IpAddr,
+    /// The port for UDP and TCP; 0 for any.
+    pub port: u16,
+    /// The port for lookups over HTTP; 0 for any.
+    pub http_port: u16,
+    /// The last part of all names.
+    pub domain: Domain,
+    /// Time for which clients may cache records.
+    pub ttl: Duration,
+    /// Interval in which the tasks of other frameworks are read. Those of services appear within a second.
+    pub refresh: Duration,
+    /// Servers for other domains. Without any, such queries are refused.
+    pub resolvers: Vec<SocketAddr>,
+}
+
+/// A valid domain in lower case, without the final dot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Domain(String);
+
+/// A text is not a valid [`Domain`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a domain such as cluster.example")]
+pub struct InvalidDomain;
+
+impl FromStr for Domain {
+    type Err = InvalidDomain;
+
+    fn from_str(text: &str) -> Result<Self, InvalidDomain> {
+        let domain = text.trim_matches('.').to_ascii_lowercase();
+        let is_label = |label: &str| {
+            (1..64).contains(&label.len())
+                && label.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-')
+        };
+        if domain.len() > MAX_DOMAIN_BYTES || !domain.split('.').all(is_label) {
+            return Err(InvalidDomain);
+        }
+        Ok(Self(domain))
+    }
+}
+
+/// The reason why the DNS server has stopped, or has not started.
+#[derive(Debug, thiserror::Error)]
+pub enum NameServerError {
+    /// The first records could not be read.
+    #[error("cannot read the state of the cluster")]
+    Cluster(#[source] AskError),
+    /// The port for DNS is not available.
+    #[error("cannot listen on {address}: {error}; choose another --port or --bind")]
+    Listen {
+        /// The address of the settings.
+        address: SocketAddr,
+        /// The error of the system.
+        error: io::Error,
+    },
+    /// The port for HTTP is not available.
+    #[error(transparent)]
+    Http(Box<dyn std::error::Error + Send + Sync>),
+    /// The actor for the lookups could not be started.
+    #[error(transparent)]
+    Spawn(#[from] SpawnError),
+    /// The UDP socket has failed.
+    #[error("cannot receive queries: {0}")]
+    Receive(io::Error),
+}
+
+/// The protocol over which a query has arrived.
+#[derive(Clone, Copy, PartialEq)]
+enum Transport {
+    Udp,
+    Tcp,
+}
+
+#[derive(Clone)]
+struct NameServer {
+    zone: watch::Receiver<DnsZone>,
+    resolvers: Arc<[SocketAddr]>,
+}
+
+impl actix::Actor for NameServer {
+    type Context = Context<Self>;
+}
+
+/// Serves DNS until the future is dropped. It must run in a `LocalSet`. If the masters become unreachable, the server
+/// continues with the last records.
+///
+/// # Errors
+/// The cluster is unreachable at the start, or a socket fails.
+pub async fn serve(settings: DnsSettings, client: Client) -> Result<Infallible, NameServerError> {
+    let mut source = ZoneSource::new(&settings, client);
+    source.refresh().await.map_err(NameServerError::Cluster)?;
+    let server = NameServer { zone: source.zone.subscribe(), resolvers: settings.resolvers.into() };
+    let address = SocketAddr::new(settings.bind, settings.port);
+    let failed = |error| NameServerError::Listen { address, error };
+    let tcp = TcpListener::bind(address).await.map_err(failed)?;
+    let bound = tcp.local_addr().map_err(failed)?;
+    let udp = UdpSocket::bind(bound).await.map_err(failed)?;
+    let listen = SocketAddr::new(settings.bind, settings.http_port);
+    let node = Node::bind(NodeConfig { listen, ..NodeConfig::default() })
+        .await
+        .map_err(|error| NameServerError::Http(error.into()))?;
+    server.install_lookups(&node, source.has_failed.clone())?;
+    tracing::info!(dns = %bound, http = %node.address(), "DNS server started");
+    tokio::select! {
+        never = source.follow() => match never {},
+        never = server.serve_tcp(tcp) => match never {},
+        failed = server.serve_udp(Arc::new(udp)) => failed.map_err(NameServerError::Receive),
+    }
+}
+
+/// Keeps the records current.
+struct ZoneSource {
+    /// Whether the last refresh has failed.
+    has_failed: Arc<AtomicBool>,
+    client: Client,
+    domain: Domain,
+    /// Time for which clients may cache records, in seconds.
+    ttl: u32,
+    interval: Duration,
+    zone: watch::Sender<DnsZone>,
+    serving: BTreeMap<TaskId, bool>,
+    /// The time at which the state is read again. Absent before the first records.
+    due: Option<Time>,
+}
+
+/// Returns whether each task of a service should get traffic. A cluster without a scheduler has no services.
+fn serving_tasks(client: &Client) -> Result<BTreeMap<TaskId, bool>, ClientError> {
+    match client.service_endpoints() {
+        Ok(services) => Ok(services.into_iter().flat_map(|service| service.tasks).collect()),
+        Err(error) if error.code() == ErrorCode::UnknownEndpoint => Ok(BTreeMap::new()),
+        Err(error) => Err(error),
+    }
+}
+
+impl ZoneSource {
+    fn new(settings: &DnsSettings, client: Client) -> Self {
+        Self {
+            has_failed: Arc::default(),
+            client,
+            domain: settings.domain.clone(),
+            ttl: settings.ttl.as_secs().try_into().unwrap_or(u32::MAX),
+            interval: settings.refresh,
+            zone: watch::Sender::default(),
+            serving: BTreeMap::new(),
+            due: None,
+        }
+    }
+
+    async fn follow(&mut self) -> Infallible {
+        loop {
+            self.client.clock().sleep(POLL_INTERVAL).await;
+            let result = self.refresh().await;
+            let had_failed = self.has_failed.swap(result.is_err(), Ordering::Relaxed);
+            if let Err(error) = result
+                && !had_failed
+            {
+                tracing::warn!("continuing with the last records: {error}");
+            }
+        }
+    }
+
+    /// Reads the state of the cluster if the tasks of services have changed, or the interval has passed.
+    async fn refresh(&mut self) -> Result<(), AskError> {
+        let serving = ask(&self.client, serving_tasks).await?;
+        if serving == self.serving && self.due.is_some_and(|due| self.client.clock().now() < due) {
+            return Ok(());
+        }
+        let state: ClusterState = ask(&self.client, |client| client.get("/state")).await?;
+        // A new leader lists no tasks before their agents have returned, which takes seconds. Until then, the last
+        // records are the better ones.
+        let age = seconds(self.client.clock().now().time_of_day()) - state.elected_time.unwrap_or_default();
+        let is_recovering = !state.recovered_agents.is_empty() && age.abs() < self.interval.as_secs_f64();
+        if is_recovering && self.due.is_some() {
+            return Ok(());
+        }
+        let masters = self.master_ips().await?;
+        self.zone.send_replace(DnsZone::new(&self.domain.0, self.ttl, &state, &masters, &serving));
+        self.serving = serving;
+        self.due = Some(self.client.clock().now() + self.interval);
+        Ok(())
+    }
+
+    /// Returns the addresses of the masters. One whose name does not resolve gets no record.
+    async fn master_ips(&self) -> Result<Vec<IpAddr>, AskError> {
+        let status: MasterStatus = ask(&self.client, |client| client.get(masters::STATUS)).await?;
+        let mut ips = Vec::new();
+        for member in status.masters {
+            if let Ok(mut addresses) = lookup_host(member.address).await {
+                ips.extend(addresses.next().map(|address| address.ip()));
+            }
+        }
+        Ok(ips)
+    }
+}
+
+async fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut message = vec![0; stream.read_u16().await?.into()];
+    stream.read_exact(&mut message).await.map(|_| message)
+}
+
+async fn write_message(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
+    stream.write_all(&[&(message.len() as u16).to_be_bytes(), message].concat()).await
+}
+
+async fn ask_resolver(resolver: SocketAddr, query: &[u8], transport: Transport) -> io::Result<Vec<u8>> {
+    if transport == Transport::Tcp {
+        let mut stream = TcpStream::connect(resolver).await?;
+        write_message(&mut stream, query).await?;
+        return read_message(&mut stream).await;
+    }
+    let any: IpAddr =
+        if resolver.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).await?;
+let mut response = Vec::with_capacity(MAX_DATAGRAM_BYTES);
+    socket.connect(resolver).await?;
+    socket.send(query).await?;
+    socket.recv_buf(&mut response).await.map(|_| response)
+}
+
+impl NameServer {
+    fn install_lookups(&self, node: &Node, has_failed: Arc<AtomicBool>) -> Result<(), SpawnError> {
+        // Nobody logs in here, so the node's own endpoints for debugging must stay closed.
+        node.authorize_http(|request| {
+            let is_open = !request.actor.is_empty() || ["/health", "/ready"].contains(&request.path.as_str());
+            (!is_open).then(HttpResponse::not_found)
+        });
+        node.readiness().check("dns", move || {
+            let reason = "cannot read the state of the cluster, and serves old records; see the log";
+            has_failed.load(Ordering::Relaxed).then(|| reason.to_owned())
+        });
+        let zone = self.zone.clone();
+        let install = |install: &mut Install<Self>| {
+            install.route("/", "hosts/NAME, services/NAME, axfr", move |request| {
+                let found = zone.borrow().lookup(request.path.trim_start_matches('/'));
+                std::future::ready(found.map_or_else(HttpResponse::not_found, |found| HttpResponse::json(&found)))
+            });
+        };
+        node.spawn_with("v1", |_| self.clone(), install)?;
+        Ok(())
+    }
+
+    /// Returns the response of the first resolver that answers.
+    async fn forward(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        for resolver in self.resolvers.iter() {
+            if let Ok(Ok(response)) = timeout(MESSAGE_TIMEOUT, ask_resolver(*resolver, query, transport)).await {
+                return Some(response);
+            }
+        }
+        None
+    }
+
+    async fn serve_udp(&self, socket: Arc<UdpSocket>) -> io::Result<Infallible> {
+        let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
+        let mut random = Random::new(driver::seed());
+        let mut buffer = [0; MAX_DATAGRAM_BYTES];
+        loop {
+            let (length, client) = socket.recv_from(&mut buffer).await?;
+            let Some(reply) = self.zone.borrow().answer(&buffer[..length], true, &mut random) else {
+                continue;
+            };
+            // A client repeats its query if the response is lost, so errors of sending need no handling.
+            if !reply.is_foreign {
+                let _ = socket.send_to(&reply.message, client).await;
+            } else if let Ok(permit) = permits.clone().try_acquire_owned() {
+                let server = self.clone();
+                let socket = socket.clone();
+                let query = buffer[..length].to_vec();
+                tokio::task::spawn_local(async move {
+                    let message = server.forward(&query, Transport::Udp).await.unwrap_or(reply.message);
+                    let _ = socket.send_to(&message, client).await;
+                    drop(permit);
+                });
+            }
+        }
+    }
+
+    async fn serve_tcp(&self, listener: TcpListener) -> Infallible {
+        let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
+        // Each connection holds a reference to the entry of its host, so the references count the connections.
+        let mut hosts = BTreeMap::<IpAddr, Arc<()>>::new();
+        loop {
+            let permit = permits.clone().acquire_owned().await.expect("the semaphore must stay open");
+            let accepted = listener
+                .accept()
+                .await
+                .inspect_err(|error| tracing::debug!(%error, "cannot accept a DNS connection"));
+            let Ok((stream, client)) = accepted else { continue };
+            hosts.retain(|_, host| Arc::strong_count(host) > 1);
+            let host = hosts.entry(client.ip()).or_default();
+            if Arc::strong_count(host) > MAX_CONNECTIONS_OF_HOST {
+                continue;
+            }
+            let server = self.clone();
+let host = host.clone();
+            tokio::task::spawn_local(async move {
+                let ended = server.converse(stream).await;
+                tracing::debug!(?ended, "DNS connection closed");
+                drop(permit);
+drop(host);
+            });
+        }
+    }
+
+    async fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
+        let mut random = Random::new(driver::seed());
+        loop {
+            let query = timeout(MESSAGE_TIMEOUT, read_message(&mut stream)).await??;
+            let Some(reply) = self.zone.borrow().answer(&query, false, &mut random) else { return Ok(()) };
+            let forwarded = if reply.is_foreign { self.forward(&query, Transport::Tcp).await } else { None };
+            timeout(MESSAGE_TIMEOUT, write_message(&mut stream, &forwarded.unwrap_or(reply.message)))
+                .await??;
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The way of a request from its handler to the machine's thread, and of its result back.
+
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use access::{Acls, Subject};
+use api::jobs::{MAX_WATCH, WatchQuery};
+use api::{ApiError, ErrorCode};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use router::{Failure, Json, Original};
+use tokio::sync::oneshot;
+
+use super::{Caller, subject_of};
+use crate::core::{Jobs, Refusal};
+use crate::limits::WATCH_COALESCING;
+
+/// Passes the result of an [`Errand`] to its handler.
+pub(crate) type Delivery = Box<dyn FnOnce() + Send>;
+
+/// Completes when the machine has received an errand.
+pub(crate) type SchedulerFuture<'a> = Pin<Box<dyn Future<Output = Result<(), ApiError>> + Send + 'a>>;
+
+/// The way to the machine. Tests replace the shell by a model.
+pub(crate) trait Scheduler: Send + Sync {
+    /// Passes an errand to the machine.
+    fn send(&self, errand: Errand) -> SchedulerFuture<'_>;
+}
+
+/// Work that a handler needs done on the machine's thread.
+pub(crate) struct Errand {
+    subject: Subject,
+    operation: Box<dyn FnOnce(&mut Caller<'_>) -> Delivery + Send>,
+    pub(crate) timing: Timing,
+    /// Lives as long as the handler waits.
+    handler: Weak<()>,
+}
+
+/// The moments at which an [`Errand`] runs and responds.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Timing {
+    /// Maximum age of the list of agents, if the result depends on them.
+    pub(crate) agents_age: Option<Duration>,
+    /// Whether the response may show changes that are not durable yet.
+    pub(crate) responds_at_once: bool,
+    /// The change to wait for.
+    pub(crate) watch: Option<WatchQuery>,
+}
+
+impl Errand {
+    /// Returns how much longer the errand waits for a change of its job, unless it is due.
+    pub(crate) fn remaining_wait(&self, jobs: &Jobs, acls: &Acls, waited: Duration) -> Option<Duration> {
+        let watch = self.timing.watch.as_ref()?;
+        let after = watch.after.as_ref()?;
+        let version = jobs.find_current(&watch.name)?;
+        let mut timeout = Duration::from_millis(watch.timeout_ms).min(MAX_WATCH);
+        if jobs.has_changed_since(&watch.name, Some(after)) {
+            if jobs.tables().jobs[&watch.name].ended_at.is_some() {
+                return None;
+            }
+            timeout = timeout.min(WATCH_COALESCING);
+        }
+        // A wait would reveal a job that the client may not see. The ACLs are slow, so only a new errand asks them.
+        if waited.is_zero() && !super::may_view(acls, &self.subject, &version.spec) {
+            return None;
+        }
+        timeout.checked_sub(waited).filter(|remaining| !remaining.is_zero())
+    }
+
+    /// Reports whether the client has disconnected.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.handler.strong_count() == 0
+    }
+
+    /// Does the work.
+    pub(crate) fn run(self, jobs: &mut Jobs, acls: &Acls) -> Delivery {
+        (self.operation)(&mut Caller::new(jobs, acls, self.subject))
+    }
+}
+
+/// The scheduler as the client of one request may use it. Handlers get it as an extractor.
+pub(super) struct Session {
+    scheduler: Arc<dyn Scheduler>,
+    subject: Subject,
+}
+
+impl FromRequestParts<Arc<dyn Scheduler>> for Session {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, scheduler: &Arc<dyn Scheduler>) -> Result<Self, Failure> {
+        let Original(request) = Original::from_request_parts(parts, scheduler).await?;
+        Ok(Self { scheduler: scheduler.clone(), subject: subject_of(&request) })
+    }
+}
+
+impl Session {
+    /// Runs an operation on the machine's thread, and returns its result.
+    pub(super) async fn ask<T: Send + 'static>(
+        self,
+        timing: Timing,
+        operation: impl FnOnce(&mut Caller<'_>) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<Json<T>, Failure> {
+        let (sender, receiver) = oneshot::channel();
+        let operation = Box::new(move |caller: &mut Caller<'_>| -> Delivery {
+            let result = operation(caller);
+            // An error means that the client has left.
+            Box::new(move || drop(sender.send(result)))
+        });
+        let presence = Arc::new(());
+        let errand = Errand { subject: self.subject, operation, timing, handler: Arc::downgrade(&presence) };
+        self.scheduler.send(errand).await?;
+        match receiver.await {
+            Ok(Ok(body)) => Ok(Json(body)),
+            Ok(Err(refusal)) => Err(ApiError::from(refusal).into()),
+            Err(_) => {
+                let message = "The scheduler of jobs is not available: it is failing over, and may have stored the change";
+                Err(ApiError::new(ErrorCode::Unavailable, message).into())
+            }
+        }
+    }
+}

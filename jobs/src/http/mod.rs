@@ -1,0 +1,71 @@
+//! The HTTP APIs of the scheduler.
+//!
+//! A request is parsed on the node's thread, and then handled on the machine's thread as one step. Its response
+//! waits until the state that it shows is durable.
+//!
+//! | module | content |
+//! |---|---|
+//! | `routes` | the paths of Meseta's own API, and their OpenAPI document |
+//! | `errand` | the way of a request to the machine's thread and back |
+//! | `caller` | the permissions of a client |
+//! | `native`, `views` | the effects and the responses of Meseta's own API |
+//! | `adapter` | other APIs on the same jobs |
+
+mod adapter;
+mod caller;
+mod errand;
+mod native;
+mod routes;
+#[cfg(test)]
+mod tests;
+mod views;
+
+use access::{Level, Subject};
+use api::{ApiError, ErrorCode};
+use libactor::http::{HttpRequest, HttpResponse, StatusCode};
+
+pub use adapter::{Adapter, AdapterFactory, AdapterRoute};
+pub use caller::{Caller, may_view};
+pub(crate) use errand::{Delivery, Errand, Scheduler, SchedulerFuture};
+pub use routes::openapi;
+pub(crate) use routes::router;
+
+use crate::core::Refusal;
+use crate::limits::MAX_BODY_BYTES;
+
+/// Returns the client of a request, as the ACLs see it.
+pub fn subject_of(request: &HttpRequest) -> Subject {
+    Subject::new(request.identity.role(), request.identity.principal())
+}
+
+/// Returns the response for a request that no API may parse: the role of its client is too low, or it is too large.
+pub(crate) fn rejection(request: &HttpRequest) -> Option<HttpResponse> {
+    let needed = if request.method.is_safe() { Level::Viewer } else { Level::Framework };
+    if subject_of(request).level < Some(needed) {
+        let text = format!("This request needs a login with at least the role {needed}");
+        return Some(HttpResponse::text(StatusCode::FORBIDDEN, text));
+    }
+    if request.body.len() > MAX_BODY_BYTES {
+        let text = format!("The body has more than {MAX_BODY_BYTES} bytes");
+        return Some(HttpResponse::text(StatusCode::PAYLOAD_TOO_LARGE, text));
+    }
+    None
+}
+
+impl Refusal {
+    /// Returns the code with which the API reports the refusal.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::Unknown(_) => ErrorCode::NotFound,
+            Self::Invalid(_) => ErrorCode::InvalidRequest,
+            Self::Conflict(_) => ErrorCode::Conflict,
+            Self::Forbidden(_) => ErrorCode::Forbidden,
+        }
+    }
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        Self::new(refusal.code(), refusal)
+    }
+}

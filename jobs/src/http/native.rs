@@ -1,0 +1,175 @@
+//! The operations of Meseta's own API. They run on the machine's thread.
+
+use std::time::Duration;
+
+use api::job_file::limits::MAX_NAME_BYTES;
+use api::job_file::{JobId, JobKind};
+use api::jobs::{
+    ChangeRequest, JobAction, JobDetails, JobList, JobPlan, JobReceipt, JobSummary, JobTasks, JobUpdate,
+    ServiceEndpoints, SubmitRequest, WatchQuery,
+};
+
+use super::Caller;
+use super::views::{self, Depth};
+use crate::core::{JobOrigin, Refusal, Submission};
+
+/// Number of jobs in a list whose wait for resources is explained.
+const MAX_EXPLANATIONS: usize = 50;
+
+impl Caller<'_> {
+    fn require_visible(&self, name: &JobId) -> Result<(), Refusal> {
+        if self.is_visible(name) {
+            return Ok(());
+        }
+        Err(Refusal::Unknown(format!("there is no job '{name:.200}'; 'meseta status' lists the jobs")))
+    }
+
+    pub(super) fn list(&self) -> JobList {
+        let mut jobs = Vec::new();
+        let mut waiting = 0;
+        for name in self.jobs.tables().jobs.keys().filter(|name| !name.is_run() && self.is_visible(name)) {
+            waiting += usize::from(self.jobs.waits_for_resources(name));
+            let depth = if waiting <= MAX_EXPLANATIONS { Depth::InspectAgents } else { Depth::RecordsOnly };
+            jobs.push(views::summary(self.jobs, name, depth));
+        }
+        JobList { jobs }
+    }
+
+    pub(super) fn details(&self, name: &JobId) -> Result<JobDetails, Refusal> {
+        self.require_visible(name)?;
+        Ok(views::details(self.jobs, name))
+    }
+
+    pub(super) fn summary(&self, name: &JobId) -> Result<JobSummary, Refusal> {
+        self.require_visible(name)?;
+        Ok(views::summary(self.jobs, name, Depth::InspectAgents))
+    }
+
+    pub(super) fn update(&self, query: &WatchQuery) -> Result<JobUpdate, Refusal> {
+        let summary = self.summary(&query.name)?;
+        let mut tasks = Vec::new();
+        if query.tasks {
+            let changed = self.jobs.tasks_changed_since(&query.name, query.after.as_ref());
+            let reports = changed.into_iter().map(|task| views::task(self.jobs, &query.name, task));
+            tasks.extend(reports.filter(|report| !report.earlier));
+        }
+        Ok(JobUpdate { revision: self.jobs.revision(), summary, tasks })
+    }
+
+    /// Returns the tasks of a job and its runs, or those whose IDs start with the text.
+    pub(super) fn find_tasks(&self, text: &str) -> JobTasks {
+        let mut found = JobTasks::default();
+        for name in self.jobs.tables().jobs.keys() {
+            let is_named = *name == text || name.parent().is_some_and(|parent| parent == text);
+            let may_have_task = text.strip_prefix(&name.task_id_prefix()).is_some_and(|rest| rest.starts_with('.'));
+            if (is_named || may_have_task) && self.is_visible(name) {
+                let mut tasks = views::tasks(self.jobs, name);
+                tasks.retain(|task| {
+                    let mut ids = [&task.id].into_iter().chain(task.sidecars.iter().map(|sidecar| &sidecar.id));
+                    is_named || ids.any(|id| id.as_str().starts_with(text))
+                });
+                found.jobs.insert(name.clone(), tasks);
+            }
+        }
+        found
+    }
+
+    pub(super) fn endpoints(&self, only: Option<&JobId>) -> Vec<ServiceEndpoints> {
+        let mut services = Vec::new();
+        for (name, job) in self.jobs.tables().jobs.iter() {
+            if job.ended_at.is_none()
+                && only.is_none_or(|only| only == name)
+                && self.jobs.current(name).spec.kind() == JobKind::Service
+                && self.is_visible(name)
+            {
+                services.push(views::endpoints(self.jobs, name));
+            }
+        }
+        services
+    }
+
+    fn read_submission(&self, request: SubmitRequest) -> Result<Submission, Refusal> {
+        request.job.validate_new()?;
+        let submission = self.submission(request.job, JobOrigin::Native, request.default_user.as_deref())?;
+        Ok(Submission { lease: request.lease_ms.map(Duration::from_millis), ..submission })
+    }
+
+    pub(super) fn plan(&self, request: SubmitRequest) -> Result<JobPlan, Refusal> {
+        self.jobs.plan(self.read_submission(request)?)
+    }
+
+    pub(super) fn submit(&mut self, mut request: SubmitRequest) -> Result<JobReceipt, Refusal> {
+        let token = request.token.take();
+        let submission = self.read_submission(request)?;
+        let name = submission.spec.name.clone();
+        let receipt = self.apply_once(&name, token, |caller| caller.jobs.submit(vec![submission]))?;
+        Ok(JobReceipt { warning: self.jobs.why_impossible(&name), ..receipt })
+    }
+
+    pub(super) fn change(&mut self, request: ChangeRequest) -> Result<JobReceipt, Refusal> {
+        let ChangeRequest { name, action, token } = request;
+        self.require_visible(&name)?;
+        let mut receipt = self.apply_once(&name, token, |caller| caller.act(&name, action))?;
+        if action == JobAction::Trigger {
+            receipt.name = name.run(self.jobs.tables().jobs[&name].launched);
+        }
+        Ok(receipt)
+    }
+
+    pub(super) fn renew(&mut self, name: &JobId) -> Result<JobReceipt, Refusal> {
+        self.require_visible(name)?;
+        self.may_change(name)?;
+        self.jobs.renew(name)?;
+        let version = self.jobs.current(name).number;
+        Ok(JobReceipt { name: name.clone(), version, changed: false, warning: None })
+    }
+
+    /// Makes a change, unless the job's last change had the same token.
+    fn apply_once(
+        &mut self,
+        name: &JobId,
+        token: Option<String>,
+        change: impl FnOnce(&mut Self) -> Result<(), Refusal>,
+    ) -> Result<JobReceipt, Refusal> {
+        if token.as_ref().is_some_and(|token| token.len() > MAX_NAME_BYTES) {
+            return Err(Refusal::Invalid(format!("'token' can have at most {MAX_NAME_BYTES} bytes")));
+        }
+        self.may_change(name)?;
+        let before = self.jobs.tables().jobs.get(name);
+        let old_version = before.map(|job| job.version);
+        let is_repeated = token.is_some() && before.is_some_and(|job| job.token == token);
+        if !is_repeated {
+            change(self)?;
+            self.jobs.set_token(name, token);
+        }
+        let version = self.jobs.current(name).number;
+        let changed = is_repeated || old_version != Some(version);
+        Ok(JobReceipt { name: name.clone(), version, changed, warning: None })
+    }
+
+    fn act(&mut self, name: &JobId, action: JobAction) -> Result<(), Refusal> {
+        match action {
+            JobAction::Scale { instances } => self.jobs.scale(name, instances)?,
+            JobAction::Stop => self.jobs.stop(name),
+            JobAction::Restart => self.jobs.restart(name)?,
+            JobAction::Rollback { version } => self.jobs.roll_back(name, version)?,
+            JobAction::Promote => self.jobs.promote(name)?,
+            JobAction::Remove { volumes } => self.remove(name, volumes)?,
+            JobAction::Trigger => {
+                self.jobs.start_run(name, self.jobs.now(), "")?;
+            }
+            JobAction::Signal(signal) => self.jobs.signal(name, signal)?,
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, name: &JobId, destroys_volumes: bool) -> Result<(), Refusal> {
+        if !destroys_volumes && self.jobs.tables().volumes.has_any(name) {
+            let problem = format!("'{name}' has persistent volumes; add --volumes to destroy their data");
+            return Err(Refusal::Conflict(problem));
+        }
+        self.may_wipe(name)?;
+        self.jobs.remove(name);
+        Ok(())
+    }
+}

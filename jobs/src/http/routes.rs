@@ -1,0 +1,140 @@
+//! The paths of Meseta's own API for jobs. The docstrings of the handlers are the descriptions in the OpenAPI
+//! document.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::ApiError;
+use api::job_file::SCHEMA;
+use api::jobs::{
+    self, ChangeRequest, EndpointsQuery, JobDetails, JobList, JobPlan, JobQuery, JobReceipt, JobSummary, JobTasks,
+    JobTasksQuery, JobUpdate, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
+};
+use axum::Router;
+use axum::routing::{get, post};
+use libactor::http::{HttpResponse, StatusCode};
+use router::{Failure, Json, Original, Query, Raw};
+use utoipa::OpenApi;
+
+use super::errand::{Scheduler, Session, Timing};
+use crate::limits::AGENTS_AGE;
+
+type Response<T> = Result<Json<T>, Failure>;
+
+#[derive(OpenApi)]
+#[openapi(paths(list, status, summary, tasks, endpoints, watch, schema, submit, plan, change, renew))]
+struct JobsApi;
+
+/// Returns the part of the OpenAPI document that describes jobs.
+pub fn openapi() -> utoipa::openapi::OpenApi {
+    JobsApi::openapi()
+}
+
+pub(crate) fn router(scheduler: Arc<dyn Scheduler>) -> Router {
+    Router::new()
+        .route(jobs::LIST, get(list))
+        .route(jobs::STATUS, get(status))
+        .route(jobs::SUMMARY, get(summary))
+        .route(jobs::TASKS, get(tasks))
+        .route(jobs::ENDPOINTS, get(endpoints))
+        .route(jobs::WATCH, get(watch))
+        .route(jobs::SCHEMA, get(schema))
+        .route(jobs::SUBMIT, post(submit))
+        .route(jobs::PLAN, post(plan))
+        .route(jobs::CHANGE, post(change))
+        .route(jobs::RENEW, post(renew))
+        .with_state(scheduler)
+}
+
+fn with_agents(max_age: Duration) -> Timing {
+    Timing { agents_age: Some(max_age), ..Timing::default() }
+}
+
+/// Lists the jobs.
+#[utoipa::path(get, path = jobs::LIST, tag = "jobs", operation_id = "list_jobs",
+    responses((status = OK, body = JobList), (status = "default", body = ApiError)))]
+async fn list(session: Session) -> Response<JobList> {
+    session.ask(with_agents(AGENTS_AGE), |caller| Ok(caller.list())).await
+}
+
+/// Describes a job with its tasks and its history.
+#[utoipa::path(get, path = jobs::STATUS, tag = "jobs", operation_id = "describe_job", params(JobQuery),
+    responses((status = OK, body = JobDetails), (status = "default", body = ApiError)))]
+async fn status(session: Session, Query(query): Query<JobQuery>) -> Response<JobDetails> {
+    session.ask(with_agents(AGENTS_AGE), move |caller| caller.details(&query.name)).await
+}
+
+/// Returns the state of a job.
+#[utoipa::path(get, path = jobs::SUMMARY, tag = "jobs", operation_id = "summarize_job", params(JobQuery),
+    responses((status = OK, body = JobSummary), (status = "default", body = ApiError)))]
+async fn summary(session: Session, Query(query): Query<JobQuery>) -> Response<JobSummary> {
+    session.ask(Timing::default(), move |caller| caller.summary(&query.name)).await
+}
+
+/// Finds tasks in the history of the jobs, which outlasts that of the master.
+#[utoipa::path(get, path = jobs::TASKS, tag = "jobs", operation_id = "find_job_tasks", params(JobTasksQuery),
+    responses((status = OK, body = JobTasks), (status = "default", body = ApiError)))]
+async fn tasks(session: Session, Query(query): Query<JobTasksQuery>) -> Response<JobTasks> {
+    session.ask(Timing::default(), move |caller| Ok(caller.find_tasks(&query.name))).await
+}
+
+/// Lists the addresses that should get the traffic of services.
+#[utoipa::path(get, path = jobs::ENDPOINTS, tag = "jobs", operation_id = "list_endpoints", params(EndpointsQuery),
+    responses((status = OK, body = Vec<ServiceEndpoints>), (status = "default", body = ApiError)))]
+async fn endpoints(session: Session, Query(query): Query<EndpointsQuery>) -> Response<Vec<ServiceEndpoints>> {
+    // The shutdown delay of a task starts before its record is durable. Load balancers must get the whole delay,
+    // however slow the disks are.
+    let timing = Timing { responds_at_once: true, ..Timing::default() };
+    session.ask(timing, move |caller| Ok(caller.endpoints(query.name.as_ref()))).await
+}
+
+/// Waits until a job or one of its tasks changes.
+///
+/// The end of the job is reported at once. Other changes are collected for a few milliseconds.
+#[utoipa::path(get, path = jobs::WATCH, tag = "jobs", operation_id = "watch_job", params(WatchQuery),
+    responses((status = OK, body = JobUpdate), (status = "default", body = ApiError)))]
+async fn watch(session: Session, Query(query): Query<WatchQuery>) -> Response<JobUpdate> {
+    let timing = Timing { watch: Some(query.clone()), ..Timing::default() };
+    session.ask(timing, move |caller| caller.update(&query)).await
+}
+
+/// Returns the JSON schema of job files.
+#[utoipa::path(get, path = jobs::SCHEMA, tag = "jobs", operation_id = "read_job_schema",
+    responses((status = OK, body = Object), (status = "default", body = ApiError)))]
+async fn schema() -> Raw {
+    Raw(HttpResponse::new(StatusCode::OK, "application/json", SCHEMA))
+}
+
+/// Creates or updates a job.
+#[utoipa::path(post, path = jobs::SUBMIT, tag = "jobs", operation_id = "submit_job", request_body = SubmitRequest,
+    responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
+async fn submit(session: Session, Json(request): Json<SubmitRequest>) -> Response<JobReceipt> {
+    session.ask(with_agents(Duration::ZERO), |caller| caller.submit(request)).await
+}
+
+/// Returns the effects that a submission would have.
+#[utoipa::path(post, path = jobs::PLAN, tag = "jobs", operation_id = "plan_job", request_body = SubmitRequest,
+    responses((status = OK, body = JobPlan), (status = "default", body = ApiError)))]
+async fn plan(session: Session, Json(request): Json<SubmitRequest>) -> Response<JobPlan> {
+    session.ask(with_agents(Duration::ZERO), |caller| caller.plan(request)).await
+}
+
+/// Changes an existing job.
+#[utoipa::path(post, path = jobs::CHANGE, tag = "jobs", operation_id = "change_job", request_body = ChangeRequest,
+    responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
+async fn change(
+    session: Session,
+    Original(original): Original,
+    Json(request): Json<ChangeRequest>,
+) -> Response<JobReceipt> {
+    // All actions share this path, so the audit log needs the name of the action.
+    original.call.get_or_init(|| request.action.name());
+    session.ask(Timing::default(), |caller| caller.change(request)).await
+}
+
+/// Renews the lease of an attached job.
+#[utoipa::path(post, path = jobs::RENEW, tag = "jobs", operation_id = "renew_job", request_body = RenewRequest,
+    responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
+async fn renew(session: Session, Json(request): Json<RenewRequest>) -> Response<JobReceipt> {
+    session.ask(Timing::default(), move |caller| caller.renew(&request.name)).await
+}

@@ -1,0 +1,194 @@
+//! Converts records into the responses of [`api::jobs`].
+
+use std::net::SocketAddr;
+
+use api::job_file::{Array, JobId, JobKind};
+use api::jobs::{
+    EventReport, JobDetails, JobState, JobSummary, ServiceEndpoints, ServicePort, SidecarReport, TaskReport,
+    VersionReport, WaitReason,
+};
+use protocol::TaskState;
+
+use crate::core::{Instance, JobResult, Jobs, Wait};
+use crate::launch::sidecar_id;
+use crate::time::seconds;
+
+/// The effort that a summary spends on the reason why a job waits for resources.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Depth {
+    /// Try the job's next task on every agent.
+    InspectAgents,
+    /// Report only that the job waits.
+    RecordsOnly,
+}
+
+fn state(jobs: &Jobs, name: &JobId) -> JobState {
+    let job = &jobs.tables().jobs[name];
+    let spec = &jobs.current(name).spec;
+    match job.result() {
+        Some(_) if job.is_stopping() => return JobState::Stopping,
+        Some(JobResult::Succeeded) => return JobState::Succeeded,
+        Some(JobResult::Failed) => return JobState::Failed,
+        Some(JobResult::Stopped) => return JobState::Stopped,
+        None => {}
+    }
+    if let Some(schedule) = &spec.schedule {
+        return if schedule.paused { JobState::Paused } else { JobState::Scheduled };
+    }
+    let lacks_tasks = spec.size() > 0 && jobs.tasks(name).next().is_none();
+    if jobs.is_paused(name) {
+        JobState::Paused
+    } else if job.rollout.is_some() && job.stable.is_some() {
+        JobState::Updating
+    } else if job.rollout.is_some() || lacks_tasks {
+        JobState::Pending
+    } else {
+        JobState::Running
+    }
+}
+
+pub(super) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
+    let job = &jobs.tables().jobs[name];
+    let version = jobs.current(name);
+    let spec = &version.spec;
+    let desired = if spec.kind() == JobKind::Scheduled { 0 } else { u64::from(spec.size()) };
+    let running_tasks = jobs.tasks(name).filter(|task| task.state == TaskState::Running).count();
+    let running = (running_tasks + jobs.active_runs(name).len()) as u64;
+    let wait = if depth == Depth::RecordsOnly && jobs.waits_for_resources(name) {
+        Some(Wait { reason: WaitReason::Resources, message: "waits for resources".to_owned() })
+    } else {
+        jobs.why_waiting(name)
+    };
+    JobSummary {
+        name: name.clone(),
+        kind: spec.kind(),
+        state: state(jobs, name),
+        user: spec.user.clone(),
+        version: job.version,
+        desired,
+        running,
+        healthy: jobs.tasks(name).filter(|task| task.is_serving()).count() as u64,
+        pending: if job.is_active() { desired.saturating_sub(running + job.tally.done.count()) } else { 0 },
+        succeeded: job.tally.succeeded,
+        failed: job.tally.failed,
+        failed_indices: Array::format(&job.tally.failed_indices),
+        exit_status: job.tally.exit_status,
+        update_failure: job.update_failure.clone(),
+        overdue: job.is_overdue(),
+        attached: version.lease.is_some(),
+        submitted_at: seconds(job.submitted_at),
+        ended_at: job.ended_at.map(seconds),
+        waiting: wait.as_ref().map(|wait| wait.reason),
+        wanted_offer: jobs.wanted_offer(name),
+        message: wait.map_or_else(|| job.result_reason().to_owned(), |wait| wait.message),
+    }
+}
+
+pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Instance) -> TaskReport {
+    let version = jobs.find_version(name, task.version).unwrap_or_else(|| jobs.current(name));
+    let sidecars = task.sidecars.iter().map(|sidecar| SidecarReport {
+        id: sidecar_id(&task.id, &sidecar.name),
+        name: sidecar.name.clone(),
+        state: sidecar.state,
+        reason: sidecar.reason,
+        started: sidecar.started,
+        exit_status: sidecar.exit_status,
+        message: sidecar.message.clone(),
+    });
+    TaskReport {
+        id: task.id.clone(),
+        index: version.spec.index(task.position),
+        version: task.version,
+        state: task.state,
+        reason: task.reason,
+        healthy: task.ended_at.is_none().then(|| task.is_serving()),
+        framework_id: task.framework_id.clone(),
+        agent_id: task.agent_id.clone(),
+        agent_address: task.agent_address.clone(),
+        host: task.host.clone(),
+        ports: task.ports.clone(),
+        started_at: task.started_at.map(seconds),
+        ended_at: task.ended_at.map(seconds),
+        exit_status: task.exit_status,
+        failed: task.failed,
+        earlier: task.ended_at.is_some() && task.launched_at < jobs.tables().jobs[name].submitted_at,
+        message: task.message.clone(),
+        sidecars: sidecars.collect(),
+    }
+}
+
+/// Returns the active tasks of a job, and then the ended ones with the newest first. A scheduled job shows those of
+/// its last run.
+pub(super) fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
+    let owner = jobs.runs(name).pop().unwrap_or_else(|| name.clone());
+    let ended = jobs.tables().ended.of(&owner).rev().map(|(_, task)| task);
+    jobs.tasks(&owner).chain(ended).map(|one| task(jobs, &owner, one)).collect()
+}
+
+fn versions(jobs: &Jobs, name: &JobId) -> Vec<VersionReport> {
+    let mut reports = Vec::new();
+    let mut previous = None;
+    for (_, version) in jobs.tables().versions.of(name) {
+        reports.push(VersionReport {
+            version: version.number,
+            submitted_at: seconds(version.at),
+            note: version.note.clone(),
+            images: version.digests.pinned_names(),
+            changes: previous.map(|old| version.spec.changes_since(old)).unwrap_or_default(),
+        });
+        previous = Some(&version.spec);
+    }
+    reports
+}
+
+pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
+    let version = jobs.current(name);
+    let runs = jobs.runs(name);
+    let run_summary = |run| {
+        let depth = if Some(run) == runs.last() { Depth::InspectAgents } else { Depth::RecordsOnly };
+        summary(jobs, run, depth)
+    };
+    let events = jobs.tables().jobs[name].events.iter();
+    JobDetails {
+        summary: summary(jobs, name, Depth::InspectAgents),
+        spec: version.spec.clone(),
+        service_ports: version.service_ports.clone(),
+        images: version.digests.pinned_names(),
+        tasks: tasks(jobs, name),
+        runs: runs.iter().map(run_summary).collect(),
+        versions: versions(jobs, name),
+        events: events.map(|event| EventReport { at: seconds(event.at), message: event.message.clone() }).collect(),
+    }
+}
+
+/// Returns the address at which a task serves the port at a position of the current version.
+fn address(jobs: &Jobs, name: &JobId, task: &Instance, mut position: usize) -> Option<SocketAddr> {
+    let current = jobs.current(name);
+    if task.template != current.template {
+        // A task of an older version may have its ports in another order. The service port identifies them.
+        let own = &jobs.version(name, task.version).service_ports;
+        position = own.iter().position(|own| *own == current.service_ports[position])?;
+    }
+    Some(SocketAddr::new(task.ip.parse().ok()?, *task.ports.get(position)?))
+}
+
+pub(super) fn endpoints(jobs: &Jobs, name: &JobId) -> ServiceEndpoints {
+    let version = jobs.current(name);
+    let spec = &version.spec;
+    let checks = spec.health.iter().chain(&spec.readiness).filter(|check| check.http.is_some());
+    let checked: Vec<u16> = checks.filter_map(|check| spec.port_of(check, &version.service_ports)).collect();
+    let mut ports = Vec::new();
+    for (position, (port, service_port)) in spec.ports.iter().zip(&version.service_ports).enumerate() {
+        let serving = jobs.tasks(name).filter(|task| task.is_serving());
+        ports.push(ServicePort {
+            name: port.name.clone(),
+            service_port: *service_port,
+            explicit: port.service_port.is_some(),
+            tcp: port.protocols().any(|protocol| protocol == "tcp"),
+            http: checked.contains(service_port),
+            addresses: serving.filter_map(|task| address(jobs, name, task, position)).collect(),
+        });
+    }
+    let tasks = jobs.tasks(name).map(|task| (task.id.clone(), task.is_serving())).collect();
+    ServiceEndpoints { name: name.clone(), labels: spec.labels.clone(), ports, tasks }
+}

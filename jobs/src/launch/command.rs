@@ -1,0 +1,121 @@
+//! The command of a container.
+
+use std::collections::BTreeMap;
+
+use api::job_file::{CommandLine, FetchSpec};
+use api::jobs::exit_status::NOT_STARTED;
+use protocol::wire::v1::environment::{Variable, variable};
+use protocol::wire::v1::{CommandInfo, Environment, command_info};
+
+use super::{Member, TaskContext, secret};
+
+/// Shell commands that run before the job's command, with the variables that carry their data.
+#[derive(Default)]
+struct Preamble {
+    /// Complete lines; empty if the command needs no preparation.
+    text: String,
+    variables: BTreeMap<String, String>,
+}
+
+impl Preamble {
+    fn add_step(&mut self, step: &str) {
+        self.text += &format!("{step} || exit {NOT_STARTED}\n");
+    }
+}
+
+fn uri(file: &FetchSpec) -> command_info::Uri {
+    command_info::Uri {
+        value: file.uri.clone(),
+        executable: Some(file.executable),
+        extract: file.extract,
+        cache: Some(file.cache),
+        output_file: file.output_file.clone(),
+    }
+}
+
+fn environment(plain: BTreeMap<String, String>, secrets: &BTreeMap<String, String>) -> Environment {
+    let mut variables = Vec::new();
+    for (name, value) in plain {
+        variables.push(Variable { name, value: Some(value), ..Variable::default() });
+    }
+    for (name, source) in secrets {
+        variables.push(Variable {
+            name: name.clone(),
+            r#type: Some(variable::Type::Secret.into()),
+            secret: Some(secret(source)),
+            value: None,
+        });
+    }
+    Environment { variables }
+}
+
+impl TaskContext<'_> {
+    pub(super) fn command(&self, member: Member<'_>) -> CommandInfo {
+        let fields = member.fields;
+        let preamble = if member.is_own { self.preamble() } else { Preamble::default() };
+        let mut variables = self.variables();
+        variables.extend(fields.env.clone());
+        variables.extend(preamble.variables);
+        // A container without an image has the user of its framework, and one with an image that of the image.
+        let replaces_image_user = self.version.sets_image_user && fields.image.is_some();
+        let user_of_job = replaces_image_user.then(|| self.version.spec.user.clone());
+        CommandInfo {
+            user: fields.user.clone().or(user_of_job),
+            environment: Some(environment(variables, &fields.secrets)),
+            uris: fields.fetch.iter().map(uri).collect(),
+            ..self.program(member, &preamble.text)
+        }
+    }
+
+    /// Returns the steps that write the job's scripts, and change to its working directory.
+    fn preamble(&self) -> Preamble {
+        let spec = &self.version.spec;
+        let mut preamble = Preamble::default();
+        for (number, (name, text)) in spec.scripts.iter().enumerate() {
+            let variable = format!("MESETA_SCRIPT_{number}");
+            let path = format!("\"$MESOS_SANDBOX/{name}\"");
+            preamble.add_step(&format!("printf %s \"${variable}\" >{path} && chmod +x {path}"));
+            preamble.text += &format!("unset {variable}\n");
+            preamble.variables.insert(variable, text.clone());
+        }
+        match &spec.cwd {
+            // An image may have no shell, so Meseta's containerizer sets the directory itself.
+            Some(_) if spec.image.is_some() && spec.docker.is_none() => {}
+            Some(directory) => {
+                preamble.add_step("cd -- \"$MESETA_CWD\"");
+                preamble.variables.insert("MESETA_CWD".to_owned(), directory.clone());
+            }
+            None if spec.scripts.is_empty() => {}
+            None => preamble.add_step("cd \"$MESOS_SANDBOX\""),
+        }
+        preamble
+    }
+
+    fn program(&self, member: Member<'_>, preamble: &str) -> CommandInfo {
+        let spec = &self.version.spec;
+        let without_shell = |value: Option<String>, arguments: Vec<String>| CommandInfo {
+            shell: Some(false),
+            value,
+            arguments,
+            ..CommandInfo::default()
+        };
+        // Unlike the arguments of other containers, those of Docker do not start with the name of the program.
+        let skipped = usize::from(spec.docker.is_some());
+        match &member.fields.command {
+            Some(CommandLine::Shell(text)) => {
+                CommandInfo { value: Some(format!("{preamble}{text}")), ..CommandInfo::default() }
+            }
+            Some(CommandLine::Words(words)) if preamble.is_empty() => {
+                without_shell(words.first().cloned(), words.iter().skip(skipped).cloned().collect())
+            }
+            Some(CommandLine::Words(words)) => {
+                let script = format!("{preamble}exec \"$@\"");
+                let shell = ["sh", "-c", &script, "sh"].map(str::to_owned);
+                let arguments = shell.into_iter().chain(words.iter().cloned()).skip(skipped);
+                without_shell(Some("/bin/sh".to_owned()), arguments.collect())
+            }
+            None if member.is_own => without_shell(None, spec.args.clone()),
+            None => without_shell(None, Vec::new()),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The way of an HTTP request to the active scheduler, which may be that of another master.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use access::messages::MASTER;
+use api::{ApiError, ErrorCode};
+use libactor::http::{HttpRequest, HttpResponse, StatusCode, forward};
+use libactor::{Context, Install, SpawnError};
+use tokio::sync::oneshot;
+
+use super::server::ServerInput;
+use super::{Destination, JobsService};
+use crate::http::{self, Errand, Scheduler, SchedulerFuture};
+use crate::limits::{AGENTS_AGE, FAILOVER_WAIT};
+
+/// The actor of the paths that the API had before it got versions.
+const OLD_ACTOR: &str = "jobs";
+
+struct RouteActor;
+
+impl actix::Actor for RouteActor {
+    type Context = Context<Self>;
+}
+
+/// The reason why no scheduler handles a request. A later attempt may succeed.
+#[derive(Debug, thiserror::Error)]
+enum Unavailable {
+    #[error("too many requests are waiting")]
+    Overloaded,
+    #[error("it is failing over, and may have stored the change")]
+    FailingOver,
+    #[error("the masters disagree about their leader")]
+    Disagreement,
+    #[error("no response from the leading master at {leader}, which may have stored the change: {error}")]
+    Forwarding { leader: SocketAddr, error: std::io::Error },
+    #[error("{0}")]
+    Inactive(String),
+}
+
+impl Unavailable {
+    fn message(&self) -> String {
+        format!("The scheduler of jobs is not available: {self}")
+    }
+
+    fn response(&self) -> HttpResponse {
+        HttpResponse::text(StatusCode::SERVICE_UNAVAILABLE, self.message())
+    }
+}
+
+impl JobsService {
+    pub(super) fn install_routes(self: &Arc<Self>) -> Result<(), SpawnError> {
+        let routes = http::router(self.clone());
+        let service = self.clone();
+        let native = move |install: &mut Install<RouteActor>| {
+            install.route("/v1/jobs", "services and jobs; see docs/openapi.json", move |request| {
+                service.clone().serve_native(routes.clone(), request)
+            });
+        };
+        self.node.spawn_with(router::ACTOR, |_| RouteActor, native)?;
+        let moved = |install: &mut Install<RouteActor>| {
+            install.route("/", "moved to /meseta/v1/jobs", |_| std::future::ready(router::moved(api::jobs::LIST)));
+        };
+        self.node.spawn_with(OLD_ACTOR, |_| RouteActor, moved)?;
+        for (adapter, factory) in self.config.adapters.iter().enumerate() {
+            for route in factory.routes {
+                let service = self.clone();
+                let install = move |install: &mut Install<RouteActor>| {
+                    install.route("/", route.help, move |request| service.clone().serve_adapted(adapter, request));
+                };
+                self.node.spawn_with(route.actor, |_| RouteActor, install)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn serve_native(self: Arc<Self>, routes: axum::Router, request: HttpRequest) -> HttpResponse {
+        // A watch waits for a long time. Many of them must not keep out the requests that change jobs.
+        let permits = if router::path_of(&request) == api::jobs::WATCH { &self.watches } else { &self.requests };
+        let response = match permits.try_acquire() {
+            Ok(_permit) => match self.pass_on(request).await {
+                Passed::Here(request) => return router::serve(routes, request).await,
+                Passed::Answered(response) => response,
+            },
+            Err(_) => Unavailable::Overloaded.response(),
+        };
+        router::with_error_code(response)
+    }
+
+    async fn serve_adapted(self: Arc<Self>, adapter: usize, request: HttpRequest) -> HttpResponse {
+        let Ok(_permit) = self.requests.try_acquire() else { return Unavailable::Overloaded.response() };
+        let request = match self.pass_on(request).await {
+            Passed::Here(request) => Box::new(request),
+            Passed::Answered(response) => return response,
+        };
+        let agents_age = (self.config.adapters[adapter].shows_agents)(&request).then_some(AGENTS_AGE);
+        let (client, response) = oneshot::channel();
+        if let Err(unavailable) = self.feed(ServerInput::Adapted { adapter, request, client }, agents_age).await {
+            return unavailable.response();
+        }
+        response.await.unwrap_or_else(|_| Unavailable::FailingOver.response())
+    }
+
+    /// Waits for an active scheduler. Unless that is the one of this node, it also obtains the response.
+    async fn pass_on(&self, request: HttpRequest) -> Passed {
+        let is_forwarded = request.is_forwarded();
+        let is_known = |destination: &Destination| match destination {
+            Destination::Machine(_) => true,
+            // The sender may have learned of this master's election before the scheduler here has.
+            Destination::Elsewhere(_) => !is_forwarded,
+            Destination::Nowhere(_) => false,
+        };
+        let mut destinations = self.destination.subscribe();
+        self.wait_briefly(async { drop(destinations.wait_for(is_known).await) }).await;
+        let destination = self.destination.borrow().clone();
+        Passed::Answered(match destination {
+            Destination::Machine(_) => match http::rejection(&request) {
+                Some(rejection) => rejection,
+                None => return Passed::Here(request),
+            },
+            Destination::Elsewhere(_) if is_forwarded => Unavailable::Disagreement.response(),
+            Destination::Elsewhere(leader) => self.forward_to(leader, request).await,
+            Destination::Nowhere(reason) => Unavailable::Inactive(reason).response(),
+        })
+    }
+
+    async fn wait_briefly(&self, event: impl Future<Output = ()>) {
+        tokio::select! {
+            biased;
+            () = event => {}
+            () = self.node.clock().sleep(FAILOVER_WAIT) => {}
+        }
+    }
+
+    /// Passes a request to the machine of this node, after a list of the agents that is not older than `agents_age`.
+    async fn feed(&self, input: ServerInput, agents_age: Option<Duration>) -> Result<(), Unavailable> {
+        let mut listed = self.agents_listed.subscribe();
+        let listed_at = *listed.borrow_and_update();
+        if agents_age.is_some_and(|age| listed_at + age <= self.node.clock().now()) {
+            self.agents_wanted.notify_one();
+            self.wait_briefly(async { listed.changed().await.expect("the service must own the sender") }).await;
+        }
+        let destination = self.destination.borrow().clone();
+        let Destination::Machine(shell) = destination else { return Err(Unavailable::FailingOver) };
+        shell.feed(input).await.map_err(|_| Unavailable::FailingOver)
+    }
+
+    /// Lets the leader handle a request. A redirect would not do: clients drop their login when the host changes.
+    async fn forward_to(&self, leader: SocketAddr, request: HttpRequest) -> HttpResponse {
+        let mut destinations = self.destination.subscribe();
+        let deposed = async move {
+            let still_leads =
+                |known: &Destination| matches!(known, Destination::Elsewhere(address) if *address == leader);
+            // An error means that the service has ended.
+            let _ = destinations.wait_for(|known| !still_leads(known)).await;
+        };
+        match forward(&self.node, leader, MASTER, request, deposed).await {
+            Ok(response) => response,
+            Err(error) => Unavailable::Forwarding { leader, error }.response(),
+        }
+    }
+}
+
+/// A request after the search for the active scheduler.
+enum Passed {
+    /// The scheduler of this node must handle it.
+    Here(HttpRequest),
+    /// It was forwarded or rejected.
+    Answered(HttpResponse),
+}
+
+impl Scheduler for JobsService {
+    fn send(&self, errand: Errand) -> SchedulerFuture<'_> {
+        Box::pin(async move {
+            let agents_age = errand.timing.agents_age;
+            let fed = self.feed(ServerInput::Native(errand), agents_age).await;
+            fed.map_err(|unavailable| ApiError::new(ErrorCode::Unavailable, unavailable.message()))
+        })
+    }
+}

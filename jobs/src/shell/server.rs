@@ -1,0 +1,142 @@
+//! The machine together with the HTTP clients that wait for it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use access::Acls;
+use libactor::http::{HttpRequest, HttpResponse};
+use libactor::{Machine, RequestId, Time};
+use tokio::sync::oneshot;
+
+use super::JobsConfig;
+use crate::core::{Input, Jobs, Output};
+use crate::http::{Adapter, Caller, Delivery, Errand, subject_of};
+
+pub(super) enum ServerInput {
+    Core(Input),
+    /// A request of Meseta's own API.
+    Native(Errand),
+    /// A request for the adapter at a position of [`JobsConfig::adapters`].
+    Adapted { adapter: usize, request: Box<HttpRequest>, client: oneshot::Sender<HttpResponse> },
+}
+
+/// A request that waits for a change of its job.
+struct Watcher {
+    errand: Errand,
+    since: Time,
+    /// The time at which it is answered unless the job changes.
+    due: Time,
+}
+
+pub(super) struct JobsServer {
+    pub(super) jobs: Jobs,
+    acls: Arc<Acls>,
+    address: SocketAddr,
+    adapters: Vec<Box<dyn Adapter>>,
+    watchers: Vec<Watcher>,
+    /// Responses that wait until the state that they show is durable.
+    responses: BTreeMap<RequestId, Delivery>,
+    last_request: u64,
+}
+
+impl JobsServer {
+    pub(super) fn new(jobs: Jobs, config: &JobsConfig, address: SocketAddr) -> Self {
+        Self {
+            jobs,
+            acls: config.acls.clone(),
+            address,
+            adapters: config.adapters.iter().map(|factory| (factory.create)()).collect(),
+            watchers: Vec::new(),
+            responses: BTreeMap::new(),
+            last_request: 0,
+        }
+    }
+
+    /// Runs an errand, or lets it wait for a change of its job.
+    fn attend(&mut self, errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
+        let waited: Duration = now.since(since);
+        if let Some(remaining) = errand.remaining_wait(&self.jobs, &self.acls, waited) {
+            self.watchers.push(Watcher { errand, since, due: now + remaining });
+            return;
+        }
+        let responds_at_once = errand.timing.responds_at_once;
+        let delivery = errand.run(self.jobs.at(now), &self.acls);
+        if responds_at_once {
+            delivery();
+        } else {
+            self.deliver_when_durable(delivery, now, out);
+        }
+    }
+
+    fn deliver_when_durable(&mut self, delivery: Delivery, now: Time, out: &mut Vec<Output>) {
+        self.last_request += 1;
+        let id = RequestId(self.last_request);
+        self.responses.insert(id, delivery);
+        self.jobs.handle(now, Input::Confirm(id), out);
+    }
+
+    /// Executes the outputs for HTTP clients.
+    fn serve_clients(&mut self, out: &[Output]) {
+        for output in out {
+            if let Output::Notify(event) = output {
+                for adapter in &mut self.adapters {
+                    adapter.publish(&self.jobs, &self.acls, event);
+                }
+            } else if let Output::Durable(id) = output
+                && let Some(delivery) = self.responses.remove(id)
+            {
+                delivery();
+            }
+        }
+    }
+}
+
+impl Machine for JobsServer {
+    type Input = ServerInput;
+    type Output = Output;
+
+    fn handle(&mut self, now: Time, input: ServerInput, out: &mut Vec<Output>) {
+        let earlier = out.len();
+        match input {
+            ServerInput::Core(input) => self.jobs.handle(now, input, out),
+            ServerInput::Native(errand) => self.attend(errand, now, now, out),
+            ServerInput::Adapted { adapter, request, client } => {
+                let caller = Caller::new(self.jobs.at(now), &self.acls, subject_of(&request));
+                let response = self.adapters[adapter].respond(caller, &request, self.address);
+                // An error means that the client has left.
+                self.deliver_when_durable(Box::new(move || drop(client.send(response))), now, out);
+            }
+        }
+        self.serve_clients(&out[earlier..]);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let of_jobs = self.jobs.deadline();
+        if of_jobs == Some(Time::default()) {
+            return of_jobs;
+        }
+        let of_adapters = self.adapters.iter().filter_map(|adapter| adapter.deadline());
+        let of_watchers = self.watchers.iter().map(|watcher| watcher.due);
+        of_adapters.chain(of_watchers).chain(of_jobs).min()
+    }
+
+    fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
+        let earlier = out.len();
+        for adapter in &mut self.adapters {
+            adapter.tick(now);
+        }
+        self.jobs.tick(now, out);
+        for Watcher { errand, since, .. } in std::mem::take(&mut self.watchers) {
+            if !errand.is_abandoned() {
+                self.attend(errand, since, now, out);
+            }
+        }
+        self.serve_clients(&out[earlier..]);
+    }
+
+    fn check(&self) {
+        self.jobs.check();
+    }
+}

@@ -1,0 +1,21 @@
+//! Bounds of a job file.
+
+use std::time::Duration;
+
+/// Maximum length of a job's name, in bytes: task IDs contain it, and have at most 255.
+pub const MAX_NAME_BYTES: usize = 128;
+/// Maximum size of a job's description as JSON, in bytes. A version with its original must fit into a value of
+/// the store.
+pub const MAX_SPEC_BYTES: usize = 256 << 10;
+/// Maximum size of a script, in bytes. It travels in a variable, for which Linux allows 128 KiB.
+pub const MAX_SCRIPT_BYTES: usize = 100 << 10;
+/// Maximum number of tasks of a job at one time. The indices between them must fit into one `Ranges`.
+pub const MAX_INSTANCES: u32 = 30_000;
+/// Maximum number of tasks of an array.
+pub const MAX_ARRAY_TASKS: u32 = 10_000_000;
+/// Maximum number of nodes of a gang: the list of their hosts must fit into a variable.
+pub const MAX_NODES: u32 = 1000;
+/// Maximum number of ports, volumes, networks, constraints or sidecars of a job.
+pub const MAX_LIST_ITEMS: usize = 64;
+/// Maximum of any duration in a job file, so that sums of times cannot overflow.
+pub const MAX_DURATION: Duration = Duration::from_secs(3650 * 86_400);

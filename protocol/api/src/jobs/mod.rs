@@ -1,0 +1,573 @@
+//! Requests and responses of the scheduler of jobs. Times are seconds since 1970.
+//!
+//! A name may contain slashes, so it travels in the query or in the body, and never in the path.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use protocol::{AgentId, FrameworkId, Reason, Role, TaskId, TaskState};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+pub use crate::job_file::JobId;
+use crate::job_file::{JobKind, JobSpec};
+
+pub mod exit_status;
+mod reason_name;
+
+/// `GET` returns a [`JobList`].
+pub const LIST: &str = "/meseta/v1/jobs";
+/// `GET` with a [`JobQuery`] returns [`JobDetails`].
+pub const STATUS: &str = "/meseta/v1/jobs/status";
+/// `GET` with a [`JobQuery`] returns a [`JobSummary`].
+pub const SUMMARY: &str = "/meseta/v1/jobs/summary";
+/// `GET` with a [`JobTasksQuery`] returns [`JobTasks`].
+pub const TASKS: &str = "/meseta/v1/jobs/tasks";
+/// `GET` with an [`EndpointsQuery`] returns a list of [`ServiceEndpoints`].
+pub const ENDPOINTS: &str = "/meseta/v1/jobs/endpoints";
+/// `GET` with a [`WatchQuery`] returns a [`JobUpdate`].
+pub const WATCH: &str = "/meseta/v1/jobs/watch";
+/// `GET` returns the JSON schema of job files.
+pub const SCHEMA: &str = "/meseta/v1/jobs/schema";
+/// `POST` of a [`SubmitRequest`] returns a [`JobReceipt`].
+pub const SUBMIT: &str = "/meseta/v1/jobs/submit";
+/// `POST` of a [`SubmitRequest`] changes nothing, and returns a [`JobPlan`].
+pub const PLAN: &str = "/meseta/v1/jobs/plan";
+/// `POST` of a [`ChangeRequest`] returns a [`JobReceipt`].
+pub const CHANGE: &str = "/meseta/v1/jobs/change";
+/// `POST` of a [`RenewRequest`] returns a [`JobReceipt`].
+pub const RENEW: &str = "/meseta/v1/jobs/renew";
+
+/// Shortest lease of an attached job.
+pub const MIN_LEASE: Duration = Duration::from_secs(1);
+/// Longest lease of an attached job.
+pub const MAX_LEASE: Duration = Duration::from_secs(7 * 86_400);
+/// Longest time for which a [`WatchQuery`] waits. A longer timeout is reduced to it.
+pub const MAX_WATCH: Duration = Duration::from_secs(30);
+
+/// Selects one job by its name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct JobQuery {
+    /// The name of the job, or of a run such as `backup:3`.
+    pub name: JobId,
+}
+
+/// Selects the tasks of a job and of its runs, or tasks by their ID.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct JobTasksQuery {
+    /// The name of a job, or the start of a task's ID up to at least its first dot.
+    pub name: String,
+}
+
+/// Selects the services whose addresses are listed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct EndpointsQuery {
+    /// The name of one service; absent for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<JobId>,
+}
+
+/// Asks for the state of a job as soon as the job or one of its tasks has changed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct WatchQuery {
+    /// The name of the job.
+    pub name: JobId,
+    /// The revision of the previous response. Without it, the response is immediate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<Revision>,
+    /// Time after which the scheduler responds although nothing has changed, in milliseconds; at most 30,000.
+    #[serde(default)]
+    pub timeout_ms: u64,
+    /// Whether the response lists the changed tasks.
+    #[serde(default)]
+    pub tasks: bool,
+}
+
+/// Identifies the state of a job that a client has seen. Clients only send it back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(transparent)]
+pub struct Revision(pub String);
+
+/// The response to a [`WatchQuery`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct JobUpdate {
+    /// The value of `after` for the next request.
+    pub revision: Revision,
+    /// The present state of the job.
+    pub summary: JobSummary,
+    /// If requested, the tasks that have changed since `after`, in the order of their launches. After a failover,
+    /// these are all retained tasks. Those of an earlier job with the same name are never listed.
+    pub tasks: Vec<TaskReport>,
+}
+
+/// Creates or updates a job, or asks what that would change.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SubmitRequest {
+    /// The job file. `docs/job.schema.json` describes its fields.
+    #[serde(serialize_with = "JobSpec::serialize_briefly")]
+    #[schema(value_type = Object)]
+    pub job: JobSpec,
+    /// The account of the client, for a job without a user. Unlike that field, it does not replace the user of an
+    /// image.
+    #[serde(default)]
+    pub default_user: Option<String>,
+    /// Attaches a new batch job to the client, which reads its output. The job is stopped unless the client renews
+    /// the lease within this time, in milliseconds. Its tasks wait for a slow reader instead of losing output,
+    /// and one that has started runs again only as a retry.
+    #[serde(default)]
+    pub lease_ms: Option<u64>,
+    /// A random text. A request with the token of the job's last change has no further effect, so that a client can
+    /// repeat it after a failover.
+    #[serde(default)]
+    pub token: Option<String>,
+}
+
+impl SubmitRequest {
+    /// Creates a request for a job that is not attached.
+    pub fn new(job: JobSpec) -> Self {
+        Self { job, default_user: None, lease_ms: None, token: None }
+    }
+
+    /// Attaches the job with a lease between [`MIN_LEASE`] and [`MAX_LEASE`].
+    #[must_use]
+    pub fn with_lease(self, lease: Duration) -> Self {
+        Self { lease_ms: Some(lease.as_millis().try_into().unwrap_or(u64::MAX)), ..self }
+    }
+}
+
+/// Changes an existing job.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeRequest {
+    /// The name of the job.
+    pub name: JobId,
+    /// The change to make.
+    pub action: JobAction,
+    /// A random text. A request with the token of the job's last change has no further effect.
+    #[serde(default)]
+    pub token: Option<String>,
+}
+
+/// The changes of an existing job. In JSON, they look like `"stop"` or `{"scale": {"instances": 3}}`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum JobAction {
+    /// Sets the number of a service's instances, or the limit of an array's simultaneous tasks.
+    Scale {
+        /// The new number of tasks.
+        instances: u32,
+    },
+    /// Kills all tasks and starts no further ones. The history and the volumes remain.
+    Stop,
+    /// Replaces all instances of a service, or starts an ended job again.
+    Restart,
+    /// Returns to an earlier version.
+    Rollback {
+        /// The number of the version. Default: the last one with another description.
+        #[serde(default)]
+        version: Option<u64>,
+    },
+    /// Continues an update after its canaries, or after it has failed.
+    Promote,
+    /// Stops the job, and removes its history.
+    Remove {
+        /// Confirms that the job's persistent volumes are destroyed.
+        #[serde(default)]
+        volumes: bool,
+    },
+    /// Starts a run of a scheduled job now.
+    Trigger,
+    /// Sends a signal to the running tasks of a job without sidecars.
+    Signal(TaskSignal),
+}
+
+impl JobAction {
+    /// Returns the name of the action, as in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Scale { .. } => "scale",
+            Self::Stop => "stop",
+            Self::Restart => "restart",
+            Self::Rollback { .. } => "rollback",
+            Self::Promote => "promote",
+            Self::Remove { .. } => "remove",
+            Self::Trigger => "trigger",
+            Self::Signal(_) => "signal",
+        }
+    }
+}
+
+/// The signals that a client can send to the tasks of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub enum TaskSignal {
+    /// Asks a program to quit, or a Java program to print its threads.
+    #[serde(rename = "SIGQUIT")]
+    Quit,
+    /// The first signal whose meaning the program defines.
+    #[serde(rename = "SIGUSR1")]
+    User1,
+    /// The second signal whose meaning the program defines.
+    #[serde(rename = "SIGUSR2")]
+    User2,
+}
+
+impl TaskSignal {
+    /// Returns the name of the signal, such as `SIGUSR1`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Quit => "SIGQUIT",
+            Self::User1 => "SIGUSR1",
+            Self::User2 => "SIGUSR2",
+        }
+    }
+}
+
+/// Renews the lease of an attached job. This has no effect on a job that has ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RenewRequest {
+    /// The name of the job.
+    pub name: JobId,
+}
+
+/// The response to a submission, a change or a renewal. The change is durable.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct JobReceipt {
+    /// The name of the job, or of the run that a trigger has started.
+    pub name: JobId,
+    /// The number of the job's current version.
+    pub version: u64,
+    /// Whether the request has created a version.
+    pub changed: bool,
+    /// Why a submitted job would not start even if all agents were idle.
+    pub warning: Option<String>,
+}
+
+/// The states of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum JobState {
+    /// No task runs yet, or a new service is not completely ready.
+    Pending,
+    /// A batch job has tasks, or all instances of a service have been ready.
+    Running,
+    /// A service replaces or scales its instances.
+    Updating,
+    /// An update waits for a decision, or a schedule is paused.
+    Paused,
+    /// A scheduled job waits for its next run.
+    Scheduled,
+    /// The remaining tasks are being killed.
+    Stopping,
+    /// All tasks of a batch job have succeeded.
+    Succeeded,
+    /// A task of a batch job has failed, or a dependency can never be met.
+    Failed,
+    /// A user has stopped the job, or its lease has expired.
+    Stopped,
+}
+
+impl JobState {
+    /// Reports whether the job has ended, and has no task left.
+    pub fn has_ended(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed | Self::Stopped)
+    }
+}
+
+/// The reasons why a job does not have all its tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WaitReason {
+    /// A task may still run on an agent that does not respond.
+    UnreachableAgent,
+    /// The next run is not due, or the schedule is paused.
+    Schedule,
+    /// Another job has not ended yet, or is not ready.
+    Dependency,
+    /// An update waits until a user promotes it or rolls it back.
+    Promotion,
+    /// The master rejects the framework of the job.
+    FrameworkRejected,
+    /// The job needs resources. A long list does not inspect the agents for the exact reason.
+    Resources,
+    /// No agent is connected and active.
+    NoAgents,
+    /// The agent with the persistent volume is away.
+    VolumeAgent,
+    /// The task would fit on an agent whose resources are in use.
+    BusyAgents,
+    /// The constraints exclude every agent, given the job's other tasks.
+    OtherTasks,
+    /// The task would fit on no agent, even if all were idle.
+    NeverFits,
+    /// Resources are free, but the master has not offered them. The master can explain why.
+    Offer,
+    /// The first task has not reported the digest of the image yet.
+    ImageDigest,
+    /// A task has failed, and the next attempt is delayed.
+    Backoff,
+    /// The array runs as many tasks as its limit allows.
+    ArrayLimit,
+    /// A task is starting, or has not passed its checks.
+    Starting,
+}
+
+/// The offer that a job waits for. Its fields are the question for the master's explanation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct WantedOffer {
+    /// The framework that launches the job's tasks.
+    #[schema(value_type = String)]
+    pub framework_id: FrameworkId,
+    /// The role whose resources the job uses.
+    #[schema(value_type = String)]
+    pub role: Role,
+    /// The resources of one task with its sidecars, such as `cpus:1; mem:128`.
+    pub resources: String,
+}
+
+/// All jobs that the client may see, without the runs of scheduled jobs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct JobList {
+    /// The jobs in the order of their names.
+    pub jobs: Vec<JobSummary>,
+}
+
+/// A job in a list. The counts are those of tasks, or of a scheduled job's runs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct JobSummary {
+    /// The name of the job.
+    pub name: JobId,
+    /// The type of the job.
+    pub kind: JobKind,
+    /// The state of the job as a whole.
+    pub state: JobState,
+    /// The user of the tasks.
+    pub user: String,
+    /// The number of the current version.
+    pub version: u64,
+    /// Number of instances, array tasks or nodes.
+    pub desired: u64,
+    /// Number of running tasks.
+    pub running: u64,
+    /// Number of running tasks that pass their checks.
+    pub healthy: u64,
+    /// Number of tasks that have yet to run.
+    pub pending: u64,
+    /// Number of tasks that have succeeded.
+    pub succeeded: u64,
+    /// Number of tasks that have failed in their last attempt.
+    pub failed: u64,
+    /// The indices of failed tasks, in the notation of arrays.
+    pub failed_indices: String,
+    /// The highest exit status of a failed batch task. A task without one counts as `meseta help run` lists.
+    pub exit_status: i32,
+    /// Why the last update of a service has failed, also after its automatic rollback.
+    pub update_failure: Option<String>,
+    /// Whether the current version of a service has missed its deadline.
+    pub overdue: bool,
+    /// Whether the job was submitted with a lease.
+    pub attached: bool,
+    /// The time at which the job was created, or started again.
+    pub submitted_at: f64,
+    /// The time at which the last task of an ended job was gone.
+    pub ended_at: Option<f64>,
+    /// Why the job waits, if it does.
+    pub waiting: Option<WaitReason>,
+    /// Present while tasks of the job wait for resources.
+    pub wanted_offer: Option<WantedOffer>,
+    /// Why the job waits or has failed, for people. Empty if there is nothing to explain.
+    pub message: String,
+}
+
+/// A job with its tasks and its history.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct JobDetails {
+    /// The state of the job, whose fields are inlined in JSON.
+    #[serde(flatten)]
+    pub summary: JobSummary,
+    /// The job file. JSON omits the fields that have their defaults.
+    #[serde(serialize_with = "JobSpec::serialize_briefly")]
+    #[schema(value_type = Object)]
+    pub spec: JobSpec,
+    /// The port at load balancers for each port of a service.
+    pub service_ports: Vec<u16>,
+    /// The builds that the current version runs, as `NAME@DIGEST`.
+    pub images: Vec<String>,
+    /// The active tasks, and then the ended ones with the newest first.
+    pub tasks: Vec<TaskReport>,
+    /// The retained runs of a scheduled job, the oldest first.
+    pub runs: Vec<JobSummary>,
+    /// The retained versions, the oldest first.
+    pub versions: Vec<VersionReport>,
+    /// Recent events, the oldest first.
+    pub events: Vec<EventReport>,
+}
+
+/// The response to a [`JobTasksQuery`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct JobTasks {
+    /// The matching tasks by the name of their job or run.
+    #[schema(value_type = BTreeMap<String, Vec<TaskReport>>)]
+    pub jobs: BTreeMap<JobId, Vec<TaskReport>>,
+}
+
+/// A task of a job. With sidecars, the fields describe the job's own container.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TaskReport {
+    /// The ID of the task at the master.
+    #[schema(value_type = String)]
+    pub id: TaskId,
+    /// The number of the instance, the index in the array, or the rank in the gang.
+    pub index: u32,
+    /// The version of the job that the task runs.
+    pub version: u64,
+    /// A state of Mesos, such as `TASK_RUNNING`.
+    #[serde(with = "crate::text::task_state")]
+    #[schema(value_type = String)]
+    pub state: TaskState,
+    /// Mesos's reason for the state, such as `REASON_CONTAINER_LIMITATION_MEMORY`.
+    #[serde(default, with = "reason_name")]
+    #[schema(value_type = Option<String>)]
+    pub reason: Option<Reason>,
+    /// Whether an active task gets traffic.
+    pub healthy: Option<bool>,
+    /// The framework that has launched the task.
+    #[schema(value_type = String)]
+    pub framework_id: FrameworkId,
+    /// The agent that runs the task.
+    #[schema(value_type = String)]
+    pub agent_id: AgentId,
+    /// The address of the agent at the launch, as `ip:port`. Absent for a task that an earlier release launched.
+    pub agent_address: Option<String>,
+    /// The host name of the agent.
+    pub host: String,
+    /// The host port for each port of the job.
+    pub ports: Vec<u16>,
+    /// The time at which the task was first reported as running.
+    pub started_at: Option<f64>,
+    /// The time at which the task ended. In a batch job, its sidecars have ended too.
+    pub ended_at: Option<f64>,
+    /// The exit status of the command, if it has one.
+    pub exit_status: Option<i32>,
+    /// Whether the task, or a sidecar that it depends on, has ended by a fault of its own.
+    pub failed: bool,
+    /// Whether the task belongs to an earlier job of the same name, which had ended when this one was submitted.
+    pub earlier: bool,
+    /// The message of the last status update.
+    pub message: String,
+    /// Batch jobs: the further containers of the task.
+    pub sidecars: Vec<SidecarReport>,
+}
+
+/// A further container of a batch task. It is a task of its own on the same agent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SidecarReport {
+    /// The ID of the task at the master.
+    #[schema(value_type = String)]
+    pub id: TaskId,
+    /// The name in the job file.
+    pub name: String,
+    /// A state of Mesos, such as `TASK_RUNNING`.
+    #[serde(with = "crate::text::task_state")]
+    #[schema(value_type = String)]
+    pub state: TaskState,
+    /// Mesos's reason for the state.
+    #[serde(default, with = "reason_name")]
+    #[schema(value_type = Option<String>)]
+    pub reason: Option<Reason>,
+    /// Whether the container was reported as running.
+    pub started: bool,
+    /// The exit status of the command, if it has one.
+    pub exit_status: Option<i32>,
+    /// The message of the last status update.
+    pub message: String,
+}
+
+/// A version of a job.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct VersionReport {
+    /// The number of the version, from 1.
+    pub version: u64,
+    /// The time of the change.
+    pub submitted_at: f64,
+    /// The kind of the change, such as "scaled to 3".
+    pub note: String,
+    /// The builds that it runs, as `NAME@DIGEST`.
+    pub images: Vec<String>,
+    /// The differences from the previous version.
+    pub changes: Vec<String>,
+}
+
+/// An event in the life of a job.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct EventReport {
+    /// The time of the event.
+    pub at: f64,
+    /// The rest of a sentence about the job.
+    pub message: String,
+}
+
+/// The effects that a submission would have.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct JobPlan {
+    /// The name of the job.
+    pub name: JobId,
+    /// Whether a job with this name is active.
+    pub exists: bool,
+    /// The changed fields, with their old and new values.
+    pub changes: Vec<String>,
+    /// Number of tasks that would continue.
+    pub keep: usize,
+    /// Number of tasks that would be stopped.
+    pub stop: usize,
+    /// Number of tasks that would be started.
+    pub start: usize,
+    /// Number of new tasks that fit now, by host.
+    pub placements: BTreeMap<String, usize>,
+    /// Whether all tasks that may run at once fit now.
+    pub fits: bool,
+    /// Why the others do not fit.
+    pub message: String,
+}
+
+/// A service with the addresses of its ready tasks, for load balancers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ServiceEndpoints {
+    /// The name of the service.
+    pub name: JobId,
+    /// The labels of the service.
+    pub labels: BTreeMap<String, String>,
+    /// The ports in the order of the job file.
+    pub ports: Vec<ServicePort>,
+    /// Whether each active task should get traffic, by ID.
+    #[schema(value_type = BTreeMap<String, bool>)]
+    pub tasks: BTreeMap<TaskId, bool>,
+}
+
+/// A port of a service with the addresses that serve it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ServicePort {
+    /// The name in the job file.
+    pub name: Option<String>,
+    /// The port at load balancers.
+    pub service_port: u16,
+    /// Whether the job file names the service port.
+    pub explicit: bool,
+    /// Whether the port accepts TCP.
+    pub tcp: bool,
+    /// Whether a check uses HTTP on this port.
+    pub http: bool,
+    /// The addresses of the tasks that should get traffic.
+    #[schema(value_type = Vec<String>)]
+    pub addresses: Vec<SocketAddr>,
+}

@@ -1,0 +1,146 @@
+//! The calls to the scheduler of jobs.
+//!
+//! Every change carries a random token, so that it takes effect once although it is repeated after a failover. All
+//! methods fail with the code `unknown_endpoint` if the masters run no scheduler.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use api::jobs::{
+    self, ChangeRequest, JobAction, JobDetails, JobId, JobList, JobPlan, JobQuery, JobReceipt, JobSummary, JobTasks,
+    JobTasksQuery, JobUpdate, MAX_WATCH, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
+};
+use api::{ApiError, ErrorCode};
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+use crate::{Client, ClientError, Request};
+
+const NO_SCHEDULER: &str =
+    "the master runs no jobs; remove its flag --no-jobs, or name the scheduler with --scheduler";
+/// Time for the response to a watch, besides the time for which the scheduler waits.
+const WATCH_MARGIN: Duration = Duration::from_secs(10);
+
+/// Returns a text that no other request has. It need not be secret.
+fn new_token() -> String {
+    format!("{:016x}", RandomState::new().hash_one(std::process::id()))
+}
+
+impl Client {
+    fn ask_scheduler<T: DeserializeOwned>(&self, request: &Request) -> Result<T, ClientError> {
+        match self.send(request) {
+            Ok(response) => response.json(),
+            Err(error) if error.code() == ErrorCode::UnknownEndpoint => {
+                Err(ApiError::new(ErrorCode::UnknownEndpoint, NO_SCHEDULER).into())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns whether the masters run the scheduler of jobs.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn has_scheduler(&self) -> Result<bool, ClientError> {
+        match self.get::<IgnoredAny>(jobs::SCHEMA) {
+            Ok(_) => Ok(true),
+            Err(error) if error.code() == ErrorCode::UnknownEndpoint => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the jobs that this client may see.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn list_jobs(&self) -> Result<JobList, ClientError> {
+        self.ask_scheduler(&Request::get(jobs::LIST))
+    }
+
+    /// Returns a job with its tasks and its history.
+    ///
+    /// # Errors
+    /// The code is `not_found` if there is no such job.
+    pub fn job(&self, name: &JobId) -> Result<JobDetails, ClientError> {
+        self.ask_scheduler(&Request::get(jobs::STATUS).with_query(&JobQuery { name: name.clone() }))
+    }
+
+    /// Returns the state of a job.
+    ///
+    /// # Errors
+    /// The code is `not_found` if there is no such job.
+    pub fn job_summary(&self, name: &JobId) -> Result<JobSummary, ClientError> {
+        self.ask_scheduler(&Request::get(jobs::SUMMARY).with_query(&JobQuery { name: name.clone() }))
+    }
+
+    /// Returns the state of a job, unless there is no such job or no scheduler. For a name that may also be that of a
+    /// task or of a framework.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn find_job(&self, name: &JobId) -> Result<Option<JobSummary>, ClientError> {
+        match self.job_summary(name) {
+            Ok(summary) => Ok(Some(summary)),
+            Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::UnknownEndpoint) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the tasks of a job and of its runs, or the tasks of jobs whose IDs start with the name.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn job_tasks(&self, name: &str) -> Result<JobTasks, ClientError> {
+        self.ask_scheduler(&Request::get(jobs::TASKS).with_query(&JobTasksQuery { name: name.to_owned() }))
+    }
+
+    /// Returns all services with the addresses that should get their traffic.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn service_endpoints(&self) -> Result<Vec<ServiceEndpoints>, ClientError> {
+        self.ask_scheduler(&Request::get(jobs::ENDPOINTS))
+    }
+
+    /// Waits until a job or one of its tasks changes, or the timeout of the query has passed.
+    ///
+    /// # Errors
+    /// The code is `not_found` if there is no such job, or if it is removed meanwhile.
+    pub fn watch_job(&self, query: &WatchQuery) -> Result<JobUpdate, ClientError> {
+        let timeout = Duration::from_millis(query.timeout_ms).min(MAX_WATCH) + WATCH_MARGIN;
+        self.ask_scheduler(&Request::get(jobs::WATCH).with_query(query).with_timeout(timeout))
+    }
+
+    /// Creates or updates a job.
+    ///
+    /// # Errors
+    /// The code is `invalid_request` for an invalid job, and `conflict` if an active job cannot be changed this way.
+    pub fn submit_job(&self, mut request: SubmitRequest) -> Result<JobReceipt, ClientError> {
+        request.token.get_or_insert_with(new_token);
+        self.ask_scheduler(&Request::post(jobs::SUBMIT, &request))
+    }
+
+    /// Returns the effects that a submission would have.
+    ///
+    /// # Errors
+    /// As for [`Self::submit_job`].
+    pub fn plan_job(&self, request: SubmitRequest) -> Result<JobPlan, ClientError> {
+        self.ask_scheduler(&Request::post(jobs::PLAN, &request))
+    }
+
+    /// Changes an existing job, and returns before its tasks have followed.
+    ///
+    /// # Errors
+    /// The code is `not_found` if there is no such job, and `conflict` if its state does not allow the action.
+    pub fn change_job(&self, name: &JobId, action: JobAction) -> Result<JobReceipt, ClientError> {
+        let request = ChangeRequest { name: name.clone(), action, token: Some(new_token()) };
+        self.ask_scheduler(&Request::post(jobs::CHANGE, &request))
+    }
+
+    /// Renews the lease of an attached job.
+    ///
+    /// # Errors
+    /// The code is `not_found` if there is no such job, and `conflict` if it has no lease.
+    pub fn renew_job(&self, name: &JobId) -> Result<JobReceipt, ClientError> {
+        self.ask_scheduler(&Request::post(jobs::RENEW, &RenewRequest { name: name.clone() }))
+    }
+}
