@@ -3,14 +3,15 @@
 use std::sync::LazyLock;
 
 use libactor::http::{HttpResponse, Method, StatusCode};
+use api::job_file::JobId;
 use serde_json::{Value, json};
+use jobs::core::{JobOrigin, JobResult, Refusal};
+use jobs::time::format_time;
 
-use super::marathon::{constraint, docker_parameters, fetch, volume};
-use super::shape::{conform, template};
-use super::{ApiCall, document, spec_from};
-use crate::core::{JobOrigin, JobResult, Refusal, parent_of};
+use crate::v2::{constraint, docker_parameters, fetch, volume};
+use crate::shape::{conform, template};
+use crate::{ApiCall, document, spec_from, status_of};
 use crate::json::{items, merged, text};
-use crate::spec::format_time;
 
 static JOB: LazyLock<Value> = LazyLock::new(|| template(include_str!("chronos.json")));
 
@@ -80,9 +81,9 @@ fn job_file(job: &Value, parents: &[String]) -> Value {
     for (name, field) in [("CPU", "cpus"), ("MEM", "mem"), ("DISK", "disk")] {
         env[format!("CHRONOS_RESOURCE_{name}")] = job[field].to_string().into();
     }
-    items(&job["environmentVariables"])
-        .iter()
-        .for_each(|variable| env[text(&variable["name"])] = variable["value"].clone());
+    for variable in items(&job["environmentVariables"]) {
+env[text(&variable["name"])] = variable["value"].clone();
+}
     let mode = container["network"].as_str().filter(|mode| *mode != "HOST").map(str::to_lowercase);
     json!({
         "name": job["name"],
@@ -130,7 +131,7 @@ impl ApiCall<'_> {
             _ => Ok(HttpResponse::not_found()),
         };
         result.unwrap_or_else(|refusal| {
-            let status = refusal.status();
+            let status = status_of(&refusal);
             HttpResponse {
                 status,
                 ..HttpResponse::json(&json!({ "message": refusal.to_string(), "status": status.as_u16() }))
@@ -138,53 +139,72 @@ impl ApiCall<'_> {
         })
     }
 
-    fn scheduled<'n>(&self, name: &'n str) -> Result<&'n str, Refusal> {
-        let exists = parent_of(name).is_none()
-            && self.is_active(name)
-            && matches!(self.jobs.current(name).origin, JobOrigin::Chronos(_));
-        exists.then_some(name).ok_or_else(|| Refusal::Unknown(format!("Job '{name}' not found")))
+    fn is_scheduled(&self, name: &JobId) -> bool {
+        !name.is_run()
+            && self.caller.is_active(name)
+            && matches!(self.caller.jobs.current(name).origin, JobOrigin::Chronos(_))
     }
 
-    fn all_scheduled(&self) -> impl Iterator<Item = &str> {
-        self.jobs.tables().jobs.keys().filter_map(|name| self.scheduled(name).ok())
+    fn scheduled(&self, name: &str) -> Result<JobId, Refusal> {
+        let name = JobId::from(name);
+        if self.is_scheduled(&name) { Ok(name) } else { Err(Refusal::Unknown(format!("Job '{name}' not found"))) }
+    }
+
+    fn all_scheduled(&self) -> impl Iterator<Item = &JobId> {
+        self.caller.jobs.active_jobs().filter(|name| self.is_scheduled(name))
     }
 
     fn read_chronos(&self, path: &[&str]) -> Result<Value, Refusal> {
         let all = self.all_scheduled();
         Ok(match path {
             ["jobs"] => all.map(|name| self.chronos_job(name)).collect(),
-            ["jobs", "summary"] => json!({ "jobs": all.map(|name| self.chronos_summary(name)).collect::<Value>() }),
-            ["jobs", "search"] => {
-                let has = |parameter, field: &Value| self.parameter(parameter).is_none_or(|part| text(field).to_lowercase().contains(&part.to_lowercase()));
-                let is_wanted = |job: &Value| has("name", &job["name"]) && has("command", &job["command"]) && (has("any", &job["name"]) || has("any", &job["command"]));
-                let number = |name, default| self.parameter(name).and_then(|text| text.parse().ok()).unwrap_or(default);
-                all.map(|name| self.chronos_job(name)).filter(is_wanted).skip(number("offset", 0)).take(number("limit", 10)).collect()
+            ["jobs", "summary"] => {
+                let summaries: Value = all.map(|name| self.chronos_summary(name)).collect();
+                json!({ "jobs": summaries })
             }
-            ["job", name] => self.chronos_job(self.scheduled(name)?),
-            ["job", "stat", name] => json!({ "histogram": self.durations(self.scheduled(name)?), "taskStatHistory": [] }),
+            ["jobs", "search"] => self.search(),
+            ["job", name] => self.chronos_job(&self.scheduled(name)?),
+            ["job", "stat", name] => {
+                let histogram = self.durations(&self.scheduled(name)?);
+                json!({ "histogram": histogram, "taskStatHistory": [] })
+            }
             ["stats", kind] if *kind == "mean" || PERCENTILES.iter().any(|(name, _)| name == kind) => {
-                all.map(|name| json!({ "jobNameLabel": name, "time": self.durations(name)[kind].as_f64().map(|millis| millis / 1000.0) })).collect()
+                let seconds = |name| self.durations(name)[kind].as_f64().map(|millis| millis / 1000.0);
+                all.map(|name| json!({ "jobNameLabel": name, "time": seconds(name) })).collect()
             }
             _ => return Err(Refusal::Unknown("URI not found".to_owned())),
         })
+    }
+
+    fn search(&self) -> Value {
+        let has = |parameter, field: &Value| {
+            self.parameter(parameter).is_none_or(|part| text(field).to_lowercase().contains(&part.to_lowercase()))
+        };
+        let is_wanted = |job: &Value| {
+            let has_any = has("any", &job["name"]) || has("any", &job["command"]);
+            has("name", &job["name"]) && has("command", &job["command"]) && has_any
+        };
+        let number = |name, default| self.parameter(name).and_then(|text| text.parse().ok()).unwrap_or(default);
+        let found = self.all_scheduled().map(|name| self.chronos_job(name)).filter(is_wanted);
+        found.skip(number("offset", 0)).take(number("limit", 10)).collect()
     }
 
     fn change_chronos(&mut self, path: &[&str]) -> Result<(), Refusal> {
         if let (&Method::POST | &Method::PUT, ["iso8601" | "dependency"]) = (&self.request.method, path) {
             return self.put_scheduled();
         }
-        let name = self.scheduled(path.last().copied().unwrap_or_default())?;
-        self.may_change(name)?;
+        let name = &self.scheduled(path.last().copied().unwrap_or_default())?;
+        self.caller.may_change(name)?;
         match (&self.request.method, path) {
-            (&Method::DELETE, ["job", _]) => self.jobs.remove(name),
-            (&Method::DELETE, ["task", "kill", _]) => self.jobs.stop_runs(name),
-            (&Method::PUT, ["job", "success", _]) => self.jobs.count_run(name, true),
+            (&Method::DELETE, ["job", _]) => self.caller.jobs.remove(name),
+            (&Method::DELETE, ["task", "kill", _]) => self.caller.jobs.stop_runs(name),
+            (&Method::PUT, ["job", "success", _]) => self.caller.jobs.count_run(name, true),
             (&Method::PUT, ["job", _]) => {
                 let arguments = self.parameter("arguments").unwrap_or_default();
                 if !arguments.is_empty() {
-                    self.may_run(self.jobs.current(name))?;
+                    self.caller.may_run(self.caller.jobs.current(name))?;
                 }
-                self.jobs.start_run(name, self.jobs.now(), arguments)?;
+                self.caller.jobs.start_run(name, self.caller.jobs.now(), arguments)?;
             }
             _ => return Err(Refusal::Unknown("URI not found".to_owned())),
         }
@@ -202,18 +222,19 @@ impl ApiCall<'_> {
         let job = conform(&body, &JOB, "", &mut self.ignored)
             .map_err(|error| Refusal::Invalid(error.to_string()))?;
         let is_soft = |name: &str| {
-            self.scheduled(name).is_ok() && document(&self.jobs.current(name).origin)["softError"] == true
+            self.scheduled(name).is_ok_and(|name| document(&self.caller.jobs.current(&name).origin)["softError"] == true)
         };
         let parents = items(&job["parents"])
             .iter()
             .map(text)
             .map(|name| format!("{}:{name}", if is_soft(name) { "any" } else { "ok" }));
         let spec = spec_from(job_file(&job, &parents.collect::<Vec<_>>()))?;
-        self.jobs.submit(vec![self.submission(spec, JobOrigin::Chronos(job.to_string()))?]).map(drop)
+        let submission = self.caller.submission(spec, JobOrigin::Chronos(job.to_string()), None)?;
+self.caller.jobs.submit(vec![submission])
     }
 
-    fn chronos_job(&self, name: &str) -> Value {
-        let (job, definition) = (&self.jobs.tables().jobs[name], document(&self.jobs.current(name).origin));
+    fn chronos_job(&self, name: &JobId) -> Value {
+        let (job, definition) = (&self.caller.jobs.tables().jobs[name], document(&self.caller.jobs.current(name).origin));
         let state = json!({
             "successCount": job.tally.succeeded,
             "errorCount": job.tally.failed,
@@ -225,15 +246,15 @@ impl ApiCall<'_> {
         merged(definition, state)
     }
 
-    fn chronos_summary(&self, name: &str) -> Value {
+    fn chronos_summary(&self, name: &JobId) -> Value {
         let (job, timetable, runs) =
-            (self.chronos_job(name), &self.jobs.tables().jobs[name].timetable, self.jobs.active_runs(name));
+            (self.chronos_job(name), &self.caller.jobs.tables().jobs[name].timetable, self.caller.jobs.active_runs(name));
         let status = match (timetable.consecutive_failures, timetable.last_success) {
             (0, None) => "fresh",
             (0, Some(_)) => "success",
             _ => "failure",
         };
-        let state = match runs.iter().flat_map(|run| self.jobs.tasks(run)).count() {
+        let state = match runs.iter().flat_map(|run| self.caller.jobs.tasks(run)).count() {
             0 if runs.is_empty() => "idle".to_owned(),
             0 => "queued".to_owned(),
             running => format!("{running} running"),
@@ -242,14 +263,12 @@ impl ApiCall<'_> {
     }
 
     /// Returns statistics of the durations of the retained successful runs, in milliseconds.
-    fn durations(&self, name: &str) -> Value {
-        let runs = self
-            .jobs
-            .runs(name)
-            .into_iter()
-            .filter(|(_, run)| matches!(run.result, Some((JobResult::Succeeded, _))));
+    fn durations(&self, name: &JobId) -> Value {
+        let jobs = &self.caller.jobs;
+        let runs = jobs.runs(name).into_iter().map(|run| &jobs.tables().jobs[&run]);
+        let runs = runs.filter(|run| run.result() == Some(JobResult::Succeeded));
         let mut millis: Vec<f64> = runs
-            .filter_map(|(_, run)| Some(run.ended_at?.since(run.submitted_at).as_millis() as f64))
+            .filter_map(|run| Some(run.ended_at?.since(run.submitted_at).as_millis() as f64))
             .collect();
         millis.sort_by(f64::total_cmp);
         let mut statistics = json!({ "count": millis.len(), "mean": millis.iter().fold(0.0, |sum, one| sum + one) / millis.len().max(1) as f64 });
@@ -264,13 +283,13 @@ impl ApiCall<'_> {
         for name in self.all_scheduled() {
             let job = self.chronos_summary(name);
             nodes += &if dot {
-                format!("  {name:?};\n")
+                format!("  {:?};\n", name.as_str())
             } else {
                 format!("node,{name},{},{}\n", text(&job["status"]), text(&job["state"]))
             };
             for parent in items(&job["parents"]).iter().map(text) {
                 links += &if dot {
-                    format!("  {parent:?} -> {name:?};\n")
+                    format!("  {parent:?} -> {:?};\n", name.as_str())
                 } else {
                     format!("link,{parent},{name}\n")
                 };

@@ -19,13 +19,15 @@ pub trait Adapter: Send {
     fn respond(&mut self, caller: Caller<'_>, request: &HttpRequest, address: SocketAddr) -> HttpResponse;
 
     /// Reports a durable change to the subscribers of events, as far as the ACLs let them see it.
-    fn publish(&mut self, jobs: &Jobs, acls: &Acls, event: &JobEvent);
+    fn publish(&mut self, _jobs: &Jobs, _acls: &Acls, _event: &JobEvent) {}
 
     /// Returns the time at which [`Self::tick`] is due, if it is needed at all.
-    fn deadline(&self) -> Option<Time>;
+    fn deadline(&self) -> Option<Time> {
+None
+}
 
     /// Does what is due. It may also be called earlier.
-    fn tick(&mut self, now: Time);
+    fn tick(&mut self, _now: Time) {}
 }
 
 /// Describes an [`Adapter`] to the scheduler.

@@ -3,11 +3,11 @@
 use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
+use jobs::core::{JobOrigin, Submission};
 
 use super::{Fault, resolve};
-use crate::api::shape::{conform, template};
-use crate::api::{ApiCall, spec_from};
-use crate::core::{JobOrigin, Submission};
+use crate::shape::{conform, template};
+use crate::{ApiCall, spec_from};
 use crate::json::{fields, items, merged, text};
 
 static APP: LazyLock<Value> = LazyLock::new(|| template(include_str!("app.json")));
@@ -51,7 +51,7 @@ pub(super) fn modernize(mut app: Value) -> Result<Value, Fault> {
 }
 
 fn unknown_word(path: &str) -> Fault {
-    crate::api::shape::ShapeError { path: path.to_owned(), problem: "error.unknown.enum.literal".to_owned() }
+    crate::shape::ShapeError { path: path.to_owned(), problem: "error.unknown.enum.literal".to_owned() }
         .into()
 }
 
@@ -76,25 +76,25 @@ pub(super) fn nonzero(number: &Value) -> Option<u64> {
 }
 
 /// Converts `[field, operator, value]`.
-pub(in crate::api) fn constraint(words: &Value) -> String {
+pub(crate) fn constraint(words: &Value) -> String {
     let word = |word: &Value| if word.is_number() { word.to_string() } else { text(word).to_owned() };
     items(words).iter().map(word).collect::<Vec<_>>().join(" ").trim_end().to_owned()
 }
 
-pub(in crate::api) fn fetch(file: &Value) -> Value {
+pub(crate) fn fetch(file: &Value) -> Value {
     let names = ["destPath", "output_file", "output"].map(|field| text(&file[field]));
     let output = names.into_iter().find(|name| !name.is_empty());
     json!({ "uri": file["uri"], "extract": file["extract"], "executable": file["executable"], "cache": file["cache"], "output_file": output })
 }
 
-pub(in crate::api) fn docker_parameters(docker: &Value) -> Value {
+pub(crate) fn docker_parameters(docker: &Value) -> Value {
     items(&docker["parameters"])
         .iter()
         .map(|one| format!("{}={}", text(&one["key"]), text(&one["value"])))
         .collect()
 }
 
-pub(in crate::api) fn volume(volume: &Value) -> Value {
+pub(crate) fn volume(volume: &Value) -> Value {
     json!({ "path": volume["containerPath"], "host_path": volume["hostPath"], "size": volume["persistent"]["size"], "read_only": volume["mode"] != "RW" })
 }
 
@@ -298,6 +298,6 @@ impl ApiCall<'_> {
             *check = merged(defaults, check.take());
         }
         let app = crate::json::without_nulls(app);
-        Ok(self.submission(spec_from(job_file(&app, &name, network)?)?, JobOrigin::App(app.to_string()))?)
+        Ok(self.caller.submission(spec_from(job_file(&app, &name, network)?)?, JobOrigin::App(app.to_string()), None)?)
     }
 }

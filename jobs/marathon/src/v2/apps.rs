@@ -5,16 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use libactor::Time;
 use libactor::http::{Method, StatusCode};
 use protocol::{TaskId, TaskState};
+use api::job_file::JobId;
 use serde_json::{Value, json};
+use jobs::core::{JobVersion, Submission};
+use api::job_file::CommandLine;
+use jobs::time::{format_time, parse_time};
 
 use super::app_file::modernize;
 use super::deployments::ChangeSet;
 use super::selector::LabelSelector;
 use super::{Answered, Fault, ok, render, resolve};
-use crate::api::{ApiCall, document};
-use crate::core::{JobVersion, Submission};
+use crate::{ApiCall, document};
 use crate::json::{fields, items, merged, text};
-use crate::spec::{CommandLine, format_time, parse_time};
 
 pub(super) fn timestamp(text: &str) -> Result<Time, Fault> {
     let message = || format!("Invalid timestamp provided '{text}'. Expecting ISO-8601 datetime string.");
@@ -32,7 +34,7 @@ impl ApiCall<'_> {
                 };
                 let put = apps
                     .into_iter()
-                    .map(|app| self.changed_app(&resolve("", text(&app["id"]))?, app))
+                    .map(|app| self.changed_app(&resolve("", text(&app["id"]))?.into(), app))
                     .collect::<Result<_, _>>()?;
                 self.update(ChangeSet { put, ..ChangeSet::default() }, false)
             }
@@ -49,19 +51,19 @@ impl ApiCall<'_> {
             (&Method::POST, [id @ .., "restart"]) => {
                 let name = self.existing_app(id)?;
                 let before = self.lock(std::slice::from_ref(&name), false)?;
-                self.jobs.restart(&name)?;
+                self.caller.jobs.restart(&name)?;
                 self.track(before).respond(false)
             }
             (&Method::DELETE, [id @ .., "tasks"]) => {
                 let host = self.parameter("host").filter(|host| *host != "*");
-                let tasks = self
+                let tasks = self.caller
                     .jobs
                     .tasks(&self.existing_app(id)?)
                     .filter(|task| host.is_none_or(|host| host == task.host));
                 self.kill(&tasks.map(|task| task.id.clone()).collect(), |tasks| json!({ "tasks": tasks }))
             }
             (&Method::DELETE, [id @ .., "tasks", task]) => {
-                if self.jobs.tasks(&self.existing_app(id)?).all(|own| own.id.as_str() != *task) {
+                if self.caller.jobs.tasks(&self.existing_app(id)?).all(|own| own.id.as_str() != *task) {
                     return Err(Fault::new(StatusCode::NOT_FOUND, format!("Task '{task}' does not exist")));
                 }
                 self.kill(&[TaskId::from(*task)].into(), |tasks| json!({ "task": tasks.first() }))
@@ -70,7 +72,7 @@ impl ApiCall<'_> {
                 .deploy(ChangeSet { delete: vec![self.existing_app(id)?], ..ChangeSet::default() }, true)?
                 .respond(false),
             (&Method::PUT | &Method::PATCH, id) => {
-                let name = resolve("", &id.join("/"))?;
+                let name = JobId::from(resolve("", &id.join("/"))?);
                 let submission = self.changed_app(&name, self.body()?)?;
                 self.update(submission.into(), !self.is_app(&name))
             }
@@ -78,8 +80,8 @@ impl ApiCall<'_> {
         }
     }
 
-    fn existing_app(&self, id: &[&str]) -> Result<String, Fault> {
-        let name = id.join("/");
+    fn existing_app(&self, id: &[&str]) -> Result<JobId, Fault> {
+let name = JobId::from(id.join("/"));
         if self.is_app(&name) { Ok(name) } else { Err(Fault::missing("App", &name)) }
     }
 
@@ -90,8 +92,8 @@ impl ApiCall<'_> {
         let has = |parameter, text: &str| {
             self.parameter(parameter).is_none_or(|part| text.to_lowercase().contains(&part.to_lowercase()))
         };
-        let is_wanted = |name: &String| {
-            let spec = &self.jobs.current(name).spec;
+        let is_wanted = |name: &JobId| {
+            let spec = &self.caller.jobs.current(name).spec;
             let command = if let Some(CommandLine::Shell(text)) = &spec.command { text } else { "" };
             self.is_app(name)
                 && has("id", &format!("/{name}"))
@@ -104,7 +106,7 @@ impl ApiCall<'_> {
     fn create_app(&mut self) -> Answered {
         let submission = self.read_app(&modernize(self.body()?)?, "", "")?;
         let name = submission.spec.name.clone();
-        if self.jobs.tables().jobs.get(&name).is_some_and(|job| job.result.is_none()) {
+        if self.caller.jobs.is_active(&name) {
             return Err(Fault::new(
                 StatusCode::CONFLICT,
                 format!("An app with id [/{name}] already exists."),
@@ -117,20 +119,20 @@ impl ApiCall<'_> {
     }
 
     /// Returns an app after a PUT or PATCH, which by default change only the given fields.
-    fn changed_app(&mut self, name: &str, body: Value) -> Result<Submission, Fault> {
+    fn changed_app(&mut self, name: &JobId, body: Value) -> Result<Submission, Fault> {
         let (body, is_patch) = (modernize(body)?, self.request.method == Method::PATCH);
         if is_patch {
-            self.existing_app(&[name])?;
+            self.existing_app(&[name.as_str()])?;
         }
         let has_only = |field: &str| {
             body.get(field).is_some() && fields(&body).all(|(other, _)| other == field || other == "id")
         };
         if has_only("version") {
-            return Ok(self.version_at(&self.existing_app(&[name])?, text(&body["version"]))?.into());
+            return Ok(self.version_at(&self.existing_app(&[name.as_str()])?, text(&body["version"]))?.into());
         }
         let mut base = json!({});
         if self.is_app(name) && (is_patch || self.switch("partialUpdate", true)) {
-            let current = self.jobs.current(name);
+            let current = self.caller.jobs.current(name);
             if let Some(instances) = body["instances"].as_u64().filter(|_| has_only("instances")) {
                 return Ok(self.scaled(name, instances));
             }
@@ -144,31 +146,31 @@ impl ApiCall<'_> {
         self.read_app(&merged(merged(base, body), json!({ "id": name })), "", "")
     }
 
-    pub(super) fn scaled(&self, name: &str, instances: u64) -> Submission {
-        let mut submission = Submission::from(&**self.jobs.current(name));
+    pub(super) fn scaled(&self, name: &JobId, instances: u64) -> Submission {
+        let mut submission = Submission::from(&**self.caller.jobs.current(name));
         submission.spec.instances = Some(instances.try_into().unwrap_or(u32::MAX));
         submission
     }
 
     /// Returns the versions of a service that the client may see, the newest first.
-    pub(super) fn versions(&self, name: &str) -> impl Iterator<Item = &JobVersion> + use<'_> {
-        let (acls, subject) = (self.acls, &self.subject);
-        let all = self.jobs.tables().versions.of(name).rev().map(|(_, version)| &**version);
+    pub(super) fn versions(&self, name: &JobId) -> impl Iterator<Item = &JobVersion> + use<'_> {
+        let (acls, subject) = (self.caller.acls, &self.caller.subject);
+        let all = self.caller.jobs.tables().versions.of(name).rev().map(|(_, version)| &**version);
         all.filter(move |version| {
-            version.origin.framework() == "marathon" && crate::api::may_view(acls, subject, &version.spec)
+            version.origin.framework() == "marathon" && jobs::http::may_view(acls, subject, &version.spec)
         })
     }
 
-    pub(super) fn version_times(&self, name: &str) -> Value {
+    pub(super) fn version_times(&self, name: &JobId) -> Value {
         // Earlier ones belong to a deleted service with the same name.
-        let created = self.jobs.tables().jobs[name].submitted_at - std::time::Duration::from_millis(1);
+        let created = self.caller.jobs.tables().jobs[name].submitted_at - std::time::Duration::from_millis(1);
         self.versions(name)
             .filter(|version| version.at >= created)
             .map(|version| format_time(version.at))
             .collect()
     }
 
-    pub(super) fn version_at(&self, name: &str, time: &str) -> Result<&JobVersion, Fault> {
+    pub(super) fn version_at(&self, name: &JobId, time: &str) -> Result<&JobVersion, Fault> {
         let at = timestamp(time)?;
         let missing =
             || Fault::new(StatusCode::NOT_FOUND, format!("App '/{name}' does not exist in version {time}"));
@@ -184,7 +186,7 @@ impl ApiCall<'_> {
         let mut tasks = Vec::new();
         for name in self.services(group).iter().filter(|name| self.is_app(name)) {
             tasks.extend(
-                self.jobs
+                self.caller.jobs
                     .tasks(name)
                     .filter(|task| is_wanted(render::state(task)))
                     .map(|task| self.task(name, task)),
@@ -215,13 +217,13 @@ impl ApiCall<'_> {
         }
         let (mut killed, mut remaining) = (Vec::new(), BTreeMap::new());
         for id in ids {
-            let task = self.jobs.task(id).filter(|(name, _)| self.is_app(name) || self.is_pod(name));
+            let task = self.caller.jobs.task(id).filter(|(name, _)| self.is_app(name) || self.is_pod(name));
             let (name, task) =
                 task.ok_or_else(|| Fault::new(StatusCode::BAD_REQUEST, format!("Invalid task id '{id}'.")))?;
-            let spec = &self.jobs.current(name).spec;
-            self.may_change(name)?;
+            let spec = &self.caller.jobs.current(name).spec;
+            self.caller.may_change(name)?;
             if wipe {
-                self.may_wipe(name)?;
+                self.caller.may_wipe(name)?;
             } else if scale && spec.has_data() {
                 return Err(Fault::invalid(
                     "scale",
@@ -238,7 +240,9 @@ impl ApiCall<'_> {
         } else {
             ok(body(killed))
         };
-        ids.iter().for_each(|id| self.jobs.kill_task(id, wipe));
+        for id in ids {
+self.caller.jobs.kill_task(id, wipe);
+}
         response
     }
 }

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use libactor::http::{HttpResponse, StatusCode};
+use api::job_file::JobId;
 use serde_json::{Value, json};
+use jobs::core::{AppGroup, Deployment, JobOrigin, Jobs, Obstacle, Refusal, Submission, UnfitAgent};
+use jobs::time::format_time;
 
 use super::{Answered, Fault, group_of, is_within, ok, render, resolve};
-use crate::api::{ApiCall, document};
-use crate::core::{AppGroup, Deployment, JobOrigin, Jobs, Obstacle, Refusal, Submission, key};
+use crate::{ApiCall, document};
 use crate::json::{items, merged, text, without_nulls};
-use crate::spec::format_time;
 
 /// Maximum number of services in one deployment, whose record must fit into a value of the store.
 const MAX_SERVICES: usize = 5000;
@@ -31,7 +32,7 @@ const REASONS: [&str; 9] = [
 #[derive(Default)]
 pub(super) struct ChangeSet {
     pub(super) put: Vec<Submission>,
-    pub(super) delete: Vec<String>,
+    pub(super) delete: Vec<JobId>,
     /// Groups to create or change, and without a value to delete.
     pub(super) groups: BTreeMap<String, Option<AppGroup>>,
 }
@@ -64,7 +65,7 @@ impl Started {
     }
 }
 
-fn action(verb: &str, name: &str, origin: &JobOrigin) -> Value {
+fn action(verb: &str, name: &JobId, origin: &JobOrigin) -> Value {
     match origin {
         JobOrigin::Pod(_) => json!({ "action": format!("{verb}Pod"), "pod": format!("/{name}") }),
         _ => json!({ "action": format!("{verb}Application"), "app": format!("/{name}") }),
@@ -73,14 +74,14 @@ fn action(verb: &str, name: &str, origin: &JobOrigin) -> Value {
 
 /// Returns the actions of a deployment for the services that a client may see. All run in one step: each service waits for its own
 /// dependencies.
-pub(super) fn actions(jobs: &Jobs, deployment: &Deployment, is_visible: impl Fn(&str) -> bool) -> Vec<Value> {
+pub(super) fn actions(jobs: &Jobs, deployment: &Deployment, is_visible: impl Fn(&JobId) -> bool) -> Vec<Value> {
     let visible =
         deployment.jobs.iter().filter(|(name, _)| jobs.tables().jobs.contains_key(*name) && is_visible(name));
     let actions = visible.map(|(name, before)| {
         let (current, before) =
-            (jobs.current(name), before.and_then(|number| jobs.tables().versions.get(&key(name, number))));
+            (jobs.current(name), before.and_then(|number| jobs.find_version(name, number)));
         let verb = match before {
-            _ if jobs.tables().jobs[name].result.is_some() => "Stop",
+            _ if !jobs.is_active(name) => "Stop",
             Some(before) if before.template != current.template => "Restart",
             _ => "Scale",
         };
@@ -90,8 +91,8 @@ pub(super) fn actions(jobs: &Jobs, deployment: &Deployment, is_visible: impl Fn(
 }
 
 impl ApiCall<'_> {
-    pub(super) fn deployments_of(&self, name: &str) -> impl Iterator<Item = &String> {
-        self.jobs
+    pub(super) fn deployments_of(&self, name: &JobId) -> impl Iterator<Item = &String> {
+        self.caller.jobs
             .tables()
             .deployments
             .iter()
@@ -100,15 +101,15 @@ impl ApiCall<'_> {
     }
 
     /// Checks that the client may change services now. Returns their current versions.
-    pub(super) fn lock(&self, names: &[String], force: bool) -> Result<BTreeMap<String, Option<u64>>, Fault> {
-        self.require_owner(self.principal().as_deref())?;
-        names.iter().try_for_each(|name| self.may_change(name))?;
+    pub(super) fn lock(&self, names: &[JobId], force: bool) -> Result<BTreeMap<JobId, Option<u64>>, Fault> {
+        self.caller.require_owner(self.caller.principal().as_deref())?;
+        names.iter().try_for_each(|name| self.caller.may_change(name))?;
         if names.len() > MAX_SERVICES {
             return Err(Fault::invalid("/", &format!("a deployment can change at most {MAX_SERVICES} apps")));
         }
-        let jobs = &self.jobs.tables().jobs;
+        let jobs = &self.caller.jobs.tables().jobs;
         let unfinished = names.iter().filter(|name| {
-            jobs.get(*name).is_some_and(|job| job.update_failure.is_none() && job.result.is_none())
+            jobs.get(*name).is_some_and(|job| job.update_failure.is_none() && job.is_active())
         });
         let ids: BTreeSet<_> = unfinished.flat_map(|name| self.deployments_of(name)).collect();
         if !ids.is_empty() && !self.switch("force", force) {
@@ -121,20 +122,21 @@ impl ApiCall<'_> {
         Ok(names
             .iter()
             .map(|name| {
-                (name.clone(), jobs.get(name).filter(|job| job.result.is_none()).map(|job| job.version))
+                (name.clone(), jobs.get(name).filter(|job| job.is_active()).map(|job| job.version))
             })
             .collect())
     }
 
     /// Starts a deployment for services that were changed after [`Self::lock`].
-    pub(super) fn track(&mut self, before: BTreeMap<String, Option<u64>>) -> Started {
-        let (id, at) = self.jobs.start_deployment(before);
+    pub(super) fn track(&mut self, before: BTreeMap<JobId, Option<u64>>) -> Started {
+        let id = self.caller.jobs.start_deployment(before);
+let at = self.caller.jobs.tables().deployments[&id].at;
         Started { id, at }
     }
 
     /// Turns the dependencies of apps and of their groups into those of jobs. Marathon ignores unknown ones.
     fn link(&mut self, change: &mut ChangeSet) -> Result<(), Fault> {
-        let mut names: BTreeSet<String> =
+        let mut names: BTreeSet<JobId> =
             self.services("").into_iter().filter(|name| !change.delete.contains(name)).collect();
         names.extend(change.put.iter().map(|submission| submission.spec.name.clone()));
         for Submission { spec, origin, .. } in &mut change.put {
@@ -149,12 +151,12 @@ impl ApiCall<'_> {
                 .collect::<Result<Vec<_>, _>>()?;
             let ancestors = spec.name.match_indices('/').map(|(end, _)| &spec.name[..end]);
             let groups = ancestors.filter_map(|group| {
-                change.groups.get(group).map_or(self.jobs.tables().groups.get(group), Option::as_ref)
+                change.groups.get(group).map_or(self.caller.jobs.tables().groups.get(group), Option::as_ref)
             });
             let mut after = BTreeSet::new();
             for target in own.iter().chain(groups.flat_map(|group| &group.dependencies)) {
                 let members: Vec<_> = names
-                    .range(target.clone()..)
+                    .range(JobId::from(target.as_str())..)
                     .take_while(|name| name.starts_with(target))
                     .filter(|name| is_within(name, target))
                     .collect();
@@ -162,7 +164,7 @@ impl ApiCall<'_> {
                 after.extend(members);
             }
             spec.after =
-                after.iter().map(|name| name.parse()).collect::<Result<_, _>>().map_err(Refusal::Invalid)?;
+                after.iter().map(|name| name.parse()).collect::<Result<_, _>>().map_err(Refusal::from)?;
         }
         Ok(())
     }
@@ -170,25 +172,27 @@ impl ApiCall<'_> {
     /// Applies all changes or none. `force` is the default of the parameter.
     pub(super) fn deploy(&mut self, mut change: ChangeSet, force: bool) -> Result<Started, Fault> {
         self.link(&mut change)?;
-        let versions = self.jobs.check_submissions(change.put.clone())?;
+        let versions = self.caller.jobs.check_submissions(change.put.clone())?;
         // An unchanged service that is not ready yet belongs to the deployment, because clients wait for its end.
-        let is_done = |name: &str| self.jobs.tables().jobs[name].rollout.is_none();
+        let is_done = |name: &JobId| self.caller.jobs.tables().jobs[name].rollout.is_none();
         let changed =
-            versions.iter().filter(|version| !self.jobs.is_current(version) || !is_done(&version.spec.name));
+            versions.iter().filter(|version| !self.caller.jobs.is_current(version) || !is_done(&version.spec.name));
         let before = self.lock(
             &changed.map(|version| &version.spec.name).chain(&change.delete).cloned().collect::<Vec<_>>(),
             force,
         )?;
-        change.delete.iter().try_for_each(|name| self.may_wipe(name))?;
-        let mut groups = change.groups.keys().filter_map(|name| self.jobs.tables().groups.get(name));
-        groups.try_for_each(|group| self.require_owner(group.owner.as_deref()))?;
-        self.jobs.check_room(change.groups.values().flatten().count())?;
-        self.jobs.submit(change.put)?;
+        change.delete.iter().try_for_each(|name| self.caller.may_wipe(name))?;
+        let mut groups = change.groups.keys().filter_map(|name| self.caller.jobs.tables().groups.get(name));
+        groups.try_for_each(|group| self.caller.require_owner(group.owner.as_deref()))?;
+        self.caller.jobs.check_room(change.groups.values().flatten().count())?;
+        self.caller.jobs.submit(change.put)?;
         for name in &change.delete {
-            self.jobs.stop(name);
-            self.jobs.release_volumes(name);
+            self.caller.jobs.stop(name);
+            self.caller.jobs.release_volumes(name);
         }
-        change.groups.into_iter().for_each(|(name, group)| self.jobs.set_group(&name, group));
+        for (name, group) in change.groups {
+self.caller.jobs.set_group(name, group);
+}
         Ok(self.track(before))
     }
 
@@ -199,12 +203,12 @@ impl ApiCall<'_> {
         }
         self.link(&mut change)?;
         let mut actions: Vec<_> =
-            change.delete.iter().map(|name| action("Stop", name, &self.jobs.current(name).origin)).collect();
+            change.delete.iter().map(|name| action("Stop", name, &self.caller.jobs.current(name).origin)).collect();
         for version in
-            self.jobs.check_submissions(change.put)?.iter().filter(|version| !self.jobs.is_current(version))
+            self.caller.jobs.check_submissions(change.put)?.iter().filter(|version| !self.caller.jobs.is_current(version))
         {
             let name = &version.spec.name;
-            let verb = match self.is_active(name).then(|| self.jobs.current(name).template) {
+            let verb = match self.caller.is_active(name).then(|| self.caller.jobs.current(name).template) {
                 None => "Start",
                 Some(template) if template == version.template => "Scale",
                 Some(_) => "Restart",
@@ -215,8 +219,8 @@ impl ApiCall<'_> {
     }
 
     pub(super) fn list_deployments(&self) -> Answered {
-        let listed = self.jobs.tables().deployments.iter().filter_map(|(id, deployment)| {
-            let actions = actions(self.jobs, deployment, |name| self.is_visible(name));
+        let listed = self.caller.jobs.tables().deployments.iter().filter_map(|(id, deployment)| {
+            let actions = actions(self.caller.jobs, deployment, |name| self.caller.is_visible(name));
             let affected =
                 |kind: &str| actions.iter().filter_map(|action| action.get(kind).cloned()).collect::<Value>();
             let current =
@@ -240,16 +244,16 @@ impl ApiCall<'_> {
     /// Ends a deployment. Without `force`, its services return to their previous versions.
     pub(super) fn cancel_deployment(&mut self, id: &str) -> Answered {
         let missing = || Fault::new(StatusCode::NOT_FOUND, format!("DeploymentPlan {id} does not exist"));
-        let mut previous = self.jobs.tables().deployments.get(id).ok_or_else(missing)?.jobs.clone();
-        previous.retain(|name, _| self.jobs.tables().jobs.contains_key(name));
-        previous.keys().try_for_each(|name| self.may_change(name))?;
-        self.jobs.end_deployment(id, false);
+        let mut previous = self.caller.jobs.tables().deployments.get(id).ok_or_else(missing)?.jobs.clone();
+        previous.retain(|name, _| self.caller.jobs.tables().jobs.contains_key(name));
+        previous.keys().try_for_each(|name| self.caller.may_change(name))?;
+        self.caller.jobs.cancel_deployment(id.to_owned());
         if self.switch("force", false) {
             return Ok(HttpResponse::empty(StatusCode::ACCEPTED));
         }
         let before = self.lock(&previous.keys().cloned().collect::<Vec<_>>(), true)?;
         for (name, number) in previous {
-            if number.is_some() { self.jobs.roll_back(&name, number)? } else { self.jobs.stop(&name) }
+            if number.is_some() { self.caller.jobs.roll_back(&name, number)? } else { self.caller.jobs.stop(&name) }
         }
         self.track(before).respond(false)
     }
@@ -257,12 +261,12 @@ impl ApiCall<'_> {
     pub(super) fn queue(&self) -> Answered {
         let names = self.services("").into_iter();
         let waiting =
-            names.filter(|name| self.jobs.waits_for_resources(name) || self.jobs.next_retry(name).is_some());
+            names.filter(|name| self.caller.jobs.waits_for_resources(name) || self.caller.jobs.next_retry(name).is_some());
         ok(json!({ "queue": waiting.map(|name| self.queue_entry(&name)).collect::<Value>() }))
     }
 
-    fn queue_entry(&self, name: &str) -> Value {
-        let (version, obstacles) = (self.jobs.current(name), self.jobs.obstacles(name));
+    fn queue_entry(&self, name: &JobId) -> Value {
+        let (version, obstacles) = (self.caller.jobs.current(name), self.caller.jobs.unfit_agents(name));
         let reason_of = |obstacle: &Obstacle| match obstacle {
             Obstacle::Constraint(_) | Obstacle::Member => "UnfulfilledConstraint",
             Obstacle::Volume(_) => "NoCorrespondingReservationFound",
@@ -274,22 +278,22 @@ impl ApiCall<'_> {
         };
         let mut remaining = obstacles.len();
         let funnel = REASONS.map(|reason| {
-            let declined = obstacles.iter().filter(|(_, _, obstacle)| reason_of(obstacle) == reason).count();
+            let declined = obstacles.iter().filter(|agent| reason_of(&agent.obstacle) == reason).count();
             remaining -= declined;
             json!({ "reason": reason, "declined": declined, "processed": remaining + declined })
         });
-        let placed = self
+        let placed = self.caller
             .jobs
             .tasks(name)
             .filter(|task| task.template == version.template && task.kill_at.is_none())
             .count();
-        let unused_at = self.jobs.last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);
-        let unused = obstacles.iter().map(|(id, agent, obstacle)| {
-            let offer = json!({ "id": id, "agentId": id, "hostname": agent.hostname, "resources": [], "attributes": [] });
+        let unused_at = self.caller.jobs.last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);
+        let unused = obstacles.iter().map(|UnfitAgent { id, info, obstacle }| {
+            let offer = json!({ "id": id, "agentId": id, "hostname": info.hostname, "resources": [], "attributes": [] });
             json!({ "offer": offer, "timestamp": unused_at, "reason": [reason_of(obstacle)] })
         });
         let kind = if self.is_pod(name) { "pod" } else { "app" };
-        let delay = self.jobs.next_retry(name).map(|at| at.since(self.jobs.now()).as_secs());
+        let delay = self.caller.jobs.next_retry(name).map(|at| at.since(self.caller.jobs.now()).as_secs());
         json!({
             kind: render::definition(version),
             "count": (version.spec.size() as usize).saturating_sub(placed),
@@ -300,22 +304,22 @@ impl ApiCall<'_> {
                 "processedOffersCount": obstacles.len(),
                 "unusedOffersCount": obstacles.len(),
                 "lastUnusedOfferAt": unused_at,
-                "lastUsedOfferAt": self.jobs.last_used_offer(name).map(format_time),
+                "lastUsedOfferAt": self.caller.jobs.last_used_offer(name).map(format_time),
                 "rejectSummaryLastOffers": funnel,
                 "rejectSummaryLaunchAttempt": funnel,
             },
         })
     }
 
-    pub(super) fn reset_delay(&mut self, name: &str) -> Answered {
+    pub(super) fn reset_delay(&mut self, name: &JobId) -> Answered {
         if !self.is_app(name) && !self.is_pod(name) {
             return Err(Fault::new(
                 StatusCode::NOT_FOUND,
                 format!("Application /{name} not found in tasks queue."),
             ));
         }
-        self.may_change(name)?;
-        self.jobs.reset_backoff(name);
+        self.caller.may_change(name)?;
+        self.caller.jobs.reset_backoff(name);
         Ok(HttpResponse::empty(StatusCode::NO_CONTENT))
     }
 }

@@ -6,13 +6,14 @@ use access::{Acls, Subject};
 use libactor::Time;
 use libactor::http::{HttpResponse, StatusCode, StreamLimits, StreamSender, stream};
 use serde_json::{Value, json};
+use jobs::http::may_view;
+use jobs::core::{DeploymentStage, Instance, JobEvent, JobOrigin, JobVersion, Jobs};
+use jobs::limits::MAX_REQUESTS;
+use jobs::time::format_time;
 
 use super::{Answered, Fault, deployments, render};
-use crate::api::{ApiCall, may_view};
-use crate::core::{Instance, JobEvent, JobOrigin, JobVersion, Jobs};
+use crate::ApiCall;
 use crate::json::{merged, without_nulls};
-use crate::limits::MAX_REQUESTS;
-use crate::spec::format_time;
 
 const CONTENT_TYPE: &str = "text/event-stream";
 /// Interval of the empty lines that show that a stream is alive.
@@ -67,12 +68,12 @@ impl EventBus {
         let (stream, body) = stream(StreamLimits::default());
         let client = EventClient {
             stream,
-            subject: call.subject.clone(),
+            subject: call.caller.subject.clone(),
             types: call.repeated("event_type").into_iter().map(Into::into).collect(),
         };
         if client.send(
             &[("event_stream_attached", json!({ "remoteAddress": call.request.peer.ip() }))],
-            call.jobs.now(),
+            call.caller.jobs.now(),
         ) {
             self.clients.push(client);
         }
@@ -138,20 +139,19 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
                 ),
             ]
         }
-        JobEvent::Deployment(id, deployment, success) => {
+        JobEvent::Deployment { id, deployment, stage } => {
             let step = json!({ "actions": deployments::actions(jobs, deployment, |name| is_visible(jobs.current(name))) });
             // The Python client needs both trees. They are empty, as in the format `light`.
             let root = json!({ "id": "/" });
             let plan = json!({ "id": id, "original": root, "target": root, "version": format_time(deployment.at), "steps": [step] });
             let (progress, end) =
                 (json!({ "plan": plan, "currentStep": step }), json!({ "id": id, "plan": plan }));
-            match success {
-                None => vec![
+            match stage { DeploymentStage::Started => vec![
                     ("group_change_success", json!({ "groupId": "/", "version": plan["version"] })),
                     ("deployment_info", progress),
                 ],
-                Some(true) => vec![("deployment_step_success", progress), ("deployment_success", end)],
-                Some(false) => vec![("deployment_step_failure", progress), ("deployment_failed", end)],
+                DeploymentStage::Succeeded => vec![("deployment_step_success", progress), ("deployment_success", end)],
+                DeploymentStage::Cancelled => vec![("deployment_step_failure", progress), ("deployment_failed", end)],
             }
         }
     }

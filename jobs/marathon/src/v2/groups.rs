@@ -5,18 +5,19 @@ use std::sync::LazyLock;
 
 use libactor::Time;
 use libactor::http::{Method, StatusCode};
+use api::job_file::JobId;
 use serde_json::{Value, json};
+use jobs::core::{AppGroup, JobOrigin, JobVersion};
+use api::job_file::limits::MAX_LIST_ITEMS;
+use jobs::time::format_time;
 
 use super::app_file::modernize;
 use super::apps::timestamp;
 use super::deployments::ChangeSet;
 use super::{Answered, Fault, group_of, is_within, ok, render, resolve};
-use crate::api::ApiCall;
-use crate::api::shape::{conform, template};
-use crate::core::{AppGroup, JobOrigin, JobVersion};
+use crate::ApiCall;
+use crate::shape::{conform, template};
 use crate::json::{items, text};
-use crate::limits::MAX_LIST_ITEMS;
-use crate::spec::format_time;
 
 static GROUP: LazyLock<Value> = LazyLock::new(|| {
     template(
@@ -30,7 +31,7 @@ impl ApiCall<'_> {
             (&Method::GET, [id @ .., "versions"]) => {
                 let group = self.existing_group(id)?;
                 let mut times: BTreeSet<Time> =
-                    self.jobs.tables().groups.get(&group).map(|group| group.at).into_iter().collect();
+                    self.caller.jobs.tables().groups.get(&group).map(|group| group.at).into_iter().collect();
                 times.extend(
                     self.services(&group)
                         .iter()
@@ -47,7 +48,7 @@ impl ApiCall<'_> {
                 let group = self.existing_group(id)?;
                 ok(self.tree(
                     &group,
-                    &self.services(&group).iter().map(|name| &**self.jobs.current(name)).collect::<Vec<_>>(),
+                    &self.services(&group).iter().map(|name| &**self.caller.jobs.current(name)).collect::<Vec<_>>(),
                 ))
             }
             (&Method::PUT, [id @ .., "versions", time]) => {
@@ -65,16 +66,16 @@ impl ApiCall<'_> {
 
     fn existing_group(&self, id: &[&str]) -> Result<String, Fault> {
         let group = id.join("/");
-        let is_created = self.jobs.tables().groups.keys().any(|other| is_within(other, &group));
+        let is_created = self.caller.jobs.tables().groups.keys().any(|other| is_within(other, &group));
         let exists =
-            group.is_empty() || is_created || self.services(&group).iter().any(|name| *name != group);
+            group.is_empty() || is_created || self.services(&group).iter().any(|name| name.as_str() != group);
         if exists { Ok(group) } else { Err(Fault::missing("Group", &group)) }
     }
 
     /// Returns the direct subgroups of a group that contains these services.
-    fn subgroups<'n>(&'n self, group: &str, services: impl Iterator<Item = &'n String>) -> BTreeSet<String> {
+    fn subgroups<'n>(&'n self, group: &str, services: impl Iterator<Item = &'n JobId>) -> BTreeSet<String> {
         let all =
-            services.map(|name| group_of(name)).chain(self.jobs.tables().groups.keys().map(String::as_str));
+            services.map(|name| group_of(name)).chain(self.caller.jobs.tables().groups.keys().map(String::as_str));
         let depth = group.split_terminator('/').count() + 1;
         all.filter(|other| *other != group && is_within(other, group))
             .map(|other| other.split('/').take(depth).collect::<Vec<_>>().join("/"))
@@ -83,7 +84,7 @@ impl ApiCall<'_> {
 
     /// Returns the services that a group had at a time, as far as they are in the history.
     fn content_at(&self, group: &str, time: Time) -> Vec<&JobVersion> {
-        let jobs = self
+        let jobs = self.caller
             .jobs
             .tables()
             .jobs
@@ -98,12 +99,12 @@ impl ApiCall<'_> {
         let own = content.iter().copied().filter(|version| group_of(&version.spec.name) == group);
         let (apps, pods): (Vec<_>, Vec<_>) =
             own.partition(|version| matches!(version.origin, JobOrigin::App(_)));
-        let app = |version: &JobVersion| match self.jobs.current(&version.spec.name).number == version.number
+        let app = |version: &JobVersion| match self.caller.jobs.current(&version.spec.name).number == version.number
         {
             true => self.app(&version.spec.name, false),
             false => render::definition(version),
         };
-        let record = self.jobs.tables().groups.get(group);
+        let record = self.caller.jobs.tables().groups.get(group);
         let subgroups = self.subgroups(group, content.iter().map(|version| &version.spec.name));
         json!({
             "id": format!("/{group}"),
@@ -118,7 +119,7 @@ impl ApiCall<'_> {
     fn delete_group(&self, group: &str, change: &mut ChangeSet) {
         change.delete.extend(self.services(group));
         change.groups.extend(
-            self.jobs
+            self.caller.jobs
                 .tables()
                 .groups
                 .keys()
@@ -171,8 +172,8 @@ impl ApiCall<'_> {
             if factor < 0.0 {
                 return Err(Fault::invalid("/scaleBy", "must not be negative"));
             }
-            let scaled = |name: &String| {
-                self.scaled(name, (f64::from(self.jobs.current(name).spec.size()) * factor).ceil() as u64)
+            let scaled = |name: &JobId| {
+                self.scaled(name, (f64::from(self.caller.jobs.current(name).spec.size()) * factor).ceil() as u64)
             };
             change.put = self.services(&group).iter().map(scaled).collect();
         }
@@ -189,7 +190,7 @@ impl ApiCall<'_> {
         path: &str,
         change: &mut ChangeSet,
     ) -> Result<(), Fault> {
-        let (old, services) = (self.jobs.tables().groups.get(group), self.services(group));
+        let (old, services) = (self.caller.jobs.tables().groups.get(group), self.services(group));
         let dependencies: Vec<String> = match body.get("dependencies") {
             Some(ids) => items(ids).iter().map(|id| resolve(group, text(id))).collect::<Result<_, _>>()?,
             None => old.map(|old| old.dependencies.clone()).unwrap_or_default(),
@@ -200,8 +201,8 @@ impl ApiCall<'_> {
                 &format!("can have at most {MAX_LIST_ITEMS} entries"),
             ));
         }
-        let at = self.jobs.version_time();
-        let owner = old.map_or_else(|| self.principal(), |old| old.owner.clone());
+        let at = self.caller.jobs.version_time();
+        let owner = old.map_or_else(|| self.caller.principal(), |old| old.owner.clone());
         change.groups.insert(group.to_owned(), Some(AppGroup { at, owner, dependencies }));
         if body["apps"].is_array() {
             change
@@ -229,7 +230,9 @@ impl ApiCall<'_> {
             omitted.retain(|other| !is_within(&name, other));
             self.read_group(&subgroup, &name, &path, change)?;
         }
-        omitted.iter().for_each(|other| self.delete_group(other, change));
+        for other in &omitted {
+self.delete_group(other, change);
+}
         Ok(())
     }
 }

@@ -20,16 +20,17 @@ mod render;
 mod selector;
 
 use libactor::http::{HttpResponse, Method, StatusCode};
+use api::job_file::JobId;
 use serde_json::{Value, json};
+use jobs::core::{JobOrigin, Refusal};
+use jobs::limits::SERVICE_PORTS;
 
 pub(super) use app_file::{constraint, docker_parameters, fetch, volume};
 pub(crate) use events::EventBus;
 
-use super::ApiCall;
-use super::shape::ShapeError;
-use crate::core::{JobOrigin, Refusal};
+use crate::shape::ShapeError;
+use crate::{ApiCall, status_of};
 use crate::json::{items, without_nulls};
-use crate::limits::SERVICE_PORTS;
 
 /// The version of Marathon whose API this is. Clients parse it.
 const VERSION: &str = "1.11.24";
@@ -70,7 +71,7 @@ impl From<Refusal> for Fault {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Invalid(problem) => Self::invalid("/", &problem),
-            other => Self::new(other.status(), other.to_string()),
+            other => Self::new(status_of(&other), other.to_string()),
         }
     }
 }
@@ -93,7 +94,9 @@ fn resolve(group: &str, id: &str) -> Result<String, Fault> {
         let is_plain = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
         match segment {
             "" | "." => {}
-            ".." => drop(segments.pop()),
+            ".." => {
+segments.pop();
+}
             _ if segment.starts_with(is_plain)
                 && segment.ends_with(is_plain)
                 && segment.chars().all(|letter| is_plain(letter) || "-.".contains(letter)) =>
@@ -106,7 +109,7 @@ fn resolve(group: &str, id: &str) -> Result<String, Fault> {
         }
     }
     let name = segments.join("/");
-    if name.len() > crate::limits::MAX_NAME_BYTES
+    if name.len() > api::job_file::limits::MAX_NAME_BYTES
         || matches!(segments.last(), Some(&("restart" | "tasks" | "versions")))
     {
         return Err(Fault::invalid("/id", "must be short, and must not end with restart, tasks or versions"));
@@ -140,7 +143,7 @@ impl ApiCall<'_> {
             (&Method::GET, ["deployments"]) => self.list_deployments(),
             (&Method::DELETE, ["deployments", id]) => self.cancel_deployment(id),
             (&Method::GET, ["queue"]) => self.queue(),
-            (&Method::DELETE, ["queue", id @ .., "delay"]) => self.reset_delay(&id.join("/")),
+            (&Method::DELETE, ["queue", id @ .., "delay"]) => self.reset_delay(&id.join("/").into()),
             (&Method::GET, ["events"]) => events.subscribe(self),
             (&Method::GET, ["info"]) => self.info(),
             (&Method::GET, ["leader"]) => ok(json!({ "leader": self.address })),
@@ -162,14 +165,14 @@ impl ApiCall<'_> {
     }
 
     fn info(&self) -> Answered {
-        let framework = self.jobs.tables().frameworks.iter().find(|(_, tenant)| tenant.name == "marathon");
+        let framework = self.caller.jobs.tables().frameworks.iter().find(|(_, tenant)| tenant.name == "marathon");
         ok(json!({
             "name": "marathon",
             "version": VERSION,
             "buildref": concat!("meseta-", env!("CARGO_PKG_VERSION")),
             "elected": true,
             "leader": self.address,
-            "frameworkId": framework.map_or("", |(id, _)| id),
+            "frameworkId": framework.map_or("", |(id, _)| id.as_str()),
             "marathon_config": {
                 "checkpoint": true,
                 "framework_name": "marathon",
@@ -210,22 +213,17 @@ impl ApiCall<'_> {
             .collect()
     }
 
-    fn is_app(&self, name: &str) -> bool {
-        self.is_active(name) && matches!(self.jobs.current(name).origin, JobOrigin::App(_))
+    fn is_app(&self, name: &JobId) -> bool {
+        self.caller.is_active(name) && matches!(self.caller.jobs.current(name).origin, JobOrigin::App(_))
     }
 
-    fn is_pod(&self, name: &str) -> bool {
-        self.is_active(name) && matches!(self.jobs.current(name).origin, JobOrigin::Pod(_))
+    fn is_pod(&self, name: &JobId) -> bool {
+        self.caller.is_active(name) && matches!(self.caller.jobs.current(name).origin, JobOrigin::Pod(_))
     }
 
     /// Returns the apps and pods in a group and its subgroups.
-    fn services(&self, group: &str) -> Vec<String> {
-        let active = self
-            .jobs
-            .tables()
-            .jobs
-            .iter()
-            .filter(|(name, job)| job.result.is_none() && is_within(name, group));
-        active.map(|(name, _)| name).filter(|name| self.is_app(name) || self.is_pod(name)).cloned().collect()
+    fn services(&self, group: &str) -> Vec<JobId> {
+        let within = self.caller.jobs.active_jobs().filter(|name| is_within(name, group));
+        within.filter(|name| self.is_app(name) || self.is_pod(name)).cloned().collect()
     }
 }

@@ -3,14 +3,14 @@
 use std::sync::LazyLock;
 
 use serde_json::{Value, json};
+use jobs::core::{JobOrigin, Submission};
 
 use super::app_file::{
     check_timing, constraint, environment, fetch, network, nonzero, secret, with_strategies,
 };
 use super::{Fault, resolve};
-use crate::api::shape::{conform, template};
-use crate::api::{ApiCall, spec_from};
-use crate::core::{JobOrigin, Submission};
+use crate::shape::{conform, template};
+use crate::{ApiCall, spec_from};
 use crate::json::{items, merged, text};
 
 static POD: LazyLock<Value> = LazyLock::new(|| template(include_str!("pod.json")));
@@ -116,6 +116,6 @@ impl ApiCall<'_> {
             &scheduling["upgrade"],
             &scheduling["unreachableStrategy"],
         )?;
-        Ok(self.submission(spec_from(file)?, JobOrigin::Pod(pod.to_string()))?)
+        Ok(self.caller.submission(spec_from(file)?, JobOrigin::Pod(pod.to_string()), None)?)
     }
 }

@@ -1,15 +1,16 @@
 //! The endpoints below `/v2/pods`.
 
 use libactor::http::{Method, StatusCode};
+use api::job_file::JobId;
 use serde_json::{Value, json};
+use jobs::core::Instance;
+use jobs::sidecar_id;
+use jobs::time::format_time;
 
 use super::deployments::ChangeSet;
 use super::{Answered, Fault, ok, render};
-use crate::api::{ApiCall, document};
-use crate::core::Instance;
+use crate::{ApiCall, document};
 use crate::json::{items, text};
-use crate::launch::SIDECAR_SEPARATOR;
-use crate::spec::format_time;
 
 /// Number of ended instances in the status of a pod.
 const TERMINATIONS: usize = 10;
@@ -17,25 +18,26 @@ const TERMINATIONS: usize = 10;
 impl ApiCall<'_> {
     pub(super) fn pods(&mut self, path: &str) -> Answered {
         let (name, view) = path.split_once("::").unwrap_or((path, ""));
-        let (name, view) = (name.trim_end_matches('/'), view.split_once('/').unwrap_or((view, "")));
+        let name = &JobId::from(name.trim_end_matches('/'));
+let view = view.split_once('/').unwrap_or((view, ""));
         let all = || self.services("").into_iter().filter(|name| self.is_pod(name));
-        match (&self.request.method, name, view) {
+        match (&self.request.method, name.as_str(), view) {
             (&Method::GET | &Method::HEAD, "", ("", _)) => {
-                ok(all().map(|name| render::definition(self.jobs.current(&name))).collect())
+                ok(all().map(|name| render::definition(self.caller.jobs.current(&name))).collect())
             }
             (&Method::GET, "", ("status", _)) => ok(all().map(|name| self.pod_status(&name)).collect()),
             (&Method::POST, "", ("", _)) | (&Method::PUT, _, ("", _)) => self.put_pod(name),
             _ if !self.is_pod(name) => Err(Fault::missing("Pod", name)),
-            (&Method::GET, _, ("", _)) => ok(render::definition(self.jobs.current(name))),
+            (&Method::GET, _, ("", _)) => ok(render::definition(self.caller.jobs.current(name))),
             (&Method::GET, _, ("status", _)) => ok(self.pod_status(name)),
             (&Method::GET, _, ("versions", "")) => ok(self.version_times(name)),
             (&Method::GET, _, ("versions", time)) => ok(render::definition(self.version_at(name, time)?)),
             (&Method::DELETE, _, ("", _)) => self
-                .deploy(ChangeSet { delete: vec![name.to_owned()], ..ChangeSet::default() }, false)?
+                .deploy(ChangeSet { delete: vec![name.clone()], ..ChangeSet::default() }, false)?
                 .respond_with(StatusCode::ACCEPTED, None),
             (&Method::DELETE, _, ("instances", id)) => {
                 let wanted = if id.is_empty() { self.body()? } else { json!([id]) };
-                let tasks = self
+                let tasks = self.caller
                     .jobs
                     .tasks(name)
                     .filter(|task| items(&wanted).iter().any(|id| id == task.id.as_str()));
@@ -61,7 +63,7 @@ impl ApiCall<'_> {
                 ));
             }
             "" => StatusCode::CREATED,
-            _ if in_path == name => StatusCode::OK,
+            _ if name == in_path => StatusCode::OK,
             _ => {
                 return Err(Fault::new(
                     StatusCode::BAD_REQUEST,
@@ -70,14 +72,14 @@ impl ApiCall<'_> {
             }
         };
         self.deploy(submission.into(), false)?
-            .respond_with(status, Some(render::definition(self.jobs.current(&name))))
+            .respond_with(status, Some(render::definition(self.caller.jobs.current(&name))))
     }
 
-    fn pod_status(&self, name: &str) -> Value {
-        let version = self.jobs.current(name);
+    fn pod_status(&self, name: &JobId) -> Value {
+        let version = self.caller.jobs.current(name);
         let is_stable =
-            self.jobs.tasks(name).filter(|task| task.is_serving()).count() == version.spec.size() as usize;
-        let ended = self.jobs.tables().ended.of(name).rev().take(TERMINATIONS).map(|(_, task)| {
+            self.caller.jobs.tasks(name).filter(|task| task.is_serving()).count() == version.spec.size() as usize;
+        let ended = self.caller.jobs.tables().ended.of(name).rev().take(TERMINATIONS).map(|(_, task)| {
             json!({ "instanceID": task.id, "startedAt": format_time(task.launched_at), "terminatedAt": task.ended_at.map(format_time), "message": task.message, "containers": [] })
         });
         json!({
@@ -85,17 +87,17 @@ impl ApiCall<'_> {
             "spec": render::definition(version),
             "status": if is_stable { "STABLE" } else { "DEGRADED" },
             "statusSince": format_time(version.at),
-            "message": self.jobs.explain(name),
-            "instances": self.jobs.tasks(name).map(|task| self.pod_instance(name, task)).collect::<Value>(),
+            "message": self.caller.jobs.explain(name),
+            "instances": self.caller.jobs.tasks(name).map(|task| self.pod_instance(name, task)).collect::<Value>(),
             "terminationHistory": ended.collect::<Value>(),
-            "lastUpdated": format_time(self.jobs.now()),
+            "lastUpdated": format_time(self.caller.jobs.now()),
             "lastChanged": format_time(version.at),
         })
     }
 
     /// Describes an instance. All containers show the state of the first one, with which they start and end.
-    fn pod_instance(&self, name: &str, task: &Instance) -> Value {
-        let (version, mut ports) = (self.jobs.version(name, task.version), task.ports.iter());
+    fn pod_instance(&self, name: &JobId, task: &Instance) -> Value {
+        let (version, mut ports) = (self.caller.jobs.version(name, task.version), task.ports.iter());
         let (pod, since) =
             (document(&version.origin), format_time(task.started_at.unwrap_or(task.launched_at)));
         let containers = items(&pod["containers"]).iter().enumerate().map(|(index, container)| {
@@ -103,9 +105,7 @@ impl ApiCall<'_> {
                 .iter()
                 .map(|endpoint| json!({ "name": endpoint["name"], "allocatedHostPort": ports.next() }));
             let id = if index == 0 {
-                task.id.to_string()
-            } else {
-                format!("{}{SIDECAR_SEPARATOR}{}", task.id, text(&container["name"]))
+                task.id.clone() } else { sidecar_id(&task.id, text(&container["name"]))
             };
             json!({
                 "name": container["name"],
@@ -116,11 +116,7 @@ impl ApiCall<'_> {
                 "resources": container["resources"],
             })
         });
-        let status = match (task.started_at, task.is_serving()) {
-            (None, _) => "STAGING",
-            (_, true) => "STABLE",
-            (_, false) => "DEGRADED",
-        };
+        let status = match task.started_at { None => "STAGING", Some(_) if task.is_serving() => "STABLE", Some(_) => "DEGRADED", };
         json!({
             "id": task.id,
             "status": status,

@@ -1,12 +1,13 @@
 //! Apps and tasks in responses. Strict clients fail on any key that Marathon does not have.
 
 use protocol::TaskState;
+use api::job_file::JobId;
 use serde_json::{Value, json};
+use jobs::core::{Instance, JobOrigin, JobVersion};
+use jobs::time::format_time;
 
-use crate::api::{ApiCall, document};
-use crate::core::{Instance, JobOrigin, JobVersion, key};
+use crate::{ApiCall, document};
 use crate::json::merged;
-use crate::spec::format_time;
 
 /// Returns the definition of an app or pod.
 pub(super) fn definition(version: &JobVersion) -> Value {
@@ -21,7 +22,9 @@ pub(super) fn definition(version: &JobVersion) -> Value {
         for path in
             [format!("/portDefinitions/{index}/port"), format!("/container/portMappings/{index}/servicePort")]
         {
-            definition.pointer_mut(&path).into_iter().for_each(|field| *field = (*port).into());
+            if let Some(field) = definition.pointer_mut(&path) {
+*field = (*port).into();
+}
         }
     }
     let state = json!({
@@ -58,7 +61,7 @@ impl ApiCall<'_> {
         self.repeated("embed").iter().any(|value| value.rsplit('.').next() == Some(part))
     }
 
-    pub(super) fn task(&self, name: &str, task: &Instance) -> Value {
+    pub(super) fn task(&self, name: &JobId, task: &Instance) -> Value {
         let health = task.healthy.map(|alive| {
             json!([{ "alive": alive, "consecutiveFailures": u32::from(!alive), "firstSuccess": task.ready_since.map(format_time), "instanceId": task.id }])
         });
@@ -69,19 +72,19 @@ impl ApiCall<'_> {
             "slaveId": task.agent_id,
             "state": state(task).name(),
             "ports": task.ports,
-            "servicePorts": self.jobs.current(name).service_ports,
+            "servicePorts": self.caller.jobs.current(name).service_ports,
             "ipAddresses": addresses(task),
             "stagedAt": format_time(task.launched_at),
             "startedAt": task.started_at.map(format_time),
-            "version": format_time(self.jobs.version(name, task.version).at),
+            "version": format_time(self.caller.jobs.version(name, task.version).at),
             "healthCheckResults": health,
         })
     }
 
     /// Returns an app with its state. Tasks and the last failure are included if `complete` or the request says so.
-    pub(super) fn app(&self, name: &str, complete: bool) -> Value {
-        let [staged, running, healthy, unhealthy] = counts(self.jobs.tasks(name));
-        let failure = self
+    pub(super) fn app(&self, name: &JobId, complete: bool) -> Value {
+        let [staged, running, healthy, unhealthy] = counts(self.caller.jobs.tasks(name));
+        let failure = self.caller
             .jobs
             .last_failure(name)
             .filter(|_| complete || self.embeds("lastTaskFailure") || self.embeds("failures"));
@@ -91,7 +94,7 @@ impl ApiCall<'_> {
             "tasksHealthy": healthy,
             "tasksUnhealthy": unhealthy,
             "deployments": self.deployments_of(name).map(|id| json!({ "id": id })).collect::<Value>(),
-            "tasks": (complete || self.embeds("tasks")).then(|| self.jobs.tasks(name).map(|task| self.task(name, task)).collect::<Value>()),
+            "tasks": (complete || self.embeds("tasks")).then(|| self.caller.jobs.tasks(name).map(|task| self.task(name, task)).collect::<Value>()),
             "taskStats": self.embeds("taskStats").then(|| self.task_statistics(name)),
             "lastTaskFailure": failure.map(|task| json!({
                 "appId": format!("/{name}"),
@@ -101,20 +104,20 @@ impl ApiCall<'_> {
                 "taskId": task.id,
                 "slaveId": task.agent_id,
                 "timestamp": task.ended_at.map(format_time),
-                "version": self.jobs.tables().versions.get(&key(name, task.version)).map(|version| format_time(version.at)),
+                "version": self.caller.jobs.find_version(name, task.version).map(|version| format_time(version.at)),
             })),
         });
-        merged(definition(self.jobs.current(name)), state)
+        merged(definition(self.caller.jobs.current(name)), state)
     }
 
-    fn task_statistics(&self, name: &str) -> Value {
-        let version = self.jobs.current(name);
+    fn task_statistics(&self, name: &JobId) -> Value {
+        let version = self.caller.jobs.current(name);
         let of = |is_member: &dyn Fn(&&Instance) -> bool| {
-            let tasks = self.jobs.tasks(name).filter(is_member);
+            let tasks = self.caller.jobs.tasks(name).filter(is_member);
             let [staged, running, healthy, unhealthy] = counts(tasks.clone());
             // The oldest task comes first.
             let ages: Vec<f64> =
-                tasks.map(|task| self.jobs.now().since(task.launched_at).as_secs_f64()).collect();
+                tasks.map(|task| self.caller.jobs.now().since(task.launched_at).as_secs_f64()).collect();
             Some(json!({ "stats": {
                 "counts": { "staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy },
                 "lifeTime": { "medianSeconds": ages.get(ages.len() / 2)?, "averageSeconds": ages.iter().sum::<f64>() / ages.len() as f64 },

@@ -8,8 +8,14 @@ enum Lexeme {
     Sign(char),
 }
 
-/// A label that must exist, values, and whether its value must be among them or not.
-type Term = (String, Vec<String>, bool);
+/// A condition for a label, which must exist.
+#[derive(Debug)]
+struct Term {
+label: String,
+values: Vec<String>,
+/// Whether the value of the label must be among the values, or must not.
+wanted: bool,
+}
 
 /// Conditions that all must hold.
 #[derive(Debug)]
@@ -51,14 +57,14 @@ impl LabelSelector {
                 }
                 _ => (Vec::new(), false, tail),
             };
-            terms.push((label.clone(), values, wanted));
+            terms.push(Term { label: label.clone(), values, wanted });
             rest = if tail.is_empty() { tail } else { tail.strip_prefix(&[Sign(',')])? };
         }
         rest.is_empty().then_some(Self(terms))
     }
 
     pub(super) fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.0.iter().all(|(label, values, wanted)| {
+        self.0.iter().all(|Term { label, values, wanted }| {
             labels.get(label).is_some_and(|value| values.contains(value) == *wanted)
         })
     }
