@@ -1,10 +1,11 @@
 use access::Acls;
+//! The adapters on a model of a cluster, also together with Meseta's own API.
+
+use access::Acls;
+use jobs::model::{self, ModelCluster, variable};
 use libactor::http::HttpRequest;
 use libactor::{Identity, Random};
 use serde_json::{Value, json};
-
-use super::{ApiCall, EventBus};
-use crate::core::tests::{ModelCluster, variable};
 
 struct ApiClient {
     cluster: ModelCluster,
@@ -25,24 +26,10 @@ impl ApiClient {
     }
 
     fn send(&mut self, line: &str, body: Value) -> (u16, String) {
-        let (method, target) = line.split_once(' ').unwrap();
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let (actor, path) = path[1..].split_once('/').unwrap();
-        let request = HttpRequest {
-            actor: actor.into(),
-            path: format!("/{path}"),
-            query: query
-                .split('&')
-                .filter_map(|pair| pair.split_once('='))
-                .map(|(name, value)| (name.into(), value.into()))
-                .collect(),
-            body: body.to_string().into(),
-            identity: self.identity.clone(),
-            ..HttpRequest::for_test(method.parse().unwrap(), target)
-        };
-        let response =
-            ApiCall::new(self.cluster.jobs.at(self.cluster.now), &request, &self.acls, request.peer)
-                .respond(&mut EventBus::default());
+        let request = model::request(line, body.to_string().into()).unwrap();
+        let request = HttpRequest { identity: self.identity.clone(), ..request };
+        let jobs = self.cluster.jobs.at(self.cluster.now);
+        let response = model::respond(jobs, &self.acls, &crate::adapters(), request);
         self.ignored = response
             .headers
             .get("meseta-ignored-fields")
@@ -147,13 +134,13 @@ fn chronos_jobs_have_the_time_zones_of_java_and_name_their_files() {
         client.expect(204, "POST /v1/scheduler/iso8601", job(zone));
         client.cluster.run(1);
         assert_eq!(
-            client.cluster.jobs.explain("a"),
+            client.cluster.jobs.explain(&"a".into()),
             format!("next run at 2030-07-01T{time}:00.000Z"),
             "{zone}"
         );
     }
     assert_eq!(client.ignored, "");
-    assert_eq!(client.cluster.jobs.current("a").spec.fetch[0].output_file.as_deref(), Some("input.dat"));
+    assert_eq!(client.cluster.jobs.current(&"a".into()).spec.fetch[0].output_file.as_deref(), Some("input.dat"));
     for zone in ["XYZ", "GMT+", "GMT+99", "GMT+é1"] {
         client.expect(400, "POST /v1/scheduler/iso8601", job(zone));
     }
@@ -238,14 +225,14 @@ fn jobs_need_the_permissions_of_a_framework() {
         { "principals": { "type": "ANY" }, "users": { "type": "NONE" } },
     ]);
     client.acls = json!({ "run_tasks": rules, "view_tasks": rules }).to_string().parse().unwrap();
-    let file = |user| json!({ "file": json!({ "name": "a", "type": "batch", "command": "x", "user": user }).to_string() });
+    let file = |user| json!({ "job": { "name": "a", "type": "batch", "command": "x", "user": user } });
     for (role, user, status) in
         [("viewer", "alice", 403), ("framework", "root", 403), ("framework", "alice", 200)]
     {
         client.identity = Identity::verified(role, Some("alice".into()));
-        client.expect(status, "POST /jobs/submit", file(user));
+        client.expect(status, "POST /meseta/v1/jobs/submit", file(user));
     }
-    assert_eq!(client.cluster.jobs.current("a").tenant().principal.as_deref(), Some("alice"));
+    assert_eq!(client.cluster.jobs.current(&"a".into()).tenant().principal.as_deref(), Some("alice"));
     client.expect(403, "POST /v2/apps", json!({ "id": "b", "cmd": "x", "user": "root" }));
     client.expect(
         403,
@@ -253,15 +240,15 @@ fn jobs_need_the_permissions_of_a_framework() {
         json!({ "name": "c", "command": "x", "schedule": "R//P1D", "runAsUser": "root" }),
     );
     client.identity = Identity::verified("framework", Some("bob".into()));
-    assert_eq!(client.get("/jobs/list"), json!({ "jobs": [] }));
-    client.expect(404, "GET /jobs/status?name=a", Value::Null);
+    assert_eq!(client.get("/meseta/v1/jobs"), json!({ "jobs": [] }));
+    client.expect(404, "GET /meseta/v1/jobs/status?name=a", Value::Null);
     client.acls = Acls::default();
-    client.expect(403, "POST /jobs/stop", json!({ "name": "a" }));
-    client.expect(403, "POST /jobs/submit", file("bob"));
+    client.expect(403, "POST /meseta/v1/jobs/change", json!({ "name": "a", "action": "stop" }));
+    client.expect(403, "POST /meseta/v1/jobs/submit", file("bob"));
     client.identity = Identity::verified("viewer", Some("bob".into()));
     client.expect(403, "POST /v2/groups", json!({ "id": "g" }));
     client.identity = Identity::verified("operator", Some("bob".into()));
-    client.expect(200, "POST /jobs/stop", json!({ "name": "a" }));
+    client.expect(200, "POST /meseta/v1/jobs/change", json!({ "name": "a", "action": "stop" }));
 }
 
 #[test]
@@ -269,24 +256,10 @@ fn job_without_a_user_runs_as_its_submitter_also_after_updates_of_others() {
     let mut client = ApiClient::new();
     client.identity = Identity::verified("framework", Some("alice".into()));
     client.expect(201, "POST /v2/apps", json!({ "id": "a", "cmd": "x" }));
-    assert_eq!(client.cluster.jobs.current("a").spec.user, "alice");
+    assert_eq!(client.cluster.jobs.current(&"a".into()).spec.user, "alice");
     client.identity = Identity::Trusted;
     client.expect(200, "PUT /v2/apps/a?force=true", json!({ "cmd": "y" }));
-    assert_eq!(client.cluster.jobs.current("a").spec.user, "alice");
-}
-
-#[test]
-fn repeated_request_takes_effect_once() {
-    let mut client = ApiClient::new();
-    for token in ["1", "1", "2"] {
-        client.expect(
-            200,
-            "POST /jobs/submit",
-            json!({ "file": "name='a'\ntype='batch'\ncommand='exit 0'", "token": token }),
-        );
-        client.cluster.run(3);
-    }
-    assert_eq!(client.cluster.launched.len(), 2);
+    assert_eq!(client.cluster.jobs.current(&"a".into()).spec.user, "alice");
 }
 
 #[test]
@@ -296,12 +269,12 @@ fn small_requests_cause_little_work() {
         [vec!["a LIKE .{99}".to_owned(); 10_000], vec![format!("a LIKE {}", "x".repeat(60_000))]]
     {
         let (_, reason) = client
-            .send("POST /jobs/plan", json!({ "file": json!({ "constraints": constraints }).to_string() }));
+            .send("POST /meseta/v1/jobs/plan", json!({ "job": { "constraints": constraints } }));
         assert!(reason.contains("64 constraints of 1024 bytes"), "{reason}");
     }
     assert!(client.send("PUT /v2/apps", vec![app(); 2001].into()).1.contains("at most 2000 constraints"));
-    let file = format!("{}name='a..b'\ntype='batch'\ncommand='{}'", " ".repeat(500_000), "x".repeat(300_000));
-    client.expect(400, "POST /jobs/plan", json!({ "file": file }));
+    let job = json!({ "name": "a..b", "type": "batch", "command": "x".repeat(300_000) });
+    client.expect(400, "POST /meseta/v1/jobs/plan", json!({ "job": job }));
     client.send(
         "POST /v2/apps",
         json!({ "id": "a", "secrets": { "k".repeat(100_000): { "source": "s", "odd": 1 } } }),
@@ -318,7 +291,7 @@ fn service_cannot_take_the_traffic_of_another_principal() {
     client.identity = Identity::verified("framework", Some("bob".into()));
     client.expect(403, "POST /v2/apps", app("a", "HAPROXY_0_VHOST", "x,Shop.example"));
     client.expect(403, "POST /v2/apps", app("a", "HAPROXY_0_PORT", "010000"));
-    client.expect(403, "POST /jobs/submit", json!({ "file": "name='shop-'\ntype='batch'\ncommand='x'" }));
+    client.expect(403, "POST /meseta/v1/jobs/submit", json!({ "job": { "name": "shop-", "type": "batch", "command": "x" } }));
     client.expect(201, "POST /v2/apps", app("a", "HAPROXY_0_VHOST", "bob.example"));
 }
 
@@ -370,26 +343,31 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
             json!({ "name": "a", "command": "exit 0", "schedule": "R//PT2S", "cpus": "1" }),
         ),
         (
-            "POST /jobs/submit".into(),
+            "POST /meseta/v1/jobs/submit".into(),
             file("service", json!({ "instances": 2, "volumes": [{ "path": "d", "size": 1 }] })),
         ),
         (
-            "POST /jobs/submit".into(),
+            "POST /meseta/v1/jobs/submit".into(),
             file("service", json!({ "instances": 3, "update": { "canaries": 1, "deadline": 3 } })),
         ),
         (
-            "POST /jobs/submit".into(),
+            "POST /meseta/v1/jobs/submit".into(),
             file("service", json!({ "single": true, "update": { "auto_rollback": false, "deadline": 3 } })),
         ),
-        ("POST /jobs/submit".into(), file("batch", json!({ "array": "1-3", "retries": 1 }))),
-        ("POST /jobs/plan".into(), file("batch", json!({ "nodes": 2, "ports": [{}] }))),
+        ("POST /meseta/v1/jobs/submit".into(), file("batch", json!({ "array": "1-3", "retries": 1 }))),
+        ("POST /meseta/v1/jobs/plan".into(), file("batch", json!({ "nodes": 2, "ports": [{}] }))),
     ];
-    for verb in ["scale", "stop", "restart", "rollback", "promote", "remove", "trigger"] {
-        requests.extend(["a", "a:1"].map(|name| {
-            (format!("POST /jobs/{verb}"), json!({ "name": name, "instances": 1, "volumes": true }))
-        }));
+    let actions = json!([
+        { "scale": { "instances": 1 } }, "stop", "restart", { "rollback": {} }, "promote",
+        { "remove": { "volumes": true } }, "trigger", { "signal": "SIGUSR1" },
+    ]);
+    for action in crate::json::items(&actions) {
+        for name in ["a", "a:1"] {
+            requests.push(("POST /meseta/v1/jobs/change".to_owned(), json!({ "name": name, "action": action })));
+        }
     }
-    let reads = "jobs/status?name=a jobs/list jobs/endpoints v2/groups v2/queue v2/deployments v2/pods/::status v1/scheduler/graph/csv";
+    let reads = "meseta/v1/jobs/status?name=a meseta/v1/jobs meseta/v1/jobs/endpoints v2/groups v2/queue \
+                 v2/deployments v2/pods/::status v1/scheduler/graph/csv";
     requests.extend(reads.split(' ').map(|path| (format!("GET /{path}"), Value::Null)));
     requests.extend(
         ["v2/groups?force=true", "v2/apps/a/tasks?wipe=true"]
@@ -400,7 +378,7 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
         let (line, mut body) = requests[random.below(requests.len() as u64) as usize].clone();
         (0..random.below(2)).for_each(|_| mutate(&mut body, &mut random));
         client
-            .send(&line, if body.get("type").is_some() { json!({ "file": body.to_string() }) } else { body });
+            .send(&line, if body.get("type").is_some() { json!({ "job": body }) } else { body });
         client.cluster.run(random.below(2));
     }
     assert!(client.cluster.launched.len() > 300, "{}", client.cluster.launched.len());
@@ -426,7 +404,8 @@ fn named_user_replaces_that_of_the_image_and_the_submitter_does_not() {
         ("", None),
     ] {
         let file = format!("name = 'a'\ntype = 'service'\nimage = 'app'\n{fields}");
-        let command = first_command("POST /jobs/submit", json!({ "file": file, "default_user": "bob" }));
+        let job = api::job_file::JobSpec::parse(&file).unwrap();
+let command = first_command("POST /meseta/v1/jobs/submit", json!({ "job": job, "default_user": "bob" }));
         assert_eq!(command.user.as_deref(), expected, "{fields}");
     }
     for kind in ["MESOS", "DOCKER"] {
@@ -437,33 +416,3 @@ fn named_user_replaces_that_of_the_image_and_the_submitter_does_not() {
     }
 }
 
-#[test]
-fn program_in_docker_does_not_get_its_own_name_as_an_argument() {
-    for (fields, program, first_argument) in [("", "echo", "hi"), ("cwd = '/srv'", "/bin/sh", "-c")] {
-        let file = format!(
-            "name = 'a'\ntype = 'batch'\nimage = 'app'\ndocker = {{}}\ncommand = ['echo', 'hi']\n{fields}"
-        );
-        let protocol::Command::Argv { path, arguments } =
-            first_command("POST /jobs/submit", json!({ "file": file })).command
-        else {
-            panic!("a list needs no shell");
-        };
-        assert_eq!(path, program);
-        assert_eq!(arguments[0], first_argument);
-    }
-}
-
-#[test]
-fn status_names_the_build_of_a_version() {
-    let mut client = ApiClient::new();
-    client.cluster.build = Some('a');
-    client.expect(
-        200,
-        "POST /jobs/submit",
-        json!({ "file": "name = 'a'\ntype = 'service'\nimage = 'app:1'" }),
-    );
-    client.cluster.run(2);
-    let job = client.get("/jobs/status?name=a");
-    assert_eq!(job["images"], json!([format!("app:1@sha256:{}", "a".repeat(64))]));
-    assert_eq!(job["versions"][0]["images"], job["images"]);
-}

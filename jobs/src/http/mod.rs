@@ -18,7 +18,7 @@ mod native;
 mod routes;
 #[cfg(test)]
 mod tests;
-mod views;
+pub(crate) mod views;
 
 use access::{Level, Subject};
 use api::{ApiError, ErrorCode};

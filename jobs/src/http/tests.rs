@@ -1,0 +1,150 @@
+//! Meseta's own API on a model of a cluster. The tests of the crate `marathon` cover the permissions of all APIs.
+
+use access::Acls;
+use api::job_file::JobSpec;
+use api::jobs::{self, JobDetails, JobSummary, JobUpdate, Revision, SubmitRequest, WaitReason};
+use api::{ApiError, ErrorCode};
+use libactor::Identity;
+use libactor::http::HttpRequest;
+use protocol::TaskState;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::model::{self, ModelCluster};
+
+fn job(lines: &str) -> SubmitRequest {
+    SubmitRequest::new(JobSpec::parse(&format!("name='a';{lines}").replace(';', "\n")).unwrap())
+}
+
+impl ModelCluster {
+    fn send<T: DeserializeOwned>(&mut self, request: HttpRequest) -> Result<T, ApiError> {
+        let (status, text) = model::respond(self.jobs.at(self.now), &Acls::default(), &[], request).status_and_text();
+        if status != 200 {
+            return Err(ApiError::from_response(status, text.as_bytes()));
+        }
+        Ok(serde_json::from_str(&text).unwrap())
+    }
+
+    fn get<T: DeserializeOwned>(&mut self, path: &str, query: &str) -> T {
+        self.send(model::request(&format!("GET {path}?{query}"), Vec::new()).unwrap()).unwrap()
+    }
+
+    fn post(&mut self, path: &str, body: &impl Serialize) -> Result<Value, ApiError> {
+        self.send(model::request(&format!("POST {path}"), serde_json::to_vec(body).unwrap()).unwrap())
+    }
+
+    fn changes_since(&mut self, revision: &Revision) -> JobUpdate {
+        self.get(jobs::WATCH, &format!("name=a&tasks=true&after={}", revision.0))
+    }
+}
+
+#[test]
+fn repeated_request_takes_effect_once() {
+    let cluster = &mut ModelCluster::new(1);
+    for token in ["1", "1", "2"] {
+        let request = SubmitRequest { token: Some(token.to_owned()), ..job("type='batch';command='exit 0'") };
+        cluster.post(jobs::SUBMIT, &request).unwrap();
+        cluster.run(3);
+    }
+    assert_eq!(cluster.launched.len(), 2);
+}
+
+#[test]
+fn repeated_submission_of_an_attached_job_is_no_conflict() {
+    let cluster = &mut ModelCluster::new(1);
+    let request = job("type='batch';command='x'").with_lease(jobs::MAX_LEASE);
+    let with_token = |token: &str| SubmitRequest { token: Some(token.to_owned()), ..request.clone() };
+    cluster.post(jobs::SUBMIT, &with_token("1")).unwrap();
+    cluster.post(jobs::SUBMIT, &with_token("1")).unwrap();
+    assert_eq!(cluster.post(jobs::SUBMIT, &with_token("2")).unwrap_err().code, ErrorCode::Conflict);
+}
+
+#[test]
+fn only_the_owner_renews_a_lease() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.post(jobs::SUBMIT, &job("type='batch';command='x'").with_lease(jobs::MIN_LEASE)).unwrap();
+    let renewal = model::request(&format!("POST {}", jobs::RENEW), r#"{"name":"a"}"#.into()).unwrap();
+    let of_bob = HttpRequest { identity: Identity::verified("framework", Some("bob".into())), ..renewal.clone() };
+    assert_eq!(cluster.send::<Value>(of_bob).unwrap_err().code, ErrorCode::Forbidden);
+    cluster.send::<Value>(renewal).unwrap();
+}
+
+#[test]
+fn refusals_have_codes() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.post(jobs::SUBMIT, &job("type='batch';command='x'")).unwrap();
+    let without_effect = json!({ "name": "b", "type": "batch", "command": "x", "restart": { "delay": 9 } });
+    for (path, body, code) in [
+        (jobs::SUBMIT, json!({ "job": "name = 'b'" }), ErrorCode::InvalidRequest),
+        (jobs::SUBMIT, json!({ "job": without_effect }), ErrorCode::InvalidRequest),
+        (jobs::CHANGE, json!({ "name": "a", "action": "explode" }), ErrorCode::InvalidRequest),
+        (jobs::CHANGE, json!({ "name": "a", "action": { "remove": { "all": true } } }), ErrorCode::InvalidRequest),
+        (jobs::CHANGE, json!({ "name": "b", "action": "stop" }), ErrorCode::NotFound),
+        (jobs::CHANGE, json!({ "name": "a", "action": "restart" }), ErrorCode::Conflict),
+        (jobs::STATUS, json!({}), ErrorCode::MethodNotAllowed),
+    ] {
+        assert_eq!(cluster.post(path, &body).unwrap_err().code, code, "{body}");
+    }
+}
+
+#[test]
+fn watch_lists_the_tasks_that_have_changed() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.post(jobs::SUBMIT, &job("type='batch';command='exit 0'")).unwrap();
+    cluster.run(3);
+    cluster.post(jobs::SUBMIT, &job("type='batch';command='x';array='0-1'")).unwrap();
+    cluster.run(1);
+    let first: JobUpdate = cluster.get(jobs::WATCH, "name=a&tasks=true");
+    assert_eq!(first.tasks.len(), 2, "the task of the earlier job must be missing");
+    assert_eq!(first.tasks[0].agent_address.as_deref(), Some("10.0.0.0:5051"));
+    assert_eq!(cluster.changes_since(&first.revision).tasks, []);
+
+    cluster.report(&first.tasks[1].id, TaskState::Failed, |status| status.exit_status = Some(3));
+    cluster.run(1);
+    let second = cluster.changes_since(&first.revision);
+    let [failed] = &second.tasks[..] else { panic!("one task must have changed: {second:?}") };
+    assert_eq!(failed.index, 1);
+    assert_eq!(failed.exit_status, Some(3));
+
+    cluster.fail_over();
+    assert_eq!(cluster.changes_since(&second.revision).tasks.len(), 2);
+}
+
+#[test]
+fn waiting_job_names_the_question_for_the_master() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.post(jobs::SUBMIT, &job("type='batch';command='x';resources.cpus=9")).unwrap();
+    cluster.run(1);
+    let summary: JobSummary = cluster.get(jobs::SUMMARY, "name=a");
+    assert_eq!(summary.waiting, Some(WaitReason::NeverFits));
+    let wanted = summary.wanted_offer.unwrap();
+    assert!(cluster.jobs.tables().frameworks.contains_key(&wanted.framework_id));
+    assert_eq!(protocol::Resources::parse(&wanted.resources), protocol::Resources::parse("cpus:9;mem:128"));
+}
+
+#[test]
+fn program_in_docker_does_not_get_its_own_name_as_an_argument() {
+    for (fields, program, first_argument) in [("", "echo", "hi"), ("cwd='/srv'", "/bin/sh", "-c")] {
+        let cluster = &mut ModelCluster::new(1);
+        let request = job(&format!("type='batch';image='app';docker={{}};command=['echo','hi'];{fields}"));
+        cluster.post(jobs::SUBMIT, &request).unwrap();
+        cluster.run(2);
+        let protocol::Command::Argv { path, arguments } = cluster.launched[0].command.clone().unwrap().command else {
+            panic!("a list needs no shell");
+        };
+        assert_eq!(path, program);
+        assert_eq!(arguments[0], first_argument);
+    }
+}
+
+#[test]
+fn status_names_the_build_of_a_version() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.build = Some('a');
+    cluster.post(jobs::SUBMIT, &job("type='service';image='app:1'")).unwrap();
+    cluster.run(2);
+    let details: JobDetails = cluster.get(jobs::STATUS, "name=a");
+    assert_eq!(details.images, [format!("app:1@sha256:{}", "a".repeat(64))]);
+    assert_eq!(details.versions[0].images, details.images);
+}

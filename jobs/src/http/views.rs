@@ -15,7 +15,7 @@ use crate::time::seconds;
 
 /// The effort that a summary spends on the reason why a job waits for resources.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Depth {
+pub(crate) enum Depth {
     /// Try the job's next task on every agent.
     InspectAgents,
     /// Report only that the job waits.
@@ -47,7 +47,7 @@ fn state(jobs: &Jobs, name: &JobId) -> JobState {
     }
 }
 
-pub(super) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
+pub(crate) fn summary(jobs: &Jobs, name: &JobId, depth: Depth) -> JobSummary {
     let job = &jobs.tables().jobs[name];
     let version = jobs.current(name);
     let spec = &version.spec;

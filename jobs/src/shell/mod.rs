@@ -7,6 +7,8 @@ mod actor;
 mod agents;
 mod requests;
 mod server;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -213,32 +215,5 @@ driver.start();
                 feed(shell, Input::Persisted { bytes: storage.bytes() }).await?;
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use libactor::http::{HttpRequest, Method};
-    use libactor::{Identity, NodeConfig};
-
-    use super::*;
-
-    async fn standby() -> (Node, Arc<JobsService>) {
-        let node = Node::bind(NodeConfig::default()).await.unwrap();
-        let config = JobsConfig { masters: String::new(), history: Duration::ZERO, acls: Arc::default(), adapters: Vec::new() };
-        let service = JobsService::install(&node, config).unwrap();
-        (node, service)
-    }
-
-    #[libactor::test]
-    async fn standbys_that_name_each_other_forward_a_request_once() {
-        let (first_node, first) = standby().await;
-        let (second_node, second) = standby().await;
-        first.stand_by(Some(second_node.address()));
-        second.stand_by(Some(first_node.address()));
-        let request =
-            HttpRequest { identity: Identity::Trusted, ..HttpRequest::for_test(Method::GET, api::jobs::LIST) };
-        let (status, text) = first_node.serve_http(request).await.status_and_text();
-        assert!(status == 503 && text.contains("the masters disagree"), "{status} {text}");
     }
 }

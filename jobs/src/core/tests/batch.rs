@@ -1,7 +1,7 @@
 use protocol::{Reason, TaskState};
 
 use super::JobResult::{Failed, Succeeded};
-use super::{ModelCluster, command, variable};
+use super::{id, ModelCluster, command, variable};
 
 fn launched(cluster: &ModelCluster, name: &str) -> String {
     cluster.launched.iter().map(|task| variable(task, name)).collect::<Vec<_>>().join(" ")
@@ -16,7 +16,7 @@ fn array_runs_each_index_once_within_its_limit() {
         cluster.fail_over();
         cluster.run(1);
     }
-    assert_eq!((launched(cluster, "MESETA_INDEX").as_str(), cluster.extremes.1), ("1 4 8 12 16 20 21", 2));
+    assert_eq!((launched(cluster, "MESETA_INDEX").as_str(), cluster.max_running), ("1 4 8 12 16 20 21", 2));
     assert_eq!(cluster.result("sim"), Some(Succeeded));
     cluster.run(3700);
     assert_eq!(cluster.store.len(), 1, "the history must expire");
@@ -26,7 +26,7 @@ fn array_runs_each_index_once_within_its_limit() {
 fn waiting_array_tasks_have_no_records() {
     let cluster = &mut ModelCluster::new(1);
     cluster.submit("sim", "batch", "command='x';array='1-5000000%2'", 2);
-    cluster.jobs.scale("sim", 3).unwrap();
+    cluster.jobs.scale(&id("sim"), 3).unwrap();
     cluster.run(1);
     assert!(cluster.launched.len() == 3 && cluster.storage.bytes() < 10_000, "{}", cluster.storage.bytes());
 }

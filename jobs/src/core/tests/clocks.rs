@@ -46,7 +46,7 @@ fn schedule_continues_after_a_clock_was_ahead() {
             }
             assert_eq!(cluster.launches_in(185), 3, "{schedule}, {is_submitted_before}, {fails_over}");
             let events = &cluster.jobs.tables.jobs["tick"].events;
-            assert!(events.iter().any(|(_, event)| event.contains("a clock that was ahead")), "{events:?}");
+            assert!(events.iter().any(|event| event.message.contains("a clock that was ahead")), "{events:?}");
         }
     }
 }
@@ -60,7 +60,7 @@ fn small_difference_between_leaders_repeats_no_run_and_is_reported() {
     assert_eq!(cluster.launches_in(320), 0);
     assert_eq!(cluster.launches_in(20), 1);
     let events = &cluster.jobs.tables.jobs["tick"].events;
-    assert!(events.iter().any(|(_, event)| event.starts_with("waits until")), "{events:?}");
+    assert!(events.iter().any(|event| event.message.starts_with("waits until")), "{events:?}");
 }
 
 #[test]

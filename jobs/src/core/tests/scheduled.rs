@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use protocol::TaskState;
 
-use super::{ModelCluster, variable};
+use super::{id, ModelCluster, variable};
 
 /// Returns the minutes and seconds for which runs were launched.
 fn times(cluster: &ModelCluster) -> String {
@@ -59,8 +59,8 @@ fn overlapping_runs_follow_their_policy() {
         );
         cluster.report(&cluster.first_task(), TaskState::Finished, |_| {});
         cluster.run(2);
-        assert_eq!((times(cluster).as_str(), cluster.extremes.1), (expected, at_once), "{overlap}");
-        cluster.jobs.remove("tick");
+        assert_eq!((times(cluster).as_str(), cluster.max_running), (expected, at_once), "{overlap}");
+        cluster.jobs.remove(&id("tick"));
         cluster.run(1);
         assert!(cluster.running.is_empty() && cluster.jobs.tables.jobs.is_empty());
     }
@@ -73,7 +73,7 @@ fn child_runs_once_for_each_round_of_its_parents() {
         cluster.submit(name, "scheduled", &format!("command='exit 0';schedule.{schedule}"), 0);
     }
     for name in ["a", "a", "b", "b"] {
-        cluster.jobs.start_run(name, cluster.now, "").unwrap();
+        cluster.jobs.start_run(&id(name), cluster.now, "").unwrap();
         cluster.run(4);
         cluster.fail_over();
     }

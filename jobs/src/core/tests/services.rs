@@ -1,6 +1,6 @@
 use protocol::{Reason, TaskState};
 
-use super::{ModelCluster, command, submission, variable};
+use super::{id, ModelCluster, command, submission, variable};
 
 fn web(cluster: &mut ModelCluster, command: &str, more: &str, seconds: u64) {
     cluster.submit(
@@ -31,7 +31,7 @@ fn updates_stay_within_their_bounds_through_failovers() {
             cluster.fail_over();
         }
         assert_eq!(
-            (cluster.extremes, cluster.census(command)),
+            (cluster.extremes(), cluster.census(command)),
             (extremes, vec!["v2"; size].join(" ")),
             "{policy}"
         );
@@ -52,7 +52,7 @@ fn no_instance_makes_room_in_vain_or_below_an_explicit_minimum() {
         let cluster = &mut ModelCluster::new(1);
         web(cluster, "v1", "resources.cpus=4", 5);
         web(cluster, "v2", more, 30);
-        assert_eq!(cluster.extremes, (1, 1));
+        assert_eq!(cluster.extremes(), (1, 1));
         cluster.assert_explains("web", reason);
     }
 }
@@ -78,7 +78,7 @@ fn paused_update_restores_the_capacity_with_the_stable_version() {
     let cluster = &mut ModelCluster::new(2);
     web(cluster, "v1", "instances=4", 5);
     web(cluster, "sick", "instances=4;update={deadline='20s',auto_rollback=false,min_healthy=2}", 30);
-    assert_eq!((cluster.census(command).as_str(), cluster.extremes.0), ("v1 v1 v1 v1", 2));
+    assert_eq!((cluster.census(command).as_str(), cluster.min_serving), ("v1 v1 v1 v1", 2));
     cluster.assert_explains("web", "has not passed its readiness check");
 }
 
@@ -91,7 +91,7 @@ fn canaries_wait_for_their_promotion() {
     cluster.running.clone().keys().for_each(|id| cluster.report(id, TaskState::Failed, |_| {}));
     cluster.run(10);
     assert_eq!(cluster.census(command), "v1 v1 v2");
-    cluster.jobs.promote("web").unwrap();
+    cluster.jobs.promote(&id("web")).unwrap();
     cluster.run(20);
     assert_eq!(cluster.census(command), "v2 v2");
     web(cluster, "v3", "instances=2;update={canaries=1,auto_promote=true}", 20);
@@ -169,7 +169,7 @@ fn instances_return_to_their_volumes_until_the_job_is_removed() {
             .to_string()
             .contains("has persistent volumes")
     );
-    cluster.jobs.remove("web");
+    cluster.jobs.remove(&id("web"));
     cluster.run(70);
     assert_eq!(cluster.agents, empty);
     assert_eq!(cluster.store.keys().collect::<Vec<_>>(), ["jobs/0-fence"]);
@@ -182,7 +182,7 @@ fn service_ports_are_unique_and_stable() {
     cluster.submit("b", "service", "command='x';ports=[{},{service_port=10001}]", 1);
     cluster.submit("a", "service", "command='x';ports=[{name='admin'},{name='http'}]", 1);
     assert_eq!(
-        ["a", "b"].map(|name| cluster.jobs.current(name).service_ports.clone()),
+        ["a", "b"].map(|name| cluster.jobs.current(&id(name)).service_ports.clone()),
         [[10003, 10000], [10002, 10001]]
     );
     let refusal = cluster.try_submit("c", "service", "command='x';ports=[{service_port=10000}]").unwrap_err();
@@ -203,7 +203,7 @@ fn plans_agree_with_the_scheduler_and_name_the_obstacle() {
         let plan = cluster.jobs.plan(submission("new", "service", &lines)).unwrap();
         assert!(plan.message.contains(reason) && !plan.fits, "{plan:?}");
         cluster.submit("new", "service", &lines, 3);
-        assert_eq!([plan.placements.values().sum(), cluster.jobs.tasks("new").count()], [placed; 2]);
+        assert_eq!([plan.placements.values().sum(), cluster.jobs.tasks(&id("new")).count()], [placed; 2]);
         cluster.assert_explains("new", reason);
     }
 }
@@ -212,13 +212,13 @@ fn plans_agree_with_the_scheduler_and_name_the_obstacle() {
 fn teardown_of_the_framework_stops_its_jobs() {
     let cluster = &mut ModelCluster::new(1);
     web(cluster, "v1", "single=true", 5);
-    let (id, _) = cluster.running.pop_first().unwrap().1;
+    let framework_id = cluster.running.pop_first().unwrap().1.framework_id;
     cluster
         .inputs
-        .push_back(super::Input::Driver(id, super::Callback::Error("Framework has been removed".into())));
+        .push_back(super::Input::Driver(framework_id, super::Callback::Error("Framework has been removed".into())));
     cluster.run(5);
     assert_eq!((cluster.result("web"), cluster.launched.len()), (Some(super::JobResult::Stopped), 1));
-    cluster.jobs.restart("web").unwrap();
+    cluster.jobs.restart(&id("web")).unwrap();
     cluster.run(5);
     assert_eq!(cluster.census(command), "v1");
 }

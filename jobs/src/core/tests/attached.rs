@@ -1,0 +1,100 @@
+//! Jobs with a lease.
+
+use std::time::Duration;
+
+use protocol::output::{ATTACHED, MODE_VARIABLE};
+use protocol::{Reason, TaskState};
+
+use super::JobResult::{Failed, Stopped, Succeeded};
+use super::{LaunchFailure, ModelCluster, Refusal, Submission, id, submission, variable};
+use crate::limits::MAX_ENDED_ATTACHED;
+
+const LEASE: Duration = Duration::from_secs(10);
+
+fn attach(cluster: &mut ModelCluster, name: &str, kind: &str, lines: &str) -> Result<(), Refusal> {
+    cluster.jobs.at(cluster.now).submit(vec![Submission { lease: Some(LEASE), ..submission(name, kind, lines) }])
+}
+
+#[test]
+fn lease_needs_a_new_batch_job() {
+    let cluster = &mut ModelCluster::new(1);
+    assert!(matches!(attach(cluster, "web", "service", "command='x'"), Err(Refusal::Invalid(_))));
+    attach(cluster, "run", "batch", "command='exit 0'").unwrap();
+    assert!(matches!(attach(cluster, "run", "batch", "command='exit 0'"), Err(Refusal::Conflict(_))));
+    cluster.run(3);
+    attach(cluster, "run", "batch", "command='exit 0'").unwrap();
+    cluster.run(3);
+    assert_eq!(cluster.launched.len(), 2);
+    for lease in [Duration::ZERO, Duration::MAX] {
+        let submission = Submission { lease: Some(lease), ..submission("odd", "batch", "command='x'") };
+        assert!(matches!(cluster.jobs.submit(vec![submission]), Err(Refusal::Invalid(_))));
+    }
+}
+
+#[test]
+fn update_retains_the_lease_and_a_restart_has_none() {
+    let cluster = &mut ModelCluster::new(1);
+    attach(cluster, "run", "batch", "command='x'").unwrap();
+    cluster.submit("run", "batch", "command='x';priority=1", 11);
+    assert_eq!(variable(&cluster.launched[0], MODE_VARIABLE), ATTACHED);
+    assert_eq!(cluster.result("run"), Some(Stopped));
+    cluster.jobs.restart(&id("run")).unwrap();
+    cluster.run(30);
+    assert_eq!(cluster.result("run"), None);
+    let variables = &cluster.launched[1].command.as_ref().unwrap().environment.0;
+    assert!(variables.iter().all(|(name, _)| name != MODE_VARIABLE));
+    assert!(matches!(cluster.jobs.renew(&id("run")), Err(Refusal::Conflict(_))));
+}
+
+#[test]
+fn lease_keeps_its_length_when_the_clock_is_set() {
+    let cluster = &mut ModelCluster::new(1);
+    attach(cluster, "run", "batch", "command='x'").unwrap();
+    cluster.run(2);
+    cluster.now = cluster.now.with_time_of_day(cluster.now + Duration::from_secs(86_400));
+    cluster.run(6);
+    assert_eq!(cluster.result("run"), None);
+    cluster.run(3);
+    assert_eq!(cluster.result("run"), Some(Stopped));
+}
+
+#[test]
+fn task_that_may_have_run_is_not_launched_again() {
+    for (state, reason) in [(TaskState::Killed, Some(Reason::AgentDraining)), (TaskState::Gone, None)] {
+        let cluster = &mut ModelCluster::new(2);
+        attach(cluster, "run", "batch", "command='x'").unwrap();
+        cluster.run(1);
+        cluster.report(&cluster.first_task(), state, |status| status.reason = reason);
+        cluster.run(5);
+        assert_eq!(cluster.result("run"), Some(Failed));
+        assert_eq!(cluster.jobs.tables.jobs["run"].tally.exit_status, api::jobs::exit_status::LOST);
+        assert_eq!(cluster.launched.len(), 1);
+    }
+}
+
+#[test]
+fn task_that_has_not_reached_its_agent_is_launched_again() {
+    for (state, reason) in [(TaskState::Dropped, None), (TaskState::Gone, Some(Reason::Reconciliation))] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.launch_failure = Some(LaunchFailure { starts: false, state, reason });
+        attach(cluster, "run", "batch", "command='exit 0'").unwrap();
+        cluster.run(1);
+        cluster.launch_failure = None;
+        cluster.run(5);
+        assert_eq!(cluster.result("run"), Some(Succeeded));
+    }
+}
+
+#[test]
+fn only_the_newest_ended_jobs_are_retained() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("detached", "batch", "command='exit 0'", 0);
+    for number in 0..MAX_ENDED_ATTACHED + 5 {
+        attach(cluster, &format!("run{number}"), "batch", "command='exit 0'").unwrap();
+        cluster.run(1);
+    }
+    cluster.run(80);
+    let jobs = &cluster.jobs.tables.jobs;
+    assert_eq!(jobs.len(), MAX_ENDED_ATTACHED + 1);
+    assert!(jobs.contains_key("detached") && jobs.contains_key("run5") && !jobs.contains_key("run4"));
+}

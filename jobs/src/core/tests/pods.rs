@@ -1,0 +1,83 @@
+//! Tasks with sidecars.
+
+use protocol::pod::{MemberKind, MemberPolicy, Readiness};
+use protocol::{ResourceLimits, TaskState};
+
+use super::JobResult::{Failed, Stopped, Succeeded};
+use super::{ModelCluster, id};
+
+#[test]
+fn result_of_a_pod_waits_for_all_its_containers() {
+    for (sidecar, own_state, sidecar_state, result, exit_status) in [
+        ("init=true", TaskState::Killed, TaskState::Failed, Failed, 7),
+        ("init=false", TaskState::Finished, TaskState::Finished, Succeeded, 0),
+        ("init=false", TaskState::Failed, TaskState::Killed, Failed, 1),
+        ("may_fail=true", TaskState::Finished, TaskState::Failed, Succeeded, 0),
+        ("main=true", TaskState::Finished, TaskState::Failed, Failed, 7),
+        ("main=true", TaskState::Finished, TaskState::Killed, Failed, 7),
+    ] {
+        let cluster = &mut ModelCluster::new(1);
+        cluster.submit("pod", "batch", &format!("command='x';sidecars=[{{name='s',command='y',{sidecar}}}]"), 1);
+        cluster.report(&cluster.first_task(), own_state, |_| {});
+        cluster.run(1);
+        cluster.fail_over();
+        cluster.run(2);
+        assert_eq!(cluster.result("pod"), None, "{sidecar}");
+        cluster.report(&cluster.first_task(), sidecar_state, |status| status.exit_status = Some(7));
+        cluster.run(1);
+        assert_eq!(cluster.result("pod"), Some(result), "{sidecar}");
+        assert_eq!(cluster.jobs.tables.jobs["pod"].tally.exit_status, exit_status, "{sidecar}");
+    }
+}
+
+#[test]
+fn stop_kills_the_containers_that_outlive_the_first() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.submit("pod", "batch", "command='exit 0';sidecars=[{name='s',command='y',main=true}]", 3);
+    cluster.jobs.stop(&id("pod"));
+    cluster.run(1);
+    assert!(cluster.running.is_empty());
+    assert_eq!(cluster.result("pod"), Some(Stopped));
+}
+
+#[test]
+fn pod_whose_last_container_is_unreachable_runs_again() {
+    let cluster = &mut ModelCluster::new(2);
+    cluster.submit("pod", "batch", "command='exit 0';sidecars=[{name='s',command='y',main=true}]", 3);
+    cluster.partition("a0", |cluster| cluster.run(3));
+    cluster.run(1);
+    assert_eq!(cluster.hosts(), "a1");
+}
+
+#[test]
+fn fields_of_containers_reach_their_tasks() {
+    let cluster = &mut ModelCluster::new(1);
+    let sidecar = "{name='s',command='y',may_fail=true,user='app',tty=true,health={grpc='',port=1}}";
+    let own = "command='x';hostname='shop';share_cgroups=true;limits.mem='1GB';ready.command='true';time_limit=5";
+    cluster.submit("pod", "batch", &format!("{own};sidecars=[{sidecar}]"), 1);
+    let [own, sidecar] = &cluster.launched[..] else { panic!("a pod must have two tasks") };
+
+    let policy = MemberPolicy { readiness: Some(Readiness::Check), ..MemberPolicy::default() };
+    assert_eq!(MemberPolicy::from_labels(&own.labels), Ok(policy));
+    let fields = own.read_unread();
+    assert!(ResourceLimits::from_wire(&fields.limits, &own.resources).unwrap().mem.is_some());
+    assert!(!fields.container.unwrap().linux_info.unwrap().share_cgroups());
+
+    let policy = MemberPolicy { kind: MemberKind::Sidecar, may_fail: true, readiness: None };
+    assert_eq!(MemberPolicy::from_labels(&sidecar.labels), Ok(policy));
+    assert_eq!(sidecar.command.as_ref().unwrap().user.as_deref(), Some("app"));
+    assert_eq!(sidecar.max_completion_time, None);
+    let fields = sidecar.read_unread();
+    assert_eq!(fields.health_check.unwrap().http.unwrap().scheme(), "grpc");
+    let container = fields.container.unwrap();
+    assert!(container.tty_info.is_some() && container.linux_info.is_none() && container.hostname.is_none());
+}
+
+#[test]
+fn rules_of_the_master_apply_at_the_submission() {
+    let cluster = &mut ModelCluster::new(1);
+    for sidecars in ["", "sidecars=[{name='s',command='y'}]"] {
+        let refusal = cluster.try_submit("job", "batch", &format!("command='x';limits.mem=1;{sidecars}")).unwrap_err();
+        assert!(refusal.to_string().contains("greater than or equal to the memory request"), "{refusal}");
+    }
+}

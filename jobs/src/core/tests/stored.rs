@@ -1,0 +1,77 @@
+//! The stored form of the records, which other releases read and write.
+
+use protocol::store::StoreEntry;
+use serde_json::{Value, json};
+
+use super::JobResult::Failed;
+use super::{ModelCluster, id};
+use crate::storage::{LoadError, RecordStorage};
+
+fn record(cluster: &ModelCluster, key: &str) -> Value {
+    serde_json::from_slice(&cluster.store[key].value).unwrap()
+}
+
+fn cluster_with_records() -> ModelCluster {
+    let mut cluster = ModelCluster::new(1);
+    cluster.submit("done", "batch", "command='exit 3'", 0);
+    cluster.submit("db", "service", "command='x';health.command='x';volumes=[{path='data',size=1}]", 0);
+    cluster.submit("pod", "batch", "command='x';sidecars=[{name='s',command='y'}]", 5);
+    cluster
+}
+
+#[test]
+fn keys_and_pairs_have_the_form_of_the_first_release() {
+    let cluster = cluster_with_records();
+    for key in ["versions/db@000000000001", "volumes/db@000000000000", "tasks/db@000000000001", "ended/done@000000000001"] {
+        assert!(cluster.store.contains_key(&format!("jobs/{key}")), "{:?}", cluster.store.keys());
+    }
+    let job = record(&cluster, "jobs/jobs/done");
+    assert_eq!(job["Job"]["result"], json!(["Failed", "ended"]));
+    assert_eq!(job["Job"]["events"][0][1], "version 1: submitted");
+}
+
+/// The first release rejects a job with a field that it does not know.
+#[test]
+fn unused_new_fields_of_a_job_are_not_stored() {
+    let cluster = cluster_with_records();
+    for name in ["db", "pod"] {
+        let text = record(&cluster, &format!("jobs/versions/{name}@000000000001")).to_string();
+        for field in "extra_networks hostname tty limits share_cgroups ready grpc main may_fail".split(' ') {
+            assert!(!text.contains(&format!("\"{field}\"")), "{text}");
+        }
+    }
+}
+
+#[test]
+fn records_without_the_newer_fields_are_recovered() {
+    let mut cluster = cluster_with_records();
+    for entry in cluster.store.values_mut().filter(|entry| !entry.value.is_empty()) {
+        let mut record: Value = serde_json::from_slice(&entry.value).unwrap();
+        for fields in record.as_object_mut().unwrap().values_mut() {
+            let newer = ["lease", "reason", "agent_address", "sidecars"];
+            fields.as_object_mut().unwrap().retain(|name, _| !newer.contains(&name.as_str()));
+        }
+        entry.value = record.to_string().into();
+    }
+    cluster.fail_over();
+    cluster.run(5);
+    assert_eq!(cluster.result("done"), Some(Failed));
+    assert_eq!(cluster.launched.len(), 4);
+    assert!(cluster.jobs.tasks(&id("db")).all(|task| task.is_serving()));
+}
+
+#[test]
+fn damaged_store_is_rejected() {
+    let cluster = cluster_with_records();
+    let load = |change: fn(&mut Vec<StoreEntry>)| {
+        let mut entries = cluster.store.values().cloned().collect();
+        change(&mut entries);
+        RecordStorage::load(entries).unwrap_err()
+    };
+    let error = load(|entries| entries.retain(|entry| !entry.key.starts_with("jobs/versions/")));
+    assert!(matches!(error, LoadError::Dangling(_)), "{error}");
+    let error = load(|entries| entries[1].value = "{".into());
+    assert!(matches!(error, LoadError::Unreadable { .. }), "{error}");
+    let error = load(|entries| entries[1].key = "jobs/ended/done".to_owned());
+    assert!(matches!(error, LoadError::MalformedKey(_)), "{error}");
+}

@@ -1,0 +1,66 @@
+//! HTTP requests for a machine without its shell.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+use access::Acls;
+use libactor::Identity;
+use libactor::http::{HttpRequest, HttpResponse};
+use libactor::sync::lock;
+
+use crate::core::Jobs;
+use crate::http::{self, AdapterFactory, Caller, Errand, Scheduler, SchedulerFuture};
+
+/// Holds the errand of a handler until the model runs it.
+#[derive(Default)]
+struct Mailbox(Mutex<Option<Errand>>);
+
+impl Scheduler for Mailbox {
+    fn send(&self, errand: Errand) -> SchedulerFuture<'_> {
+        *lock(&self.0) = Some(errand);
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+/// Creates the request of an administrator from a line such as `PUT /v2/apps/web?force=true`, unless that is
+/// malformed. The query is not decoded.
+pub fn request(line: &str, body: Vec<u8>) -> Option<HttpRequest> {
+    let (method, target) = line.split_once(' ')?;
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let (actor, path) = path.strip_prefix('/')?.split_once('/')?;
+    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    Some(HttpRequest {
+        actor: actor.to_owned(),
+        path: format!("/{path}"),
+        query: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        body: body.into(),
+        identity: Identity::Trusted,
+        ..HttpRequest::for_test(method.parse().ok()?, target)
+    })
+}
+
+/// Handles a request as the shell would, but waits neither for a change nor for durability.
+///
+/// # Panics
+/// A handler waits for anything but the machine.
+pub fn respond(jobs: &mut Jobs, acls: &Acls, adapters: &[AdapterFactory], request: HttpRequest) -> HttpResponse {
+    if let Some(rejection) = http::rejection(&request) {
+        return rejection;
+    }
+    let serves = |factory: &&AdapterFactory| factory.routes.iter().any(|route| route.actor == request.actor);
+    if let Some(factory) = adapters.iter().find(serves) {
+        let caller = Caller::new(jobs, acls, http::subject_of(&request));
+        return (factory.create)().respond(caller, &request, request.peer);
+    }
+    let mailbox = Arc::new(Mailbox::default());
+    let mut response = pin!(router::serve(http::router(mailbox.clone()), request));
+    loop {
+        if let Poll::Ready(response) = response.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            return response;
+        }
+        let errand = lock(&mailbox.0).take().expect("a waiting handler must have sent an errand");
+        let deliver = errand.run(jobs, acls);
+        deliver();
+    }
+}

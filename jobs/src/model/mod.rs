@@ -1,0 +1,343 @@
+//! The machine with a small model of a cluster, for tests. The simulation in `integration/` runs it with real masters
+//! and agents.
+//!
+//! A task's command decides its fate: `exit N` ends after a second, `sick` never passes a check, and others run until
+//! they are killed.
+
+#![allow(clippy::unwrap_used, reason = "a failure of the model is a failure of its test")]
+
+mod http;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use libactor::{Machine, Time};
+use protocol::container::{ResolvedImage, has_movable_tag, image_name};
+use protocol::messages::{Call, MasterInfo};
+use protocol::store::StoreEntry;
+use protocol::{
+    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, Offer, Operation, Reason, Resources, Source, TaskId,
+    TaskInfo, TaskState, TaskStatus,
+};
+use scheduler_driver::core::Callback;
+
+pub use http::{request, respond};
+
+use crate::core::{Capacity, Input, Jobs, Output, RecordChange, Tables};
+use crate::storage::RecordStorage;
+use crate::time::parse_time;
+
+/// Time for which the scheduler retains ended jobs.
+const HISTORY: Duration = Duration::from_secs(3600);
+
+/// A scheduler with its store, a master that offers everything every second, and agents.
+#[derive(Debug)]
+pub struct ModelCluster {
+    /// The machine under test.
+    pub jobs: Jobs,
+    /// The reading of the clock.
+    pub now: Time,
+    /// All tasks that were launched, the oldest first.
+    pub launched: Vec<TaskInfo>,
+    /// The build to which agents resolve every tag. They report none for `None`.
+    pub build: Option<char>,
+    pub(crate) storage: RecordStorage,
+    pub(crate) store: BTreeMap<String, StoreEntry>,
+    /// The agents that are reachable.
+    pub(crate) agents: BTreeMap<AgentId, AgentInfo>,
+    pub(crate) running: BTreeMap<TaskId, RunningTask>,
+    /// Whether launched tasks stay in TASK_STAGING.
+    pub(crate) pulls_hang: bool,
+    pub(crate) inputs: VecDeque<Input>,
+    /// Whether each framework wants offers.
+    pub(crate) revived: BTreeMap<FrameworkId, bool>,
+    /// The lowest number of serving tasks since a test has reset it.
+    pub(crate) min_serving: usize,
+    /// The highest number of running tasks since a test has reset it.
+    pub(crate) max_running: usize,
+    /// The end of every launch on the agent `a0`, while that agent is broken.
+    pub(crate) launch_failure: Option<LaunchFailure>,
+    /// If present, it gets every input and output of the machine.
+    pub(crate) observer: Option<Observer>,
+}
+
+/// Describes the inputs and outputs of the machine for a transcript.
+#[derive(Debug)]
+pub(crate) struct Observer {
+    pub(crate) input: fn(&Input) -> Vec<String>,
+    pub(crate) output: fn(&Output) -> Vec<String>,
+    pub(crate) lines: Vec<(Time, String)>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct RunningTask {
+    pub(crate) framework_id: FrameworkId,
+    pub(crate) info: TaskInfo,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LaunchFailure {
+    /// Whether the task runs for a moment.
+    pub(crate) starts: bool,
+    pub(crate) state: TaskState,
+    pub(crate) reason: Option<Reason>,
+}
+
+pub(crate) fn command(task: &TaskInfo) -> &str {
+    if let Some(Command::Shell(text)) = task.command.as_ref().map(|info| &info.command) { text } else { "" }
+}
+
+pub(crate) fn image(task: &TaskInfo) -> Option<String> {
+    image_name(&task.read_unread().container?).map(str::to_owned)
+}
+
+/// Returns the value of a task's variable.
+///
+/// # Panics
+/// The task has no such variable.
+pub fn variable<'a>(task: &'a TaskInfo, name: &str) -> &'a str {
+    let variables = &task.command.as_ref().unwrap().environment.0;
+    let (_, value) = variables.iter().find(|(own, _)| own == name).unwrap();
+    value
+}
+
+fn agent(number: usize) -> AgentInfo {
+    AgentInfo {
+        hostname: format!("a{number}"),
+        port: 5051,
+        resources: "cpus:4;mem:8192;disk:1000;ports:[31000-31099]".parse().unwrap(),
+        attributes: format!("rack:r{}", number % 3).parse().unwrap(),
+        domain: None,
+        id: None,
+    }
+}
+
+impl ModelCluster {
+    /// Starts agents `a0`, `a1`, ... with four CPUs each, in the racks `r0` to `r2`.
+    pub fn new(agents: usize) -> Self {
+        let now = parse_time("2026-03-01T00:00:00Z").unwrap();
+        let mut cluster = Self {
+            jobs: Jobs::recover(Tables::default(), HISTORY, 1, now),
+            now,
+            launched: Vec::new(),
+            build: None,
+            storage: RecordStorage::default(),
+            store: BTreeMap::new(),
+            agents: (0..agents).map(agent).map(|info| (info.hostname.as_str().into(), info)).collect(),
+            running: BTreeMap::new(),
+            pulls_hang: false,
+            inputs: VecDeque::new(),
+            revived: BTreeMap::new(),
+            min_serving: 0,
+            max_running: 0,
+            launch_failure: None,
+            observer: None,
+        };
+        cluster.run(1);
+        cluster
+    }
+
+    /// Replaces the machine by one that starts from the store.
+    pub fn fail_over(&mut self) {
+        let (storage, tables) = RecordStorage::load(self.store.values().cloned().collect()).unwrap();
+        self.storage = storage;
+        self.jobs = Jobs::recover(tables, HISTORY, self.now.as_nanos(), self.now);
+        self.revived.clear();
+        self.settle();
+    }
+
+    /// Lets time pass. In each second, tasks exit, the agents are listed, and their free resources are offered.
+    pub fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.now = self.now + Duration::from_secs(1);
+            self.end_exiting_tasks();
+            let capacities = self.agents.keys().map(|id| (id.clone(), self.capacity(id))).collect();
+            self.inputs.push_back(Input::Agents(capacities));
+            self.settle();
+            for (id, _) in self.revived.clone().into_iter().filter(|(_, revived)| *revived) {
+                let offers = self.agents.keys().map(|agent_id| self.offer(&id, agent_id, self.free(agent_id)));
+                let offers = Callback::Offers(offers.collect());
+                self.inputs.push_back(Input::Driver(id, offers));
+                self.settle();
+            }
+        }
+    }
+
+    fn end_exiting_tasks(&mut self) {
+        for (id, task) in self.running.clone() {
+            let Some(status) = command(&task.info).strip_prefix("exit ") else { continue };
+            let status = status.replace("$MESETA_INDEX", variable(&task.info, "MESETA_INDEX")).parse().unwrap();
+            let state = if status == 0 { TaskState::Finished } else { TaskState::Failed };
+            self.report(&id, state, |update| update.exit_status = Some(status));
+        }
+    }
+
+    fn free(&self, id: &AgentId) -> Resources {
+        let tasks = self.running.values().filter(|task| task.info.agent_id == *id);
+        self.agents[id].resources.clone() - tasks.map(|task| &task.info.resources).sum()
+    }
+
+    fn capacity(&self, id: &AgentId) -> Capacity {
+        Capacity { info: self.agents[id].clone().into(), free: self.free(id), connected: true, deactivated: false }
+    }
+
+    fn offer(&self, id: &FrameworkId, agent_id: &AgentId, resources: Resources) -> Offer {
+        Offer {
+            id: agent_id.as_str().into(),
+            framework_id: id.clone(),
+            agent_id: agent_id.clone(),
+            hostname: agent_id.to_string(),
+            address: format!("10.0.0.{}:5051", &agent_id.as_str()[1..]),
+            role: "*".into(),
+            resources,
+            attributes: self.agents[agent_id].attributes.clone(),
+            domain: None,
+            unavailability: None,
+            executor_ids: Vec::new(),
+        }
+    }
+
+    /// Sends a status update of a running task. While its agent is away, the state is TASK_UNREACHABLE instead.
+    pub(crate) fn report(&mut self, id: &TaskId, state: TaskState, refine: impl FnOnce(&mut TaskStatus)) {
+        let Some(RunningTask { framework_id, info }) = self.running.get(id).cloned() else { return };
+        let state = if self.agents.contains_key(&info.agent_id) { state } else { TaskState::Unreachable };
+        let is_well = command(&info) != "sick";
+        let mut status =
+            TaskStatus::new(id.clone(), state, Source::Executor).with_check(CheckStatus::Tcp(Some(is_well)));
+        status.healthy = info.read_unread().health_check.map(|_| is_well);
+        status.message = state.is_terminal().then(|| "ended".into());
+        refine(&mut status);
+        self.inputs.push_back(Input::Driver(framework_id, Callback::Update(status)));
+        if state.is_terminal() {
+            self.running.remove(id);
+        }
+    }
+
+    /// Reports the states of all tasks, as the master does when an agent leaves or returns.
+    pub(crate) fn report_running(&mut self, ids: impl IntoIterator<Item = TaskId>) {
+        for id in ids {
+            self.report(&id, TaskState::Running, |_| {});
+        }
+    }
+
+    /// Runs the machine until it has nothing left to do at the present time.
+    pub(crate) fn settle(&mut self) {
+        while !self.inputs.is_empty() || self.jobs.deadline().is_some_and(|due| due <= self.now) {
+            let mut out = Vec::new();
+            while let Some(input) = self.inputs.pop_front() {
+                self.observe(|observer| (observer.input)(&input));
+                self.jobs.handle(self.now, input, &mut out);
+            }
+            self.jobs.tick(self.now, &mut out);
+            self.jobs.check();
+            for output in out {
+                self.observe(|observer| (observer.output)(&output));
+                self.execute(output);
+            }
+            let serving = self.jobs.tables().tasks.values().filter(|task| task.is_serving()).count();
+            self.min_serving = self.min_serving.min(serving);
+            self.max_running = self.max_running.max(self.running.len());
+        }
+    }
+
+    fn observe(&mut self, describe: impl FnOnce(&Observer) -> Vec<String>) {
+        if let Some(observer) = &mut self.observer {
+            let lines = describe(observer);
+            observer.lines.extend(lines.into_iter().map(|line| (self.now, line)));
+        }
+    }
+
+    fn execute(&mut self, output: Output) {
+        match output {
+            Output::Persist(changes) => self.persist(changes),
+            Output::Subscribe(id, _) => {
+                let master = MasterInfo {
+                    id: "m".into(),
+                    pid: String::new(),
+                    hostname: String::new(),
+                    version: String::new(),
+                    domain: None,
+                };
+                self.inputs.push_back(Input::Driver(id, Callback::Reregistered { master }));
+            }
+            Output::Call(id, call) => self.call(id, call),
+            Output::Teardown(_) | Output::Durable(_) | Output::Notify(_) => {}
+        }
+    }
+
+    fn persist(&mut self, changes: Vec<RecordChange>) {
+        let mut next = Some(self.storage.write(changes));
+        while let Some(transaction) = next {
+            transaction.validate().unwrap();
+            for (key, value) in transaction.writes {
+                match value {
+                    Some(value) => self.store.insert(key.clone(), StoreEntry { key, value, version: 1 }),
+                    None => self.store.remove(&key),
+                };
+            }
+            next = self.storage.committed(1);
+        }
+        self.inputs.push_back(Input::Persisted { bytes: self.storage.bytes() });
+    }
+
+    fn call(&mut self, id: FrameworkId, call: Call) {
+        match call {
+            Call::Revive { .. } | Call::Suppress { .. } => {
+                self.revived.insert(id, matches!(call, Call::Revive { .. }));
+            }
+            Call::Kill { task_id, .. } => self.report(&task_id, TaskState::Killed, |_| {}),
+            Call::Reconcile { tasks } => self.report_running(tasks.into_iter().map(|task| task.task_id)),
+            Call::Request { requests } => {
+                let offers = requests.into_iter().map(|one| self.offer(&id, &one.agent_id.unwrap(), one.resources));
+                let offers = Callback::Offers(offers.collect());
+                self.inputs.push_back(Input::Driver(id, offers));
+            }
+            Call::Accept { offer_ids, operations, .. } => {
+                for operation in operations {
+                    self.apply(&id, &offer_ids[0].as_str().into(), &operation);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn apply(&mut self, framework_id: &FrameworkId, agent_id: &AgentId, operation: &Operation) {
+        if let Operation::Change { change, .. } = operation {
+            let total = &mut self.agents.get_mut(agent_id).unwrap().resources;
+            *total = change.apply(total).unwrap();
+        }
+        for task in operation.tasks() {
+            assert!(self.free(&task.agent_id).contains(&task.resources), "{task:?} does not fit");
+            let recorded = self.jobs.tables().tasks.iter().find(|(_, recorded)| recorded.id == task.task_id);
+            let is_stored = recorded.is_none_or(|(key, _)| self.store.contains_key(&format!("jobs/tasks/{key}")));
+            assert!(is_stored, "{} is launched before it is stored", task.task_id);
+            self.launched.push(task.clone());
+            let running = RunningTask { framework_id: framework_id.clone(), info: task.clone() };
+            self.running.insert(task.task_id.clone(), running);
+            if !self.pulls_hang {
+                self.start(task);
+            }
+        }
+    }
+
+    fn start(&mut self, task: &TaskInfo) {
+        let failure = self.launch_failure.filter(|_| task.agent_id.as_str() == "a0");
+        if failure.is_none_or(|failure| failure.starts) {
+            self.report_start(&task.task_id);
+        }
+        if let Some(failure) = failure {
+            self.report(&task.task_id, failure.state, |status| status.reason = failure.reason);
+            self.running.remove(&task.task_id);
+            assert!(self.launched.len() < 1000, "launches must not be repeated without a delay");
+        }
+    }
+
+    /// Reports that a task runs, with the present build if its image has only a tag.
+    pub(crate) fn report_start(&mut self, id: &TaskId) {
+        let name = image(&self.running[id].info).filter(|name| has_movable_tag(name));
+        let resolved = name.zip(self.build).map(|(name, build)| {
+            ResolvedImage { name, digest: format!("sha256:{}", build.to_string().repeat(64)) }
+        });
+        self.report(id, TaskState::Running, |status| status.labels.extend(resolved.map(|image| image.to_label())));
+    }
+}

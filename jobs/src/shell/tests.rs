@@ -1,0 +1,142 @@
+//! Requests that wait for a change, and requests that are forwarded.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use api::job_file::JobSpec;
+use api::jobs::{JobState, JobUpdate, WATCH};
+use libactor::http::{HttpRequest, HttpResponse, Method};
+use libactor::{Identity, Machine, Node, NodeConfig, Time};
+
+use super::{JobsConfig, JobsService};
+use super::server::{JobsServer, ServerInput};
+use crate::core::{Input, Jobs, Output, Submission, Tables};
+use crate::http::{self, Errand, Scheduler, SchedulerFuture};
+use crate::limits::WATCH_COALESCING;
+use crate::model::request;
+
+#[derive(Default)]
+struct Inbox(Mutex<Vec<Errand>>);
+
+impl Scheduler for Inbox {
+    fn send(&self, errand: Errand) -> SchedulerFuture<'_> {
+        self.0.lock().unwrap().push(errand);
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+/// A server with the batch job `sim`, which waits for agents.
+struct Fixture {
+    server: JobsServer,
+    now: Time,
+    /// Whether the store has yet to confirm a write.
+    is_writing: bool,
+}
+
+struct PendingWatch(Pin<Box<dyn Future<Output = HttpResponse>>>);
+
+impl PendingWatch {
+    fn response(&mut self) -> Option<JobUpdate> {
+        let Poll::Ready(response) = self.0.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
+            return None;
+        };
+        Some(serde_json::from_str(&response.status_and_text().1).unwrap())
+    }
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let history = Duration::from_secs(3600);
+        let config = JobsConfig { masters: String::new(), history, acls: Arc::default(), adapters: Vec::new() };
+        let now = Time::from_nanos(1_000_000_000);
+        let mut jobs = Jobs::recover(Tables::default(), history, 1, now);
+        let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = 'x'").unwrap();
+        jobs.submit(vec![Submission { spec, ..Submission::default() }]).unwrap();
+        let server = JobsServer::new(jobs, &config, "127.0.0.1:1".parse().unwrap());
+        let mut fixture = Self { server, now, is_writing: false };
+        fixture.advance(Duration::ZERO);
+        fixture.finish_write();
+        fixture
+    }
+
+    fn advance(&mut self, time: Duration) {
+        self.now = self.now + time;
+        let mut out = Vec::new();
+        while self.server.deadline().is_some_and(|due| due <= self.now) {
+            self.server.tick(self.now, &mut out);
+        }
+        self.is_writing |= out.iter().any(|output| matches!(output, Output::Persist(_)));
+    }
+
+    fn finish_write(&mut self) {
+        assert!(std::mem::take(&mut self.is_writing));
+        self.server.handle(self.now, ServerInput::Core(Input::Persisted { bytes: 0 }), &mut Vec::new());
+        self.advance(Duration::ZERO);
+    }
+
+    fn watch(&mut self, parameters: &str) -> PendingWatch {
+        let inbox = Arc::new(Inbox::default());
+        let request = request(&format!("GET {WATCH}?name=sim&timeout_ms=5000&{parameters}"), Vec::new()).unwrap();
+        let mut watch = PendingWatch(Box::pin(router::serve(http::router(inbox.clone()), request)));
+        assert_eq!(watch.response(), None);
+        let errand = inbox.0.lock().unwrap().pop().unwrap();
+        self.server.handle(self.now, ServerInput::Native(errand), &mut Vec::new());
+        self.advance(Duration::ZERO);
+        watch
+    }
+
+    fn watch_for_next_change(&mut self) -> PendingWatch {
+        let revision = self.watch("").response().unwrap().revision;
+        self.watch(&format!("after={}", revision.0))
+    }
+}
+
+#[test]
+fn watch_returns_at_its_timeout_if_nothing_changes() {
+    let mut fixture = Fixture::new();
+    let mut watch = fixture.watch_for_next_change();
+    fixture.advance(Duration::from_millis(4999));
+    assert_eq!(watch.response(), None);
+    fixture.advance(Duration::from_millis(1));
+    assert_eq!(watch.response().unwrap().summary.state, JobState::Pending);
+}
+
+#[test]
+fn watch_returns_as_soon_as_the_end_of_its_job_is_durable() {
+    let mut fixture = Fixture::new();
+    let mut watch = fixture.watch_for_next_change();
+    fixture.server.jobs.at(fixture.now).stop(&"sim".into());
+    fixture.advance(Duration::ZERO);
+    assert_eq!(watch.response(), None);
+    fixture.finish_write();
+    assert_eq!(watch.response().unwrap().summary.state, JobState::Stopped);
+}
+
+#[test]
+fn revision_of_another_term_counts_as_a_change() {
+    let mut fixture = Fixture::new();
+    let mut watch = fixture.watch("after=1-99999");
+    fixture.advance(WATCH_COALESCING);
+    assert!(watch.response().is_some());
+}
+
+    async fn standby() -> (Node, Arc<JobsService>) {
+        let node = Node::bind(NodeConfig::default()).await.unwrap();
+        let config = JobsConfig { masters: String::new(), history: Duration::ZERO, acls: Arc::default(), adapters: Vec::new() };
+        let service = JobsService::install(&node, config).unwrap();
+        (node, service)
+    }
+
+    #[libactor::test]
+    async fn standbys_that_name_each_other_forward_a_request_once() {
+        let (first_node, first) = standby().await;
+        let (second_node, second) = standby().await;
+        first.stand_by(Some(second_node.address()));
+        second.stand_by(Some(first_node.address()));
+        let request =
+            HttpRequest { identity: Identity::Trusted, ..HttpRequest::for_test(Method::GET, api::jobs::LIST) };
+        let (status, text) = first_node.serve_http(request).await.status_and_text();
+        assert!(status == 503 && text.contains("the masters disagree"), "{status} {text}");
+    }
