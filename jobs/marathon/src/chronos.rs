@@ -2,16 +2,16 @@
 
 use std::sync::LazyLock;
 
-use libactor::http::{HttpResponse, Method, StatusCode};
 use api::job_file::JobId;
-use serde_json::{Value, json};
 use jobs::core::{JobOrigin, JobResult, Refusal};
 use jobs::time::format_time;
+use libactor::http::{HttpResponse, Method, StatusCode};
+use serde_json::{Value, json};
 
-use crate::v2::{constraint, docker_parameters, fetch, volume};
-use crate::shape::{conform, template};
-use crate::{ApiCall, document, spec_from, status_of};
 use crate::json::{items, merged, text};
+use crate::shape::{conform, template};
+use crate::v2::{constraint, docker_parameters, fetch, volume};
+use crate::{ApiCall, document, spec_from, status_of};
 
 static JOB: LazyLock<Value> = LazyLock::new(|| template(include_str!("chronos.json")));
 
@@ -82,8 +82,8 @@ fn job_file(job: &Value, parents: &[String]) -> Value {
         env[format!("CHRONOS_RESOURCE_{name}")] = job[field].to_string().into();
     }
     for variable in items(&job["environmentVariables"]) {
-env[text(&variable["name"])] = variable["value"].clone();
-}
+        env[text(&variable["name"])] = variable["value"].clone();
+    }
     let mode = container["network"].as_str().filter(|mode| *mode != "HOST").map(str::to_lowercase);
     json!({
         "name": job["name"],
@@ -147,7 +147,11 @@ impl ApiCall<'_> {
 
     fn scheduled(&self, name: &str) -> Result<JobId, Refusal> {
         let name = JobId::from(name);
-        if self.is_scheduled(&name) { Ok(name) } else { Err(Refusal::Unknown(format!("Job '{name}' not found"))) }
+        if self.is_scheduled(&name) {
+            Ok(name)
+        } else {
+            Err(Refusal::Unknown(format!("Job '{name}' not found")))
+        }
     }
 
     fn all_scheduled(&self) -> impl Iterator<Item = &JobId> {
@@ -178,13 +182,15 @@ impl ApiCall<'_> {
 
     fn search(&self) -> Value {
         let has = |parameter, field: &Value| {
-            self.parameter(parameter).is_none_or(|part| text(field).to_lowercase().contains(&part.to_lowercase()))
+            self.parameter(parameter)
+                .is_none_or(|part| text(field).to_lowercase().contains(&part.to_lowercase()))
         };
         let is_wanted = |job: &Value| {
             let has_any = has("any", &job["name"]) || has("any", &job["command"]);
             has("name", &job["name"]) && has("command", &job["command"]) && has_any
         };
-        let number = |name, default| self.parameter(name).and_then(|text| text.parse().ok()).unwrap_or(default);
+        let number =
+            |name, default| self.parameter(name).and_then(|text| text.parse().ok()).unwrap_or(default);
         let found = self.all_scheduled().map(|name| self.chronos_job(name)).filter(is_wanted);
         found.skip(number("offset", 0)).take(number("limit", 10)).collect()
     }
@@ -222,7 +228,8 @@ impl ApiCall<'_> {
         let job = conform(&body, &JOB, "", &mut self.ignored)
             .map_err(|error| Refusal::Invalid(error.to_string()))?;
         let is_soft = |name: &str| {
-            self.scheduled(name).is_ok_and(|name| document(&self.caller.jobs.current(&name).origin)["softError"] == true)
+            self.scheduled(name)
+                .is_ok_and(|name| document(&self.caller.jobs.current(&name).origin)["softError"] == true)
         };
         let parents = items(&job["parents"])
             .iter()
@@ -230,11 +237,12 @@ impl ApiCall<'_> {
             .map(|name| format!("{}:{name}", if is_soft(name) { "any" } else { "ok" }));
         let spec = spec_from(job_file(&job, &parents.collect::<Vec<_>>()))?;
         let submission = self.caller.submission(spec, JobOrigin::Chronos(job.to_string()), None)?;
-self.caller.jobs.submit(vec![submission])
+        self.caller.jobs.submit(vec![submission])
     }
 
     fn chronos_job(&self, name: &JobId) -> Value {
-        let (job, definition) = (&self.caller.jobs.tables().jobs[name], document(&self.caller.jobs.current(name).origin));
+        let (job, definition) =
+            (&self.caller.jobs.tables().jobs[name], document(&self.caller.jobs.current(name).origin));
         let state = json!({
             "successCount": job.tally.succeeded,
             "errorCount": job.tally.failed,
@@ -247,8 +255,11 @@ self.caller.jobs.submit(vec![submission])
     }
 
     fn chronos_summary(&self, name: &JobId) -> Value {
-        let (job, timetable, runs) =
-            (self.chronos_job(name), &self.caller.jobs.tables().jobs[name].timetable, self.caller.jobs.active_runs(name));
+        let (job, timetable, runs) = (
+            self.chronos_job(name),
+            &self.caller.jobs.tables().jobs[name].timetable,
+            self.caller.jobs.active_runs(name),
+        );
         let status = match (timetable.consecutive_failures, timetable.last_success) {
             (0, None) => "fresh",
             (0, Some(_)) => "success",
@@ -267,9 +278,8 @@ self.caller.jobs.submit(vec![submission])
         let jobs = &self.caller.jobs;
         let runs = jobs.runs(name).into_iter().map(|run| &jobs.tables().jobs[&run]);
         let runs = runs.filter(|run| run.result() == Some(JobResult::Succeeded));
-        let mut millis: Vec<f64> = runs
-            .filter_map(|run| Some(run.ended_at?.since(run.submitted_at).as_millis() as f64))
-            .collect();
+        let mut millis: Vec<f64> =
+            runs.filter_map(|run| Some(run.ended_at?.since(run.submitted_at).as_millis() as f64)).collect();
         millis.sort_by(f64::total_cmp);
         let mut statistics = json!({ "count": millis.len(), "mean": millis.iter().fold(0.0, |sum, one| sum + one) / millis.len().max(1) as f64 });
         for (name, percent) in PERCENTILES {

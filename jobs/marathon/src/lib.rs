@@ -55,7 +55,8 @@ pub fn adapters() -> Vec<AdapterFactory> {
         shows_agents: |request| request.path == "/queue",
         create: || Box::new(MarathonAdapter::default()),
     };
-    let chronos = AdapterFactory { routes: &[CHRONOS], shows_agents: |_| false, create: || Box::new(ChronosAdapter) };
+    let chronos =
+        AdapterFactory { routes: &[CHRONOS], shows_agents: |_| false, create: || Box::new(ChronosAdapter) };
     vec![marathon, chronos]
 }
 
@@ -118,7 +119,11 @@ impl<'a> ApiCall<'a> {
             return response;
         }
         let fields: String = self.ignored.join(", ").escape_default().take(MAX_IGNORED_BYTES).collect();
-        tracing::warn!(path = self.request.path, fields, "ignoring fields of a request: they have no meaning here");
+        tracing::warn!(
+            path = self.request.path,
+            fields,
+            "ignoring fields of a request: they have no meaning here"
+        );
         response.with_header("meseta-ignored-fields", &fields)
     }
 }

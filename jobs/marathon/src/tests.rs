@@ -1,4 +1,3 @@
-use access::Acls;
 //! The adapters on a model of a cluster, also together with Meseta's own API.
 
 use access::Acls;
@@ -140,7 +139,10 @@ fn chronos_jobs_have_the_time_zones_of_java_and_name_their_files() {
         );
     }
     assert_eq!(client.ignored, "");
-    assert_eq!(client.cluster.jobs.current(&"a".into()).spec.fetch[0].output_file.as_deref(), Some("input.dat"));
+    assert_eq!(
+        client.cluster.jobs.current(&"a".into()).spec.fetch[0].output_file.as_deref(),
+        Some("input.dat")
+    );
     for zone in ["XYZ", "GMT+", "GMT+99", "GMT+é1"] {
         client.expect(400, "POST /v1/scheduler/iso8601", job(zone));
     }
@@ -268,8 +270,8 @@ fn small_requests_cause_little_work() {
     for constraints in
         [vec!["a LIKE .{99}".to_owned(); 10_000], vec![format!("a LIKE {}", "x".repeat(60_000))]]
     {
-        let (_, reason) = client
-            .send("POST /meseta/v1/jobs/plan", json!({ "job": { "constraints": constraints } }));
+        let (_, reason) =
+            client.send("POST /meseta/v1/jobs/plan", json!({ "job": { "constraints": constraints } }));
         assert!(reason.contains("64 constraints of 1024 bytes"), "{reason}");
     }
     assert!(client.send("PUT /v2/apps", vec![app(); 2001].into()).1.contains("at most 2000 constraints"));
@@ -291,7 +293,11 @@ fn service_cannot_take_the_traffic_of_another_principal() {
     client.identity = Identity::verified("framework", Some("bob".into()));
     client.expect(403, "POST /v2/apps", app("a", "HAPROXY_0_VHOST", "x,Shop.example"));
     client.expect(403, "POST /v2/apps", app("a", "HAPROXY_0_PORT", "010000"));
-    client.expect(403, "POST /meseta/v1/jobs/submit", json!({ "job": { "name": "shop-", "type": "batch", "command": "x" } }));
+    client.expect(
+        403,
+        "POST /meseta/v1/jobs/submit",
+        json!({ "job": { "name": "shop-", "type": "batch", "command": "x" } }),
+    );
     client.expect(201, "POST /v2/apps", app("a", "HAPROXY_0_VHOST", "bob.example"));
 }
 
@@ -363,7 +369,8 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
     ]);
     for action in crate::json::items(&actions) {
         for name in ["a", "a:1"] {
-            requests.push(("POST /meseta/v1/jobs/change".to_owned(), json!({ "name": name, "action": action })));
+            requests
+                .push(("POST /meseta/v1/jobs/change".to_owned(), json!({ "name": name, "action": action })));
         }
     }
     let reads = "meseta/v1/jobs/status?name=a meseta/v1/jobs meseta/v1/jobs/endpoints v2/groups v2/queue \
@@ -377,8 +384,7 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
     for _ in 0..6000 {
         let (line, mut body) = requests[random.below(requests.len() as u64) as usize].clone();
         (0..random.below(2)).for_each(|_| mutate(&mut body, &mut random));
-        client
-            .send(&line, if body.get("type").is_some() { json!({ "job": body }) } else { body });
+        client.send(&line, if body.get("type").is_some() { json!({ "job": body }) } else { body });
         client.cluster.run(random.below(2));
     }
     assert!(client.cluster.launched.len() > 300, "{}", client.cluster.launched.len());
@@ -405,7 +411,8 @@ fn named_user_replaces_that_of_the_image_and_the_submitter_does_not() {
     ] {
         let file = format!("name = 'a'\ntype = 'service'\nimage = 'app'\n{fields}");
         let job = api::job_file::JobSpec::parse(&file).unwrap();
-let command = first_command("POST /meseta/v1/jobs/submit", json!({ "job": job, "default_user": "bob" }));
+        let command =
+            first_command("POST /meseta/v1/jobs/submit", json!({ "job": job, "default_user": "bob" }));
         assert_eq!(command.user.as_deref(), expected, "{fields}");
     }
     for kind in ["MESOS", "DOCKER"] {
@@ -415,4 +422,3 @@ let command = first_command("POST /meseta/v1/jobs/submit", json!({ "job": job, "
         }
     }
 }
-

@@ -55,7 +55,7 @@ impl Jobs {
         for alarm in alarms {
             self.timers.set(alarm, self.now);
         }
-        self.stale.extend(self.tables.jobs.keys_where( |job| job.ended_at.is_none()));
+        self.stale.extend(self.tables.jobs.keys_where(|job| job.ended_at.is_none()));
     }
 
     /// Returns the reading of the clock at which the machine must handle an alarm, or notice that the clock was set.
@@ -75,7 +75,7 @@ impl Jobs {
                 retry.at = convert(retry.at);
             }
             job.lease_ends_at = job.lease_ends_at.map(&convert);
-if let Some(rollout) = &mut job.rollout {
+            if let Some(rollout) = &mut job.rollout {
                 rollout.progress_at = convert(rollout.progress_at);
             }
         }
@@ -111,7 +111,7 @@ if let Some(rollout) = &mut job.rollout {
         let tasks = self.tables.tasks.edit_all_in_memory().chain(self.tables.ended.edit_all_in_memory());
         tasks.flat_map(past_times).for_each(correct);
         self.tables.volumes.edit_all_in_memory().flat_map(|claim| &mut claim.released_at).for_each(correct);
-        for name in self.tables.jobs.keys_where( |job| job.timetable.next.is_some()) {
+        for name in self.tables.jobs.keys_where(|job| job.timetable.next.is_some()) {
             self.check_timetable(&name, tolerance);
         }
     }
@@ -120,7 +120,7 @@ if let Some(rollout) = &mut job.rollout {
         let version = self.current(name).clone();
         let timetable = &self.tables.jobs[name].timetable;
         let Some(schedule) = &version.spec.schedule else { return };
-let Some(next) = timetable.next else { return };
+        let Some(next) = timetable.next else { return };
         let mut origin = timetable.origin;
         let planned = format_time(next);
         if origin > self.now + tolerance {

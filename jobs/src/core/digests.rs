@@ -20,7 +20,6 @@ use super::review::Wanted;
 use super::{JobVersion, Jobs, TaskKey, VersionKey};
 use crate::limits::DIGEST_WAIT;
 
-
 /// The builds that the tasks of a version run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageDigests {
@@ -143,7 +142,8 @@ impl Jobs {
         let same = self.tables.versions.of(name).filter(|(_, other)| other.template == version.template);
         let numbers: Vec<u64> = same.map(|(_, other)| other.number).collect();
         for number in numbers {
-            Arc::make_mut(self.tables.versions.edit(&VersionKey::new(name, number))).digests = digests.clone();
+            Arc::make_mut(self.tables.versions.edit(&VersionKey::new(name, number))).digests =
+                digests.clone();
         }
         self.stale.insert(name.clone());
     }

@@ -54,7 +54,11 @@ fn describe(obstacle: &Obstacle, version: &JobVersion, vacancies: &[&Vacancy<'_>
             let needed: Resources = launch::sizes(spec).into_iter().chain(volumes).sum();
             let role = spec.role();
             let amounts = vacancies.iter().map(|vacancy| vacancy.free.allocatable_to(&role).scalar(name));
-            format!("{name}: {} needed, {} available", needed.scalar(name), amounts.max().unwrap_or(Scalar::ZERO))
+            format!(
+                "{name}: {} needed, {} available",
+                needed.scalar(name),
+                amounts.max().unwrap_or(Scalar::ZERO)
+            )
         }
         Obstacle::Port(Some(port)) => format!("the port {port} is not available"),
         Obstacle::Port(None) => "no port is available".to_owned(),
@@ -81,7 +85,10 @@ impl Jobs {
             return None;
         }
         if let Some(schedule) = &self.current(name).spec.schedule {
-            return Some(Wait::new(WaitReason::Schedule, self.explain_schedule(schedule, job.timetable.next)));
+            return Some(Wait::new(
+                WaitReason::Schedule,
+                self.explain_schedule(schedule, job.timetable.next),
+            ));
         }
         self.explain_dependencies(name)
             .or_else(|| self.explain_pause(name))
@@ -160,7 +167,8 @@ impl Jobs {
         if self.tables.jobs[name].released {
             return None;
         }
-        let dependency = self.current(name).spec.after.iter().find(|after| self.is_met(after) != Some(true))?;
+        let dependency =
+            self.current(name).spec.after.iter().find(|after| self.is_met(after) != Some(true))?;
         Some(Wait::new(WaitReason::Dependency, format!("waits for the dependency '{dependency}'")))
     }
 
@@ -170,8 +178,9 @@ impl Jobs {
         }
         let rollout = self.tables.jobs[name].rollout.as_ref()?;
         let state = rollout.failure.as_deref().unwrap_or("the canaries are ready");
-        let message =
-            format!("{state}; continue with 'meseta job promote {name}', or undo it with 'meseta rollback {name}'");
+        let message = format!(
+            "{state}; continue with 'meseta job promote {name}', or undo it with 'meseta rollback {name}'"
+        );
         Some(Wait::new(WaitReason::Promotion, message))
     }
 
@@ -181,8 +190,7 @@ impl Jobs {
         if !has_further_tasks || self.digest_deadline(version)? <= self.now {
             return None;
         }
-        let message =
-            "waits until its first task reports the digest of the image, so that all tasks run the same build";
+        let message = "waits until its first task reports the digest of the image, so that all tasks run the same build";
         Some(Wait::new(WaitReason::ImageDigest, message))
     }
 
@@ -237,7 +245,8 @@ impl Jobs {
         let placer = Placer::new(self, version, self.tasks(name));
         let position = demand.wanted.positions().next()?;
         self.explain_placement(version, &placer, &self.vacancies(), position).or_else(|| {
-            let message = format!("waits for an offer of free resources; if this lasts, run 'meseta why {name}'");
+            let message =
+                format!("waits for an offer of free resources; if this lasts, run 'meseta why {name}'");
             Some(Wait::new(WaitReason::Offer, message))
         })
     }

@@ -72,11 +72,11 @@ impl Jobs {
 
     pub(super) fn framework_of(&self, tenant: &Tenant) -> Option<FrameworkId> {
         self.tables.frameworks.iter().find(|(_, other)| *other == tenant).map(|(id, _)| id.clone())
-}
+    }
 
-pub(super) fn framework_ids(&self) -> Vec<FrameworkId> {
-self.subscriptions.keys().cloned().collect()
-}
+    pub(super) fn framework_ids(&self) -> Vec<FrameworkId> {
+        self.subscriptions.keys().cloned().collect()
+    }
 
     /// Checks that there is room for the frameworks of some tenants.
     pub(super) fn check_tenants(&self, mut tenants: BTreeSet<Tenant>) -> Result<(), Refusal> {
@@ -118,8 +118,8 @@ self.subscriptions.keys().cloned().collect()
         match callback {
             Callback::Registered { .. } | Callback::Reregistered { .. } => {
                 subscription.connected = true;
-subscription.error = None;
-subscription.must_revive = true;
+                subscription.error = None;
+                subscription.must_revive = true;
                 self.reconcile_all(id);
             }
             Callback::Disconnected => self.disconnected(id),
@@ -130,7 +130,7 @@ subscription.must_revive = true;
             }
             Callback::Update(status) => self.status_update(id, status, out),
             // Mesos's ERROR event has no code, so its sentence is the only sign of a removal.
-Callback::Error(message) if message == REMOVED => self.remove_framework(id),
+            Callback::Error(message) if message == REMOVED => self.remove_framework(id),
             Callback::Error(message) => {
                 if subscription.error.replace(message.clone()).as_ref() != Some(&message) {
                     tracing::warn!(framework_id = %id, reason = message, "framework of jobs rejected; retrying");
@@ -148,11 +148,10 @@ Callback::Error(message) if message == REMOVED => self.remove_framework(id),
         }
     }
 
-
     fn disconnected(&mut self, id: &FrameworkId) {
         let subscription = self.subscription(id);
         subscription.connected = false;
-subscription.gang = None;
+        subscription.gang = None;
         subscription.offers.clear();
         for key in self.tables.tasks.keys_where(|task| task.framework_id == *id) {
             self.tables.tasks.edit_in_memory(&key).confirmed = false;
@@ -165,13 +164,13 @@ subscription.gang = None;
             self.decide(&key.job, JobResult::Stopped, REMOVED.to_owned());
             let task = self.tables.tasks.edit(&key);
             task.state = TaskState::Gone;
-task.reason = None;
-task.message = REMOVED.to_owned();
-self.end_task(&key);
+            task.reason = None;
+            task.message = REMOVED.to_owned();
+            self.end_task(&key);
         }
         for rank in self.subscription(id).queue.clone() {
-self.set_demand(&rank.job, None);
-self.decide(&rank.job, JobResult::Stopped, REMOVED.to_owned());
+            self.set_demand(&rank.job, None);
+            self.decide(&rank.job, JobResult::Stopped, REMOVED.to_owned());
         }
         self.subscriptions.remove(id);
         self.tables.frameworks.remove(id);
@@ -223,7 +222,8 @@ self.decide(&rank.job, JobResult::Stopped, REMOVED.to_owned());
                 self.request_gang(&id, must_revive);
                 continue;
             }
-            let has_demand = has_queue || self.tables.released_volumes().any(|(_, claim)| claim.tenant == *tenant);
+            let has_demand =
+                has_queue || self.tables.released_volumes().any(|(_, claim)| claim.tenant == *tenant);
             let was_revived = std::mem::replace(&mut self.subscription(&id).is_revived, has_demand);
             if has_demand && (must_revive || !was_revived) {
                 self.held.push(Output::Call(id, Call::Revive { roles: BTreeSet::new() }));
@@ -249,5 +249,7 @@ self.decide(&rank.job, JobResult::Stopped, REMOVED.to_owned());
 }
 
 fn references(task: &Instance) -> impl Iterator<Item = ReconcileTask> {
-    task.live_ids().into_iter().map(|task_id| ReconcileTask { task_id, agent_id: Some(task.agent_id.clone()) })
+    task.live_ids()
+        .into_iter()
+        .map(|task_id| ReconcileTask { task_id, agent_id: Some(task.agent_id.clone()) })
 }

@@ -14,7 +14,6 @@ use super::placement::{Placement, Placer, Vacancy};
 use super::{JobVersion, Jobs, Output};
 use crate::launch::Peers;
 
-
 /// Time for which a request stays although other agents are free. A new request goes to the end of the master's queue.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -159,7 +158,8 @@ impl Jobs {
     fn launch_members(&mut self, id: &FrameworkId, version: &JobVersion, offers: &mut [AgentOffers]) {
         let mut vacancies: Vec<_> = offers.iter().map(AgentOffers::vacancy).collect();
         let Some(placed) = self.place_members(version, &mut vacancies) else { return };
-        let hosts: Vec<&str> = placed.iter().map(|member| offers[member.vacancy].info.hostname.as_str()).collect();
+        let hosts: Vec<&str> =
+            placed.iter().map(|member| offers[member.vacancy].info.hostname.as_str()).collect();
         let leader = &placed[0];
         let peers = Peers {
             hosts: hosts.join(","),

@@ -9,7 +9,8 @@ use protocol::FrameworkId;
 
 use super::{Alarm, Instance, Jobs, TaskKey, VersionKey};
 use crate::limits::{
-    HISTORY_BYTES, MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_JOBS, MAX_VERSIONS, RETRY_INTERVAL, SWEEP_INTERVAL,
+    HISTORY_BYTES, MAX_ENDED_ATTACHED, MAX_ENDED_TASKS, MAX_JOBS, MAX_VERSIONS, RETRY_INTERVAL,
+    SWEEP_INTERVAL,
 };
 
 /// Number of launches after which the ended tasks of a job are counted again.

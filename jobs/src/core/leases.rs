@@ -52,7 +52,8 @@ impl Jobs {
     /// Stops a job if its lease has ended.
     pub(super) fn expire_lease(&mut self, name: &JobId) {
         if self.tables.jobs[name].lease_ends_at.is_some_and(|end| end <= self.now) {
-            let reason = "its lease has expired: the client that submitted it has died or lost its connection";
+            let reason =
+                "its lease has expired: the client that submitted it has died or lost its connection";
             self.decide(name, JobResult::Stopped, reason.to_owned());
         }
     }

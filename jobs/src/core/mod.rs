@@ -120,9 +120,9 @@ pub enum Output {
 #[derive(Clone, Debug)]
 pub enum JobEvent {
     /// A version has become the current one.
- Submitted(Arc<JobVersion>),
-/// The job has a result, and no task left.
-Ended(Arc<JobVersion>),
+    Submitted(Arc<JobVersion>),
+    /// The job has a result, and no task left.
+    Ended(Arc<JobVersion>),
     /// A task has another state, or is being stopped.
     Task(Arc<JobVersion>, Instance),
     /// The health check of a task has another result.
@@ -142,11 +142,11 @@ Ended(Arc<JobVersion>),
 #[derive(Clone, Debug)]
 pub struct Capacity {
     /// The agent with its total resources.
-pub info: Arc<AgentInfo>,
-/// The part of the total that no task uses.
-pub free: Resources,
-/// Whether the agent has a connection to the master.
-pub connected: bool,
+    pub info: Arc<AgentInfo>,
+    /// The part of the total that no task uses.
+    pub free: Resources,
+    /// Whether the agent has a connection to the master.
+    pub connected: bool,
     /// Whether an operator has deactivated or drained the agent.
     pub deactivated: bool,
 }
@@ -186,7 +186,7 @@ pub struct Jobs {
     /// Whether an input has arrived since the last tick.
     is_due: bool,
     stored_bytes: u64,
-revisions: Revisions,
+    revisions: Revisions,
     /// Outputs that wait for changes which are not being written yet.
     held: Vec<Output>,
     /// Outputs that wait for the pending write.
@@ -219,16 +219,16 @@ impl Jobs {
             dependents: BTreeMap::new(),
             is_due: true,
             stored_bytes: 0,
-revisions: Revisions::new(now.as_nanos()),
+            revisions: Revisions::new(now.as_nanos()),
             held: Vec::new(),
             writing: None,
             must_write: false,
         };
         jobs.check_stored_times(MAX_CLOCK_SKEW);
         jobs.extend_deadlines();
-for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
-jobs.grant_lease(&name);
-}
+        for name in jobs.tables.jobs.keys_where(JobRecord::is_active) {
+            jobs.grant_lease(&name);
+        }
         jobs.schedule_sweep();
         jobs
     }
@@ -302,7 +302,7 @@ jobs.grant_lease(&name);
             events.pop_front();
         }
         let message = message.chars().take(2 * MAX_MESSAGE_CHARS).collect();
-events.push_back(RecordedEvent { at: self.now, message });
+        events.push_back(RecordedEvent { at: self.now, message });
     }
 
     /// Starts the next write, or releases the held outputs if there is nothing to write.
@@ -346,12 +346,12 @@ impl Machine for Jobs {
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
         self.read_clock(now);
-self.is_due = false;
+        self.is_due = false;
         while let Some(alarm) = self.timers.pop(self.now) {
             match alarm {
                 Alarm::Review(name) => {
-self.stale.insert(name);
-}
+                    self.stale.insert(name);
+                }
                 Alarm::Reconcile(id) => self.reconcile(&id),
                 Alarm::Subscribe(id) => self.subscribe(&id),
                 Alarm::Sweep => self.sweep(),
@@ -371,7 +371,11 @@ self.stale.insert(name);
         assert_eq!(queued, self.demands.len(), "each demand must be in one queue");
         for (name, job) in self.tables.jobs.iter() {
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
-            assert_eq!(job.lease_ends_at.is_some(), needs_lease, "{name} must have a lease while it is attached");
+            assert_eq!(
+                job.lease_ends_at.is_some(),
+                needs_lease,
+                "{name} must have a lease while it is attached"
+            );
         }
         let mut positions = BTreeSet::new();
         for (key, task) in self.tables.tasks.iter() {

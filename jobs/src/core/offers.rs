@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use api::job_file::{JobId, JobKind, Rule};
 use protocol::messages::Call;
-use protocol::{
-    AgentId, AgentInfo, Filters, FrameworkId, Offer, OfferId, Operation, Resources, Scalar};
+use protocol::{AgentId, AgentInfo, Filters, FrameworkId, Offer, OfferId, Operation, Resources, Scalar};
 
 use super::batch::retry_key;
 use super::frameworks::ReservedAgent;
@@ -15,7 +14,6 @@ use super::records::VolumeClaim;
 use super::{Capacity, Instance, JobVersion, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::{Peers, TaskContext};
 use crate::limits::TASKS_PER_TURN;
-
 
 /// The offers of one agent, and the operations for them.
 pub(super) struct AgentOffers {
@@ -56,7 +54,6 @@ impl AgentOffers {
         let (ip, _) = self.address.rsplit_once(':').unwrap_or_default();
         ip.trim_matches(['[', ']'])
     }
-
 
     pub(super) fn vacancy(&self) -> Vacancy<'_> {
         Vacancy { agent_id: &self.agent_id, info: &self.info, free: self.info.resources.clone() }
@@ -183,7 +180,8 @@ impl Jobs {
         let job = self.tables.jobs.edit(name);
         job.launched += 1;
         let key = TaskKey { job: name.clone(), serial: job.launched };
-        let task_id = format!("{}.{}.{}-{}", name.task_id_prefix(), version.spec.index(position), job.tag, key.serial);
+        let task_id =
+            format!("{}.{}.{}-{}", name.task_id_prefix(), version.spec.index(position), job.tag, key.serial);
         let task = Instance {
             host: offers.info.hostname.clone(),
             ip: offers.ip().to_owned(),
@@ -245,21 +243,28 @@ impl Jobs {
         for mut vacancy in self.vacancies() {
             vacancy.free += ending.remove(vacancy.agent_id).unwrap_or_default();
             if placer.fit(&vacancy, position).is_ok() {
-                return Some(ReservedAgent { agent_id: vacancy.agent_id.clone(), min_priority: first.priority() });
+                return Some(ReservedAgent {
+                    agent_id: vacancy.agent_id.clone(),
+                    min_priority: first.priority(),
+                });
             }
         }
         None
     }
 
     /// Returns an old task in whose place a new one fits, if the new one fits nowhere else.
-    pub(super) fn blocker<'a>(&self, name: &JobId, old: impl Iterator<Item = &'a TaskKey>) -> Option<TaskKey> {
+    pub(super) fn blocker<'a>(
+        &self,
+        name: &JobId,
+        old: impl Iterator<Item = &'a TaskKey>,
+    ) -> Option<TaskKey> {
         /// Maximum number of tasks that one review tries.
         const CANDIDATES: usize = 100;
         let version = self.current(name);
-let mut old = old.take(CANDIDATES).peekable();
+        let mut old = old.take(CANDIDATES).peekable();
         old.peek()?;
         let placer = Placer::new(self, version, self.tasks(name));
-let vacancies = self.vacancies();
+        let vacancies = self.vacancies();
         if vacancies.iter().any(|vacancy| placer.fit(vacancy, 0).is_ok()) {
             return None;
         }

@@ -10,7 +10,6 @@ use super::volumes::{self, VolumePlan};
 use super::{Instance, JobVersion, Jobs, TaskKey, VolumeKey};
 use crate::launch::{port_resources, sizes};
 
-
 /// Resources of one agent that tasks can be placed on.
 #[derive(Clone, Debug)]
 pub(super) struct Vacancy<'a> {
@@ -40,8 +39,8 @@ pub(super) struct Placement {
 /// The reason why an instance does not fit on an agent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
-/// The agent does not meet the constraint with this text.
-Constraint(String),
+    /// The agent does not meet the constraint with this text.
+    Constraint(String),
     /// The agent has another member of the gang.
     Member,
     /// The instance's volumes are on this host, or are in use.
@@ -72,14 +71,14 @@ impl<'a> Placer<'a> {
         tasks: impl IntoIterator<Item = &'a Instance>,
     ) -> Self {
         let spec = &version.spec;
-        
+
         let mut placer = Self {
             jobs,
             version,
             role: spec.role(),
             sizes: sizes(spec),
-counts: vec![BTreeMap::new(); spec.constraints.len()],
-by_agent: BTreeMap::new(),
+            counts: vec![BTreeMap::new(); spec.constraints.len()],
+            by_agent: BTreeMap::new(),
             salt: jobs.random.clone().next_u64(),
         };
         for (constraint, counts) in spec.constraints.iter().zip(&mut placer.counts) {
@@ -110,8 +109,8 @@ by_agent: BTreeMap::new(),
             match constraint.rule {
                 Rule::GroupBy(_) => {
                     if let Some(count) = counts.get_mut(&value) {
-*count += usize::from(stays);
-}
+                        *count += usize::from(stays);
+                    }
                 }
                 Rule::Cluster if !stays => {}
                 _ => *counts.entry(value).or_default() += 1,
@@ -146,15 +145,15 @@ by_agent: BTreeMap::new(),
     fn claim(&self, position: u32) -> Option<&'a VolumeClaim> {
         let spec = &self.version.spec;
         if !spec.has_data() {
-return None;
-}
-self.jobs.tables.volumes.get(&VolumeKey::of_instance(&spec.name, position))
+            return None;
+        }
+        self.jobs.tables.volumes.get(&VolumeKey::of_instance(&spec.name, position))
     }
 
     /// Returns the resources for an instance, and those that remain.
     pub(super) fn fit(&self, vacancy: &Vacancy<'_>, position: u32) -> Result<(Fit, Resources), Obstacle> {
         let spec = &self.version.spec;
-let claim = self.claim(position);
+        let claim = self.claim(position);
         match claim {
             Some(claim) if claim.agent_id != *vacancy.agent_id => {
                 return Err(Obstacle::Volume(claim.host.clone()));
@@ -198,13 +197,13 @@ let claim = self.claim(position);
         let (last, first): (VecDeque<_>, VecDeque<_>) =
             order.into_iter().partition(|index| wastes_gpus(&vacancies[*index]));
         let mut tiers = [first, last];
-let mut placed = Vec::new();
+        let mut placed = Vec::new();
         for position in positions {
             match tiers.iter_mut().find_map(|turns| self.next_fit(turns, vacancies, position)) {
                 Some(placement) => {
-let vacancy = &vacancies[placement.vacancy];
-self.count(vacancy.agent_id, vacancy.info, true);
-placed.push(placement);
+                    let vacancy = &vacancies[placement.vacancy];
+                    self.count(vacancy.agent_id, vacancy.info, true);
+                    placed.push(placement);
                 }
                 None if self.version.spec.has_data() => {}
                 None => break,
@@ -273,8 +272,8 @@ impl Jobs {
         let mut vacancies = self.vacancies();
         vacancies.sort_by_key(|vacancy| std::cmp::Reverse(vacancy.free.cpus()));
         for vacancy in &mut vacancies {
-vacancy.free = vacancy.info.resources.clone();
-}
+            vacancy.free = vacancy.info.resources.clone();
+        }
         vacancies
     }
 

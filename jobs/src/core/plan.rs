@@ -53,7 +53,8 @@ impl Jobs {
             *placements.entry(self.agents[agent_id].info.hostname.clone()).or_default() += 1;
         }
         let unplaced = positions.iter().find(|position| !placed.contains_key(position));
-        let wait = unplaced.and_then(|position| self.explain_placement(&version, &placer, &vacancies, *position));
+        let wait =
+            unplaced.and_then(|position| self.explain_placement(&version, &placer, &vacancies, *position));
         Ok(JobPlan {
             name: name.clone(),
             exists,
@@ -69,7 +70,8 @@ impl Jobs {
 
     fn remainder(&self, version: &JobVersion) -> Remainder<'_> {
         let mut remainder = Remainder { kept: Vec::new(), stopped: 0, vacancies: self.vacancies() };
-        for (key, task) in self.tables.tasks.of(&version.spec.name).filter(|(_, task)| task.kill_at.is_none()) {
+        for (key, task) in self.tables.tasks.of(&version.spec.name).filter(|(_, task)| task.kill_at.is_none())
+        {
             if task.template == version.template && remainder.kept.len() < version.spec.size() as usize {
                 remainder.kept.push(task);
                 continue;

@@ -88,7 +88,8 @@ impl Jobs {
             return;
         }
         let task = self.tables.tasks.edit_in_memory(key);
-        let is_updated = |sidecar: &&mut super::SidecarTask| sidecar.name == name && !has_ended(sidecar.state);
+        let is_updated =
+            |sidecar: &&mut super::SidecarTask| sidecar.name == name && !has_ended(sidecar.state);
         let Some(sidecar) = task.sidecars.iter_mut().find(is_updated) else { return };
         sidecar.state = status.state;
         sidecar.started |= status.state == TaskState::Running;

@@ -95,7 +95,8 @@ impl Tables {
             self.versions.contains_key(&VersionKey::new(name, number)) && self.jobs.contains_key(name)
         };
         for (name, job) in self.jobs.iter() {
-            if !has_version(name, job.version) || job.stable.is_some_and(|stable| !has_version(name, stable)) {
+            if !has_version(name, job.version) || job.stable.is_some_and(|stable| !has_version(name, stable))
+            {
                 return Some(format!("jobs/{name}"));
             }
         }
@@ -127,14 +128,14 @@ pub struct Tenant {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobOrigin {
     /// Meseta's own API, which needs no further JSON.
-#[default]
-Native,
-/// An app of Marathon.
-App(String),
-/// A pod of Marathon.
-Pod(String),
-/// A job of Chronos.
-Chronos(String),
+    #[default]
+    Native,
+    /// An app of Marathon.
+    App(String),
+    /// A pod of Marathon.
+    Pod(String),
+    /// A job of Chronos.
+    Chronos(String),
 }
 
 impl JobOrigin {
@@ -190,10 +191,10 @@ pub struct JobVersion {
 
 impl JobVersion {
     /// Returns the identity under which the tasks of this version are launched.
-pub fn tenant(&self) -> Tenant {
-Tenant {
-name: self.origin.framework().to_owned(),
-principal: self.principal.clone(),
+    pub fn tenant(&self) -> Tenant {
+        Tenant {
+            name: self.origin.framework().to_owned(),
+            principal: self.principal.clone(),
             user: protocol::container::host_account(&self.spec.user).to_owned(),
             role: self.spec.role(),
             gangs: self.spec.nodes.is_some(),
@@ -221,7 +222,7 @@ pub struct JobRecord {
     pub released: bool,
     /// Set as soon as it is decided. The remaining tasks are killed.
     #[serde(rename = "result")]
-pub outcome: Option<Outcome>,
+    pub outcome: Option<Outcome>,
     /// The time at which the job had a result and no task.
     pub ended_at: Option<Time>,
     /// Remove the job as soon as it has ended.
@@ -311,11 +312,11 @@ impl Serialize for RecordedEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobResult {
     /// All tasks of a batch job have succeeded.
-Succeeded,
-/// A task has failed, or a dependency can never be met.
-Failed,
-/// A user has stopped the job, or its lease has expired.
-Stopped,
+    Succeeded,
+    /// A task has failed, or a dependency can never be met.
+    Failed,
+    /// A user has stopped the job, or its lease has expired.
+    Stopped,
 }
 
 /// The progress of a service toward its current version.
@@ -506,10 +507,10 @@ impl Instance {
             launch_failed: false,
             message: String::new(),
             confirmed: true,
-reason: None,
-agent_address: None,
-sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
-revision: 0,
+            reason: None,
+            agent_address: None,
+            sidecars: tracked.iter().map(|sidecar| SidecarTask::new(&sidecar.name)).collect(),
+            revision: 0,
         }
     }
 

@@ -13,7 +13,6 @@ use super::records::Outcome;
 use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
 use crate::limits::KILL_INTERVAL;
 
-
 /// Time that load balancers get by default to remove a task.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
 
@@ -89,8 +88,8 @@ impl Jobs {
 
     fn review(&mut self, name: &JobId) -> Option<Wanted> {
         self.expire_lease(name);
-self.abandon_lost(name);
-if !self.is_active(name) {
+        self.abandon_lost(name);
+        if !self.is_active(name) {
             self.wind_down(name);
             return None;
         }
@@ -145,7 +144,7 @@ if !self.is_active(name) {
             return true;
         }
         let version = self.current(name).clone();
-let mut is_released = true;
+        let mut is_released = true;
         let is_update = self.tables.jobs[name].stable.is_some();
         for dependency in &version.spec.after {
             match self.is_met(dependency) {
@@ -160,8 +159,8 @@ let mut is_released = true;
                     );
                 }
                 Some(false) | None => {
-self.dependents.entry(dependency.job.clone()).or_default().insert(name.clone());
-}
+                    self.dependents.entry(dependency.job.clone()).or_default().insert(name.clone());
+                }
             }
             is_released = false;
         }
@@ -169,8 +168,8 @@ self.dependents.entry(dependency.job.clone()).or_default().insert(name.clone());
             let job = self.tables.jobs.edit(name);
             job.released = true;
             if let Some(rollout) = &mut job.rollout {
-rollout.progress_at = self.now;
-}
+                rollout.progress_at = self.now;
+            }
         }
         is_released
     }
@@ -218,8 +217,8 @@ rollout.progress_at = self.now;
 
     pub(super) fn stop_tasks(&mut self, name: &JobId) {
         for key in self.tables.tasks.keys_of(name) {
-self.stop_task(&key);
-}
+            self.stop_task(&key);
+        }
     }
 
     /// Removes a task from discovery, and kills it after the shutdown delay.
@@ -250,7 +249,8 @@ self.stop_task(&key);
     }
 
     fn send_kills(&mut self, name: &JobId) {
-        for key in self.tables.tasks.keys_of_where(name, |task| task.kill_at.is_some_and(|at| at <= self.now)) {
+        for key in self.tables.tasks.keys_of_where(name, |task| task.kill_at.is_some_and(|at| at <= self.now))
+        {
             let task = self.tables.tasks.edit_in_memory(&key);
             if !self.subscriptions[&task.framework_id].connected {
                 continue;
@@ -292,7 +292,8 @@ self.stop_task(&key);
         let others =
             self.tasks(name).filter(|task| task.kill_at.is_none() && !self.is_lost(name, task)).count();
         let are_needed = spec.kind() == JobKind::Service && others < spec.size() as usize;
-        let is_given_up = |task: &Instance| self.is_lost(name, task) && (!are_needed || task.kill_at.is_some());
+        let is_given_up =
+            |task: &Instance| self.is_lost(name, task) && (!are_needed || task.kill_at.is_some());
         for key in self.tables.tasks.keys_of_where(name, is_given_up) {
             let task = self.tables.tasks[&key].clone();
             self.tables.abandoned.insert(task.id.clone(), task);

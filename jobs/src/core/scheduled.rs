@@ -202,9 +202,10 @@ impl Jobs {
                 continue;
             };
             let done = &mut self.tables.jobs.edit(&child).timetable.parents_done;
-            let is_awaited = schedule.parents.iter().any(|parent| {
-                parent.job == *name && parent.success.is_none_or(|wanted| wanted == succeeded)
-            });
+            let is_awaited = schedule
+                .parents
+                .iter()
+                .any(|parent| parent.job == *name && parent.success.is_none_or(|wanted| wanted == succeeded));
             if is_awaited {
                 done.insert(name.clone());
             }

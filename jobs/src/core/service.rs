@@ -17,7 +17,6 @@ use super::review::{Wanted, free_positions};
 use super::{Instance, JobVersion, Jobs, TaskKey};
 use crate::limits::ROOM_DELAY;
 
-
 /// An entry of the table of tasks.
 type Keyed<'a> = (&'a TaskKey, &'a Instance);
 
@@ -82,7 +81,7 @@ impl Jobs {
     /// Returns the number of canaries of an update that has not been promoted.
     pub(crate) fn canaries(&self, name: &JobId) -> Option<usize> {
         let rollout = self.tables.jobs[name].rollout.as_ref()?;
-let spec = &self.current(name).spec;
+        let spec = &self.current(name).spec;
         let count = spec.update.canaries.min(spec.size()) as usize;
         (count > 0 && !rollout.promoted && self.fallback(name).is_some()).then_some(count)
     }
@@ -144,13 +143,13 @@ let spec = &self.current(name).spec;
         let spread = spec.constraints.iter().find(|constraint| matches!(constraint.rule, Rule::GroupBy(_)));
         tasks.sort_by_key(|(_, task)| (!task.is_serving(), task.position));
         let mut sizes = BTreeMap::new();
-let mut ranks = BTreeMap::new();
+        let mut ranks = BTreeMap::new();
         for (key, task) in tasks.iter() {
             let group =
                 spread.and_then(|constraint| constraint.value(&self.agents.get(&task.agent_id)?.info));
             let size = sizes.entry(group).or_insert(0_usize);
-ranks.insert(*key, *size);
-*size += 1;
+            ranks.insert(*key, *size);
+            *size += 1;
         }
         let is_surplus = |task: &Instance| spec.has_data() && task.position >= spec.size();
         tasks.sort_by_cached_key(|(key, task)| {
@@ -213,8 +212,8 @@ ranks.insert(*key, *size);
         for (key, task) in old {
             let remaining = available - usize::from(self.is_available(task));
             // An unreachable task may still serve, so only one that is known not to be ready is free to go.
-let is_useless = task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none();
-if remaining >= min_ready || is_useless {
+            let is_useless = task.ready_since.is_none() && task.confirmed && task.unreachable_since.is_none();
+            if remaining >= min_ready || is_useless {
                 available = remaining;
                 stop.push((*key).clone());
             }
@@ -229,14 +228,21 @@ if remaining >= min_ready || is_useless {
         {
             stop.extend(self.blocker(name, old.iter().map(|(key, _)| *key)));
         }
-        let count = size.saturating_sub(new.len()).min(max_total.saturating_sub(new.len() + old.len() + leaving));
+        let count =
+            size.saturating_sub(new.len()).min(max_total.saturating_sub(new.len() + old.len() + leaving));
         Moves { stop, start: Some(Start::new(version, count)) }
     }
 
     /// Runs some new instances beside a full set of old ones.
-    fn try_canaries(&self, name: &JobId, census: &Census<'_>, stable: &Arc<JobVersion>, count: usize) -> Moves {
+    fn try_canaries(
+        &self,
+        name: &JobId,
+        census: &Census<'_>,
+        stable: &Arc<JobVersion>,
+        count: usize,
+    ) -> Moves {
         let version = self.current(name);
-let size = version.spec.size() as usize;
+        let size = version.spec.size() as usize;
         // Canaries of a version that was never promoted go first.
         let mut old = census.old.clone();
         old.sort_by_key(|(_, task)| task.template == stable.template);

@@ -69,7 +69,8 @@ impl Jobs {
     /// # Errors
     /// A job is invalid, conflicts with its previous version or with another job, or exceeds a limit.
     pub fn check_submissions(&self, submissions: Vec<Submission>) -> Result<Vec<JobVersion>, Refusal> {
-        let specs: BTreeMap<&JobId, &JobSpec> = submissions.iter().map(|one| (&one.spec.name, &one.spec)).collect();
+        let specs: BTreeMap<&JobId, &JobSpec> =
+            submissions.iter().map(|one| (&one.spec.name, &one.spec)).collect();
         if specs.len() < submissions.len() {
             return Err(Refusal::Invalid("the request names a job twice".to_owned()));
         }
@@ -126,15 +127,20 @@ impl Jobs {
         Err(Refusal::Conflict(format!("the job '{name}' {problem}")))
     }
 
-    fn check_dependencies(&self, spec: &JobSpec, submitted: &BTreeMap<&JobId, &JobSpec>) -> Result<(), Refusal> {
+    fn check_dependencies(
+        &self,
+        spec: &JobSpec,
+        submitted: &BTreeMap<&JobId, &JobSpec>,
+    ) -> Result<(), Refusal> {
         let stored = |name: &JobId| self.find_current(name).map(|version| &version.spec);
         let find = |name: &JobId| submitted.get(name).copied().or_else(|| stored(name));
         let invalid = |other: &JobId, problem: &str| {
             Err(Refusal::Invalid(format!("'{}' depends on '{other}', {problem}", spec.name)))
         };
         // A job that the previous version depended on may have left the history. That must not prevent an update.
-        let is_old =
-            |name: &JobId| stored(&spec.name).is_some_and(|old| prerequisites(old).any(|other| other == name));
+        let is_old = |name: &JobId| {
+            stored(&spec.name).is_some_and(|old| prerequisites(old).any(|other| other == name))
+        };
         for name in prerequisites(spec) {
             match find(name) {
                 None if !is_old(name) => return invalid(name, "which does not exist; submit that job first"),

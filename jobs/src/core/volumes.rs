@@ -97,7 +97,7 @@ pub(super) fn plan(
 impl Tables {
     /// Returns the volumes that wait for their destruction. They belong to no job.
     pub(super) fn released_volumes(&self) -> btree_map::Range<'_, VolumeKey, VolumeClaim> {
-self.volumes.range(VolumeKey::Released(String::new())..)
+        self.volumes.range(VolumeKey::Released(String::new())..)
     }
 }
 
@@ -105,8 +105,8 @@ impl Jobs {
     /// Destroys the volumes of a job as soon as no task uses them.
     pub fn release_volumes(&mut self, name: &JobId) {
         for key in self.tables.volumes.keys_of(name) {
-self.release_volume(&key);
-}
+            self.release_volume(&key);
+        }
     }
 
     pub(super) fn release_volume(&mut self, key: &VolumeKey) {
@@ -114,13 +114,14 @@ self.release_volume(&key);
         let id = self.ensure_framework(claim.tenant.clone());
         self.subscription(&id).must_revive = true;
         let released = VolumeKey::Released(claim.id.clone());
-self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
+        self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
     }
 
     /// Returns the operations that destroy the released volumes among offered resources.
     pub(super) fn destroy_volumes(&self, offered: &Resources) -> Vec<Operation> {
         let released = offered.filtered(|resource| {
-            claim_of(resource).is_some_and(|id| self.tables.volumes.contains_key(&VolumeKey::Released(id.to_owned())))
+            claim_of(resource)
+                .is_some_and(|id| self.tables.volumes.contains_key(&VolumeKey::Released(id.to_owned())))
         });
         let mut operations = Vec::new();
         for resource in released {

@@ -93,7 +93,8 @@ pub async fn configuration(settings: &BalancerSettings, client: &Client) -> Resu
     for warning in &routing.warnings {
         tracing::warn!("{warning}");
     }
-    Ok(routing.configuration(settings.http_port, |port| Some(SocketAddr::new(settings.bind, port).to_string())))
+    Ok(routing
+        .configuration(settings.http_port, |port| Some(SocketAddr::new(settings.bind, port).to_string())))
 }
 
 /// Runs HAProxy until this process ends. If the masters become unreachable, it continues with the last configuration.
@@ -106,7 +107,8 @@ pub async fn serve(settings: BalancerSettings, client: Client) -> Result<Infalli
         return Err(BalancerError::Program { program: settings.haproxy, error });
     }
     let client = client.without_retries();
-    let mut proxy = Haproxy { settings: &settings, listeners: BTreeMap::new(), active: None, draining: Vec::new() };
+    let mut proxy =
+        Haproxy { settings: &settings, listeners: BTreeMap::new(), active: None, draining: Vec::new() };
     let mut reported = BTreeSet::new();
     let mut outage = None;
     tracing::info!(services = services.len(), "load balancer started");
@@ -170,7 +172,9 @@ impl Haproxy<'_> {
         let text = routing.configuration(self.settings.http_port, |port| {
             let address = SocketAddr::new(self.settings.bind, port);
             match previous.remove(&port).map_or_else(|| listen(address), Ok) {
-                Ok(listener) => Some(format!("fd@{}", self.listeners.entry(port).or_insert(listener).as_raw_fd())),
+                Ok(listener) => {
+                    Some(format!("fd@{}", self.listeners.entry(port).or_insert(listener).as_raw_fd()))
+                }
                 Err(error) => {
                     warnings.insert(format!("cannot listen on port {port}: {error}; retrying"));
                     None
@@ -194,12 +198,14 @@ impl Haproxy<'_> {
     }
 
     fn reload(&mut self, text: String) -> io::Result<()> {
-        let check = Process::new(&self.settings.haproxy).args(OPTIONS).arg("-c").stdin(in_memory(&text)?).output()?;
+        let check =
+            Process::new(&self.settings.haproxy).args(OPTIONS).arg("-c").stdin(in_memory(&text)?).output()?;
         if !check.status.success() {
             return Err(io::Error::other(String::from_utf8_lossy(&check.stderr).into_owned()));
         }
         let child = Process::new("/proc/self/exe")
-            .args(&self.settings.child_arguments).arg(&self.settings.haproxy)
+            .args(&self.settings.child_arguments)
+            .arg(&self.settings.haproxy)
             .stdin(in_memory(&text)?)
             .stdout(Stdio::null())
             .spawn()?;

@@ -26,9 +26,9 @@ const MAX_RECORDS: usize = 4096;
 #[derive(Debug, Default, PartialEq)]
 pub struct DnsZone {
     pub(super) domain: String,
-/// Time for which clients may cache records, in seconds.
+    /// Time for which clients may cache records, in seconds.
     pub(super) ttl: u32,
-pub(super) hosts: BTreeMap<String, BTreeSet<IpAddr>>,
+    pub(super) hosts: BTreeMap<String, BTreeSet<IpAddr>>,
     pub(super) services: BTreeMap<String, BTreeSet<ServiceTarget>>,
     /// All names, including those that only have others below them.
     names: BTreeSet<String>,
@@ -37,15 +37,15 @@ pub(super) hosts: BTreeMap<String, BTreeSet<IpAddr>>,
 /// The content of an SRV record.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ServiceTarget {
-pub(super) host: String,
-pub(super) port: u16,
+    pub(super) host: String,
+    pub(super) port: u16,
 }
 
 /// The response to a query.
 #[derive(Debug)]
 pub struct DnsReply {
     /// The encoded DNS message.
-pub message: Vec<u8>,
+    pub message: Vec<u8>,
     /// Whether the query is for another domain, so that the message refuses it.
     pub is_foreign: bool,
 }
@@ -87,7 +87,10 @@ impl StateTask {
             || self.container.network_infos.first().is_some_and(is_bridge);
         let Some(status) = self.statuses.last().filter(|_| !is_bridged) else { return Vec::new() };
         let networks = status.container_status.network_infos.iter().filter(|network| !is_bridge(network));
-        networks.flat_map(|network| &network.ip_addresses).filter_map(|one| one.ip_address.parse().ok()).collect()
+        networks
+            .flat_map(|network| &network.ip_addresses)
+            .filter_map(|one| one.ip_address.parse().ok())
+            .collect()
     }
 
     fn host_ports(&self) -> Ranges {
@@ -206,8 +209,8 @@ impl DnsZone {
             self.add_host(&format!("{unique}.{scope}"), &ips);
             for port in &ports {
                 // A port of the agent that is mapped into the container is reachable only at the agent's address.
-                let is_mapped =
-                    ips != [agent] && host_ports.iter().any(|(first, last)| (first..=last).contains(&port.number));
+                let is_mapped = ips != [agent]
+                    && host_ports.iter().any(|(first, last)| (first..=last).contains(&port.number));
                 let target = format!("{unique}.{}", if is_mapped { &agent_scope } else { scope });
                 self.add_port(&name, scope, port, &target);
             }
@@ -299,7 +302,8 @@ impl DnsZone {
             self.ips(name).map(address).filter(|data| wants(data.type_code())).take(MAX_RECORDS).collect();
         let targets =
             self.services.get(name).into_iter().flatten().filter(|_| wants(TYPE::SRV)).take(MAX_RECORDS);
-        answers.extend(targets.clone().map(|ServiceTarget { host, port }| { RData::SRV(SRV { priority: 0, weight: 1, port: *port, target: Name::new_unchecked(host) })
+        answers.extend(targets.clone().map(|ServiceTarget { host, port }| {
+            RData::SRV(SRV { priority: 0, weight: 1, port: *port, target: Name::new_unchecked(host) })
         }));
         for host in targets.map(|target| &target.host).collect::<BTreeSet<_>>() {
             reply

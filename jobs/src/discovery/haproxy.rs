@@ -98,7 +98,13 @@ impl<'a> Routing<'a> {
         routing
     }
 
-    fn consider(&mut self, service: &'a ServiceEndpoints, index: usize, port: &'a ServicePort, groups: &[String]) {
+    fn consider(
+        &mut self,
+        service: &'a ServiceEndpoints,
+        index: usize,
+        port: &'a ServicePort,
+        groups: &[String],
+    ) {
         let prefix = format!("HAPROXY_{index}_");
         let labels: BTreeMap<&str, &str> = service
             .labels
@@ -106,10 +112,11 @@ impl<'a> Routing<'a> {
             .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value.as_str())))
             .collect();
         let is_wanted = |own: &str| own == "*" || groups.iter().any(|group| group == own.trim());
-        let is_selected = match labels.get("GROUP").copied().or(service.labels.get("HAPROXY_GROUP").map(String::as_str)) {
-            Some(own) => groups.is_empty() || own.split(',').any(is_wanted),
-            None => groups.is_empty() && (port.explicit || !labels.is_empty()),
-        };
+        let is_selected =
+            match labels.get("GROUP").copied().or(service.labels.get("HAPROXY_GROUP").map(String::as_str)) {
+                Some(own) => groups.is_empty() || own.split(',').any(is_wanted),
+                None => groups.is_empty() && (port.explicit || !labels.is_empty()),
+            };
         let is_disabled = labels.get("ENABLED").is_some_and(|value| value.eq_ignore_ascii_case("false"));
         if !is_selected || is_disabled {
             return;
@@ -136,10 +143,7 @@ impl<'a> Routing<'a> {
             LabelError::Protective,
         )?;
         let number = labels.get("PORT").map_or(Ok(port.service_port), |number| number.parse()).unwrap_or(0);
-        require(
-            number > 0 && !self.pools.contains_key(&number),
-            LabelError::Port,
-        )?;
+        require(number > 0 && !self.pools.contains_key(&number), LabelError::Port)?;
         let hosts: Vec<_> = words(label("VHOST", "")).collect();
         let path = label("PATH", "/");
         let balance = label("BALANCE", ALGORITHMS[0]);
@@ -149,10 +153,7 @@ impl<'a> Routing<'a> {
         require(ALGORITHMS.contains(&balance), LabelError::Balance)?;
         let needs_http = !hosts.is_empty() || is_sticky;
         let mode = label("MODE", if needs_http || port.http { "http" } else { "tcp" });
-        require(
-            mode == "http" || (mode == "tcp" && !needs_http),
-            LabelError::Mode,
-        )?;
+        require(mode == "http" || (mode == "tcp" && !needs_http), LabelError::Mode)?;
         let name =
             format!("{}_{number}", service.name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_"));
         self.pools.insert(
@@ -172,7 +173,7 @@ impl<'a> Routing<'a> {
         let shared_port = (!named.is_empty()).then_some(http_port);
         for number in self.pools.keys().copied().chain(shared_port).collect::<BTreeSet<_>>() {
             let Some(socket) = bind(number) else { continue };
-let pool = self.pools.get(&number);
+            let pool = self.pools.get(&number);
             let is_http = shared_port == Some(number) || pool.is_some_and(|pool| pool.is_http);
             let _ = write!(
                 text,

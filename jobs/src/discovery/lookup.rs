@@ -84,9 +84,10 @@ impl DnsZone {
             }
             "axfr" => zone(Some(self.all_records())),
             "config" => zone(None),
-            "version" => {
-                LookupBody::Version { service: "Mesos-DNS", version: concat!("meseta-", env!("CARGO_PKG_VERSION")) }
-            }
+            "version" => LookupBody::Version {
+                service: "Mesos-DNS",
+                version: concat!("meseta-", env!("CARGO_PKG_VERSION")),
+            },
             _ => return None,
         }))
     }

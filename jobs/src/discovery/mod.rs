@@ -42,6 +42,8 @@ async fn ask<T: Send + 'static>(
     let client = client.clone();
     let (sender, result) = oneshot::channel();
     // An error of the sender means that the server has stopped.
-    std::thread::Builder::new().name("discovery".to_owned()).spawn(move || drop(sender.send(call(&client))))?;
+    std::thread::Builder::new()
+        .name("discovery".to_owned())
+        .spawn(move || drop(sender.send(call(&client))))?;
     Ok(result.await.map_err(std::io::Error::other)??)
 }

@@ -253,7 +253,7 @@ async fn ask_resolver(resolver: SocketAddr, query: &[u8], transport: Transport) 
     let any: IpAddr =
         if resolver.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
-let mut response = Vec::with_capacity(MAX_DATAGRAM_BYTES);
+    let mut response = Vec::with_capacity(MAX_DATAGRAM_BYTES);
     socket.connect(resolver).await?;
     socket.send(query).await?;
     socket.recv_buf(&mut response).await.map(|_| response)
@@ -274,7 +274,9 @@ impl NameServer {
         let install = |install: &mut Install<Self>| {
             install.route("/", "hosts/NAME, services/NAME, axfr", move |request| {
                 let found = zone.borrow().lookup(request.path.trim_start_matches('/'));
-                std::future::ready(found.map_or_else(HttpResponse::not_found, |found| HttpResponse::json(&found)))
+                std::future::ready(
+                    found.map_or_else(HttpResponse::not_found, |found| HttpResponse::json(&found)),
+                )
             });
         };
         node.spawn_with("v1", |_| self.clone(), install)?;
@@ -284,7 +286,9 @@ impl NameServer {
     /// Returns the response of the first resolver that answers.
     async fn forward(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         for resolver in self.resolvers.iter() {
-            if let Ok(Ok(response)) = timeout(MESSAGE_TIMEOUT, ask_resolver(*resolver, query, transport)).await {
+            if let Ok(Ok(response)) =
+                timeout(MESSAGE_TIMEOUT, ask_resolver(*resolver, query, transport)).await
+            {
                 return Some(response);
             }
         }
@@ -333,12 +337,12 @@ impl NameServer {
                 continue;
             }
             let server = self.clone();
-let host = host.clone();
+            let host = host.clone();
             tokio::task::spawn_local(async move {
                 let ended = server.converse(stream).await;
                 tracing::debug!(?ended, "DNS connection closed");
                 drop(permit);
-drop(host);
+                drop(host);
             });
         }
     }

@@ -6,7 +6,6 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use super::dns::DnsZone;
 use super::haproxy::Routing;
 
-
 /// Returns the records for 502 tasks, of which one is unhealthy and one is being stopped.
 fn zone() -> DnsZone {
     let tasks = (0..502).map(|number| {

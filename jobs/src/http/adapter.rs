@@ -23,8 +23,8 @@ pub trait Adapter: Send {
 
     /// Returns the time at which [`Self::tick`] is due, if it is needed at all.
     fn deadline(&self) -> Option<Time> {
-None
-}
+        None
+    }
 
     /// Does what is due. It may also be called earlier.
     fn tick(&mut self, _now: Time) {}

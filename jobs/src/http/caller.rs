@@ -80,8 +80,9 @@ impl<'a> Caller<'a> {
     /// The client is neither the job's owner nor an operator.
     pub fn may_change(&self, name: &JobId) -> Result<(), Refusal> {
         let Some(job) = self.jobs.tables().jobs.get(name) else { return Ok(()) };
-        self.require_owner(job.owner.as_deref())
-            .map_err(|_| Refusal::Forbidden(format!("only its owner and operators may change the job '{name}'")))
+        self.require_owner(job.owner.as_deref()).map_err(|_| {
+            Refusal::Forbidden(format!("only its owner and operators may change the job '{name}'"))
+        })
     }
 
     /// Checks that the client may destroy the volumes of a job.
@@ -173,7 +174,8 @@ impl<'a> Caller<'a> {
         }
         let framework = FrameworkInfo { user: spec.user.clone(), ..FrameworkInfo::new("") };
         let launch = launch::example(spec);
-        let executor = if let Operation::LaunchGroup { executor, .. } = &launch { Some(executor) } else { None };
+        let executor =
+            if let Operation::LaunchGroup { executor, .. } = &launch { Some(executor) } else { None };
         for task in launch.tasks() {
             authorize_task(self.acls, &self.subject, &framework, executor, task)
                 .map_err(|denial| Refusal::Forbidden(denial.to_string()))?;

@@ -61,11 +61,13 @@ impl Caller<'_> {
         let mut found = JobTasks::default();
         for name in self.jobs.tables().jobs.keys() {
             let is_named = *name == text || name.parent().is_some_and(|parent| parent == text);
-            let may_have_task = text.strip_prefix(&name.task_id_prefix()).is_some_and(|rest| rest.starts_with('.'));
+            let may_have_task =
+                text.strip_prefix(&name.task_id_prefix()).is_some_and(|rest| rest.starts_with('.'));
             if (is_named || may_have_task) && self.is_visible(name) {
                 let mut tasks = views::tasks(self.jobs, name);
                 tasks.retain(|task| {
-                    let mut ids = [&task.id].into_iter().chain(task.sidecars.iter().map(|sidecar| &sidecar.id));
+                    let mut ids =
+                        [&task.id].into_iter().chain(task.sidecars.iter().map(|sidecar| &sidecar.id));
                     is_named || ids.any(|id| id.as_str().starts_with(text))
                 });
                 found.jobs.insert(name.clone(), tasks);

@@ -7,8 +7,8 @@ use std::time::Duration;
 use api::ApiError;
 use api::job_file::SCHEMA;
 use api::jobs::{
-    self, ChangeRequest, EndpointsQuery, JobDetails, JobList, JobPlan, JobQuery, JobReceipt, JobSummary, JobTasks,
-    JobTasksQuery, JobUpdate, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
+    self, ChangeRequest, EndpointsQuery, JobDetails, JobList, JobPlan, JobQuery, JobReceipt, JobSummary,
+    JobTasks, JobTasksQuery, JobUpdate, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
 };
 use axum::Router;
 use axum::routing::{get, post};

@@ -19,7 +19,8 @@ fn job(lines: &str) -> SubmitRequest {
 
 impl ModelCluster {
     fn send<T: DeserializeOwned>(&mut self, request: HttpRequest) -> Result<T, ApiError> {
-        let (status, text) = model::respond(self.jobs.at(self.now), &Acls::default(), &[], request).status_and_text();
+        let (status, text) =
+            model::respond(self.jobs.at(self.now), &Acls::default(), &[], request).status_and_text();
         if status != 200 {
             return Err(ApiError::from_response(status, text.as_bytes()));
         }
@@ -65,7 +66,8 @@ fn only_the_owner_renews_a_lease() {
     let cluster = &mut ModelCluster::new(1);
     cluster.post(jobs::SUBMIT, &job("type='batch';command='x'").with_lease(jobs::MIN_LEASE)).unwrap();
     let renewal = model::request(&format!("POST {}", jobs::RENEW), r#"{"name":"a"}"#.into()).unwrap();
-    let of_bob = HttpRequest { identity: Identity::verified("framework", Some("bob".into())), ..renewal.clone() };
+    let of_bob =
+        HttpRequest { identity: Identity::verified("framework", Some("bob".into())), ..renewal.clone() };
     assert_eq!(cluster.send::<Value>(of_bob).unwrap_err().code, ErrorCode::Forbidden);
     cluster.send::<Value>(renewal).unwrap();
 }
@@ -79,7 +81,11 @@ fn refusals_have_codes() {
         (jobs::SUBMIT, json!({ "job": "name = 'b'" }), ErrorCode::InvalidRequest),
         (jobs::SUBMIT, json!({ "job": without_effect }), ErrorCode::InvalidRequest),
         (jobs::CHANGE, json!({ "name": "a", "action": "explode" }), ErrorCode::InvalidRequest),
-        (jobs::CHANGE, json!({ "name": "a", "action": { "remove": { "all": true } } }), ErrorCode::InvalidRequest),
+        (
+            jobs::CHANGE,
+            json!({ "name": "a", "action": { "remove": { "all": true } } }),
+            ErrorCode::InvalidRequest,
+        ),
         (jobs::CHANGE, json!({ "name": "b", "action": "stop" }), ErrorCode::NotFound),
         (jobs::CHANGE, json!({ "name": "a", "action": "restart" }), ErrorCode::Conflict),
         (jobs::STATUS, json!({}), ErrorCode::MethodNotAllowed),
@@ -130,7 +136,9 @@ fn program_in_docker_does_not_get_its_own_name_as_an_argument() {
         let request = job(&format!("type='batch';image='app';docker={{}};command=['echo','hi'];{fields}"));
         cluster.post(jobs::SUBMIT, &request).unwrap();
         cluster.run(2);
-        let protocol::Command::Argv { path, arguments } = cluster.launched[0].command.clone().unwrap().command else {
+        let protocol::Command::Argv { path, arguments } =
+            cluster.launched[0].command.clone().unwrap().command
+        else {
             panic!("a list needs no shell");
         };
         assert_eq!(path, program);

@@ -157,7 +157,9 @@ pub(super) fn details(jobs: &Jobs, name: &JobId) -> JobDetails {
         tasks: tasks(jobs, name),
         runs: runs.iter().map(run_summary).collect(),
         versions: versions(jobs, name),
-        events: events.map(|event| EventReport { at: seconds(event.at), message: event.message.clone() }).collect(),
+        events: events
+            .map(|event| EventReport { at: seconds(event.at), message: event.message.clone() })
+            .collect(),
     }
 }
 

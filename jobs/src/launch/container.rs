@@ -79,9 +79,16 @@ impl TaskContext<'_> {
 
     fn outer_container(&self) -> ContainerInfo {
         let spec = &self.version.spec;
-        let first = spec.network.iter().map(|name| NetworkInfo { port_mappings: self.port_mappings(), ..named_network(name) });
+        let first = spec
+            .network
+            .iter()
+            .map(|name| NetworkInfo { port_mappings: self.port_mappings(), ..named_network(name) });
         let others = spec.extra_networks.iter().map(|name| named_network(name));
-        ContainerInfo { network_infos: first.chain(others).collect(), hostname: spec.hostname.clone(), ..plain_container() }
+        ContainerInfo {
+            network_infos: first.chain(others).collect(),
+            hostname: spec.hostname.clone(),
+            ..plain_container()
+        }
     }
 
     /// Returns the container of a task, unless the task needs nothing but its command.

@@ -28,15 +28,15 @@ fn upper(name: &str) -> String {
 impl TaskContext<'_> {
     pub(super) fn variables(&self) -> BTreeMap<String, String> {
         let spec = &self.version.spec;
-let mut all = Variables::default();
+        let mut all = Variables::default();
         all.set("MESETA_JOB", &spec.name);
         all.set("MESETA_INDEX", spec.index(self.task.position));
         all.set("MESETA_ATTEMPT", self.attempt);
         all.set("HOST", &self.task.host);
         self.add_ports(&mut all);
-if self.version.lease.is_some() {
-all.set(MODE_VARIABLE, ATTACHED);
-}
+        if self.version.lease.is_some() {
+            all.set(MODE_VARIABLE, ATTACHED);
+        }
         if spec.array.is_some() {
             all.set("SLURM_ARRAY_TASK_ID", spec.index(self.task.position));
             all.set("MESETA_COUNT SLURM_ARRAY_TASK_COUNT", spec.size());
@@ -93,13 +93,14 @@ all.set(MODE_VARIABLE, ATTACHED);
 
     fn add_marathon(&self, all: &mut Variables) {
         let spec = &self.version.spec;
-let size = &spec.resources;
+        let size = &spec.resources;
         all.set("MARATHON_APP_ID", format!("/{}", spec.name));
         all.set("MARATHON_APP_VERSION", format_time(self.version.at));
         if let Some(image) = &spec.image {
-all.set("MARATHON_APP_DOCKER_IMAGE", image);
-}
-        for (name, amount) in [("CPUS", *size.cpus), ("MEM", size.mem.amount()), ("DISK", size.disk.amount())] {
+            all.set("MARATHON_APP_DOCKER_IMAGE", image);
+        }
+        for (name, amount) in [("CPUS", *size.cpus), ("MEM", size.mem.amount()), ("DISK", size.disk.amount())]
+        {
             all.set(&format!("MARATHON_APP_RESOURCE_{name}"), format!("{:?}", amount.as_f64()));
         }
         all.set("MARATHON_APP_RESOURCE_GPUS", size.gpus);
@@ -109,7 +110,7 @@ all.set("MARATHON_APP_DOCKER_IMAGE", image);
             labels.clone().map(|(name, _)| upper(name)).collect::<Vec<_>>().join(" "),
         );
         for (name, value) in labels {
-all.set(&format!("MARATHON_APP_LABEL_{}", upper(name)), value);
-}
+            all.set(&format!("MARATHON_APP_LABEL_{}", upper(name)), value);
+        }
     }
 }

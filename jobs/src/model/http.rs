@@ -44,7 +44,12 @@ pub fn request(line: &str, body: Vec<u8>) -> Option<HttpRequest> {
 ///
 /// # Panics
 /// A handler waits for anything but the machine.
-pub fn respond(jobs: &mut Jobs, acls: &Acls, adapters: &[AdapterFactory], request: HttpRequest) -> HttpResponse {
+pub fn respond(
+    jobs: &mut Jobs,
+    acls: &Acls,
+    adapters: &[AdapterFactory],
+    request: HttpRequest,
+) -> HttpResponse {
     if let Some(rejection) = http::rejection(&request) {
         return rejection;
     }

@@ -16,8 +16,8 @@ use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::messages::{Call, MasterInfo};
 use protocol::store::StoreEntry;
 use protocol::{
-    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, Offer, Operation, Reason, Resources, Source, TaskId,
-    TaskInfo, TaskState, TaskStatus,
+    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, Offer, Operation, Reason, Resources, Source,
+    TaskId, TaskInfo, TaskState, TaskStatus,
 };
 use scheduler_driver::core::Callback;
 
@@ -155,7 +155,8 @@ impl ModelCluster {
             self.inputs.push_back(Input::Agents(capacities));
             self.settle();
             for (id, _) in self.revived.clone().into_iter().filter(|(_, revived)| *revived) {
-                let offers = self.agents.keys().map(|agent_id| self.offer(&id, agent_id, self.free(agent_id)));
+                let offers =
+                    self.agents.keys().map(|agent_id| self.offer(&id, agent_id, self.free(agent_id)));
                 let offers = Callback::Offers(offers.collect());
                 self.inputs.push_back(Input::Driver(id, offers));
                 self.settle();
@@ -166,7 +167,8 @@ impl ModelCluster {
     fn end_exiting_tasks(&mut self) {
         for (id, task) in self.running.clone() {
             let Some(status) = command(&task.info).strip_prefix("exit ") else { continue };
-            let status = status.replace("$MESETA_INDEX", variable(&task.info, "MESETA_INDEX")).parse().unwrap();
+            let status =
+                status.replace("$MESETA_INDEX", variable(&task.info, "MESETA_INDEX")).parse().unwrap();
             let state = if status == 0 { TaskState::Finished } else { TaskState::Failed };
             self.report(&id, state, |update| update.exit_status = Some(status));
         }
@@ -178,7 +180,12 @@ impl ModelCluster {
     }
 
     fn capacity(&self, id: &AgentId) -> Capacity {
-        Capacity { info: self.agents[id].clone().into(), free: self.free(id), connected: true, deactivated: false }
+        Capacity {
+            info: self.agents[id].clone().into(),
+            free: self.free(id),
+            connected: true,
+            deactivated: false,
+        }
     }
 
     fn offer(&self, id: &FrameworkId, agent_id: &AgentId, resources: Resources) -> Offer {
@@ -288,7 +295,8 @@ impl ModelCluster {
             Call::Kill { task_id, .. } => self.report(&task_id, TaskState::Killed, |_| {}),
             Call::Reconcile { tasks } => self.report_running(tasks.into_iter().map(|task| task.task_id)),
             Call::Request { requests } => {
-                let offers = requests.into_iter().map(|one| self.offer(&id, &one.agent_id.unwrap(), one.resources));
+                let offers =
+                    requests.into_iter().map(|one| self.offer(&id, &one.agent_id.unwrap(), one.resources));
                 let offers = Callback::Offers(offers.collect());
                 self.inputs.push_back(Input::Driver(id, offers));
             }
@@ -309,7 +317,8 @@ impl ModelCluster {
         for task in operation.tasks() {
             assert!(self.free(&task.agent_id).contains(&task.resources), "{task:?} does not fit");
             let recorded = self.jobs.tables().tasks.iter().find(|(_, recorded)| recorded.id == task.task_id);
-            let is_stored = recorded.is_none_or(|(key, _)| self.store.contains_key(&format!("jobs/tasks/{key}")));
+            let is_stored =
+                recorded.is_none_or(|(key, _)| self.store.contains_key(&format!("jobs/tasks/{key}")));
             assert!(is_stored, "{} is launched before it is stored", task.task_id);
             self.launched.push(task.clone());
             let running = RunningTask { framework_id: framework_id.clone(), info: task.clone() };
@@ -335,9 +344,12 @@ impl ModelCluster {
     /// Reports that a task runs, with the present build if its image has only a tag.
     pub(crate) fn report_start(&mut self, id: &TaskId) {
         let name = image(&self.running[id].info).filter(|name| has_movable_tag(name));
-        let resolved = name.zip(self.build).map(|(name, build)| {
-            ResolvedImage { name, digest: format!("sha256:{}", build.to_string().repeat(64)) }
+        let resolved = name.zip(self.build).map(|(name, build)| ResolvedImage {
+            name,
+            digest: format!("sha256:{}", build.to_string().repeat(64)),
         });
-        self.report(id, TaskState::Running, |status| status.labels.extend(resolved.map(|image| image.to_label())));
+        self.report(id, TaskState::Running, |status| {
+            status.labels.extend(resolved.map(|image| image.to_label()))
+        });
     }
 }

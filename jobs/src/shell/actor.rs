@@ -50,7 +50,7 @@ impl Drivers {
     fn build(&mut self, id: FrameworkId, framework: FrameworkInfo, node: &Node) -> SchedulerDriver {
         let shell = self.shell.clone().expect("outputs must follow the start");
         let forwarder = Forwarder { id: id.clone(), shell, runtime: Handle::current() };
-let roles = framework.roles.clone();
+        let roles = framework.roles.clone();
         let builder = SchedulerDriver::builder(forwarder, framework, &self.masters)
             .implicit_acknowledgements(false)
             .suppressed_roles(roles);
@@ -73,14 +73,14 @@ impl Edge<JobsServer> for Drivers {
             Output::Subscribe(id, framework) => Chore::Start(self.build(id, framework, me.node())),
             Output::Teardown(id) => {
                 if let Some(driver) = self.drivers.remove(&id) {
-driver.stop(false);
-}
+                    driver.stop(false);
+                }
                 return;
             }
             Output::Call(id, call) => {
                 if let Some(driver) = self.drivers.get(&id) {
-driver.call(call);
-}
+                    driver.call(call);
+                }
                 return;
             }
             Output::Durable(_) | Output::Notify(_) => return,

@@ -29,7 +29,8 @@ impl Capacity {
             let total = convert::resources(&agent.total_resources).map_err(invalid)?;
             let free = total.clone() - convert::resources(&agent.allocated_resources).map_err(invalid)?;
             let deactivated = agent.deactivated();
-            let info = AgentInfo { resources: total, ..convert::agent_info(agent.agent_info).map_err(invalid)? };
+            let info =
+                AgentInfo { resources: total, ..convert::agent_info(agent.agent_info).map_err(invalid)? };
             let id = info.id.clone().ok_or_else(|| invalid("it has no ID"))?;
             // Mesos calls an agent inactive both if it is disconnected and if it is deactivated.
             let connected = agent.active || deactivated;

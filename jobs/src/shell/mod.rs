@@ -87,7 +87,7 @@ pub struct JobsService {
     config: JobsConfig,
     destination: watch::Sender<Destination>,
     requests: Semaphore,
-watches: Semaphore,
+    watches: Semaphore,
     /// The time of the last attempt to list the agents.
     agents_listed: watch::Sender<Time>,
     agents_wanted: Notify,
@@ -102,7 +102,6 @@ impl Drop for TermGuard {
     }
 }
 
-
 impl JobsService {
     /// Installs the endpoints. Call it, and [`Self::run`], on the node's thread.
     ///
@@ -114,7 +113,7 @@ impl JobsService {
             config,
             destination: watch::Sender::new(Destination::Nowhere("it is starting".to_owned())),
             requests: Semaphore::new(MAX_REQUESTS),
-watches: Semaphore::new(MAX_WATCHES),
+            watches: Semaphore::new(MAX_WATCHES),
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
         });
@@ -142,7 +141,7 @@ watches: Semaphore::new(MAX_WATCHES),
         let mut previous = String::new();
         loop {
             let Err(error) = self.term(&mut agents).await;
-let reason = error.to_string();
+            let reason = error.to_string();
             if reason != previous {
                 tracing::warn!(reason, "scheduler of jobs stopped; starting it again");
             }
@@ -156,18 +155,13 @@ let reason = error.to_string();
         &self,
         agents: &mut impl AsyncFnMut() -> Option<BTreeMap<AgentId, Capacity>>,
     ) -> Result<Infallible, TermError> {
-        let store =
-            StateStore::on_node(&self.node, &self.config.masters).map_err(|error| TermError::Masters(error.into()))?;
-        let (storage, tables) =
-            RecordStorage::load(store.list(PREFIX).await?.entries)?;
-        let jobs =
-            Jobs::recover(tables, self.config.history, driver::seed(), self.node.clock().now());
+        let store = StateStore::on_node(&self.node, &self.config.masters)
+            .map_err(|error| TermError::Masters(error.into()))?;
+        let (storage, tables) = RecordStorage::load(store.list(PREFIX).await?.entries)?;
+        let jobs = Jobs::recover(tables, self.config.history, driver::seed(), self.node.clock().now());
         let (chores, queue) = mpsc::channel(2 * MAX_FRAMEWORKS);
         let (activity, mut is_active) = watch::channel(false);
-        let guard = TermGuard(
-            actor::spawn(&self.node, self.config.clone(), jobs, chores, activity)
-                ?,
-        );
+        let guard = TermGuard(actor::spawn(&self.node, self.config.clone(), jobs, chores, activity)?);
         let list_agents = async {
             loop {
                 if let Some(agents) = agents().await {
@@ -205,8 +199,8 @@ async fn do_chores(
     loop {
         match queue.recv().await.ok_or(TermError::ActorEnded)? {
             Chore::Start(driver) => {
-driver.start();
-}
+                driver.start();
+            }
             Chore::Write(changes) => {
                 let mut next = Some(storage.write(changes));
                 while let Some(transaction) = next {

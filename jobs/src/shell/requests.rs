@@ -60,14 +60,18 @@ impl JobsService {
         };
         self.node.spawn_with(router::ACTOR, |_| RouteActor, native)?;
         let moved = |install: &mut Install<RouteActor>| {
-            install.route("/", "moved to /meseta/v1/jobs", |_| std::future::ready(router::moved(api::jobs::LIST)));
+            install.route("/", "moved to /meseta/v1/jobs", |_| {
+                std::future::ready(router::moved(api::jobs::LIST))
+            });
         };
         self.node.spawn_with(OLD_ACTOR, |_| RouteActor, moved)?;
         for (adapter, factory) in self.config.adapters.iter().enumerate() {
             for route in factory.routes {
                 let service = self.clone();
                 let install = move |install: &mut Install<RouteActor>| {
-                    install.route("/", route.help, move |request| service.clone().serve_adapted(adapter, request));
+                    install.route("/", route.help, move |request| {
+                        service.clone().serve_adapted(adapter, request)
+                    });
                 };
                 self.node.spawn_with(route.actor, |_| RouteActor, install)?;
             }
@@ -77,7 +81,8 @@ impl JobsService {
 
     async fn serve_native(self: Arc<Self>, routes: axum::Router, request: HttpRequest) -> HttpResponse {
         // A watch waits for a long time. Many of them must not keep out the requests that change jobs.
-        let permits = if router::path_of(&request) == api::jobs::WATCH { &self.watches } else { &self.requests };
+        let permits =
+            if router::path_of(&request) == api::jobs::WATCH { &self.watches } else { &self.requests };
         let response = match permits.try_acquire() {
             Ok(_permit) => match self.pass_on(request).await {
                 Passed::Here(request) => return router::serve(routes, request).await,
@@ -96,7 +101,9 @@ impl JobsService {
         };
         let agents_age = (self.config.adapters[adapter].shows_agents)(&request).then_some(AGENTS_AGE);
         let (client, response) = oneshot::channel();
-        if let Err(unavailable) = self.feed(ServerInput::Adapted { adapter, request, client }, agents_age).await {
+        if let Err(unavailable) =
+            self.feed(ServerInput::Adapted { adapter, request, client }, agents_age).await
+        {
             return unavailable.response();
         }
         response.await.unwrap_or_else(|_| Unavailable::FailingOver.response())
@@ -139,7 +146,8 @@ impl JobsService {
         let listed_at = *listed.borrow_and_update();
         if agents_age.is_some_and(|age| listed_at + age <= self.node.clock().now()) {
             self.agents_wanted.notify_one();
-            self.wait_briefly(async { listed.changed().await.expect("the service must own the sender") }).await;
+            self.wait_briefly(async { listed.changed().await.expect("the service must own the sender") })
+                .await;
         }
         let destination = self.destination.borrow().clone();
         let Destination::Machine(shell) = destination else { return Err(Unavailable::FailingOver) };

@@ -19,7 +19,11 @@ pub(super) enum ServerInput {
     /// A request of Meseta's own API.
     Native(Errand),
     /// A request for the adapter at a position of [`JobsConfig::adapters`].
-    Adapted { adapter: usize, request: Box<HttpRequest>, client: oneshot::Sender<HttpResponse> },
+    Adapted {
+        adapter: usize,
+        request: Box<HttpRequest>,
+        client: oneshot::Sender<HttpResponse>,
+    },
 }
 
 /// A request that waits for a change of its job.

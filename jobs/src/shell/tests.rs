@@ -10,8 +10,8 @@ use api::jobs::{JobState, JobUpdate, WATCH};
 use libactor::http::{HttpRequest, HttpResponse, Method};
 use libactor::{Identity, Machine, Node, NodeConfig, Time};
 
-use super::{JobsConfig, JobsService};
 use super::server::{JobsServer, ServerInput};
+use super::{JobsConfig, JobsService};
 use crate::core::{Input, Jobs, Output, Submission, Tables};
 use crate::http::{self, Errand, Scheduler, SchedulerFuture};
 use crate::limits::WATCH_COALESCING;
@@ -49,7 +49,8 @@ impl PendingWatch {
 impl Fixture {
     fn new() -> Self {
         let history = Duration::from_secs(3600);
-        let config = JobsConfig { masters: String::new(), history, acls: Arc::default(), adapters: Vec::new() };
+        let config =
+            JobsConfig { masters: String::new(), history, acls: Arc::default(), adapters: Vec::new() };
         let now = Time::from_nanos(1_000_000_000);
         let mut jobs = Jobs::recover(Tables::default(), history, 1, now);
         let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = 'x'").unwrap();
@@ -78,7 +79,8 @@ impl Fixture {
 
     fn watch(&mut self, parameters: &str) -> PendingWatch {
         let inbox = Arc::new(Inbox::default());
-        let request = request(&format!("GET {WATCH}?name=sim&timeout_ms=5000&{parameters}"), Vec::new()).unwrap();
+        let request =
+            request(&format!("GET {WATCH}?name=sim&timeout_ms=5000&{parameters}"), Vec::new()).unwrap();
         let mut watch = PendingWatch(Box::pin(router::serve(http::router(inbox.clone()), request)));
         assert_eq!(watch.response(), None);
         let errand = inbox.0.lock().unwrap().pop().unwrap();
@@ -122,21 +124,26 @@ fn revision_of_another_term_counts_as_a_change() {
     assert!(watch.response().is_some());
 }
 
-    async fn standby() -> (Node, Arc<JobsService>) {
-        let node = Node::bind(NodeConfig::default()).await.unwrap();
-        let config = JobsConfig { masters: String::new(), history: Duration::ZERO, acls: Arc::default(), adapters: Vec::new() };
-        let service = JobsService::install(&node, config).unwrap();
-        (node, service)
-    }
+async fn standby() -> (Node, Arc<JobsService>) {
+    let node = Node::bind(NodeConfig::default()).await.unwrap();
+    let config = JobsConfig {
+        masters: String::new(),
+        history: Duration::ZERO,
+        acls: Arc::default(),
+        adapters: Vec::new(),
+    };
+    let service = JobsService::install(&node, config).unwrap();
+    (node, service)
+}
 
-    #[libactor::test]
-    async fn standbys_that_name_each_other_forward_a_request_once() {
-        let (first_node, first) = standby().await;
-        let (second_node, second) = standby().await;
-        first.stand_by(Some(second_node.address()));
-        second.stand_by(Some(first_node.address()));
-        let request =
-            HttpRequest { identity: Identity::Trusted, ..HttpRequest::for_test(Method::GET, api::jobs::LIST) };
-        let (status, text) = first_node.serve_http(request).await.status_and_text();
-        assert!(status == 503 && text.contains("the masters disagree"), "{status} {text}");
-    }
+#[libactor::test]
+async fn standbys_that_name_each_other_forward_a_request_once() {
+    let (first_node, first) = standby().await;
+    let (second_node, second) = standby().await;
+    first.stand_by(Some(second_node.address()));
+    second.stand_by(Some(first_node.address()));
+    let request =
+        HttpRequest { identity: Identity::Trusted, ..HttpRequest::for_test(Method::GET, api::jobs::LIST) };
+    let (status, text) = first_node.serve_http(request).await.status_and_text();
+    assert!(status == 503 && text.contains("the masters disagree"), "{status} {text}");
+}

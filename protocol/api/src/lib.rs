@@ -5,6 +5,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | [`jobs`], [`job_file`] | services, batch jobs and scheduled jobs |
 //! | [`tasks`] | finding and killing the tasks of all frameworks |
 //! | [`sandboxes`] | files, output and resource usage of tasks, read through the master |
 //! | [`explain`] | why a framework gets no offers |
@@ -25,6 +26,8 @@
 mod error;
 pub mod explain;
 pub mod images;
+pub mod job_file;
+pub mod jobs;
 pub mod masters;
 pub mod mesos;
 pub mod permissions;

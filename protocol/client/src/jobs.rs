@@ -7,8 +7,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use api::jobs::{
-    self, ChangeRequest, JobAction, JobDetails, JobId, JobList, JobPlan, JobQuery, JobReceipt, JobSummary, JobTasks,
-    JobTasksQuery, JobUpdate, MAX_WATCH, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
+    self, ChangeRequest, JobAction, JobDetails, JobId, JobList, JobPlan, JobQuery, JobReceipt, JobSummary,
+    JobTasks, JobTasksQuery, JobUpdate, MAX_WATCH, RenewRequest, ServiceEndpoints, SubmitRequest, WatchQuery,
 };
 use api::{ApiError, ErrorCode};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -80,7 +80,9 @@ impl Client {
     pub fn find_job(&self, name: &JobId) -> Result<Option<JobSummary>, ClientError> {
         match self.job_summary(name) {
             Ok(summary) => Ok(Some(summary)),
-            Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::UnknownEndpoint) => Ok(None),
+            Err(error) if matches!(error.code(), ErrorCode::NotFound | ErrorCode::UnknownEndpoint) => {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }

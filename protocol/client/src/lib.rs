@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`contexts`] | which cluster a command means, and the clusters that a user has stored |
 //! | `leader`, `status` | the search for the leading master, and requests of any kind |
-//! | `calls`, `mesos` | one method for each call of Meseta's and of Mesos's API |
+//! | `calls`, `jobs`, `mesos` | one method for each call of Meseta's and of Mesos's API |
 //! | [`membership`] | adding, replacing and removing masters |
 //! | `agents`, `containers` | calls to agents: images, and sessions in containers |
 //! | `sandbox`, `mesos_output` | files and output of tasks |
@@ -37,6 +37,7 @@ mod error;
 #[cfg(test)]
 mod fake;
 mod http;
+mod jobs;
 mod leader;
 mod login;
 pub mod membership;

@@ -2,13 +2,13 @@
 
 use std::sync::LazyLock;
 
-use serde_json::{Map, Value, json};
 use jobs::core::{JobOrigin, Submission};
+use serde_json::{Map, Value, json};
 
 use super::{Fault, resolve};
+use crate::json::{fields, items, merged, text};
 use crate::shape::{conform, template};
 use crate::{ApiCall, spec_from};
-use crate::json::{fields, items, merged, text};
 
 static APP: LazyLock<Value> = LazyLock::new(|| template(include_str!("app.json")));
 
@@ -298,6 +298,10 @@ impl ApiCall<'_> {
             *check = merged(defaults, check.take());
         }
         let app = crate::json::without_nulls(app);
-        Ok(self.caller.submission(spec_from(job_file(&app, &name, network)?)?, JobOrigin::App(app.to_string()), None)?)
+        Ok(self.caller.submission(
+            spec_from(job_file(&app, &name, network)?)?,
+            JobOrigin::App(app.to_string()),
+            None,
+        )?)
     }
 }

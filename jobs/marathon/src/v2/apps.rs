@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::job_file::CommandLine;
+use api::job_file::JobId;
+use jobs::core::{JobVersion, Submission};
+use jobs::time::{format_time, parse_time};
 use libactor::Time;
 use libactor::http::{Method, StatusCode};
 use protocol::{TaskId, TaskState};
-use api::job_file::JobId;
 use serde_json::{Value, json};
-use jobs::core::{JobVersion, Submission};
-use api::job_file::CommandLine;
-use jobs::time::{format_time, parse_time};
 
 use super::app_file::modernize;
 use super::deployments::ChangeSet;
 use super::selector::LabelSelector;
 use super::{Answered, Fault, ok, render, resolve};
-use crate::{ApiCall, document};
 use crate::json::{fields, items, merged, text};
+use crate::{ApiCall, document};
 
 pub(super) fn timestamp(text: &str) -> Result<Time, Fault> {
     let message = || format!("Invalid timestamp provided '{text}'. Expecting ISO-8601 datetime string.");
@@ -56,7 +56,8 @@ impl ApiCall<'_> {
             }
             (&Method::DELETE, [id @ .., "tasks"]) => {
                 let host = self.parameter("host").filter(|host| *host != "*");
-                let tasks = self.caller
+                let tasks = self
+                    .caller
                     .jobs
                     .tasks(&self.existing_app(id)?)
                     .filter(|task| host.is_none_or(|host| host == task.host));
@@ -81,7 +82,7 @@ impl ApiCall<'_> {
     }
 
     fn existing_app(&self, id: &[&str]) -> Result<JobId, Fault> {
-let name = JobId::from(id.join("/"));
+        let name = JobId::from(id.join("/"));
         if self.is_app(&name) { Ok(name) } else { Err(Fault::missing("App", &name)) }
     }
 
@@ -128,7 +129,9 @@ let name = JobId::from(id.join("/"));
             body.get(field).is_some() && fields(&body).all(|(other, _)| other == field || other == "id")
         };
         if has_only("version") {
-            return Ok(self.version_at(&self.existing_app(&[name.as_str()])?, text(&body["version"]))?.into());
+            return Ok(self
+                .version_at(&self.existing_app(&[name.as_str()])?, text(&body["version"]))?
+                .into());
         }
         let mut base = json!({});
         if self.is_app(name) && (is_patch || self.switch("partialUpdate", true)) {
@@ -186,7 +189,8 @@ let name = JobId::from(id.join("/"));
         let mut tasks = Vec::new();
         for name in self.services(group).iter().filter(|name| self.is_app(name)) {
             tasks.extend(
-                self.caller.jobs
+                self.caller
+                    .jobs
                     .tasks(name)
                     .filter(|task| is_wanted(render::state(task)))
                     .map(|task| self.task(name, task)),
@@ -241,8 +245,8 @@ let name = JobId::from(id.join("/"));
             ok(body(killed))
         };
         for id in ids {
-self.caller.jobs.kill_task(id, wipe);
-}
+            self.caller.jobs.kill_task(id, wipe);
+        }
         response
     }
 }

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libactor::Time;
-use libactor::http::{HttpResponse, StatusCode};
 use api::job_file::JobId;
-use serde_json::{Value, json};
 use jobs::core::{AppGroup, Deployment, JobOrigin, Jobs, Obstacle, Refusal, Submission, UnfitAgent};
 use jobs::time::format_time;
+use libactor::Time;
+use libactor::http::{HttpResponse, StatusCode};
+use serde_json::{Value, json};
 
 use super::{Answered, Fault, group_of, is_within, ok, render, resolve};
-use crate::{ApiCall, document};
 use crate::json::{items, merged, text, without_nulls};
+use crate::{ApiCall, document};
 
 /// Maximum number of services in one deployment, whose record must fit into a value of the store.
 const MAX_SERVICES: usize = 5000;
@@ -74,7 +74,11 @@ fn action(verb: &str, name: &JobId, origin: &JobOrigin) -> Value {
 
 /// Returns the actions of a deployment for the services that a client may see. All run in one step: each service waits for its own
 /// dependencies.
-pub(super) fn actions(jobs: &Jobs, deployment: &Deployment, is_visible: impl Fn(&JobId) -> bool) -> Vec<Value> {
+pub(super) fn actions(
+    jobs: &Jobs,
+    deployment: &Deployment,
+    is_visible: impl Fn(&JobId) -> bool,
+) -> Vec<Value> {
     let visible =
         deployment.jobs.iter().filter(|(name, _)| jobs.tables().jobs.contains_key(*name) && is_visible(name));
     let actions = visible.map(|(name, before)| {
@@ -92,7 +96,8 @@ pub(super) fn actions(jobs: &Jobs, deployment: &Deployment, is_visible: impl Fn(
 
 impl ApiCall<'_> {
     pub(super) fn deployments_of(&self, name: &JobId) -> impl Iterator<Item = &String> {
-        self.caller.jobs
+        self.caller
+            .jobs
             .tables()
             .deployments
             .iter()
@@ -121,16 +126,14 @@ impl ApiCall<'_> {
         }
         Ok(names
             .iter()
-            .map(|name| {
-                (name.clone(), jobs.get(name).filter(|job| job.is_active()).map(|job| job.version))
-            })
+            .map(|name| (name.clone(), jobs.get(name).filter(|job| job.is_active()).map(|job| job.version)))
             .collect())
     }
 
     /// Starts a deployment for services that were changed after [`Self::lock`].
     pub(super) fn track(&mut self, before: BTreeMap<JobId, Option<u64>>) -> Started {
         let id = self.caller.jobs.start_deployment(before);
-let at = self.caller.jobs.tables().deployments[&id].at;
+        let at = self.caller.jobs.tables().deployments[&id].at;
         Started { id, at }
     }
 
@@ -175,8 +178,9 @@ let at = self.caller.jobs.tables().deployments[&id].at;
         let versions = self.caller.jobs.check_submissions(change.put.clone())?;
         // An unchanged service that is not ready yet belongs to the deployment, because clients wait for its end.
         let is_done = |name: &JobId| self.caller.jobs.tables().jobs[name].rollout.is_none();
-        let changed =
-            versions.iter().filter(|version| !self.caller.jobs.is_current(version) || !is_done(&version.spec.name));
+        let changed = versions
+            .iter()
+            .filter(|version| !self.caller.jobs.is_current(version) || !is_done(&version.spec.name));
         let before = self.lock(
             &changed.map(|version| &version.spec.name).chain(&change.delete).cloned().collect::<Vec<_>>(),
             force,
@@ -191,8 +195,8 @@ let at = self.caller.jobs.tables().deployments[&id].at;
             self.caller.jobs.release_volumes(name);
         }
         for (name, group) in change.groups {
-self.caller.jobs.set_group(name, group);
-}
+            self.caller.jobs.set_group(name, group);
+        }
         Ok(self.track(before))
     }
 
@@ -202,10 +206,17 @@ self.caller.jobs.set_group(name, group);
             return self.deploy(change, false)?.respond(created);
         }
         self.link(&mut change)?;
-        let mut actions: Vec<_> =
-            change.delete.iter().map(|name| action("Stop", name, &self.caller.jobs.current(name).origin)).collect();
-        for version in
-            self.caller.jobs.check_submissions(change.put)?.iter().filter(|version| !self.caller.jobs.is_current(version))
+        let mut actions: Vec<_> = change
+            .delete
+            .iter()
+            .map(|name| action("Stop", name, &self.caller.jobs.current(name).origin))
+            .collect();
+        for version in self
+            .caller
+            .jobs
+            .check_submissions(change.put)?
+            .iter()
+            .filter(|version| !self.caller.jobs.is_current(version))
         {
             let name = &version.spec.name;
             let verb = match self.caller.is_active(name).then(|| self.caller.jobs.current(name).template) {
@@ -253,15 +264,20 @@ self.caller.jobs.set_group(name, group);
         }
         let before = self.lock(&previous.keys().cloned().collect::<Vec<_>>(), true)?;
         for (name, number) in previous {
-            if number.is_some() { self.caller.jobs.roll_back(&name, number)? } else { self.caller.jobs.stop(&name) }
+            if number.is_some() {
+                self.caller.jobs.roll_back(&name, number)?
+            } else {
+                self.caller.jobs.stop(&name)
+            }
         }
         self.track(before).respond(false)
     }
 
     pub(super) fn queue(&self) -> Answered {
         let names = self.services("").into_iter();
-        let waiting =
-            names.filter(|name| self.caller.jobs.waits_for_resources(name) || self.caller.jobs.next_retry(name).is_some());
+        let waiting = names.filter(|name| {
+            self.caller.jobs.waits_for_resources(name) || self.caller.jobs.next_retry(name).is_some()
+        });
         ok(json!({ "queue": waiting.map(|name| self.queue_entry(&name)).collect::<Value>() }))
     }
 
@@ -282,12 +298,14 @@ self.caller.jobs.set_group(name, group);
             remaining -= declined;
             json!({ "reason": reason, "declined": declined, "processed": remaining + declined })
         });
-        let placed = self.caller
+        let placed = self
+            .caller
             .jobs
             .tasks(name)
             .filter(|task| task.template == version.template && task.kill_at.is_none())
             .count();
-        let unused_at = self.caller.jobs.last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);
+        let unused_at =
+            self.caller.jobs.last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);
         let unused = obstacles.iter().map(|UnfitAgent { id, info, obstacle }| {
             let offer = json!({ "id": id, "agentId": id, "hostname": info.hostname, "resources": [], "attributes": [] });
             json!({ "offer": offer, "timestamp": unused_at, "reason": [reason_of(obstacle)] })

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use access::{Acls, Subject};
+use jobs::core::{DeploymentStage, Instance, JobEvent, JobOrigin, JobVersion, Jobs};
+use jobs::http::may_view;
+use jobs::limits::MAX_REQUESTS;
+use jobs::time::format_time;
 use libactor::Time;
 use libactor::http::{HttpResponse, StatusCode, StreamLimits, StreamSender, stream};
 use serde_json::{Value, json};
-use jobs::http::may_view;
-use jobs::core::{DeploymentStage, Instance, JobEvent, JobOrigin, JobVersion, Jobs};
-use jobs::limits::MAX_REQUESTS;
-use jobs::time::format_time;
 
 use super::{Answered, Fault, deployments, render};
 use crate::ApiCall;
@@ -146,12 +146,17 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
             let plan = json!({ "id": id, "original": root, "target": root, "version": format_time(deployment.at), "steps": [step] });
             let (progress, end) =
                 (json!({ "plan": plan, "currentStep": step }), json!({ "id": id, "plan": plan }));
-            match stage { DeploymentStage::Started => vec![
+            match stage {
+                DeploymentStage::Started => vec![
                     ("group_change_success", json!({ "groupId": "/", "version": plan["version"] })),
                     ("deployment_info", progress),
                 ],
-                DeploymentStage::Succeeded => vec![("deployment_step_success", progress), ("deployment_success", end)],
-                DeploymentStage::Cancelled => vec![("deployment_step_failure", progress), ("deployment_failed", end)],
+                DeploymentStage::Succeeded => {
+                    vec![("deployment_step_success", progress), ("deployment_success", end)]
+                }
+                DeploymentStage::Cancelled => {
+                    vec![("deployment_step_failure", progress), ("deployment_failed", end)]
+                }
             }
         }
     }

@@ -3,21 +3,21 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use api::job_file::JobId;
+use api::job_file::limits::MAX_LIST_ITEMS;
+use jobs::core::{AppGroup, JobOrigin, JobVersion};
+use jobs::time::format_time;
 use libactor::Time;
 use libactor::http::{Method, StatusCode};
-use api::job_file::JobId;
 use serde_json::{Value, json};
-use jobs::core::{AppGroup, JobOrigin, JobVersion};
-use api::job_file::limits::MAX_LIST_ITEMS;
-use jobs::time::format_time;
 
 use super::app_file::modernize;
 use super::apps::timestamp;
 use super::deployments::ChangeSet;
 use super::{Answered, Fault, group_of, is_within, ok, render, resolve};
 use crate::ApiCall;
-use crate::shape::{conform, template};
 use crate::json::{items, text};
+use crate::shape::{conform, template};
 
 static GROUP: LazyLock<Value> = LazyLock::new(|| {
     template(
@@ -48,7 +48,11 @@ impl ApiCall<'_> {
                 let group = self.existing_group(id)?;
                 ok(self.tree(
                     &group,
-                    &self.services(&group).iter().map(|name| &**self.caller.jobs.current(name)).collect::<Vec<_>>(),
+                    &self
+                        .services(&group)
+                        .iter()
+                        .map(|name| &**self.caller.jobs.current(name))
+                        .collect::<Vec<_>>(),
                 ))
             }
             (&Method::PUT, [id @ .., "versions", time]) => {
@@ -74,8 +78,9 @@ impl ApiCall<'_> {
 
     /// Returns the direct subgroups of a group that contains these services.
     fn subgroups<'n>(&'n self, group: &str, services: impl Iterator<Item = &'n JobId>) -> BTreeSet<String> {
-        let all =
-            services.map(|name| group_of(name)).chain(self.caller.jobs.tables().groups.keys().map(String::as_str));
+        let all = services
+            .map(|name| group_of(name))
+            .chain(self.caller.jobs.tables().groups.keys().map(String::as_str));
         let depth = group.split_terminator('/').count() + 1;
         all.filter(|other| *other != group && is_within(other, group))
             .map(|other| other.split('/').take(depth).collect::<Vec<_>>().join("/"))
@@ -84,7 +89,8 @@ impl ApiCall<'_> {
 
     /// Returns the services that a group had at a time, as far as they are in the history.
     fn content_at(&self, group: &str, time: Time) -> Vec<&JobVersion> {
-        let jobs = self.caller
+        let jobs = self
+            .caller
             .jobs
             .tables()
             .jobs
@@ -99,7 +105,8 @@ impl ApiCall<'_> {
         let own = content.iter().copied().filter(|version| group_of(&version.spec.name) == group);
         let (apps, pods): (Vec<_>, Vec<_>) =
             own.partition(|version| matches!(version.origin, JobOrigin::App(_)));
-        let app = |version: &JobVersion| match self.caller.jobs.current(&version.spec.name).number == version.number
+        let app = |version: &JobVersion| match self.caller.jobs.current(&version.spec.name).number
+            == version.number
         {
             true => self.app(&version.spec.name, false),
             false => render::definition(version),
@@ -119,7 +126,8 @@ impl ApiCall<'_> {
     fn delete_group(&self, group: &str, change: &mut ChangeSet) {
         change.delete.extend(self.services(group));
         change.groups.extend(
-            self.caller.jobs
+            self.caller
+                .jobs
                 .tables()
                 .groups
                 .keys()
@@ -173,7 +181,10 @@ impl ApiCall<'_> {
                 return Err(Fault::invalid("/scaleBy", "must not be negative"));
             }
             let scaled = |name: &JobId| {
-                self.scaled(name, (f64::from(self.caller.jobs.current(name).spec.size()) * factor).ceil() as u64)
+                self.scaled(
+                    name,
+                    (f64::from(self.caller.jobs.current(name).spec.size()) * factor).ceil() as u64,
+                )
             };
             change.put = self.services(&group).iter().map(scaled).collect();
         }
@@ -231,8 +242,8 @@ impl ApiCall<'_> {
             self.read_group(&subgroup, &name, &path, change)?;
         }
         for other in &omitted {
-self.delete_group(other, change);
-}
+            self.delete_group(other, change);
+        }
         Ok(())
     }
 }

@@ -19,18 +19,18 @@ mod pods;
 mod render;
 mod selector;
 
-use libactor::http::{HttpResponse, Method, StatusCode};
 use api::job_file::JobId;
-use serde_json::{Value, json};
 use jobs::core::{JobOrigin, Refusal};
 use jobs::limits::SERVICE_PORTS;
+use libactor::http::{HttpResponse, Method, StatusCode};
+use serde_json::{Value, json};
 
 pub(super) use app_file::{constraint, docker_parameters, fetch, volume};
 pub(crate) use events::EventBus;
 
+use crate::json::{items, without_nulls};
 use crate::shape::ShapeError;
 use crate::{ApiCall, status_of};
-use crate::json::{items, without_nulls};
 
 /// The version of Marathon whose API this is. Clients parse it.
 const VERSION: &str = "1.11.24";
@@ -95,8 +95,8 @@ fn resolve(group: &str, id: &str) -> Result<String, Fault> {
         match segment {
             "" | "." => {}
             ".." => {
-segments.pop();
-}
+                segments.pop();
+            }
             _ if segment.starts_with(is_plain)
                 && segment.ends_with(is_plain)
                 && segment.chars().all(|letter| is_plain(letter) || "-.".contains(letter)) =>
@@ -165,7 +165,8 @@ impl ApiCall<'_> {
     }
 
     fn info(&self) -> Answered {
-        let framework = self.caller.jobs.tables().frameworks.iter().find(|(_, tenant)| tenant.name == "marathon");
+        let framework =
+            self.caller.jobs.tables().frameworks.iter().find(|(_, tenant)| tenant.name == "marathon");
         ok(json!({
             "name": "marathon",
             "version": VERSION,

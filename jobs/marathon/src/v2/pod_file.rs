@@ -2,16 +2,16 @@
 
 use std::sync::LazyLock;
 
-use serde_json::{Value, json};
 use jobs::core::{JobOrigin, Submission};
+use serde_json::{Value, json};
 
 use super::app_file::{
     check_timing, constraint, environment, fetch, network, nonzero, secret, with_strategies,
 };
 use super::{Fault, resolve};
+use crate::json::{items, merged, text};
 use crate::shape::{conform, template};
 use crate::{ApiCall, spec_from};
-use crate::json::{items, merged, text};
 
 static POD: LazyLock<Value> = LazyLock::new(|| template(include_str!("pod.json")));
 

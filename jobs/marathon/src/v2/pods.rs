@@ -1,16 +1,16 @@
 //! The endpoints below `/v2/pods`.
 
-use libactor::http::{Method, StatusCode};
 use api::job_file::JobId;
-use serde_json::{Value, json};
 use jobs::core::Instance;
 use jobs::sidecar_id;
 use jobs::time::format_time;
+use libactor::http::{Method, StatusCode};
+use serde_json::{Value, json};
 
 use super::deployments::ChangeSet;
 use super::{Answered, Fault, ok, render};
-use crate::{ApiCall, document};
 use crate::json::{items, text};
+use crate::{ApiCall, document};
 
 /// Number of ended instances in the status of a pod.
 const TERMINATIONS: usize = 10;
@@ -19,7 +19,7 @@ impl ApiCall<'_> {
     pub(super) fn pods(&mut self, path: &str) -> Answered {
         let (name, view) = path.split_once("::").unwrap_or((path, ""));
         let name = &JobId::from(name.trim_end_matches('/'));
-let view = view.split_once('/').unwrap_or((view, ""));
+        let view = view.split_once('/').unwrap_or((view, ""));
         let all = || self.services("").into_iter().filter(|name| self.is_pod(name));
         match (&self.request.method, name.as_str(), view) {
             (&Method::GET | &Method::HEAD, "", ("", _)) => {
@@ -37,7 +37,8 @@ let view = view.split_once('/').unwrap_or((view, ""));
                 .respond_with(StatusCode::ACCEPTED, None),
             (&Method::DELETE, _, ("instances", id)) => {
                 let wanted = if id.is_empty() { self.body()? } else { json!([id]) };
-                let tasks = self.caller
+                let tasks = self
+                    .caller
                     .jobs
                     .tasks(name)
                     .filter(|task| items(&wanted).iter().any(|id| id == task.id.as_str()));
@@ -77,8 +78,8 @@ let view = view.split_once('/').unwrap_or((view, ""));
 
     fn pod_status(&self, name: &JobId) -> Value {
         let version = self.caller.jobs.current(name);
-        let is_stable =
-            self.caller.jobs.tasks(name).filter(|task| task.is_serving()).count() == version.spec.size() as usize;
+        let is_stable = self.caller.jobs.tasks(name).filter(|task| task.is_serving()).count()
+            == version.spec.size() as usize;
         let ended = self.caller.jobs.tables().ended.of(name).rev().take(TERMINATIONS).map(|(_, task)| {
             json!({ "instanceID": task.id, "startedAt": format_time(task.launched_at), "terminatedAt": task.ended_at.map(format_time), "message": task.message, "containers": [] })
         });
@@ -104,9 +105,8 @@ let view = view.split_once('/').unwrap_or((view, ""));
             let endpoints = items(&container["endpoints"])
                 .iter()
                 .map(|endpoint| json!({ "name": endpoint["name"], "allocatedHostPort": ports.next() }));
-            let id = if index == 0 {
-                task.id.clone() } else { sidecar_id(&task.id, text(&container["name"]))
-            };
+            let id =
+                if index == 0 { task.id.clone() } else { sidecar_id(&task.id, text(&container["name"])) };
             json!({
                 "name": container["name"],
                 "containerId": id,
@@ -116,7 +116,11 @@ let view = view.split_once('/').unwrap_or((view, ""));
                 "resources": container["resources"],
             })
         });
-        let status = match task.started_at { None => "STAGING", Some(_) if task.is_serving() => "STABLE", Some(_) => "DEGRADED", };
+        let status = match task.started_at {
+            None => "STAGING",
+            Some(_) if task.is_serving() => "STABLE",
+            Some(_) => "DEGRADED",
+        };
         json!({
             "id": task.id,
             "status": status,

@@ -1,13 +1,13 @@
 //! Apps and tasks in responses. Strict clients fail on any key that Marathon does not have.
 
-use protocol::TaskState;
 use api::job_file::JobId;
-use serde_json::{Value, json};
 use jobs::core::{Instance, JobOrigin, JobVersion};
 use jobs::time::format_time;
+use protocol::TaskState;
+use serde_json::{Value, json};
 
-use crate::{ApiCall, document};
 use crate::json::merged;
+use crate::{ApiCall, document};
 
 /// Returns the definition of an app or pod.
 pub(super) fn definition(version: &JobVersion) -> Value {
@@ -23,8 +23,8 @@ pub(super) fn definition(version: &JobVersion) -> Value {
             [format!("/portDefinitions/{index}/port"), format!("/container/portMappings/{index}/servicePort")]
         {
             if let Some(field) = definition.pointer_mut(&path) {
-*field = (*port).into();
-}
+                *field = (*port).into();
+            }
         }
     }
     let state = json!({
@@ -84,7 +84,8 @@ impl ApiCall<'_> {
     /// Returns an app with its state. Tasks and the last failure are included if `complete` or the request says so.
     pub(super) fn app(&self, name: &JobId, complete: bool) -> Value {
         let [staged, running, healthy, unhealthy] = counts(self.caller.jobs.tasks(name));
-        let failure = self.caller
+        let failure = self
+            .caller
             .jobs
             .last_failure(name)
             .filter(|_| complete || self.embeds("lastTaskFailure") || self.embeds("failures"));

@@ -11,10 +11,10 @@ enum Lexeme {
 /// A condition for a label, which must exist.
 #[derive(Debug)]
 struct Term {
-label: String,
-values: Vec<String>,
-/// Whether the value of the label must be among the values, or must not.
-wanted: bool,
+    label: String,
+    values: Vec<String>,
+    /// Whether the value of the label must be among the values, or must not.
+    wanted: bool,
 }
 
 /// Conditions that all must hold.

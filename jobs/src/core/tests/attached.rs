@@ -12,7 +12,10 @@ use crate::limits::MAX_ENDED_ATTACHED;
 const LEASE: Duration = Duration::from_secs(10);
 
 fn attach(cluster: &mut ModelCluster, name: &str, kind: &str, lines: &str) -> Result<(), Refusal> {
-    cluster.jobs.at(cluster.now).submit(vec![Submission { lease: Some(LEASE), ..submission(name, kind, lines) }])
+    cluster
+        .jobs
+        .at(cluster.now)
+        .submit(vec![Submission { lease: Some(LEASE), ..submission(name, kind, lines) }])
 }
 
 #[test]

@@ -1,7 +1,7 @@
 use protocol::{Reason, TaskState};
 
 use super::JobResult::{Failed, Succeeded};
-use super::{id, ModelCluster, command, variable};
+use super::{ModelCluster, command, id, variable};
 
 fn launched(cluster: &ModelCluster, name: &str) -> String {
     cluster.launched.iter().map(|task| variable(task, name)).collect::<Vec<_>>().join(" ")

@@ -46,7 +46,10 @@ fn schedule_continues_after_a_clock_was_ahead() {
             }
             assert_eq!(cluster.launches_in(185), 3, "{schedule}, {is_submitted_before}, {fails_over}");
             let events = &cluster.jobs.tables.jobs["tick"].events;
-            assert!(events.iter().any(|event| event.message.contains("a clock that was ahead")), "{events:?}");
+            assert!(
+                events.iter().any(|event| event.message.contains("a clock that was ahead")),
+                "{events:?}"
+            );
         }
     }
 }

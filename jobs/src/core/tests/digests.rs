@@ -2,7 +2,7 @@
 
 use protocol::TaskId;
 
-use super::{id, JobResult, ModelCluster, image};
+use super::{JobResult, ModelCluster, id, image};
 use crate::limits::DIGEST_WAIT;
 
 /// Returns the build that each task since the last call has requested, or `-` for the tag.

@@ -34,7 +34,9 @@ fn short(task_id: &TaskId) -> String {
 
 fn describe_input(input: &Input) -> Vec<String> {
     match input {
-        Input::Driver(_, Callback::Update(status)) => vec![format!("{} is {}", short(&status.task_id), status.state)],
+        Input::Driver(_, Callback::Update(status)) => {
+            vec![format!("{} is {}", short(&status.task_id), status.state)]
+        }
         _ => Vec::new(),
     }
 }
@@ -65,7 +67,10 @@ fn describe_call(call: &Call) -> Vec<String> {
         Call::Suppress { .. } => "suppress".to_owned(),
         Call::Kill { task_id, .. } => format!("kill {}", short(task_id)),
         Call::Reconcile { tasks } => {
-            format!("reconcile {}", tasks.iter().map(|task| short(&task.task_id)).collect::<Vec<_>>().join(" "))
+            format!(
+                "reconcile {}",
+                tasks.iter().map(|task| short(&task.task_id)).collect::<Vec<_>>().join(" ")
+            )
         }
         Call::Request { requests } => {
             let agents: Vec<_> = requests.iter().flat_map(|one| &one.agent_id).map(AgentId::as_str).collect();
@@ -78,7 +83,9 @@ fn describe_call(call: &Call) -> Vec<String> {
 
 fn describe_operation(operation: &Operation) -> Vec<String> {
     let tasks = operation.tasks().iter();
-    tasks.map(|task| format!("launch {} on {}: {}", short(&task.task_id), task.agent_id, command(task))).collect()
+    tasks
+        .map(|task| format!("launch {} on {}: {}", short(&task.task_id), task.agent_id, command(task)))
+        .collect()
 }
 
 struct Script {
@@ -91,7 +98,8 @@ struct Script {
 impl Script {
     fn new() -> Self {
         let mut cluster = ModelCluster::new(2);
-        cluster.observer = Some(Observer { input: describe_input, output: describe_output, lines: Vec::new() });
+        cluster.observer =
+            Some(Observer { input: describe_input, output: describe_output, lines: Vec::new() });
         Self { start: cluster.now, cluster, away: BTreeMap::new() }
     }
 
@@ -103,7 +111,8 @@ impl Script {
         let result = self.apply(line);
         self.cluster.settle();
         let observed = std::mem::take(&mut self.cluster.observer.as_mut().unwrap().lines);
-        let lines = observed.into_iter().map(|(at, line)| format!("{:>4}s {line}", at.since(self.start).as_secs()));
+        let lines =
+            observed.into_iter().map(|(at, line)| format!("{:>4}s {line}", at.since(self.start).as_secs()));
         lines.chain(result.err().map(|refusal| format!("refused: {refusal}"))).collect()
     }
 
@@ -114,7 +123,8 @@ impl Script {
         match words.split(' ').collect::<Vec<_>>()[..] {
             ["submit", kind, name] => cluster.try_submit(name, kind, file)?,
             ["attach", name, lease] => {
-                let submission = Submission { lease: Some(seconds(lease)), ..submission(name, "batch", file) };
+                let submission =
+                    Submission { lease: Some(seconds(lease)), ..submission(name, "batch", file) };
                 cluster.jobs.submit(vec![submission])?;
             }
             ["renew", name] => cluster.jobs.renew(&id(name))?,
@@ -149,7 +159,8 @@ impl Script {
 
     fn end(&mut self, task: &str, state: TaskState, reason: Option<Reason>, exit_status: Option<i32>) {
         let ids = self.cluster.running_ids();
-        let task_id = ids.iter().find(|id| short(id) == task).unwrap_or_else(|| panic!("{task} is not in {ids:?}"));
+        let task_id =
+            ids.iter().find(|id| short(id) == task).unwrap_or_else(|| panic!("{task} is not in {ids:?}"));
         self.cluster.report(task_id, state, |status| {
             status.reason = reason;
             status.exit_status = exit_status;
@@ -168,7 +179,12 @@ impl Script {
         let summary = views::summary(jobs, &id(name), Depth::InspectAgents);
         let mut lines = vec![format!(
             "  {:?}, version {}: {} running, {} succeeded, {} failed, exit status {}",
-            summary.state, summary.version, summary.running, summary.succeeded, summary.failed, summary.exit_status
+            summary.state,
+            summary.version,
+            summary.running,
+            summary.succeeded,
+            summary.failed,
+            summary.exit_status
         )];
         if let Some(reason) = summary.waiting {
             lines.push(format!("  {reason:?}: {}", summary.message));

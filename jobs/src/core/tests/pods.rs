@@ -17,7 +17,12 @@ fn result_of_a_pod_waits_for_all_its_containers() {
         ("main=true", TaskState::Finished, TaskState::Killed, Failed, 7),
     ] {
         let cluster = &mut ModelCluster::new(1);
-        cluster.submit("pod", "batch", &format!("command='x';sidecars=[{{name='s',command='y',{sidecar}}}]"), 1);
+        cluster.submit(
+            "pod",
+            "batch",
+            &format!("command='x';sidecars=[{{name='s',command='y',{sidecar}}}]"),
+            1,
+        );
         cluster.report(&cluster.first_task(), own_state, |_| {});
         cluster.run(1);
         cluster.fail_over();
@@ -53,7 +58,8 @@ fn pod_whose_last_container_is_unreachable_runs_again() {
 fn fields_of_containers_reach_their_tasks() {
     let cluster = &mut ModelCluster::new(1);
     let sidecar = "{name='s',command='y',may_fail=true,user='app',tty=true,health={grpc='',port=1}}";
-    let own = "command='x';hostname='shop';share_cgroups=true;limits.mem='1GB';ready.command='true';time_limit=5";
+    let own =
+        "command='x';hostname='shop';share_cgroups=true;limits.mem='1GB';ready.command='true';time_limit=5";
     cluster.submit("pod", "batch", &format!("{own};sidecars=[{sidecar}]"), 1);
     let [own, sidecar] = &cluster.launched[..] else { panic!("a pod must have two tasks") };
 
@@ -77,7 +83,8 @@ fn fields_of_containers_reach_their_tasks() {
 fn rules_of_the_master_apply_at_the_submission() {
     let cluster = &mut ModelCluster::new(1);
     for sidecars in ["", "sidecars=[{name='s',command='y'}]"] {
-        let refusal = cluster.try_submit("job", "batch", &format!("command='x';limits.mem=1;{sidecars}")).unwrap_err();
+        let refusal =
+            cluster.try_submit("job", "batch", &format!("command='x';limits.mem=1;{sidecars}")).unwrap_err();
         assert!(refusal.to_string().contains("greater than or equal to the memory request"), "{refusal}");
     }
 }

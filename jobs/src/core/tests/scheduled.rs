@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use protocol::TaskState;
 
-use super::{id, ModelCluster, variable};
+use super::{ModelCluster, id, variable};
 
 /// Returns the minutes and seconds for which runs were launched.
 fn times(cluster: &ModelCluster) -> String {

@@ -1,6 +1,6 @@
 use protocol::{Reason, TaskState};
 
-use super::{id, ModelCluster, command, submission, variable};
+use super::{ModelCluster, command, id, submission, variable};
 
 fn web(cluster: &mut ModelCluster, command: &str, more: &str, seconds: u64) {
     cluster.submit(
@@ -213,9 +213,10 @@ fn teardown_of_the_framework_stops_its_jobs() {
     let cluster = &mut ModelCluster::new(1);
     web(cluster, "v1", "single=true", 5);
     let framework_id = cluster.running.pop_first().unwrap().1.framework_id;
-    cluster
-        .inputs
-        .push_back(super::Input::Driver(framework_id, super::Callback::Error("Framework has been removed".into())));
+    cluster.inputs.push_back(super::Input::Driver(
+        framework_id,
+        super::Callback::Error("Framework has been removed".into()),
+    ));
     cluster.run(5);
     assert_eq!((cluster.result("web"), cluster.launched.len()), (Some(super::JobResult::Stopped), 1));
     cluster.jobs.restart(&id("web")).unwrap();

@@ -22,7 +22,12 @@ fn cluster_with_records() -> ModelCluster {
 #[test]
 fn keys_and_pairs_have_the_form_of_the_first_release() {
     let cluster = cluster_with_records();
-    for key in ["versions/db@000000000001", "volumes/db@000000000000", "tasks/db@000000000001", "ended/done@000000000001"] {
+    for key in [
+        "versions/db@000000000001",
+        "volumes/db@000000000000",
+        "tasks/db@000000000001",
+        "ended/done@000000000001",
+    ] {
         assert!(cluster.store.contains_key(&format!("jobs/{key}")), "{:?}", cluster.store.keys());
     }
     let job = record(&cluster, "jobs/jobs/done");

@@ -18,8 +18,7 @@ const MONTHS: [&str; 12] =
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 fn timestamp(time: UnixTime) -> Timestamp {
-    Timestamp::from_nanosecond(time.0.into())
-        .expect("64 bits of nanoseconds end before the year 9999")
+    Timestamp::from_nanosecond(time.0.into()).expect("64 bits of nanoseconds end before the year 9999")
 }
 
 /// Converts a timestamp. Those before 1970 become zero, and those after 2554 have no result.
@@ -191,7 +190,10 @@ impl Interval {
             start: if start.is_empty() {
                 None
             } else {
-                Some(FirstRun { local: start.trim_end_matches('Z').parse().ok()?, moment: start.parse().ok() })
+                Some(FirstRun {
+                    local: start.trim_end_matches('Z').parse().ok()?,
+                    moment: start.parse().ok(),
+                })
             },
             period: period.fieldwise(),
         })
@@ -211,7 +213,11 @@ impl Interval {
         let mut high = 1_i64 << 40;
         while low < high {
             let middle = low.midpoint(high);
-            if nth(middle).is_none_or(|time| time > after) { high = middle; } else { low = middle + 1; }
+            if nth(middle).is_none_or(|time| time > after) {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
         }
         nth(low)
     }

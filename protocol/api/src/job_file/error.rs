@@ -20,7 +20,9 @@ pub enum ValueError {
     #[error("'{0}' is neither a number of instances nor a percentage such as \"25%\"")]
     Portion(String),
     /// The value is no list of indices, or has too many.
-    #[error("'{0}' is not an array of up to {MAX_ARRAY_TASKS} rising indices, such as 0-499%20, 1,3,7 or 0-15:4")]
+    #[error(
+        "'{0}' is not an array of up to {MAX_ARRAY_TASKS} rising indices, such as 0-499%20, 1,3,7 or 0-15:4"
+    )]
     Array(String),
     /// The value has an unknown condition before the name of a job.
     #[error("'{0}' is not a dependency: expected JOB, ok:JOB, failed:JOB or any:JOB")]

@@ -217,7 +217,8 @@ impl TaskSize {
     /// Returns the size as unreserved resources.
     pub fn resources(&self) -> Resources {
         let gpus = Scalar::from_units(self.gpus.into());
-        let standard = [("cpus", *self.cpus), ("mem", self.mem.amount()), ("disk", self.disk.amount()), ("gpus", gpus)];
+        let standard =
+            [("cpus", *self.cpus), ("mem", self.mem.amount()), ("disk", self.disk.amount()), ("gpus", gpus)];
         let custom = self.custom.iter().map(|(name, amount)| (name.as_str(), **amount));
         standard.into_iter().chain(custom).map(|(name, amount)| Resource::scalar(name, amount)).collect()
     }

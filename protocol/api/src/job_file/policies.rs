@@ -40,11 +40,16 @@ pub struct CheckSpec {
 
 impl Default for CheckSpec {
     fn default() -> Self {
-        
         Self {
             http: None,
             https: None,
-            grpc: None, command: None, port: None, delay: Written::of("0s"), interval: Written::of("2s"), timeout: Written::of("5s"), grace: Written::of("1m"),
+            grpc: None,
+            command: None,
+            port: None,
+            delay: Written::of("0s"),
+            interval: Written::of("2s"),
+            timeout: Written::of("5s"),
+            grace: Written::of("1m"),
             failures: 3,
             statuses: Vec::new(),
         }

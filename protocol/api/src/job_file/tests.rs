@@ -72,8 +72,9 @@ fn errors_name_line_field_and_remedy() {
         ("kill_grace = -1", "is not a duration"),
         ("single = true\ninstances = 2", "line 5 (instances = 2): 'instances' can be at most 1"),
     ] {
-        let error =
-            JobSpec::parse(&format!("name = 'a'\ntype = 'service'\ncommand = 'x'\n{rest}")).unwrap_err().to_string();
+        let error = JobSpec::parse(&format!("name = 'a'\ntype = 'service'\ncommand = 'x'\n{rest}"))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected), "{error}");
     }
     let error = JobSpec::parse("{\n\"name\": \"a\",\n\"instances\": \"two\"\n}").unwrap_err().to_string();
@@ -95,7 +96,10 @@ fn fields_without_an_effect_are_refused() {
         ("type = 'batch'\nready.command = 'x'", "ready"),
         ("type = 'batch'\nextra_networks = ['b']", "extra_networks"),
         ("type = 'batch'\nimage = 'i'\ndocker = {}\ntty = true", "tty"),
-        ("type = 'batch'\nsidecars = [{ name = 's', command = 'x', init = true, ready.port = 1 }]", "sidecars.ready"),
+        (
+            "type = 'batch'\nsidecars = [{ name = 's', command = 'x', init = true, ready.port = 1 }]",
+            "sidecars.ready",
+        ),
         ("type = 'batch'\nsidecars = [{ name = 's', command = 'x', user = '1:1' }]", "sidecars.user"),
         ("type = 'service'\nsidecars = [{ name = 's', command = 'x', main = true }]", "sidecars.main"),
         ("type = 'service'\nreadiness = { port = 80, grpc = '' }", "readiness"),
@@ -126,7 +130,9 @@ fn durations_and_sizes_of_stored_jobs_stay_readable() {
     ] {
         assert_eq!(Span::read(text).map(|span| span.0.as_millis()), Ok(millis), "{text}");
     }
-    for (text, megabytes) in [("128", "128"), ("0.1", "0.1"), ("1e3", "1000"), ("1.5G", "1536"), ("2 Gi", "2048")] {
+    for (text, megabytes) in
+        [("128", "128"), ("0.1", "0.1"), ("1e3", "1000"), ("1.5G", "1536"), ("2 Gi", "2048")]
+    {
         assert_eq!(text.parse::<Written<ByteSize>>().unwrap().amount().to_string(), megabytes, "{text}");
     }
     assert!(Span::read("3651days").is_err());
@@ -150,7 +156,7 @@ fn cron_jobs_run_once_when_the_clocks_change() {
         ("*/30 9 * mar mon-fri", "UTC", "2026-03-06T00:00Z", "03-06T09:00 03-06T09:30 03-09T09:00"),
     ] {
         let parsed = Cron::read(cron).unwrap();
-let zone = Zone::read(zone).unwrap();
+        let zone = Zone::read(zone).unwrap();
         assert_eq!(series(start, |time| parsed.next(time, Some(&zone))), expected, "{cron}");
     }
 }
@@ -176,7 +182,7 @@ fn intervals_do_not_drift() {
         ("R/1960-01-01T00:00:00+00:10/PT1H", None, "01-01T00:50 01-01T01:50 01-01T02:50"),
     ] {
         let interval = Interval::read(interval).unwrap();
-let zone = zone.map(|name| Zone::read(name).unwrap());
+        let zone = zone.map(|name| Zone::read(name).unwrap());
         assert_eq!(
             series("2026-01-01T00:00Z", |time| interval.next(time, zone.as_ref(), UnixTime::default())),
             expected

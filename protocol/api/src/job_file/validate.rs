@@ -7,7 +7,9 @@ use protocol::Scalar;
 use super::limits::{
     MAX_INSTANCES, MAX_LIST_ITEMS, MAX_NAME_BYTES, MAX_NODES, MAX_SCRIPT_BYTES, MAX_SPEC_BYTES,
 };
-use super::{CheckSpec, CommandLine, JobKind, JobSpec, Sidecar, SpecError, TaskSize, UpdatePolicy, VolumeSpec};
+use super::{
+    CheckSpec, CommandLine, JobKind, JobSpec, Sidecar, SpecError, TaskSize, UpdatePolicy, VolumeSpec,
+};
 
 /// The effect that the result of a check has.
 #[derive(Clone, Copy)]
@@ -61,7 +63,7 @@ impl JobSpec {
             ("ports", self.ports.len()),
             ("volumes", self.volumes.len()),
             ("sidecars", self.sidecars.len()),
-("extra_networks", self.extra_networks.len()),
+            ("extra_networks", self.extra_networks.len()),
             ("constraints", self.constraints.len()),
         ];
         for (field, length) in lists {
@@ -117,7 +119,7 @@ impl JobSpec {
             ("nodes", self.nodes.is_some()),
             ("retries", self.retries > 0),
             ("time_limit", self.time_limit.is_some()),
-("sidecars.main", self.sidecars.iter().any(|sidecar| sidecar.main)),
+            ("sidecars.main", self.sidecars.iter().any(|sidecar| sidecar.main)),
         ] {
             require(!is_service || !is_set, field, "is not for services: remove it, or change the type")?;
         }
@@ -236,7 +238,11 @@ impl JobSpec {
 
     fn validate_pod(&self) -> Validity {
         for (field, is_set) in [("ready", self.ready.is_some()), ("share_cgroups", self.share_cgroups)] {
-            require(!is_set || !self.sidecars.is_empty(), field, "has no effect without sidecars: remove it")?;
+            require(
+                !is_set || !self.sidecars.is_empty(),
+                field,
+                "has no effect without sidecars: remove it",
+            )?;
         }
         require(
             self.ready.is_none() || self.readiness.is_none(),
@@ -267,9 +273,18 @@ impl JobSpec {
         if let Some(user) = &sidecar.user {
             let is_valid = !user.is_empty() && protocol::validate::user_in_image(user).is_ok();
             let can_apply = sidecar.image.is_some() || !protocol::container::has_group(user);
-            require(is_valid && can_apply, "sidecars.user", "must be the name of a user, or USER:GROUP for an image")?;
+            require(
+                is_valid && can_apply,
+                "sidecars.user",
+                "must be the name of a user, or USER:GROUP for an image",
+            )?;
         }
-        validate_container("sidecars.", sidecar.command.as_ref(), sidecar.image.is_some(), &sidecar.resources)?;
+        validate_container(
+            "sidecars.",
+            sidecar.command.as_ref(),
+            sidecar.image.is_some(),
+            &sidecar.resources,
+        )?;
         self.validate_volumes("sidecars.volumes", &sidecar.volumes)?;
         require(
             sidecar.volumes.iter().all(|volume| volume.size.is_none()),
@@ -309,10 +324,15 @@ impl JobSpec {
     }
 
     fn validate_check(&self, field: &str, check: Option<&CheckSpec>, purpose: Purpose) -> Validity {
-let Some(check) = check else { return Ok(()) };
- let within = |name| format!("{field}.{name}");
+        let Some(check) = check else { return Ok(()) };
+        let within = |name| format!("{field}.{name}");
         require(
-            count(&[check.http.is_some(), check.https.is_some(), check.grpc.is_some(), check.command.is_some()]) <= 1,
+            count(&[
+                check.http.is_some(),
+                check.https.is_some(),
+                check.grpc.is_some(),
+                check.command.is_some(),
+            ]) <= 1,
             field,
             "can have only one of http, https, grpc and command",
         )?;
@@ -408,7 +428,11 @@ fn validate_container(
     };
     require(is_runnable, &format!("{prefix}command"), "is missing: set a command, or an image that has one")?;
     let field = format!("{prefix}resources");
-    require(*size.cpus > Scalar::ZERO && size.mem.amount() > Scalar::ZERO, &field, "need cpus and mem above zero")?;
+    require(
+        *size.cpus > Scalar::ZERO && size.mem.amount() > Scalar::ZERO,
+        &field,
+        "need cpus and mem above zero",
+    )?;
     let is_custom =
         |name: &String| is_word(name) && !["cpus", "mem", "disk", "gpus", "ports"].contains(&name.as_str());
     require(

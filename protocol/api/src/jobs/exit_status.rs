@@ -27,9 +27,9 @@ pub fn of_failed_task(state: TaskState, reason: Option<Reason>, own: Option<i32>
         return status;
     }
     match reason {
-        Some(Reason::ContainerLimitation | Reason::ContainerLimitationMemory | Reason::ContainerLimitationDisk) => {
-            SIGNALED + SIGKILL
-        }
+        Some(
+            Reason::ContainerLimitation | Reason::ContainerLimitationMemory | Reason::ContainerLimitationDisk,
+        ) => SIGNALED + SIGKILL,
         Some(
             Reason::CommandExecutorFailed
             | Reason::ContainerLaunchFailed
