@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use protocol::{FrameworkInfo, Offer, TaskStatus};
+use protocol::{CommandInfo, FrameworkInfo, Offer, TaskInfo, TaskStatus};
 use scheduler_driver::{Scheduler, SchedulerDriver};
 
 use crate::support::{Meseta, get, start_master, wait_until};
@@ -17,6 +17,32 @@ impl Scheduler for IdleScheduler {
     fn resource_offers(&mut self, _driver: &SchedulerDriver, _offers: Vec<Offer>) {}
 
     fn status_update(&mut self, _driver: &SchedulerDriver, _status: &TaskStatus) {}
+}
+
+/// A framework that launches one task with its first offer.
+struct SingleTask(Option<String>);
+
+impl Scheduler for SingleTask {
+    fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
+        for offer in offers {
+            let resources = "cpus:0.1;mem:32".parse().unwrap();
+            let command = CommandInfo::shell("sleep 1000");
+            let task = self.0.take().map(|id| TaskInfo::command(id, offer.agent_id, resources, command));
+            driver.launch_tasks([offer.id], Vec::from_iter(task));
+        }
+        driver.suppress_offers([]);
+    }
+
+    fn status_update(&mut self, _driver: &SchedulerDriver, _status: &TaskStatus) {}
+}
+
+/// Runs a task with any ID, which the scheduler of jobs would not choose.
+pub(crate) fn start_foreign_task(address: &str, id: &str) -> SchedulerDriver {
+    let driver =
+        SchedulerDriver::new(SingleTask(Some(id.to_owned())), FrameworkInfo::new("other"), address).unwrap();
+    driver.start();
+    wait_until("the task is launched", || get(address, "/tasks").contains(&format!(r#""id":"{id}""#)));
+    driver
 }
 
 #[test]

@@ -16,10 +16,11 @@ const RENAMED: [(&str, &str); 4] = [
     ("--networks", "--network"),
 ];
 /// Flags of `mesos-execute` that `meseta run` lacks, with advice.
-const MISSING: [(&[&str], &str); 6] = [
+const MISSING: [(&[&str], &str); 7] = [
+    (&["task", "tty"], "Describe the task in a TaskGroupInfo, and pass that as --task_group"),
     (
-        &["task", "tty", "rlimits", "effective_capabilities", "bounding_capabilities"],
-        "Describe the task in a TaskGroupInfo, and pass that as --task_group",
+        &["rlimits", "effective_capabilities", "bounding_capabilities"],
+        "A job gets the defaults of its agent; set them there, or launch the task with a framework",
     ),
     (&["shell"], "Put the program and its arguments after '--', in place of --command"),
     (&["volumes"], "Use --volume=SOURCE:PATH"),

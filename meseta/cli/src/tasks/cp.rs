@@ -107,7 +107,8 @@ impl SandboxCopy {
         self.copy(path, entry, &directory.join(plain_name(entry)?), 0)
     }
 
-    /// Copies a path of each task into a subdirectory with the task's index. A failure does not affect the other tasks.
+    /// Copies a path of each task into a subdirectory with the task's index. A failure does not affect the
+    /// other tasks.
     fn copy_from_all(&mut self, tasks: &[&TaskEntry], path: &str, directory: &Path) {
         let mut copied = 0;
         for task in tasks {

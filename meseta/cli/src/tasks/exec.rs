@@ -1,4 +1,5 @@
-//! `meseta exec` and `meseta attach`: run a command in the container of a task, or connect to the task itself.
+//! `meseta exec` and `meseta attach`: run a command in the container of a task, or connect to the task
+//! itself.
 
 use std::io::Read;
 use std::os::unix::process::ExitStatusExt;

@@ -17,7 +17,8 @@ use super::scheduler::SchedulerArgs;
 use crate::exit::{self, invalid_flag, usage};
 use crate::output::{Format, Progress, print, print_error, printable};
 
-/// Interval at which a kill is repeated while its task is active, because a leader may fail before it forwards it.
+/// Interval at which a kill is repeated while its task is active, because a leader may fail before it
+/// forwards it.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The arguments of `meseta kill`.

@@ -157,8 +157,8 @@ pub(super) struct NamedTasks {
 }
 
 impl NamedTasks {
-    /// Looks up the ID, job or name of tasks, or the start of their IDs. An ID has precedence over the names of
-    /// other tasks. The result may be empty.
+    /// Looks up the ID, job or name of tasks, or the start of their IDs. An ID has precedence over the names
+    /// of other tasks. The result may be empty.
     ///
     /// # Errors
     /// The name is empty, or the master does not answer.
@@ -175,8 +175,8 @@ impl NamedTasks {
         let all = search(client, &query)?.into_iter().map(|task| TaskEntry { task, history: None }).collect();
         let mut named = Self { name: name.to_owned(), all };
 
-        // A master forgets ended tasks sooner than their jobs do, and does not know the names of runs. But the
-        // tasks of other frameworks must not depend on the scheduler of jobs.
+        // A master forgets ended tasks sooner than their jobs do, and does not know the names of runs. But
+        // the tasks of other frameworks must not depend on the scheduler of jobs.
         let is_only_source = named.all.is_empty();
         let scheduler = if is_only_source { client.clone() } else { client.without_retries() };
         match scheduler.job_tasks(name) {
@@ -314,8 +314,8 @@ impl NamedTasks {
     }
 }
 
-/// Checks that a name such as `S0` does not stand for several of these agents. Agents from Mesos or from older
-/// versions can have the same number.
+/// Checks that a name such as `S0` does not stand for several of these agents. Agents from Mesos or from
+/// older versions can have the same number.
 pub(crate) fn check_agent_name<'a>(name: &str, ids: impl Iterator<Item = &'a str>) -> anyhow::Result<()> {
     let named: BTreeSet<AgentId> = ids.map(AgentId::from).filter(|id| id.is_named(name)).collect();
     if named.len() < 2 {

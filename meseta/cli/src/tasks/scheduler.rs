@@ -53,8 +53,8 @@ pub(super) struct JobWatch {
 }
 
 impl JobWatch {
-    /// Creates a watch that reports the job at least once per `interval`, because the reason why a job waits also
-    /// changes with the agents.
+    /// Creates a watch that reports the job at least once per `interval`, because the reason why a job waits
+    /// also changes with the agents.
     pub(super) fn new(client: Client, name: JobId, interval: Duration) -> Self {
         let timeout_ms = interval.as_millis().try_into().unwrap_or(u64::MAX);
         Self { client, query: WatchQuery { name, after: None, timeout_ms, tasks: false } }

@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::Workplace;
+use crate::drivers::start_foreign_task;
 use crate::support::{get_with, start_master_with, wait_until};
 
 #[test]
@@ -168,8 +169,8 @@ fn detached_task_is_a_job_for_all_commands() {
     assert!(place.succeed("jobs").contains("running"));
     assert!(place.succeed("__complete -- job stop a").starts_with("away"));
     assert_eq!(place.succeed("kill away"), "job away has ended");
-    let _namesake = place.task("away", "sleep 1000");
-    assert!(place.succeed("kill away.0").ends_with(" is killed"));
+    let _namesake = start_foreign_task(&place.address, "away");
+    assert_eq!(place.succeed("kill away"), "task away is killed");
 }
 
 #[test]

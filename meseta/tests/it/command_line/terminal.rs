@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{PROGRAM, Workplace, assert_installed};
+use crate::drivers::start_foreign_task;
 use crate::support::TIMEOUT;
 
 /// A tmux server with one window.
@@ -58,7 +59,7 @@ impl Drop for TmuxWindow<'_> {
 #[ignore = "system test: needs tmux, bash, zsh and fish"]
 fn shells_complete_commands_flags_and_live_ids() {
     let place = Workplace::start();
-    let _jobs = [place.task("nightly", "sleep 1000"), place.task("x;reboot", "sleep 1000")];
+    let _frameworks = ["nightly", "x;reboot"].map(|id| start_foreign_task(&place.address, id));
     for (shell, setup) in [
         ("bash --norc", "source <(meseta completion bash)"),
         ("zsh -f", "autoload compinit; compinit -u; source <(meseta completion zsh)"),
@@ -66,7 +67,7 @@ fn shells_complete_commands_flags_and_live_ids() {
     ] {
         let window = TmuxWindow::open(&place, shell);
         window.press(&format!("{setup}; echo rea''dy\r"), "ready");
-        window.press("meseta tas\tsh\tni\t--outp\tya\t\r", "id: nightly.0.");
+        window.press("meseta tas\tsh\tni\t--outp\tya\t\r", "id: nightly");
         window.press("meseta cp ni\tstdo\t", "meseta cp nightly:stdout");
         let agent = place.succeed("agents -o name");
         window.press(&format!("\x15meseta agent dr\t{}\t", &agent[..8]), &format!("drain {agent}"));

@@ -64,12 +64,14 @@ impl RemoteConsole {
         })
     }
 
-    /// Checks that the container accepts input from this client. A stream shows a rejection only when it ends.
+    /// Checks that the container accepts input from this client. A stream shows a rejection only when it
+    /// ends.
     pub fn check_input(&self) -> Result<(), ClientError> {
         self.endpoint.send(&self.first_record())
     }
 
-    /// Returns `None` if the input has failed only because the container has ended: the rest of its output still counts.
+    /// Returns `None` if the input has failed only because the container has ended: the rest of its output
+    /// still counts.
     fn input_failed(&self, error: ClientError) -> Option<ConsoleEnd> {
         let error = self.check_input().err().unwrap_or(error);
         if error.is_not_found() {

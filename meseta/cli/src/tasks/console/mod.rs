@@ -1,7 +1,7 @@
 //! Connects the standard streams of this process to a container, for `meseta exec` and `meseta attach`.
 //!
-//! Input and output have a thread and a connection each, so that neither waits for the other, and the command still
-//! handles signals while both are blocked.
+//! Input and output have a thread and a connection each, so that neither waits for the other, and the command
+//! still handles signals while both are blocked.
 
 mod input;
 
@@ -44,7 +44,8 @@ pub struct RemoteConsole {
     /// Whether the standard input is passed on.
     pub has_input: bool,
     pub has_terminal: bool,
-    /// Whether the container belongs to this command. Others get neither its signals nor the end of its input.
+    /// Whether the container belongs to this command. Others get neither its signals nor the end of its
+    /// input.
     pub is_session: bool,
 }
 

@@ -78,8 +78,8 @@ pub(super) fn fetch_of(file: &str) -> io::Result<FetchSpec> {
     })
 }
 
-/// Returns the path by which the task finds a program. A script with a relative path is copied into the job, as
-/// `sbatch` does. Another local program must be on a file system that the agents share.
+/// Returns the path by which the task finds a program. A script with a relative path is copied into the job,
+/// as `sbatch` does. Another local program must be on a file system that the agents share.
 pub(super) fn locate_program(spec: &mut JobSpec, program: &str) -> anyhow::Result<String> {
     let path = Path::new(program);
     let name = path.file_name().unwrap_or_default().to_string_lossy();

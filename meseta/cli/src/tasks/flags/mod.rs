@@ -1,4 +1,5 @@
-//! The flags that describe a job. `run`, `submit` and `plan` flatten [`TaskFlags`], so each flag has one meaning.
+//! The flags that describe a job. `run`, `submit` and `plan` flatten [`TaskFlags`], so each flag has one
+//! meaning.
 //!
 //! A job starts empty, as a job file, or as an imported task group. The flags then override its fields.
 

@@ -1,5 +1,5 @@
-//! The notations of flags that set a part of a job. Each occurrence of a flag has one value, which may contain
-//! commas.
+//! The notations of flags that set a part of a job. Each occurrence of a flag has one value, which may
+//! contain commas.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

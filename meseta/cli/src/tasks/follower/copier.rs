@@ -20,7 +20,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 /// Number of failed requests after which the user is told.
 const FAILURES_BEFORE_NOTE: u32 = 8;
-/// Time for which failed requests for a terminated task are repeated. For an attached reader it covers a restart of the agent.
+/// Time for which failed requests for a terminated task are repeated. For an attached reader it covers a
+/// restart of the agent.
 const OBSERVER_PATIENCE: Duration = Duration::from_millis(500);
 const ATTACHED_PATIENCE: Duration = Duration::from_secs(30);
 /// Number of parts of a task's output that are copied before the next task has its turn.
@@ -184,7 +185,8 @@ struct FollowedTask {
     has_sandbox: bool,
     /// Number of failed turns since the last successful one.
     failures: u32,
-    /// Number of turns to skip, so that an agent that does not answer does not delay the output of other tasks.
+    /// Number of turns to skip, so that an agent that does not answer does not delay the output of other
+    /// tasks.
     skipped: u32,
     /// Time since which the task is no longer running, and its output has made no progress.
     stalled_since: Option<Time>,

@@ -47,7 +47,8 @@ pub struct CopyOptions {
 /// The relation between this process and the tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
-    /// It has launched them, and they wait for it. Missing output is a failure, and they continue if a pipe is closed.
+    /// It has launched them, and they wait for it. Missing output is a failure, and they continue if a pipe
+    /// is closed.
     Attached,
     /// It only exists to show their output. A missing sandbox is a failure, and a closed pipe ends the copy.
     Observer,
@@ -102,8 +103,8 @@ impl OutputFollower {
         Ok(Self { requests, queued: VecDeque::new(), finished, clock })
     }
 
-    /// Starts to copy the output of a task from its beginning, or from its last `tail` lines. Does nothing if that
-    /// task is being copied already.
+    /// Starts to copy the output of a task from its beginning, or from its last `tail` lines. Does nothing if
+    /// that task is being copied already.
     pub fn follow(&mut self, sandbox: TaskSandbox, tail: Option<u64>) {
         self.send(CopyRequest::Follow { sandbox, tail });
     }
@@ -138,7 +139,8 @@ impl OutputFollower {
         self.ended().await
     }
 
-    /// Waits until the thread has ended, as that of an observer does early if nobody reads its output. Cancel safe.
+    /// Waits until the thread has ended, as that of an observer does early if nobody reads its output. Cancel
+    /// safe.
     pub async fn ended(&mut self) -> u8 {
         while !self.send_queued() {
             self.clock.sleep(QUEUE_INTERVAL).await;

@@ -1,7 +1,7 @@
 //! Shows the agents that an attached reader still exists.
 //!
-//! An attached task waits only for a reader that keeps making requests. The copier makes none while it is blocked in a
-//! write, as it is in `meseta run ... | less`, so this thread makes empty ones.
+//! An attached task waits only for a reader that keeps making requests. The copier makes none while it is
+//! blocked in a write, as it is in `meseta run ... | less`, so this thread makes empty ones.
 
 use std::io;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};

@@ -61,7 +61,8 @@ impl Printer {
         self.write_error.take()
     }
 
-    /// Adds bytes that have arrived at a time. They are written by [`write_pending`](Self::write_pending) at the latest.
+    /// Adds bytes that have arrived at a time. They are written by [`write_pending`](Self::write_pending) at
+    /// the latest.
     pub(super) fn print(&mut self, stream: Stream, time: Option<UnixTime>, bytes: &[u8]) {
         if !self.whole_lines {
             return self.pending_of(stream).extend_from_slice(bytes);

@@ -301,7 +301,8 @@ impl Followed {
         Self { listed, shown: BTreeSet::new(), open: Vec::new(), indices: BTreeMap::new() }
     }
 
-    /// Adds tasks, and returns those whose output must be copied. Tasks of a custom executor share its output.
+    /// Adds tasks, and returns those whose output must be copied. Tasks of a custom executor share its
+    /// output.
     fn add(&mut self, tasks: impl IntoIterator<Item = TaskEntry>) -> Vec<TaskEntry> {
         let first_added = self.open.len();
         for entry in tasks {
@@ -322,12 +323,14 @@ impl Followed {
     fn take_new(&mut self, names: &[Named]) -> Vec<TaskEntry> {
         let tasks = || names.iter().flat_map(|named| named.tasks.all.iter().rev());
         let new = tasks().filter(|task| !self.listed.contains(&TaskKey::of(task))).cloned().collect();
-        // Never reduced to the present list: a new leader lists a task again only when its agent has reregistered.
+        // Never reduced to the present list: a new leader lists a task again only when its agent has
+        // reregistered.
         self.listed.extend(tasks().map(TaskKey::of));
         new
     }
 
-    /// Reports the shown tasks that have ended. A task that is not listed has not ended: see [`take_new`](Self::take_new).
+    /// Reports the shown tasks that have ended. A task that is not listed has not ended: see
+    /// [`take_new`](Self::take_new).
     fn report_ended(&mut self, names: &[Named], output: &mut OutputFollower) {
         let tasks = || names.iter().flat_map(|named| &named.tasks.all);
         let in_use: BTreeSet<_> = tasks().filter(|task| task.is_active()).map(OutputPlace::of).collect();

@@ -9,8 +9,8 @@ use crate::tasks::lookup::{NamedTasks, TaskEntry};
 /// The tasks that the user has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
-    /// All tasks of a batch job, the active tasks of a service with the last crashed one of each instance, or the last run of
-    /// a scheduled job. Without a job: the active tasks, or else all.
+    /// All tasks of a batch job, the active tasks of a service with the last crashed one of each instance, or
+    /// the last run of a scheduled job. Without a job: the active tasks, or else all.
     Current,
     /// `--previous`: for each instance, the task before the newest one.
     Previous,
@@ -18,8 +18,8 @@ pub(super) enum Wanted {
     All,
 }
 
-/// Returns the wanted tasks, ordered by their index and then by their start. `job` is the kind of the job that has
-/// the name.
+/// Returns the wanted tasks, ordered by their index and then by their start. `job` is the kind of the job
+/// that has the name.
 pub(super) fn select(tasks: &NamedTasks, wanted: Wanted, job: Option<JobKind>) -> Vec<&TaskEntry> {
     let mut selected = match wanted {
         Wanted::All => tasks.all.iter().collect(),

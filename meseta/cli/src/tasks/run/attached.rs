@@ -117,7 +117,8 @@ impl AttachedJob {
             tokio::select! {
                 biased;
                 effect = signals.next() => self.handle_signal(effect),
-                // This passes on the requests that the copier had no room for. It ends only when it is told to.
+                // This passes on the requests that the copier had no room for. It ends only when it is told
+                // to.
                 _ = self.output.ended() => bail!("the thread that copies the output has failed"),
                 event = self.session.next() => {
                     progress.erase();

@@ -1,6 +1,7 @@
 //! `meseta run` and `meseta local --run`: submit a batch job, follow its output, and exit with its status.
 //!
-//! The job is *attached*: it has a lease that the command renews, and its tasks wait for the reader of their output.
+//! The job is *attached*: it has a lease that the command renews, and its tasks wait for the reader of their
+//! output.
 //!
 //! | module | subject |
 //! |---|---|
@@ -70,7 +71,8 @@ pub struct RunArgs {
     /// Print only the output of the tasks, and errors
     #[arg(short, long)]
     quiet: bool,
-    /// Stop the job if this command was killed, or has no connection to the master, for this long (default: 10m)
+    /// Stop the job if this command was killed, or has no connection to the master, for this long (default:
+    /// 10m)
     #[arg(long, alias = "failover_timeout", value_name = "DURATION")]
     lease: Option<Span>,
     #[command(flatten)]
@@ -172,8 +174,8 @@ pub struct LocalRun {
     pub verbose: bool,
 }
 
-/// Runs a command on the cluster of this process, and returns its exit status. The future never blocks, so the
-/// cluster can run on the same thread.
+/// Runs a command on the cluster of this process, and returns its exit status. The future never blocks, so
+/// the cluster can run on the same thread.
 ///
 /// # Errors
 /// The task is invalid, or the cluster does not run it.

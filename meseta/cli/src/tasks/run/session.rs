@@ -64,7 +64,8 @@ impl JobSession {
             }
         })?;
         thread::Builder::new().name("lease".into()).spawn(move || {
-            // If the submission fails, the name may belong to the job of someone else, which must not be touched.
+            // If the submission fails, the name may belong to the job of someone else, which must not be
+            // touched.
             if is_submitted.recv().is_ok() {
                 for_control.control(&action_receiver, lease / RENEWALS_PER_LEASE);
             }
@@ -163,7 +164,8 @@ impl JobLink {
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             match self.client.without_retries().renew_job(&self.name) {
-                // The other thread reports a lost connection and a removed job. A new leader grants a whole lease.
+                // The other thread reports a lost connection and a removed job. A new leader grants a whole
+                // lease.
                 Err(error) if !error.is_unreachable() && !error.is_not_found() => {
                     self.report(SessionEvent::Note(format!("cannot renew the lease of the job: {error}")));
                 }

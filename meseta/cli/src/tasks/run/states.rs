@@ -10,8 +10,8 @@ use protocol::{Reason, TaskId, TaskState};
 use crate::tasks::follower::TaskEnd;
 use crate::tasks::lookup::{is_active, sandbox_path};
 
-/// Number of ended containers that are remembered. A new leader reports all tasks that it retains again: at most
-/// 1,000, with 65 containers each.
+/// Number of ended containers that are remembered. A new leader reports all tasks that it retains again: at
+/// most 1,000, with 65 containers each.
 const MAX_ENDED: usize = 100_000;
 
 /// The new state of a container.
