@@ -8,7 +8,8 @@ use libactor::{Clock, Time};
 use protocol::{AgentId, FrameworkId, Resources, Role, Scalar};
 use registry::{Amounts, Quota};
 
-use super::{Measurement, Results, Scale};
+use crate::measurement::{median, millis};
+use crate::{Measurement, Results, Scale};
 
 /// Resources of each agent.
 const AGENT: &str = "cpus:24;mem:4096;disk:4096;ports:[31000-32000]";
@@ -82,15 +83,6 @@ impl Bench {
 
 fn role(number: usize) -> Role {
     Role::from(format!("role{number}"))
-}
-
-pub(super) fn median(mut times: Vec<Duration>) -> Duration {
-    times.sort_unstable();
-    times[times.len() / 2]
-}
-
-pub(super) fn millis(time: Duration) -> f64 {
-    time.as_secs_f64() * 1000.0
 }
 
 /// Returns the resources of an agent. As in a real cluster, agents share no memory.

@@ -6,14 +6,13 @@ use std::thread;
 use std::time::Duration;
 
 use actix::Actor;
+use anyhow::anyhow;
 use libactor::security::{Authority, NodeCertificate, Policy, Security};
 use libactor::{Answer, Clock, Context, Node, NodeConfig, Pid, Receive, Reply, Request};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::{Measurement, Results, STALL_TIMEOUT, Scale};
-use crate::commands::CommandError;
-use crate::runtime;
+use crate::{Measurement, Results, STALL_TIMEOUT, Scale};
 
 /// Size of a message, in bytes: about that of a status update.
 const MESSAGE_BYTES: usize = 130;
@@ -87,7 +86,7 @@ pub(super) fn run(scale: Scale) -> Results {
 }
 
 /// Returns the number of messages per second, and the durations of the requests.
-fn measure(encrypted: bool, messages: u32, requests: u32) -> Result<(f64, Vec<Duration>), CommandError> {
+fn measure(encrypted: bool, messages: u32, requests: u32) -> anyhow::Result<(f64, Vec<Duration>)> {
     let security = || Security::closed(Arc::new(EveryNode), None, None);
     let authority = Authority::create(Clock::real().now())?;
     let certificate = || authority.issue_own("node", &[], Clock::real().now(), LIFETIME);
@@ -99,7 +98,7 @@ fn measure(encrypted: bool, messages: u32, requests: u32) -> Result<(f64, Vec<Du
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel::<()>();
     let server = thread::Builder::new().name("receiver".into()).spawn(move || {
-        runtime::block_on(async {
+        libactor::run(async {
             let node = bind(other).await?;
             let install = |install: &mut libactor::Install<UpdateSink>| {
                 install.message::<Update>().request::<Sync>();
@@ -112,7 +111,7 @@ fn measure(encrypted: bool, messages: u32, requests: u32) -> Result<(f64, Vec<Du
             Ok::<_, io::Error>(())
         })
     })?;
-    let measured = runtime::block_on(async {
+    let measured = libactor::run(async {
         let to = started.await?;
         let node = bind(own).await?;
         node.ask(&to, Sync, STALL_TIMEOUT).await?;
@@ -130,11 +129,11 @@ fn measure(encrypted: bool, messages: u32, requests: u32) -> Result<(f64, Vec<Du
             times.push(clock.now().since(start));
         }
         node.shutdown().await;
-        Ok::<_, CommandError>((rate, times))
+        anyhow::Ok((rate, times))
     });
     // An error means that the thread has ended already.
     let _ = stop.send(());
-    server.join().map_err(|_| "the thread of the receiver has panicked")??;
+    server.join().map_err(|_| anyhow!("the thread of the receiver has panicked"))??;
     measured
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use access::Subject;
 use allocator::Hierarchical;
+use anyhow::bail;
 use libactor::{Clock, Machine, Pid, Time};
 use master::core::{Input, Master, MasterConfig, Output};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, Request, SchedulerCall};
@@ -13,9 +14,8 @@ use protocol::{
     Resources, Source, StatusUpdate, TaskInfo, TaskState, TaskStatus, Uuid,
 };
 
-use super::allocation::{median, millis};
-use super::{Measurement, Results, Scale};
-use crate::commands::CommandError;
+use crate::measurement::{median, millis};
+use crate::{Measurement, Results, Scale};
 
 const ROUNDS: usize = 5;
 /// Number of outputs that are answered together. The mailbox of a real master is bounded too.
@@ -137,10 +137,12 @@ impl GangBench {
     }
 
     /// Returns the time for these requests and two allocations, which must offer this number of CPUs.
-    fn place(&mut self, requests: Vec<Input>, cpus: usize) -> Result<Duration, CommandError> {
+    fn place(&mut self, requests: Vec<Input>, cpus: usize) -> anyhow::Result<Duration> {
         let clock = Clock::real();
         let start = clock.now();
-        requests.into_iter().for_each(|request| self.feed(request));
+        for request in requests {
+            self.feed(request);
+        }
         for _ in 0..2 {
             let mut out = Vec::new();
             self.master.tick(self.now, &mut out);
@@ -150,7 +152,7 @@ impl GangBench {
         let time = clock.now().since(start);
         let offered = self.offers.iter().map(|offer| offer.resources.cpus().millis()).sum::<u64>() / 1000;
         if offered != cpus as u64 {
-            return Err(format!("the gangs were offered {offered} of {cpus} CPUs").into());
+            bail!("the gangs were offered {offered} of {cpus} CPUs");
         }
         Ok(time)
     }

@@ -1,103 +1,171 @@
-//! `meseta bench`: runs benchmarks and stores their results.
+//! `meseta-bench`: runs the benchmarks, and stores or compares their results. BENCHMARKS.md describes them.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `catalog` | the list of benchmarks, each of which has a file or folder |
+//! | `setup` | the size of a run, and the program under test |
+//! | `daemons`, `framework` | a master and an agent as processes, and a framework that runs tasks on them |
+//! | `measurement`, `tables`, `regressions` | results, their files, and their comparison |
 
-use std::path::Path;
+mod allocation;
+mod arrays;
+mod catalog;
+mod daemons;
+mod encryption;
+mod framework;
+mod gangs;
+mod images;
+mod launch_rate;
+mod masters;
+mod measurement;
+mod regressions;
+mod setup;
+mod startup;
+mod state_reads;
+mod tables;
+mod task_throughput;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use super::{Command, CommandError, print};
-use crate::bench::{BENCHMARKS, Conditions, Measurement, Scale, store_results, update_tables};
-use crate::flags::{Flag, FlagGroup, FlagKind, FlagSources, Flags, Positional};
+use anyhow::{Context as _, ensure};
+use clap::Parser;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 
-pub const COMMAND: Command = Command {
-    name: "bench",
-    synopsis: "[NAME...] [flags]",
-    actions: ACTIONS,
-    summary: "measure the performance of Meseta on this machine",
-    flags: FLAGS,
-    hidden: false,
-    run,
-};
+use catalog::{BENCHMARKS, Benchmark};
+use measurement::{Conditions, Measurement, Record};
+use setup::{Scale, Setup};
+use tables::{read_results, store_results, update_tables};
 
-const ACTIONS: &[(&str, &str)] = &{
-    let mut actions = [("", ""); BENCHMARKS.len()];
-    let mut index = 0;
-    while index < actions.len() {
-        actions[index] = (BENCHMARKS[index].name, BENCHMARKS[index].summary);
-        index += 1;
+/// The measurements of one benchmark.
+type Results = anyhow::Result<Vec<Measurement>>;
+
+/// Time without any progress after which a benchmark fails: a message must have been lost, and the result would
+/// be wrong.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Measures the performance of Meseta on this machine.
+#[derive(Debug, Parser)]
+#[command(name = "meseta-bench")]
+struct BenchArgs {
+    /// Benchmarks to run; all by default
+    #[arg(value_name = "NAME", ignore_case = true, value_parser = benchmark_names())]
+    names: Vec<String>,
+    /// Use small sizes, with which all benchmarks take about a minute
+    #[arg(long)]
+    quick: bool,
+    /// Print one line of JSON per result
+    #[arg(long)]
+    json: bool,
+    /// The program `meseta` to start; by default, the one beside this program
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
+    /// Store the results in this file of JSON lines, in place of earlier ones, and update the tables of the
+    /// BENCHMARKS.md beside it
+    #[arg(long, value_name = "FILE")]
+    keep: Option<PathBuf>,
+    /// Fail if a result is more than 1.5 times worse than in this file of JSON lines
+    #[arg(long, value_name = "FILE")]
+    compare: Option<PathBuf>,
+    /// Run no benchmark; update the tables of the BENCHMARKS.md beside this file of JSON lines
+    #[arg(long, value_name = "FILE", exclusive = true)]
+    tables: Option<PathBuf>,
+}
+
+impl BenchArgs {
+    fn selects(&self, benchmark: &Benchmark) -> bool {
+        self.names.is_empty() || self.names.iter().any(|name| name.eq_ignore_ascii_case(benchmark.name))
     }
-    actions
-};
+}
 
-const FLAGS: &[FlagGroup] = &[FlagGroup {
-    title: "Flags",
-    flags: &[
-        Flag::new("quick", FlagKind::Switch, "Use small sizes: all benchmarks take less than a minute")
-            .default_value("false"),
-        Flag::new("full", FlagKind::Switch, "Use full sizes, which is the default").default_value("false"),
-        Flag::new("json", FlagKind::Switch, "Print one line of JSON per result").default_value("false"),
-        Flag::new(
-            "keep",
-            FlagKind::Text("FILE"),
-            "Store the results in this file of JSON lines, in place of earlier ones, and update the tables of the \
-             BENCHMARKS.md beside it",
-        ),
-        Flag::new(
-            "tables",
-            FlagKind::Text("FILE"),
-            "Run no benchmark; update the tables of the BENCHMARKS.md beside this file of JSON lines",
-        ),
-    ],
-}];
+fn benchmark_names() -> PossibleValuesParser {
+    let values =
+        BENCHMARKS.iter().map(|benchmark| PossibleValue::new(benchmark.name).help(benchmark.summary));
+    PossibleValuesParser::new(values)
+}
 
-fn run(arguments: &[String]) -> Result<ExitCode, CommandError> {
-    let sources = FlagSources::of_process();
-    let flags = Flags::load("bench", FLAGS, Positional::Anywhere, arguments, &sources)?;
-    if let Some(path) = flags.text("tables") {
-        return match update_tables(Path::new(path)) {
-            Ok(true) => Ok(ExitCode::SUCCESS),
-            Ok(false) => Err(format!("there is no BENCHMARKS.md beside {path}").into()),
-            Err(error) => Err(format!("cannot update the tables from {path}: {error}").into()),
-        };
+#[expect(clippy::print_stderr, reason = "the program reports its error")]
+fn main() -> ExitCode {
+    let arguments = BenchArgs::parse();
+    // Masters in this process would log a line for each of thousands of agents.
+    tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR).with_writer(io::stderr).init();
+    match run(&arguments) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("meseta-bench: {error:#}");
+            ExitCode::FAILURE
+        }
     }
-    let names = &flags.arguments;
-    let scale = if flags.switch("quick") { Scale::Quick } else { Scale::Full };
-    let exists = |name: &String| BENCHMARKS.iter().any(|known| known.name.eq_ignore_ascii_case(name));
-    if let Some(unknown) = names.iter().find(|name| !exists(name)) {
-        return Err(format!("unknown benchmark '{unknown}'; 'meseta help bench' lists all benchmarks").into());
+}
+
+fn run(arguments: &BenchArgs) -> anyhow::Result<()> {
+    if let Some(path) = &arguments.tables {
+        let updated = update_tables(path)
+            .with_context(|| format!("cannot update the tables from {}", path.display()))?;
+        ensure!(updated, "there is no BENCHMARKS.md beside {}", path.display());
+        return Ok(());
     }
-    let selected =
-        |name: &str| names.is_empty() || names.iter().any(|given| given.eq_ignore_ascii_case(name));
-    // The benchmarks run masters in this process.
-    crate::heap::prefer_speed();
+    let mut earlier = None;
+    if let Some(path) = &arguments.compare {
+        earlier = Some(read_results(path).with_context(|| format!("cannot read {}", path.display()))?);
+    }
+    let records = measure(arguments)?;
+    if let Some(path) = &arguments.keep {
+        store_results(path, &records)
+            .and_then(|()| update_tables(path))
+            .with_context(|| format!("cannot store the results in {}", path.display()))?;
+    }
+    match earlier {
+        Some(earlier) => regressions::check(&earlier, &records),
+        None => Ok(()),
+    }
+}
+
+/// Runs the selected benchmarks, and prints their results as they arrive.
+fn measure(arguments: &BenchArgs) -> anyhow::Result<Vec<Record>> {
+    let scale = if arguments.quick { Scale::Quick } else { Scale::Full };
+    let setup = Setup::new(scale, arguments.program.clone())?;
     let mut records = Vec::new();
-    for benchmark in BENCHMARKS.iter().filter(|benchmark| selected(benchmark.name)) {
+    let mut output = io::stdout();
+    for benchmark in BENCHMARKS.iter().filter(|benchmark| arguments.selects(benchmark)) {
         let conditions = Conditions::read();
-        let mut heading = String::new();
-        for measurement in (benchmark.run)(scale)? {
+        let measurements =
+            (benchmark.run)(&setup).with_context(|| format!("{} has failed", benchmark.name))?;
+        let mut last_heading = String::new();
+        for measurement in measurements {
             let record = conditions.record(&measurement);
-            if flags.switch("json") {
-                print(&format!("{}\n", serde_json::to_string(&record)?));
+            if arguments.json {
+                writeln!(output, "{}", serde_json::to_string(&record)?)?;
             } else {
-                print_measurement(&measurement, &mut heading);
+                let heading = format!("{}: {}", record.name, record.params);
+                if heading != last_heading {
+                    writeln!(output, "{heading}")?;
+                    last_heading = heading;
+                }
+                writeln!(output, "  {:52} {:>12.3} {}", record.metric, record.value, record.unit)?;
             }
             records.push(record);
         }
     }
-    if let Some(path) = flags.text("keep") {
-        let path = Path::new(path);
-        store_results(path, &records)
-            .and_then(|()| update_tables(path))
-            .map_err(|error| format!("cannot store the results in {}: {error}", path.display()))?;
-    }
-    Ok(ExitCode::SUCCESS)
+    Ok(records)
 }
 
-/// Prints a measurement, below a heading with its parameters unless that is the last one printed.
-fn print_measurement(measurement: &Measurement, heading: &mut String) {
-    let Measurement { benchmark, params, metric, value, unit, .. } = measurement;
-    let own = format!("{benchmark}: {params}\n");
-    if own != *heading {
-        print(&own);
-        *heading = own;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn benchmarks_are_selected_by_name_in_any_case() {
+        let arguments = BenchArgs::try_parse_from(["meseta-bench", "b7", "B5B"]).unwrap();
+        let selected = BENCHMARKS.iter().filter(|benchmark| arguments.selects(benchmark));
+        assert_eq!(selected.map(|benchmark| benchmark.name).collect::<Vec<_>>(), ["B5b", "B7"]);
     }
-    print(&format!("  {metric:52} {value:>12.3} {unit}\n"));
+
+    #[test]
+    fn unknown_benchmarks_are_rejected() {
+        let error = BenchArgs::try_parse_from(["meseta-bench", "B99"]).unwrap_err();
+        assert!(error.to_string().contains("invalid value 'B99'"), "{error}");
+    }
 }

@@ -1,80 +1,71 @@
-//! B16: time from the start of `meseta local` to its first running task, size of the program, and costs of idle daemons.
+//! B16: time of a whole `meseta local --run=true`, size of the program, and costs of idle daemons.
 
-pub(super) mod idle;
-
-use std::error::Error;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use anyhow::ensure;
 use libactor::Clock;
 
-use super::{Measurement, Results, Scale};
+use crate::daemons::Daemons;
+use crate::measurement::{median, millis};
+use crate::setup::in_temporary_directory;
+use crate::{Measurement, Results, Scale, Setup};
 
-/// Text in the line that `meseta local --verbose` prints for a running task.
-const TASK_RUNNING: &str = "TASK_RUNNING";
-
-pub(super) fn run(scale: Scale) -> Results {
-    let runs = match scale {
-        Scale::Quick => 5,
-        Scale::Full => 25,
-    };
-    let program = std::env::current_exe()?;
-    let mut times = (0..runs).map(|_| time_to_first_task(&program)).collect::<Result<Vec<_>, _>>()?;
-    times.sort_unstable();
-    let median = times[times.len() / 2].as_secs_f64() * 1e3;
-    let size = std::fs::metadata(&program)?.len() as f64 / 1e6;
-    let result = |metric: &str, value, unit| Measurement::new("B16", "one machine", metric, value, unit);
-    let startup = format!("`meseta local` to the first running task, median of {runs}");
+pub(crate) fn run(setup: &Setup) -> Results {
+    let program = setup.program()?;
+    let is_quick = setup.scale == Scale::Quick;
+    let runs = if is_quick { 5 } else { 25 };
+    let times = (0..runs).map(|_| time_of_local_run(program)).collect::<Result<Vec<_>, _>>()?;
+    let size = std::fs::metadata(program)?.len() as f64 / 1e6;
+    let metric = format!("`meseta local --run=true`, median of {runs}");
     let mut results = vec![
-        result(&startup, median, "ms").with_percentiles(times),
+        result(&metric, millis(median(times.clone())), "ms").with_percentiles(times),
         result("size of the program", size, "MB"),
     ];
-    results.extend(
-        idle::measure(&program, scale)?.iter().map(|(metric, value, unit)| result(metric, *value, unit)),
-    );
+    let idle = Duration::from_secs(if is_quick { 8 } else { 30 });
+    results.extend(in_temporary_directory(|directory| measure_idle(program, directory, idle))?);
     Ok(results)
 }
 
-fn time_to_first_task(program: &Path) -> Result<Duration, Box<dyn Error>> {
+fn result(metric: &str, value: f64, unit: &'static str) -> Measurement {
+    Measurement::new("B16", "one machine", metric, value, unit)
+}
+
+fn time_of_local_run(program: &Path) -> anyhow::Result<Duration> {
     let clock = Clock::real();
     let start = clock.now();
-    let mut child = Command::new(program)
-        .args(["local", "--run=true", "--verbose", "--logging_level=ERROR"])
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()?;
-    let mut lines = stderr_lines(&mut child)?;
-    wait_for(&mut lines, TASK_RUNNING)?;
+    let arguments = ["local", "--run=true", "--logging_level=ERROR"];
+    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output()?;
     let elapsed = clock.now().since(start);
-    // The child would block if nobody read the rest.
-    std::io::copy(&mut lines, &mut std::io::sink())?;
-    let status = child.wait()?;
-    if !status.success() {
-        return Err(format!("'meseta local --run=true' has failed: {status}").into());
-    }
+    ensure!(
+        output.status.success(),
+        "'meseta local --run=true' has failed: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(elapsed)
 }
 
-fn stderr_lines(child: &mut Child) -> Result<BufReader<ChildStderr>, Box<dyn Error>> {
-    child.stderr.take().map(BufReader::new).ok_or_else(|| "the child has no standard error".into())
-}
-
-/// Reads lines until one contains a text, and returns the word after the text.
-fn wait_for(lines: &mut BufReader<ChildStderr>, text: &str) -> Result<String, Box<dyn Error>> {
-    let mut output = String::new();
-    loop {
-        let mut line = String::new();
-        if lines.read_line(&mut line)? == 0 {
-            return Err(
-                format!("the child has exited without printing '{text}'; its output was: {output}").into()
-            );
-        }
-        if let Some((_, rest)) = line.split_once(text) {
-            return Ok(rest.split_whitespace().next().unwrap_or_default().to_owned());
-        }
-        output.push_str(&line);
+/// Measures a master and an agent that is registered with it, together with their helper processes.
+fn measure_idle(program: &Path, directory: &Path, time: Duration) -> Results {
+    let daemons = Daemons::start(program, directory, &[])?;
+    let Daemons { master, agent, .. } = &daemons;
+    let master_before = master.cpu_time()?;
+    let agent_before = agent.cpu_time()?;
+    #[expect(clippy::disallowed_methods, reason = "the daemons are observed for a fixed time")]
+    std::thread::sleep(time);
+    let percent = |used: Duration| used.div_duration_f64(time) * 100.0;
+    let mut results = vec![
+        result("idle master: resident memory", master.resident_mib()?, "MiB"),
+        result("idle agent: resident memory", agent.resident_mib()?, "MiB"),
+        result("idle master: CPU", percent(master.cpu_time()?.saturating_sub(master_before)), "% of a core"),
+        result("idle agent: CPU", percent(agent.cpu_time()?.saturating_sub(agent_before)), "% of a core"),
+    ];
+    let helpers = agent.private_mib_of_descendants()?;
+    if !helpers.is_empty() {
+        let metric = format!("idle agent: private memory of helper processes ({})", helpers.len());
+        results.push(result(&metric, helpers.iter().sum(), "MiB"));
     }
+    daemons.stop()?;
+    Ok(results)
 }

@@ -15,14 +15,13 @@ const DOCUMENT: &str = "BENCHMARKS.md";
 ///
 /// # Errors
 /// The file can't be read or written, or has an invalid line.
-pub fn store_results(path: &Path, new: &[Record]) -> io::Result<()> {
-    let key = |record: &Record| (record.name.clone(), record.params.clone(), record.metric.clone());
+pub(crate) fn store_results(path: &Path, new: &[Record]) -> io::Result<()> {
     let mut records = match read_results(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         records => records?,
     };
     for record in new {
-        match records.iter_mut().find(|old| key(old) == key(record)) {
+        match records.iter_mut().find(|old| old.measures_the_same(record)) {
             Some(old) => *old = record.clone(),
             None => records.push(record.clone()),
         }
@@ -37,7 +36,7 @@ pub fn store_results(path: &Path, new: &[Record]) -> io::Result<()> {
 ///
 /// # Errors
 /// A file can't be read or written, or the document has no place for a benchmark.
-pub fn update_tables(results: &Path) -> io::Result<bool> {
+pub(crate) fn update_tables(results: &Path) -> io::Result<bool> {
     let path = results.with_file_name(DOCUMENT);
     let mut document = match std::fs::read_to_string(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
@@ -59,7 +58,11 @@ pub fn update_tables(results: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-fn read_results(path: &Path) -> io::Result<Vec<Record>> {
+/// Reads a file of JSON lines.
+///
+/// # Errors
+/// The file can't be read, or has an invalid line.
+pub(crate) fn read_results(path: &Path) -> io::Result<Vec<Record>> {
     let text = std::fs::read_to_string(path)?;
     text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }
@@ -203,6 +206,21 @@ More
         assert!(text.starts_with(expected), "{text}");
         update_tables(&results).unwrap();
         assert_eq!(std::fs::read_to_string(&document).unwrap(), text, "the document is stable");
+    }
+
+    #[test]
+    fn the_tables_agree_with_the_results() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        for name in [DOCUMENT, "benchmarks.jsonl"] {
+            std::fs::copy(root.join(name), directory.path().join(name)).unwrap();
+        }
+        assert!(update_tables(&directory.path().join("benchmarks.jsonl")).unwrap());
+        let read = |directory: &Path| std::fs::read_to_string(directory.join(DOCUMENT)).unwrap();
+        assert!(
+            read(directory.path()) == read(root),
+            "run 'cargo run -p meseta-bench -- --tables=benchmarks.jsonl' to update BENCHMARKS.md"
+        );
     }
 
     #[test]

@@ -3,10 +3,10 @@
 //! offers and acknowledges each update.
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::time::Duration;
 
 use actix::Actor;
+use anyhow::{Context as _, bail};
 use libactor::{Clock, Context, Me, Node, NodeConfig, Pid, Receive, Time};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event, SchedulerCall};
 use protocol::{
@@ -15,8 +15,7 @@ use protocol::{
 };
 use tokio::sync::mpsc;
 
-use super::{Measurement, Results, STALL_TIMEOUT, Scale};
-use crate::runtime;
+use crate::{Measurement, Results, STALL_TIMEOUT, Scale};
 
 const TASKS_PER_AGENT: usize = 5;
 /// Capacity of an agent's mailbox, in messages.
@@ -27,7 +26,7 @@ pub(super) fn run(scale: Scale) -> Results {
         Scale::Quick => 1_000,
         Scale::Full => 10_000,
     };
-    let durations = runtime::block_on(measure(agents))?;
+    let durations = libactor::run(measure(agents))?;
     let tasks = agents * TASKS_PER_AGENT;
     let params = format!("{agents} agents, {tasks} tasks");
     let seconds = |metric: &str, duration: Duration| {
@@ -59,7 +58,7 @@ enum ThroughputEvent {
     Acknowledged,
 }
 
-async fn measure(agents: usize) -> Result<Durations, Box<dyn Error>> {
+async fn measure(agents: usize) -> anyhow::Result<Durations> {
     let node = Node::bind(NodeConfig::default()).await?;
     let start = master::Start::alone(&node, master::core::MasterConfig::default(), 1);
     let master = master::start(&node, start)?;
@@ -80,7 +79,7 @@ async fn measure(agents: usize) -> Result<Durations, Box<dyn Error>> {
         )?;
     }
     for _ in 0..agents {
-        tokio::time::timeout(STALL_TIMEOUT, events.recv()).await?.ok_or("the actors have stopped")?;
+        tokio::time::timeout(STALL_TIMEOUT, events.recv()).await?.context("the actors have stopped")?;
     }
     let registered = clock.now().since(start);
     let start = clock.now();
@@ -112,7 +111,7 @@ async fn measure(agents: usize) -> Result<Durations, Box<dyn Error>> {
             }
             Some(ThroughputEvent::Acknowledged) => acknowledged += 1,
             Some(ThroughputEvent::Registered) => {}
-            None => return Err("the actors have stopped".into()),
+            None => bail!("the actors have stopped"),
         }
     }
     let acknowledged = clock.now().since(start);
@@ -235,7 +234,11 @@ impl Receive<Event> for SimulatedScheduler {
     fn receive(&mut self, event: Event, _from: Option<Pid>, _ctx: &mut Context<Self>) {
         match event {
             Event::Subscribed { framework_id, .. } => self.framework_id = Some(framework_id),
-            Event::Offers(offers) => offers.into_iter().for_each(|offer| self.accept(offer)),
+            Event::Offers(offers) => {
+                for offer in offers {
+                    self.accept(offer);
+                }
+            }
             Event::Update(status) => {
                 let (Some(agent_id), Some(uuid)) = (status.agent_id, status.uuid) else {
                     tracing::error!(task = %status.task_id, state = %status.state, "the master rejected a task");

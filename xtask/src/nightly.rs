@@ -139,7 +139,9 @@ fn benchmarks() -> Result<(), TaskError> {
     let catalog = Catalog::load()?;
     let tests =
         process::run(&mut test_command(RunMode::Benchmark, &catalog.select(&[Level::Benchmark], &[]))?);
-    let cluster = process::run(&mut cargo(&["run", "--release", "--", "bench"]));
+    // The benchmarks start the program `meseta` that is beside them.
+    let cluster = process::run(&mut cargo(&["build", "--release"]))
+        .and_then(|()| process::run(&mut cargo(&["run", "--release", "--package", "meseta-bench"])));
     let actors = process::run(&mut cargo(&["bench", "--package", "libactor"]));
     tests.and(cluster).and(actors)
 }

@@ -2,7 +2,6 @@
 //! communicate over loopback TCP. Clients on the leader propose an operation and wait until it is committed.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::error::Error;
 use std::fs::File;
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -11,6 +10,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow};
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::{Clock, Me, Node, NodeConfig, Pid, Time};
 use protocol::{Role, Uuid};
@@ -19,9 +19,8 @@ use registry::replication::{Input, NAME, Output, Parcel, Recovered, Replica, Rep
 use registry::{DiskId, MemberId, Operation};
 use tokio::sync::{mpsc, oneshot};
 
-use super::super::{Measurement, Results, STALL_TIMEOUT, Scale};
-use crate::commands::random_seed;
-use crate::runtime;
+use crate::setup::random_seed;
+use crate::{Measurement, Results, STALL_TIMEOUT, Scale};
 
 const MASTERS: u64 = 3;
 /// Number of synced writes that measure the disk alone.
@@ -29,7 +28,7 @@ const SYNCS: usize = 500;
 /// Capacity of the channel for disk events.
 const DISK_EVENTS: usize = 1024;
 
-pub(super) fn run(scale: Scale, directory: &Path) -> Results {
+pub(crate) fn run(scale: Scale, directory: &Path) -> Results {
     let (single, many) = match scale {
         Scale::Quick => (500, 20_000),
         Scale::Full => (5_000, 500_000),
@@ -47,7 +46,7 @@ pub(super) fn run(scale: Scale, directory: &Path) -> Results {
 }
 
 /// Measures the disk without a cluster: small writes one after the other, each of them synced.
-fn measure_disk_alone(directory: &Path) -> Result<Measurement, Box<dyn Error>> {
+fn measure_disk_alone(directory: &Path) -> anyhow::Result<Measurement> {
     let path = directory.join("disk-alone");
     let mut file = File::create(&path)?;
     let clock = Clock::real();
@@ -78,10 +77,10 @@ struct Member {
     start: Option<oneshot::Sender<BTreeMap<MemberId, String>>>,
     /// Dropped to stop the replica.
     running: oneshot::Sender<()>,
-    thread: Option<JoinHandle<Result<(), String>>>,
+    thread: Option<JoinHandle<anyhow::Result<()>>>,
 }
 
-fn measure(directory: &Path, clients: usize, commits: usize) -> Result<Measured, Box<dyn Error>> {
+fn measure(directory: &Path, clients: usize, commits: usize) -> anyhow::Result<Measured> {
     let (done, measured) = sync_channel(1);
     let mut members: Vec<Member> = Vec::new();
     for id in 1..=MASTERS {
@@ -90,15 +89,15 @@ fn measure(directory: &Path, clients: usize, commits: usize) -> Result<Measured,
     let addresses: BTreeMap<_, _> =
         (1..).map(MemberId).zip(members.iter().map(|one| one.address.to_string())).collect();
     for member in &mut members {
-        let start = member.start.take().ok_or("a member starts only once")?;
-        start.send(addresses.clone()).map_err(|_| "a member has stopped")?;
+        let start = member.start.take().context("a member starts only once")?;
+        start.send(addresses.clone()).map_err(|_| anyhow!("a member has stopped"))?;
     }
     let measured = measured.recv_timeout(STALL_TIMEOUT)?;
     for member in members {
         let Member { running, thread, .. } = member;
         drop(running);
         if let Some(thread) = thread {
-            thread.join().map_err(|_| "the thread of a member has panicked")??;
+            thread.join().map_err(|_| anyhow!("the thread of a member has panicked"))??;
         }
     }
     Ok(measured)
@@ -110,24 +109,23 @@ fn start(
     clients: usize,
     commits: usize,
     done: SyncSender<Measured>,
-) -> Result<Member, Box<dyn Error>> {
+) -> anyhow::Result<Member> {
     let (start, members) = oneshot::channel();
     let (running, stopped) = oneshot::channel::<()>();
     let (bound, address): (_, Receiver<SocketAddr>) = sync_channel(1);
     let directory = directory.to_owned();
     let thread = std::thread::spawn(move || {
         let run = async {
-            let node = Node::bind(NodeConfig::default()).await.map_err(|error| error.to_string())?;
-            bound.send(node.address()).map_err(|error| error.to_string())?;
+            let node = Node::bind(NodeConfig::default()).await?;
+            bound.send(node.address())?;
             let Ok(masters) = members.await else { return Ok(()) };
-            spawn(&node, id, &masters, &directory, Load::new(clients, commits, done))
-                .map_err(|error| error.to_string())?;
+            spawn(&node, id, &masters, &directory, Load::new(clients, commits, done))?;
             // Returns an error when the sender is dropped.
             drop(stopped.await);
             node.shutdown().await;
-            Ok::<(), MemberError>(())
+            anyhow::Ok(())
         };
-        runtime::block_on(run).map_err(|MemberError(message)| message)
+        libactor::run(run)
     });
     Ok(Member {
         address: address.recv_timeout(STALL_TIMEOUT)?,
@@ -137,30 +135,15 @@ fn start(
     })
 }
 
-/// Error of a member as text, which can be sent to another thread.
-struct MemberError(String);
-
-impl From<std::io::Error> for MemberError {
-    fn from(error: std::io::Error) -> Self {
-        Self(error.to_string())
-    }
-}
-
-impl From<String> for MemberError {
-    fn from(message: String) -> Self {
-        Self(message)
-    }
-}
-
 fn spawn(
     node: &Node,
     id: MemberId,
     masters: &BTreeMap<MemberId, String>,
     directory: &Path,
     load: Load,
-) -> Result<(), Box<dyn Error>> {
+) -> anyhow::Result<()> {
     let (sender, mut events) = mpsc::channel(DISK_EVENTS);
-    let random = || Ok::<_, Box<dyn Error>>(u128::from(random_seed()?) << 64 | u128::from(random_seed()?));
+    let random = || anyhow::Ok(u128::from(random_seed()?) << 64 | u128::from(random_seed()?));
     let create = |disk| Recovered::founders(id, disk, masters);
     let disk = DiskId(Uuid::from_random(random()?));
     let (storage, recovered) = Sled::open(directory, create, disk, sender)?;

@@ -1,14 +1,15 @@
 //! B5b: failover after the leading master is killed. Three masters are processes; the agents are actors of this process, and
 //! the framework uses the scheduler driver as any other.
 
-use std::error::Error;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use access::messages;
+use anyhow::Context as _;
 use libactor::detect::{self, Address, Leader};
 use libactor::security::{NodeRole, Policy, Security};
+use libactor::sync::lock;
 use libactor::{Clock, Node, NodeConfig, Pid, Random, Time};
 use protocol::messages::MasterInfo;
 use protocol::{
@@ -19,10 +20,9 @@ use scheduler_driver::{Scheduler, SchedulerDriver};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
-use super::super::{Measurement, Results, STALL_TIMEOUT, Scale};
 use super::processes::Masters;
 use super::simulated_agents::{self, Registered};
-use crate::runtime;
+use crate::{Measurement, Results, STALL_TIMEOUT, Scale, Setup};
 
 const MASTERS: usize = 3;
 /// Agents that share a node, and therefore a connection to the master.
@@ -30,14 +30,15 @@ const AGENTS_PER_NODE: usize = 50;
 /// Maximum delay of an agent before it reregisters: the default of `--registration_backoff_factor`.
 const BACKOFF: Duration = Duration::from_secs(1);
 
-pub(super) fn run(scale: Scale, directory: &Path) -> Results {
-    let (sizes, rounds): (&[usize], _) = match scale {
+pub(crate) fn run(setup: &Setup, directory: &Path) -> Results {
+    let (sizes, rounds): (&[usize], _) = match setup.scale {
         Scale::Quick => (&[1_000], 2),
         Scale::Full => (&[1_000, 10_000], 7),
     };
     let mut results = Vec::new();
     for &agents in sizes {
-        let measured = runtime::block_on(measure(&directory.join(agents.to_string()), agents, rounds))?;
+        let measured =
+            libactor::run(measure(setup.program()?, &directory.join(agents.to_string()), agents, rounds))?;
         let params = format!("{MASTERS} masters, {agents} agents, median of {rounds}");
         for (metric, mut times) in [
             ("next leader known to the followers", measured.elected),
@@ -99,7 +100,7 @@ struct Followers {
 impl Followers {
     /// Registers all agents with the leader, and with each further one as real agents do. Returns the time at which all were
     /// registered, and that at which a task was running if the framework `has_task`.
-    async fn follow(&mut self, backoff: Duration, has_task: bool) -> Result<(Time, Time), Box<dyn Error>> {
+    async fn follow(&mut self, backoff: Duration, has_task: bool) -> anyhow::Result<(Time, Time)> {
         let clock = Clock::real();
         let mut running_at = (!has_task).then(|| clock.now());
         loop {
@@ -107,19 +108,17 @@ impl Followers {
                 simulated_agents::register(&self.agents, &self.leader, backoff, &mut self.random).await;
                 let (agents, leader) = (self.agents.len(), Some(&self.leader));
                 simulated_agents::wait_for_all(&mut self.registrations, agents, leader).await?;
-                Ok::<_, String>(clock.now())
+                anyhow::Ok(clock.now())
             };
             let run_task = async {
                 if running_at.is_none() {
-                    timeout(STALL_TIMEOUT, self.running.recv())
-                        .await
-                        .map_err(|_| "the task has not started")?;
+                    timeout(STALL_TIMEOUT, self.running.recv()).await.context("the task has not started")?;
                 }
                 Ok(*running_at.get_or_insert(clock.now()))
             };
             self.leader = tokio::select! {
                 biased;
-                times = async { tokio::try_join!(register, run_task) } => return Ok(times?),
+                times = async { tokio::try_join!(register, run_task) } => return times,
                 Ok(next) = self.leaders.next(Some(&self.leader)) => next,
             };
             self.unplanned_elections += 1;
@@ -127,7 +126,7 @@ impl Followers {
     }
 
     /// Follows a leader that was elected since the last round.
-    async fn catch_up(&mut self) -> Result<(), Box<dyn Error>> {
+    async fn catch_up(&mut self) -> anyhow::Result<()> {
         let current = self.leaders.next(None).await?;
         if std::mem::replace(&mut self.leader, current) != self.leader {
             self.unplanned_elections += 1;
@@ -137,8 +136,13 @@ impl Followers {
     }
 }
 
-async fn measure(directory: &Path, count: usize, rounds: usize) -> Result<FailoverTimes, Box<dyn Error>> {
-    let mut masters = Masters::start(directory, MASTERS)?;
+async fn measure(
+    program: &Path,
+    directory: &Path,
+    count: usize,
+    rounds: usize,
+) -> anyhow::Result<FailoverTimes> {
+    let mut masters = Masters::start(program, directory, MASTERS)?;
     let mut nodes = Vec::new();
     let (sender, registrations) = mpsc::channel(2 * count);
     let mut agents = Vec::new();
@@ -197,38 +201,38 @@ async fn measure(directory: &Path, count: usize, rounds: usize) -> Result<Failov
 struct LeaderDetector(watch::Receiver<Option<Leader>>);
 
 impl LeaderDetector {
-    fn start(node: &Node, masters: &Masters) -> Result<Self, Box<dyn Error>> {
+    fn start(node: &Node, masters: &Masters) -> anyhow::Result<Self> {
         let addresses = Address::list(&masters.address_list())?;
         Ok(Self(detect::spawn(node, "detector", registry::replication::NAME, addresses)?))
     }
 
     /// Waits for a leader other than `previous`.
-    async fn next(&mut self, previous: Option<&Pid>) -> Result<Pid, Box<dyn Error>> {
+    async fn next(&mut self, previous: Option<&Pid>) -> anyhow::Result<Pid> {
         let is_new =
             |leader: &Option<Leader>| leader.as_ref().is_some_and(|leader| Some(&leader.pid) != previous);
         let leader = timeout(STALL_TIMEOUT, self.0.wait_for(is_new)).await??.clone();
-        leader.map(|leader| leader.pid).ok_or_else(|| "no master leads".into())
+        leader.map(|leader| leader.pid).context("no master leads")
     }
 }
 
 /// Waits until a restarted master knows the leader.
-async fn wait_until_following(node: &Node, masters: &Masters, index: usize) -> Result<(), Box<dyn Error>> {
+async fn wait_until_following(node: &Node, masters: &Masters, index: usize) -> anyhow::Result<()> {
     let address = Address::list(&masters.addresses[index].to_string())?;
     let mut leader = detect::spawn(node, &format!("detector-{index}"), registry::replication::NAME, address)?;
     timeout(STALL_TIMEOUT, leader.wait_for(Option::is_some)).await??;
     Ok(())
 }
 
-fn index_of(masters: &Masters, leader: &Pid) -> Result<usize, Box<dyn Error>> {
+fn index_of(masters: &Masters, leader: &Pid) -> anyhow::Result<usize> {
     let index = masters.addresses.iter().position(|address| *address == leader.address());
-    index.ok_or_else(|| format!("{leader} is not one of the masters").into())
+    index.with_context(|| format!("{leader} is not one of the masters"))
 }
 
 /// Name of the task to launch at each further leader, until it runs. A launch on an offer of a former leader is lost.
 type NextTask = Arc<Mutex<Option<String>>>;
 
 fn launch(next_task: &NextTask, id: &str) {
-    *next_task.lock().unwrap_or_else(PoisonError::into_inner) = Some(id.to_owned());
+    *lock(next_task) = Some(id.to_owned());
 }
 
 /// Scheduler that launches single tasks and reports when they run.
@@ -249,7 +253,7 @@ impl TaskLauncher {
 
     fn name_next_task(&mut self) {
         self.attempts += 1;
-        let name = self.next_task.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let name = lock(&self.next_task).clone();
         self.due = name.map(|name| format!("{name}-{}", self.attempts));
     }
 }
@@ -278,7 +282,7 @@ impl Scheduler for TaskLauncher {
     fn status_update(&mut self, _: &SchedulerDriver, status: &TaskStatus) {
         if status.state == TaskState::Running
             && self.launched.take_if(|id| *id == status.task_id).is_some()
-            && self.next_task.lock().unwrap_or_else(PoisonError::into_inner).take().is_some()
+            && lock(&self.next_task).take().is_some()
             && self.running.try_send(()).is_err()
         {
             tracing::error!("an event of the benchmark is lost");

@@ -5,9 +5,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 
+use anyhow::Context as _;
+use client::{Client, Cluster};
 use libactor::libprocess::{DropReason, Endpoint, Handling, ReceivedMessage, Receiver};
 use libactor::sync::lock;
 use libactor::{Clock, Node, NodeConfig, Pid};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use protocol::messages::AgentCall;
 use protocol::wire::convert::libprocess::{Packet, masters, pack, short_name, unpack};
 use protocol::wire::v1::{self, internal};
@@ -18,12 +21,9 @@ use protocol::{
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::super::{Measurement, Results, STALL_TIMEOUT, Scale};
 use super::processes::Masters;
 use super::simulated_agents;
-use crate::commands::CommandError;
-use crate::master_client::{MasterClient, Request};
-use crate::runtime;
+use crate::{Measurement, Results, STALL_TIMEOUT, Scale, Setup};
 
 /// Variable with the address of an empty master to measure instead, for example one of Apache Mesos.
 const OTHER_MASTER: &str = "MESETA_BENCH_MASTER";
@@ -42,32 +42,35 @@ struct FleetMember {
     progress: Arc<Semaphore>,
 }
 
-pub(super) fn run(scale: Scale, directory: &Path) -> Results {
-    let count = if matches!(scale, Scale::Quick) { 1000 } else { 10_000 };
-    runtime::raise_open_file_limit();
+pub(crate) fn run(setup: &Setup, directory: &Path) -> Results {
+    let count = if setup.scale == Scale::Quick { 1000 } else { 10_000 };
+    raise_open_file_limit().context("cannot raise the limit of open files")?;
+    let program = setup.program()?;
     let other = std::env::var(OTHER_MASTER).ok().map(|text| text.parse::<SocketAddr>()).transpose()?;
-    let mut results = measure_fleet(count, AGENTS_PER_NODE, other, directory)?;
+    let mut results = measure_fleet(program, count, AGENTS_PER_NODE, other, directory)?;
     // Another master is not empty any more.
     if other.is_none() {
-        results.extend(measure_fleet(count, 1, None, directory)?);
+        results.extend(measure_fleet(program, count, 1, None, directory)?);
     }
     Ok(results)
 }
 
 fn measure_fleet(
+    program: &Path,
     count: usize,
     per_connection: usize,
     other: Option<SocketAddr>,
     directory: &Path,
 ) -> Results {
     let connections = count / per_connection;
-    let mut own = Masters::start(&directory.join(connections.to_string()), usize::from(other.is_none()))?;
+    let mut own =
+        Masters::start(program, &directory.join(connections.to_string()), usize::from(other.is_none()))?;
     let master = other.unwrap_or_else(|| own.addresses[0]);
-    runtime::block_on(async {
+    libactor::run(async {
         wait_for_leader(&own).await?;
         let progress = Arc::new(Semaphore::new(0));
         let mut agents = fleet(count + 1, per_connection, master, &progress).await?;
-        let driver = agents.pop().ok_or("the fleet is empty")?;
+        let driver = agents.pop().context("the fleet is empty")?;
         let measure =
             async |metric: String, steps: usize, senders: &[Arc<FleetMember>], packets: Vec<Packet>| {
                 let clock = Clock::real();
@@ -78,7 +81,7 @@ fn measure_fleet(
                     tokio::task::coop::consume_budget().await;
                 }
                 timeout(STALL_TIMEOUT * 5, progress.acquire_many(steps as u32)).await??.forget();
-                Ok::<_, CommandError>(Measurement::new(
+                anyhow::Ok(Measurement::new(
                     "B20",
                     format!("{count} agents on {connections} connections"),
                     metric,
@@ -120,13 +123,21 @@ fn measure_fleet(
     })
 }
 
-async fn wait_for_leader(masters: &Masters) -> Result<(), CommandError> {
-    if !masters.addresses.is_empty() {
-        MasterClient::new(vec![masters.address_list()], STALL_TIMEOUT)
-            .ask_leader(&Request::Get("/roles"))
-            .await?;
+async fn wait_for_leader(masters: &Masters) -> anyhow::Result<()> {
+    if masters.addresses.is_empty() {
+        return Ok(());
     }
+    let cluster = Cluster::with_own_token(vec![masters.address_list()])?;
+    let client = Client::new(cluster).with_leader_timeout(STALL_TIMEOUT);
+    // Only a leader that has recovered its registry lists the roles.
+    tokio::task::spawn_blocking(move || client.roles()).await??;
     Ok(())
+}
+
+/// Allows this process the thousands of connections of a fleet.
+fn raise_open_file_limit() -> nix::Result<()> {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard)
 }
 
 async fn fleet(
@@ -134,7 +145,7 @@ async fn fleet(
     per_connection: usize,
     master: SocketAddr,
     progress: &Arc<Semaphore>,
-) -> Result<Vec<Arc<FleetMember>>, CommandError> {
+) -> anyhow::Result<Vec<Arc<FleetMember>>> {
     let mut members = Vec::new();
     for first in (0..count).step_by(AGENTS_PER_NODE) {
         let node = Node::bind(NodeConfig { connect_timeout: STALL_TIMEOUT, ..NodeConfig::default() }).await?;
@@ -195,32 +206,41 @@ impl FleetMember {
         })
     }
 
-    fn handle(&self, message: &ReceivedMessage) -> Result<(), String> {
+    fn handle(&self, message: &ReceivedMessage) -> Result<(), DropReason> {
         match short_name(&message.name) {
             "SlaveRegisteredMessage" => {
-                lock(&self.info).id =
-                    Some(unpack::<internal::SlaveRegisteredMessage>(&message.body)?.slave_id.into());
+                lock(&self.info).id = Some(
+                    unpack::<internal::SlaveRegisteredMessage>(&message.body)
+                        .map_err(DropReason::Invalid)?
+                        .slave_id
+                        .into(),
+                );
                 self.progress.add_permits(1);
             }
             "SlaveReregisteredMessage" | "StatusUpdateAcknowledgementMessage" => self.progress.add_permits(1),
             "PingSlaveMessage" => self.send(&pack(&internal::PongSlaveMessage {})),
             "RunTaskMessage" => {
-                let internal::RunTaskMessage { framework, task, .. } = unpack(&message.body)?;
-                let (agent_id, mut status) = (
-                    task.agent_id.into(),
-                    TaskStatus::new(task.task_id.into(), TaskState::Running, Source::Executor),
-                );
-                (status.uuid, status.agent_id) = (Some(Uuid::from_random(1)), Some(Clone::clone(&agent_id)));
+                let internal::RunTaskMessage { framework, task, .. } =
+                    unpack(&message.body).map_err(DropReason::Invalid)?;
+                let agent_id = protocol::AgentId::from(task.agent_id);
+                let mut status = TaskStatus::new(task.task_id.into(), TaskState::Running, Source::Executor);
+                status.uuid = Some(Uuid::from_random(1));
+                status.agent_id = Some(agent_id.clone());
                 let update = StatusUpdate {
                     framework_id: framework.id.unwrap_or_default().into(),
                     latest_state: status.state,
                     status,
                 };
-                masters::write_call(&AgentCall::Update(update), &agent_id, &self.endpoint.pid().to_string())
-                    .inspect(|packet| self.send(packet));
+                let from = self.endpoint.pid().to_string();
+                if let Some(packet) = masters::write_call(&AgentCall::Update(update), &agent_id, &from) {
+                    self.send(&packet);
+                }
             }
             "ResourceOffersMessage" => {
-                for offer in unpack::<internal::ResourceOffersMessage>(&message.body)?.offers {
+                for offer in unpack::<internal::ResourceOffersMessage>(&message.body)
+                    .map_err(DropReason::Invalid)?
+                    .offers
+                {
                     let tasks = tasks(&offer.agent_id.value, LAUNCHED_TASKS)
                         .map(|task| convert::task_info_to_wire(&task, false))
                         .collect();
@@ -235,8 +255,11 @@ impl FleetMember {
             }
             "StatusUpdateMessage" => {
                 let internal::StatusUpdate { framework_id, slave_id, status, uuid, .. } =
-                    unpack::<internal::StatusUpdateMessage>(&message.body)?.update;
-                let (slave_id, uuid) = slave_id.zip(uuid).ok_or("a task has failed")?;
+                    unpack::<internal::StatusUpdateMessage>(&message.body)
+                        .map_err(DropReason::Invalid)?
+                        .update;
+                let (slave_id, uuid) =
+                    slave_id.zip(uuid).ok_or_else(|| DropReason::Invalid("a task has failed".to_owned()))?;
                 self.send(&pack(&internal::StatusUpdateAcknowledgementMessage {
                     slave_id,
                     framework_id,
@@ -252,7 +275,7 @@ impl FleetMember {
 
 impl Receiver for FleetMember {
     fn receive(&self, message: ReceivedMessage) -> Handling<'_, Result<(), DropReason>> {
-        Box::pin(std::future::ready(self.handle(&message).map_err(DropReason::Invalid)))
+        Box::pin(std::future::ready(self.handle(&message)))
     }
 
     fn exited(&self, _: Pid, _: bool) -> Handling<'_, ()> {

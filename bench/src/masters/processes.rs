@@ -1,6 +1,5 @@
 //! Masters of one cluster as processes.
 
-use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -14,15 +13,15 @@ pub(super) struct Masters {
 }
 
 impl Masters {
-    pub(super) fn start(directory: &Path, count: usize) -> Result<Self, Box<dyn Error>> {
+    pub(super) fn start(program: &Path, directory: &Path, count: usize) -> anyhow::Result<Self> {
         // Ports are reserved together, so that they differ, and released before the masters use them.
         let listeners =
             (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<Vec<_>, _>>()?;
         let addresses = listeners.iter().map(TcpListener::local_addr).collect::<Result<Vec<_>, _>>()?;
         drop(listeners);
-        let program = std::env::current_exe()?;
         let children = (0..count).map(|_| None).collect();
-        let mut masters = Self { program, directory: directory.to_owned(), addresses, children };
+        let mut masters =
+            Self { program: program.to_owned(), directory: directory.to_owned(), addresses, children };
         for index in 0..count {
             masters.start_master(index)?;
         }
@@ -30,7 +29,7 @@ impl Masters {
     }
 
     /// Starts a master, also after it was killed.
-    pub(super) fn start_master(&mut self, index: usize) -> Result<(), Box<dyn Error>> {
+    pub(super) fn start_master(&mut self, index: usize) -> anyhow::Result<()> {
         let peers: Vec<String> =
             (1..).zip(&self.addresses).map(|(id, address)| format!("{id}={address}")).collect();
         let id = index + 1;
@@ -48,7 +47,7 @@ impl Masters {
     }
 
     /// Kills a master with SIGKILL.
-    pub(super) fn kill(&mut self, index: usize) -> Result<(), Box<dyn Error>> {
+    pub(super) fn kill(&mut self, index: usize) -> anyhow::Result<()> {
         if let Some(mut child) = self.children[index].take() {
             child.kill()?;
             child.wait()?;
@@ -66,7 +65,7 @@ impl Drop for Masters {
     fn drop(&mut self) {
         for index in 0..self.children.len() {
             if let Err(error) = self.kill(index) {
-                tracing::warn!(%error, "cannot kill a master of the benchmark");
+                tracing::error!(%error, "cannot kill a master of the benchmark");
             }
         }
     }

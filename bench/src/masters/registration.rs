@@ -2,11 +2,11 @@
 //! process.
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::bail;
 use libactor::{Clock, Node, NodeConfig, Random};
 use master::core::MasterConfig;
 use master::group::Start;
@@ -18,22 +18,21 @@ use registry::replication::Recovered;
 use registry::{Admitted, DiskId, MemberId, OperatorSettings};
 use tokio::sync::mpsc;
 
-use super::super::{Measurement, Results, Scale};
 use super::simulated_agents::{self, FormerAgent};
-use crate::commands::random_seed;
-use crate::runtime;
+use crate::setup::random_seed;
+use crate::{Measurement, Results, Scale};
 
 /// Capacity of the channel for disk events.
 const DISK_EVENTS: usize = 1024;
 
-pub(super) fn register(scale: Scale, directory: &Path) -> Results {
+pub(crate) fn register(scale: Scale, directory: &Path) -> Results {
     let sizes: &[usize] = match scale {
         Scale::Quick => &[10_000],
         Scale::Full => &[10_000, 50_000],
     };
     let mut results = Vec::new();
     for &agents in sizes {
-        let elapsed = runtime::block_on(async {
+        let elapsed = libactor::run(async {
             let node = Node::bind(NodeConfig::default()).await?;
             let start = start_with_disk(&node, &directory.join(agents.to_string()))?;
             register_agents(&node, start, agents, |_| None).await
@@ -44,14 +43,14 @@ pub(super) fn register(scale: Scale, directory: &Path) -> Results {
     Ok(results)
 }
 
-pub(super) fn reregister(scale: Scale) -> Results {
+pub(crate) fn reregister(scale: Scale) -> Results {
     let sizes: &[(usize, usize)] = match scale {
         Scale::Quick => &[(10_000, 10)],
         Scale::Full => &[(10_000, 10), (40_000, 10), (50_000, 5)],
     };
     let mut results = Vec::new();
     for &(agents, tasks) in sizes {
-        let elapsed = runtime::block_on(async {
+        let elapsed = libactor::run(async {
             let node = Node::bind(NodeConfig::default()).await?;
             let mut start = Start::alone(&node, MasterConfig::default(), random_seed()?);
             add_to_registry(&mut start.recovered, agents);
@@ -64,14 +63,16 @@ pub(super) fn reregister(scale: Scale) -> Results {
 }
 
 /// Returns the start parameters of a master whose registry is on disk.
-fn start_with_disk(node: &Node, directory: &Path) -> Result<Start, Box<dyn Error>> {
+fn start_with_disk(node: &Node, directory: &Path) -> anyhow::Result<Start> {
     let mut start = Start::alone(node, MasterConfig::default(), random_seed()?);
     let (sender, events) = mpsc::channel(DISK_EVENTS);
     let disk = DiskId(Uuid::from_random(u128::from(random_seed()?)));
     let masters = BTreeMap::from([(MemberId(1), node.address().to_string())]);
     let create = |disk| Recovered::founders(MemberId(1), disk, &masters);
     let (storage, recovered) = Sled::open(directory, create, disk, sender)?;
-    (start.storage, start.recovered, start.events) = (Box::new(storage), recovered, events);
+    start.storage = Box::new(storage);
+    start.recovered = recovered;
+    start.events = events;
     Ok(start)
 }
 
@@ -99,7 +100,7 @@ fn former_agent(index: usize, tasks: usize) -> FormerAgent {
         let info = TaskInfo::command(format!("task-{index}-{number}"), agent.clone(), resources, command);
         Task::new(id.clone(), &info, TaskState::Running)
     };
-    (agent.clone(), framework, (0..tasks).map(task).collect())
+    FormerAgent { agent_id: agent.clone(), framework, tasks: (0..tasks).map(task).collect() }
 }
 
 /// Starts a master and lets agents register with it. Returns the time until the last one has its confirmation.
@@ -108,10 +109,10 @@ async fn register_agents(
     start: Start,
     agents: usize,
     former: impl Fn(usize) -> Option<FormerAgent>,
-) -> Result<Duration, Box<dyn Error>> {
+) -> anyhow::Result<Duration> {
     let master = master::group::start(node, start)?;
     if !master.leads().await {
-        return Err("the master has stopped".into());
+        bail!("the master has stopped");
     }
     let (sender, mut events) = mpsc::channel(2 * agents);
     let actors = simulated_agents::spawn(node, 0..agents, former, &sender)?;

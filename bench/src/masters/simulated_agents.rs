@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actix::Actor;
+use anyhow::Context as _;
 use libactor::{Clock, Context, Me, Node, Pid, Random, Receive, SpawnError};
 use protocol::messages::{AgentCall, AgentEvent};
 use protocol::{
@@ -13,7 +14,7 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::super::STALL_TIMEOUT;
+use crate::STALL_TIMEOUT;
 
 /// Capacity of an agent's mailbox, in messages.
 const MAILBOX: usize = 64;
@@ -23,7 +24,11 @@ const MAILBOX: usize = 64;
 pub(super) struct Registered(pub(super) Option<Pid>);
 
 /// Agent from an earlier run of the master: its ID, and the tasks that it runs.
-pub(super) type FormerAgent = (AgentId, FrameworkInfo, Vec<Task>);
+pub(super) struct FormerAgent {
+    pub(super) agent_id: AgentId,
+    pub(super) framework: FrameworkInfo,
+    pub(super) tasks: Vec<Task>,
+}
 
 /// Tells an agent to register with a leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -80,7 +85,7 @@ struct Agent {
 
 impl Agent {
     fn with_former(mut self, former: Option<FormerAgent>) -> Self {
-        let Some((agent_id, framework, tasks)) = former else { return self };
+        let Some(FormerAgent { agent_id, framework, tasks }) = former else { return self };
         self.agent_id = Some(agent_id);
         self.frameworks.extend(framework.id.clone().map(|id| (id, framework)));
         self.tasks.extend(tasks.into_iter().map(|task| (task.task_id.clone(), task)));
@@ -199,10 +204,10 @@ pub(super) async fn wait_for_all(
     events: &mut mpsc::Receiver<Registered>,
     mut missing: usize,
     leader: Option<&Pid>,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     while missing > 0 {
         let event = tokio::time::timeout(STALL_TIMEOUT, events.recv()).await.ok().flatten();
-        let event = event.ok_or_else(|| format!("{missing} agents have not registered"))?;
+        let event = event.with_context(|| format!("{missing} agents have not registered"))?;
         missing -= usize::from(leader.is_none() || event.0.as_ref() == leader);
     }
     Ok(())

@@ -1,43 +1,73 @@
 //! B8c: pages of the web interface for a large cluster, and the effect of open browsers on others. The clients send the requests
 //! of a browser, but render nothing.
 
-use std::error::Error;
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
 
 use libactor::Clock;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::client::BenchConnection;
 use super::cluster::SimulatedCluster;
 use super::{Size, observe, summarize_health, summarize_launches};
-use crate::bench::{Measurement, Results, Scale};
-use crate::runtime;
+use crate::{Measurement, Results, Scale};
 
 const NAME: &str = "B8c";
 const BROWSERS: usize = 200;
 
-pub(in crate::bench) fn run(scale: Scale) -> Results {
+pub(crate) fn run(scale: Scale) -> Results {
     let (agents, tasks_per_agent) = if scale == Scale::Full { (10_000, 25) } else { (1_000, 10) };
-    runtime::block_on(measure(Size { agents, tasks_per_agent, readers: BROWSERS }))
+    libactor::run(measure(Size { agents, tasks_per_agent, readers: BROWSERS }))
+}
+
+/// A page of the web interface.
+struct WatchedPage {
+    name: &'static str,
+    queries: Vec<ViewQuery>,
+}
+
+/// A query of the stream `/ui/api/watch`.
+#[derive(Clone, Default, Serialize)]
+struct ViewQuery {
+    view: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sort: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offset: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit: Option<usize>,
 }
 
 /// Returns pages with their queries. The search differs for each browser, so that these share no work.
-fn pages(browser: usize) -> [(&'static str, Vec<Value>); 4] {
+fn pages(browser: usize) -> [WatchedPage; 4] {
+    let view = |view| ViewQuery { view, ..ViewQuery::default() };
+    let tasks = |state, sort, limit| ViewQuery {
+        state: Some(state),
+        sort: Some(sort),
+        limit: Some(limit),
+        ..view("tasks")
+    };
     let overview = vec![
-        json!({ "view": "summary" }),
-        json!({ "view": "history" }),
-        json!({ "view": "tasks", "state": "failed", "sort": "-updated_at", "limit": 4 }),
-        json!({ "view": "tasks", "state": "starting", "sort": "started_at", "limit": 3 }),
-        json!({ "view": "tasks", "state": "running", "sort": "-updated_at", "limit": 5 }),
-        json!({ "view": "frameworks", "state": "waiting", "limit": 3 }),
-        json!({ "view": "events", "sort": "-at", "limit": 8 }),
+        view("summary"),
+        view("history"),
+        tasks("failed", "-updated_at", 4),
+        tasks("starting", "started_at", 3),
+        tasks("running", "-updated_at", 5),
+        ViewQuery { state: Some("waiting"), limit: Some(3), ..view("frameworks") },
+        ViewQuery { sort: Some("-at"), limit: Some(8), ..view("events") },
     ];
+    let agents = ViewQuery { sort: Some("-cpus"), ..view("agents") };
+    let by_host = ViewQuery { sort: Some("host"), offset: Some(5000), ..view("tasks") };
+    let search = ViewQuery { search: Some(format!("host-{browser}")), ..view("tasks") };
     [
-        ("overview", overview),
-        ("agents", vec![json!({ "view": "agents", "sort": "-cpus" })]),
-        ("tasks by host", vec![json!({ "view": "tasks", "sort": "host", "offset": 5000 })]),
-        ("search of tasks", vec![json!({ "view": "tasks", "search": format!("host-{browser}") })]),
+        WatchedPage { name: "overview", queries: overview },
+        WatchedPage { name: "agents", queries: vec![agents] },
+        WatchedPage { name: "tasks by host", queries: vec![by_host] },
+        WatchedPage { name: "search of tasks", queries: vec![search] },
     ]
 }
 
@@ -45,9 +75,7 @@ async fn measure(size: Size) -> Results {
     let cluster = SimulatedCluster::start(size).await?;
     let params = format!("{} agents, {} tasks", size.agents, size.agents * size.tasks_per_agent);
     let (mut results, clock) = (Vec::new(), Clock::real());
-    let files: usize = crate::web::FILES.iter().map(|file| file.content.len()).sum();
-    results.push(Measurement::new(NAME, &params, "all files, without gzip", files as f64 / 1024.0, "KiB"));
-    for (page, queries) in pages(0) {
+    for WatchedPage { name: page, queries } in pages(0) {
         let start = clock.now();
         open(cluster.address(), queries).await?;
         let milliseconds = clock.now().since(start).as_secs_f64() * 1000.0;
@@ -56,7 +84,7 @@ async fn measure(size: Size) -> Results {
     let idle = observe(&cluster, 0).await?;
     for browser in 0..size.readers {
         let pages = pages(browser);
-        let mut stream = open(cluster.address(), pages[browser % pages.len()].1.clone()).await?;
+        let mut stream = open(cluster.address(), pages[browser % pages.len()].queries.clone()).await?;
         // Ends with the cluster.
         std::thread::spawn(move || while stream.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {});
     }
@@ -72,7 +100,9 @@ async fn measure(size: Size) -> Results {
     Ok(results)
 }
 
-async fn open(address: SocketAddr, queries: Vec<Value>) -> Result<TcpStream, Box<dyn Error>> {
+async fn open(address: SocketAddr, queries: Vec<ViewQuery>) -> anyhow::Result<TcpStream> {
+    // The master repeats each query in the form that a `Value` has, with sorted fields.
+    let queries = queries.iter().map(serde_json::to_value).collect::<Result<Vec<_>, _>>()?;
     let open = move || -> io::Result<TcpStream> { BenchConnection::open(address)?.watch(&queries) };
     Ok(tokio::task::spawn_blocking(open).await??)
 }

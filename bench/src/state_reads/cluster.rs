@@ -1,6 +1,5 @@
 //! Master with simulated agents that already run tasks, and a scheduler that launches one task at a time.
 
-use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -14,8 +13,8 @@ use protocol::{
 };
 use tokio::sync::mpsc;
 
-use super::super::STALL_TIMEOUT;
 use super::Size;
+use crate::STALL_TIMEOUT;
 
 /// Number of frameworks to which the tasks belong.
 const FRAMEWORKS: usize = 50;
@@ -37,11 +36,10 @@ enum Progress {
 
 impl SimulatedCluster {
     /// Starts the cluster and waits until all agents have registered.
-    pub(super) async fn start(size: Size) -> Result<Self, Box<dyn Error>> {
+    pub(super) async fn start(size: Size) -> anyhow::Result<Self> {
         let node =
             Node::bind(NodeConfig { delegate: Some(master::NAME.into()), ..NodeConfig::default() }).await?;
-        let mut start = master::Start::alone(&node, master::core::MasterConfig::default(), 1);
-        start.master.web.files = crate::web::FILES;
+        let start = master::Start::alone(&node, master::core::MasterConfig::default(), 1);
         let master = master::start(&node, start)?;
         master.leads().await;
         let master = master.pid();
@@ -68,7 +66,7 @@ impl SimulatedCluster {
 
     /// Launches tasks one after the other, and returns the time that each needed from the acceptance of its offer until it was
     /// running.
-    pub(super) async fn launch_for(&self, duration: Duration) -> Result<Vec<Duration>, Box<dyn Error>> {
+    pub(super) async fn launch_for(&self, duration: Duration) -> anyhow::Result<Vec<Duration>> {
         let clock = Clock::real();
         let (sender, mut events) = mpsc::channel(16);
         let (master, scheduler_clock) = (self.master.clone(), clock.clone());

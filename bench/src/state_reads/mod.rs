@@ -5,7 +5,6 @@ pub(super) mod browsers;
 mod client;
 mod cluster;
 
-use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,8 +13,7 @@ use std::time::Duration;
 use libactor::Clock;
 use tokio::task::JoinHandle;
 
-use super::{Measurement, Results, Scale};
-use crate::runtime;
+use crate::{Measurement, Results, Scale};
 use client::{BenchRequest, BenchResponse};
 use cluster::SimulatedCluster;
 
@@ -42,7 +40,7 @@ pub(super) fn run(scale: Scale) -> Results {
     }
     let mut results = Vec::new();
     for size in sizes {
-        results.extend(runtime::block_on(measure(size))?);
+        results.extend(libactor::run(measure(size))?);
     }
     Ok(results)
 }
@@ -94,7 +92,7 @@ fn summarize_reads(params: &str, page: &str, mut responses: Vec<BenchResponse>) 
 
 fn summarize_health(params: &str, metric: &str, durations: Vec<Duration>) -> Measurement {
     let result = Measurement::new("B8b", params, metric, 0.0, "ms").with_percentiles(durations);
-    Measurement { value: result.percentiles_ms.map_or(0.0, |(_, p99)| p99), ..result }
+    Measurement { value: result.percentiles_ms.map_or(0.0, |times| times.p99), ..result }
 }
 
 fn summarize_launches(params: &str, metric: &str, durations: Vec<Duration>) -> Measurement {
@@ -102,7 +100,7 @@ fn summarize_launches(params: &str, metric: &str, durations: Vec<Duration>) -> M
     Measurement::new("B8b", params, metric, rate, "launches/s").with_percentiles(durations)
 }
 
-async fn read(address: SocketAddr, request: BenchRequest) -> Result<BenchResponse, Box<dyn Error>> {
+async fn read(address: SocketAddr, request: BenchRequest) -> anyhow::Result<BenchResponse> {
     Ok(tokio::task::spawn_blocking(move || client::BenchConnection::open(address)?.request(request))
         .await??)
 }
@@ -117,7 +115,7 @@ struct Observations {
 }
 
 /// Requests `/health` and launches tasks while readers read the state of the cluster.
-async fn observe(cluster: &SimulatedCluster, readers: usize) -> Result<Observations, Box<dyn Error>> {
+async fn observe(cluster: &SimulatedCluster, readers: usize) -> anyhow::Result<Observations> {
     let stop = Arc::new(AtomicBool::new(false));
     let address = cluster.address();
     let start = |request: BenchRequest| {

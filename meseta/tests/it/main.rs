@@ -4,7 +4,6 @@
 
 mod agents;
 mod auth;
-mod benchmarks;
 mod cluster;
 mod command_line;
 mod configuration;

@@ -1,38 +1,7 @@
-//! Measures this machine's disk: `cargo test --release -p meseta-master disk::tests::write_speed -- --ignored --nocapture`.
+//! Measures the size of the log on this machine's disk:
+//! `cargo test --release -p meseta-registry disk::tests::write_speed -- --ignored --nocapture`.
 
 use super::*;
-
-#[test]
-fn measured_writes_are_stored() {
-    let root = tempfile::tempdir().unwrap();
-    let load = Load { entries: 300, bytes: 200, in_flight: 64 };
-    let measured = measure(root.path(), DISK, load).unwrap();
-    assert!(0 < measured.groups && measured.groups < load.entries, "{measured}");
-    assert!(measured.p50 <= measured.p99 && measured.p99 <= measured.max, "{measured}");
-    let (_disk, found) = open(root.path()).unwrap();
-    assert_eq!(found.entries.len() as u64, load.entries);
-}
-
-#[test]
-#[ignore = "benchmark: takes a minute"]
-fn write_speed() {
-    let clock = libactor::Clock::real();
-    for (entries, bytes, in_flight) in [
-        (1_000, 200, 1),
-        (8_000, 200, 16),
-        (60_000, 200, 256),
-        (60_000, 200, 1_024),
-        (1_000, 10_000, 1),
-        (1_000, 65_536, 16),
-    ] {
-        let root = tempfile::tempdir_in(std::env::var("DISK_ROOT").unwrap_or("/tmp".to_owned())).unwrap();
-        let measured = measure(root.path(), DISK, Load { entries, bytes, in_flight }).unwrap();
-        let start = clock.now();
-        open(root.path()).unwrap();
-        let size = std::fs::metadata(root.path().join("journal/db")).unwrap().len() >> 20;
-        println!("{measured}; {size} MiB on disk, opened in {:?}", clock.now().since(start));
-    }
-}
 
 /// The log is compacted as fast as it is written, so its file must not grow with the total amount written.
 #[test]
