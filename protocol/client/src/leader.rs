@@ -305,7 +305,8 @@ impl Client {
         Err(ClientError::NoLeader(format!("{leader}: {problem}")))
     }
 
-    /// Collects the statuses of the masters. If some require a login, requests one from a master of this host.
+    /// Collects the statuses of the masters. If some require a login, requests one from a master of this
+    /// host.
     fn survey(&self, is_enough: fn(&ClusterStatus) -> bool) -> Result<ClusterStatus, ClientError> {
         let had_login = self.login().is_local();
         let mut survey = self.ask_all(is_enough);

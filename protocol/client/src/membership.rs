@@ -17,7 +17,8 @@ use crate::leader::{RETRY_INTERVAL, in_background};
 use crate::login::Server;
 use crate::{Client, ClientError, ClusterStatus, Request, Response};
 
-/// Number of status requests that the leader may leave unanswered in a row before another leader is looked for.
+/// Number of status requests that the leader may leave unanswered in a row before another leader is looked
+/// for.
 const MAX_MISSED_STATUSES: u32 = 3;
 
 /// Change of the cluster's members or its leader. Its text describes the completed change.
@@ -229,8 +230,8 @@ fn replaced_disk(leader: &MasterStatus, change: &Change) -> Option<String> {
     Some(member.and_then(|member| member.disk.clone()).unwrap_or_else(|| NO_DISK.to_owned()))
 }
 
-/// Returns the part of a change that is left after its leader was lost. `first_leader` is the master that led when the
-/// change was requested for the first time.
+/// Returns the part of a change that is left after its leader was lost. `first_leader` is the master that led
+/// when the change was requested for the first time.
 fn remaining_change(
     cluster: &ClusterStatus,
     change: &Change,

@@ -1,6 +1,7 @@
 //! The calls on Mesos's objects: agents, frameworks, roles, quotas and maintenance.
 //!
-//! Mesos's API rejects a call with a status and a text, so the code of an error follows from the status alone.
+//! Mesos's API rejects a call with a status and a text, so the code of an error follows from the status
+//! alone.
 
 use std::time::Duration;
 

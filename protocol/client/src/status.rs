@@ -9,7 +9,8 @@ use api::masters::{MasterStatus, MemberId, MemberRole};
 pub struct ClusterStatus(pub BTreeMap<MemberId, MasterStatus>);
 
 impl ClusterStatus {
-    /// Returns the status of the leading master: of the masters that claim to lead, the one with the highest term.
+    /// Returns the status of the leading master: of the masters that claim to lead, the one with the highest
+    /// term.
     pub fn leader(&self) -> Option<&MasterStatus> {
         let leads = |status: &&MasterStatus| status.leader == Some(status.id);
         self.0.values().filter(leads).max_by_key(|status| status.term)

@@ -20,8 +20,17 @@ const PORTABLE_PACKAGES: [&str; 9] = [
 ];
 
 /// Libraries that only work on Linux, or that only servers need.
-const SERVER_LIBRARIES: [&str; 8] =
-    ["axum", "cgroups-rs", "netlink-packet-route", "nvml-wrapper", "raft", "rustix", "sled", "syscall-names"];
+const SERVER_LIBRARIES: [&str; 9] = [
+    "axum",
+    "cgroups-rs",
+    "netlink-packet-route",
+    "nvml-wrapper",
+    "raft",
+    "rustix",
+    "sled",
+    "syscall-names",
+    "tonic",
+];
 
 fn manifest(directory: &Path) -> Table {
     fs::read_to_string(directory.join("Cargo.toml"))
@@ -50,7 +59,10 @@ fn the_client_imports_no_daemon_and_nothing_that_needs_linux() {
         let Some(directory) = directories.get(package.as_str()) else { continue };
         assert!(PORTABLE_PACKAGES.contains(&package.as_str()), "the client imports {package}");
         if let Some(dependencies) = manifest(&root.join(directory)).get("dependencies") {
-            pending.extend(dependencies.as_table().unwrap().keys().cloned());
+            // Optional dependencies belong to features that only daemons enable.
+            let required =
+                dependencies.as_table().unwrap().iter().filter(|(_, entry)| entry.get("optional").is_none());
+            pending.extend(required.map(|(name, _)| name.clone()));
         }
     }
     assert!(imported.contains("ureq"), "the manifests were not followed: {imported:?}");

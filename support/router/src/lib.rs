@@ -47,8 +47,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'
 /// Lets a router handle a request. Errors of axum itself, such as an unknown path, get a code too.
 pub async fn serve(mut router: Router, request: HttpRequest) -> HttpResponse {
     let path = path_of(&request);
-    // The node has checked the permissions for the decoded path. Routing by the raw target could select another
-    // handler than the one that was checked.
+    // The node has checked the permissions for the decoded path. Routing by the raw target could select
+    // another handler than the one that was checked.
     let uri = match utf8_percent_encode(&path, ESCAPED).to_string().parse::<Uri>() {
         Ok(uri) => uri,
         Err(error) => return error_response(&ApiError::invalid(format_args!("Invalid path: {error}"))),

@@ -19,8 +19,8 @@ use crate::edge::responses::unavailable;
 /// Maximum length of a principal, or of the name of a node or secret, in bytes.
 const MAX_NAME_BYTES: usize = 256;
 
-/// A request of an administrator. As the first argument of a handler, it rejects all other clients before their
-/// bodies are parsed.
+/// A request of an administrator. As the first argument of a handler, it rejects all other clients before
+/// their bodies are parsed.
 pub(crate) struct Administrator {
     pub(super) api: Arc<Api>,
     request: Arc<HttpRequest>,
@@ -66,7 +66,8 @@ fn only_admin(identity: &Identity) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::Forbidden, reason))
 }
 
-/// Validates a principal, or the name of a node or secret. A colon would end the principal in a `Basic` login.
+/// Validates a principal, or the name of a node or secret. A colon would end the principal in a `Basic`
+/// login.
 pub(super) fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
     let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
         && !name.contains(|letter: char| letter.is_control() || letter == ':');

@@ -1,5 +1,5 @@
-//! The older endpoints that change something. Requests for unsupported features are rejected as Mesos would reject them
-//! if they are invalid, otherwise with 501.
+//! The older endpoints that change something. Requests for unsupported features are rejected as Mesos would
+//! reject them if they are invalid, otherwise with 501.
 
 use libactor::http::{HttpRequest, HttpResponse, Method};
 use protocol::FrameworkId;
@@ -28,8 +28,8 @@ pub(crate) async fn teardown(api: &Api, request: HttpRequest) -> HttpResponse {
     }
 }
 
-/// Handles `/reserve`, `/unreserve`, `/create-volumes` and `/destroy-volumes`. `field` is the parameter besides the agent: a
-/// JSON list of resources.
+/// Handles `/reserve`, `/unreserve`, `/create-volumes` and `/destroy-volumes`. `field` is the parameter
+/// besides the agent: a JSON list of resources.
 pub(crate) async fn change_resources(
     api: &Api,
     request: HttpRequest,

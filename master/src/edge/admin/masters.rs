@@ -9,8 +9,9 @@
 //! | `POST /masters/replace` | replaces a master. Body: `{"old": 1, "new": 4, "address": "host:5050"}` |
 //! | `POST /masters/transfer` | transfers leadership. Body: `{"to": 2}`, or empty |
 //!
-//! A change is answered when it is complete: 200 on success, 307 with the master to ask instead, 409 with the reason of
-//! a rejection, 503 without a leader. [`api::masters`] has the types, and the reason why these paths have no version.
+//! A change is answered when it is complete: 200 on success, 307 with the master to ask instead, 409 with the
+//! reason of a rejection, 503 without a leader. [`api::masters`] has the types, and the reason why these
+//! paths have no version.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Encrypts secrets for the registry, and decrypts them for the tasks that may use them. Clear values exist only in messages to
-//! agents: the master machine never has them.
+//! Encrypts secrets for the registry, and decrypts them for the tasks that may use them. Clear values exist
+//! only in messages to agents: the master machine never has them.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,7 +15,8 @@ use registry::{SealedValue, Secrets};
 const OPEN: &str =
     "this cluster is open (--insecure), so that everyone could read its secrets: protect it first";
 
-/// Maximum size of all secrets that the master adds to a message, in bytes. A short description can refer to a secret many times.
+/// Maximum size of all secrets that the master adds to a message, in bytes. A short description can refer to
+/// a secret many times.
 const MAX_REVEALED_BYTES: usize = MAX_GROUP_BYTES;
 
 /// Reason why a value cannot be encrypted.

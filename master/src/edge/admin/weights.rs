@@ -55,8 +55,8 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
     }
 }
 
-/// Returns weights in thousandths. Source of the messages: Mesos `WeightsHandler`. The machine decides whose weights
-/// may be set.
+/// Returns weights in thousandths. Source of the messages: Mesos `WeightsHandler`. The machine decides whose
+/// weights may be set.
 pub(crate) fn parse(infos: Vec<v1::WeightInfo>) -> Result<BTreeMap<Role, u64>, InvalidCall> {
     let mut weights = BTreeMap::new();
     for info in infos {

@@ -25,8 +25,8 @@ fn read(path: &Path) -> io::Result<BTreeSet<String>> {
     Ok(text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }
 
-/// Reads the file regularly and reports its content whenever it has changed. If the file becomes unreadable, the previous
-/// content stays valid. Ends when `report` returns `false`.
+/// Reads the file regularly and reports its content whenever it has changed. If the file becomes unreadable,
+/// the previous content stays valid. Ends when `report` returns `false`.
 pub(crate) async fn watch(path: PathBuf, clock: Clock, report: impl AsyncFn(BTreeSet<String>) -> bool) {
     let mut reported = None;
     let mut logged_error = None;

@@ -1,7 +1,7 @@
 //! Sandbox files and resource usage for clients that cannot reach the agents. Not in Mesos.
 //!
-//! The master reads them over its own connection to the agent, one part at a time. Both apply their ACLs to the
-//! client.
+//! The master reads them over its own connection to the agent, one part at a time. Both apply their ACLs to
+//! the client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -199,8 +199,8 @@ impl SandboxReader {
         if access.allowed { Ok(Some(&view.task)) } else { Err(forbidden(access.rejection(&self.subject))) }
     }
 
-    /// Locates a file of a task that this master no longer lists, and whose executor had the same ID. Its user
-    /// is unknown too, so the client needs the permissions for all users.
+    /// Locates a file of a task that this master no longer lists, and whose executor had the same ID. Its
+    /// user is unknown too, so the client needs the permissions for all users.
     async fn locate_forgotten(
         &self,
         query: &SandboxQuery,

@@ -64,7 +64,8 @@ fn own_masters(listeners: &BTreeMap<u64, SocketAddr>) -> Vec<String> {
     own.filter_map(|process| master_address(&process, listeners)).collect()
 }
 
-/// Parses a line of `/proc/net/tcp`. Returns the inode of a listening socket, and an address at which it is reachable.
+/// Parses a line of `/proc/net/tcp`. Returns the inode of a listening socket, and an address at which it is
+/// reachable.
 fn listener(line: &str) -> Option<(u64, SocketAddr)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let [_, local, _, LISTENING, _, _, _, _, _, inode, ..] = fields[..] else { return None };
@@ -79,7 +80,8 @@ fn listener(line: &str) -> Option<(u64, SocketAddr)> {
     Some((inode.parse().ok()?, SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?)))
 }
 
-/// Returns the address of a process if it is a master. A master opens its socket before those of local agents.
+/// Returns the address of a process if it is a master. A master opens its socket before those of local
+/// agents.
 fn master_address(process: &Path, listeners: &BTreeMap<u64, SocketAddr>) -> Option<String> {
     let command_line = fs::read_to_string(process.join("cmdline")).ok()?;
     let mut words = command_line.split('\0');

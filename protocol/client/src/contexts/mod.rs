@@ -79,8 +79,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Returns the cluster with these masters, and the token of this user: `MESETA_TOKEN`, or else the content
-    /// of `~/.config/meseta/token`.
+    /// Returns the cluster with these masters, and the token of this user: `MESETA_TOKEN`, or else the
+    /// content of `~/.config/meseta/token`.
     ///
     /// # Errors
     /// The variable or the file contains no valid token.
