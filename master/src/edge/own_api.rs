@@ -18,9 +18,6 @@ use super::operator::over_get;
 use super::sandboxes::{container_relay, inspection, tasks};
 use super::scheduler::explain;
 
-/// Start of the paths that the scheduler of jobs serves, if it runs in this master.
-const JOBS: &str = "/meseta/v1/jobs";
-
 /// The masters that can handle a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServedBy {
@@ -201,7 +198,7 @@ pub(super) fn unknown_path(api: &Api, request: &HttpRequest) -> HttpResponse {
     if api.node.readiness().is_starting() {
         return router::with_error_code(HttpResponse::retry_soon("the process is starting"));
     }
-    let error = if request.path.starts_with(JOBS) {
+    let error = if request.path.starts_with(api::jobs::LIST) {
         let advice =
             "the master runs no jobs; remove its flag --no-jobs, or name the scheduler with --scheduler";
         ApiError::new(ErrorCode::UnknownEndpoint, advice)

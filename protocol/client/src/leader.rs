@@ -31,8 +31,6 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const REPORTED_DELAY: Duration = Duration::from_millis(1500);
 /// Number of addresses from which on no further ones are learned. Asking a master takes a thread.
 const MAX_ADDRESSES: usize = 256;
-/// Start of the paths that a scheduler of jobs serves.
-const JOBS_PREFIX: &str = "/meseta/v1/jobs";
 
 /// A client of one cluster. Its methods block.
 #[derive(Clone, Debug)]
@@ -169,7 +167,7 @@ impl Client {
     pub fn send(&self, request: &Request) -> Result<Response, ClientError> {
         let response = match &self.scheduler {
             // The scheduler has no certificate of a master, and could not verify the token.
-            Some(address) if request.target.starts_with(JOBS_PREFIX) => {
+            Some(address) if request.target.starts_with(api::jobs::LIST) => {
                 ServerConnection::without_login(address)
                     .exchange(request)
                     .map_err(|error| error.at(address))?

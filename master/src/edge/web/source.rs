@@ -24,8 +24,8 @@ const ENDPOINTS: [(&str, u64); 7] = [
     (api::masters::STATUS, 2),
     ("/maintenance/schedule", 1),
     ("/maintenance/status", 1),
-    ("/meseta/v1/jobs", 1),
-    ("/meseta/v1/jobs/status", 1),
+    (api::jobs::LIST, 1),
+    (api::jobs::STATUS, 1),
     // The machine itself answers this one.
     (api::explain::EXPLAIN, 5),
 ];
