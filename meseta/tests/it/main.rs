@@ -4,10 +4,10 @@
 
 mod agents;
 mod auth;
-mod benchmarks;
 mod cluster;
 mod command_line;
 mod configuration;
+mod drivers;
 mod errors;
 mod hosts;
 mod jobs;

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{PROGRAM, Workplace, assert_installed};
+use crate::drivers::start_foreign_task;
 use crate::support::TIMEOUT;
 
 /// A tmux server with one window.
@@ -58,7 +59,7 @@ impl Drop for TmuxWindow<'_> {
 #[ignore = "system test: needs tmux, bash, zsh and fish"]
 fn shells_complete_commands_flags_and_live_ids() {
     let place = Workplace::start();
-    let _jobs = [place.task("nightly", "sleep 1000"), place.task("x;reboot", "sleep 1000")];
+    let _frameworks = ["nightly", "x;reboot"].map(|id| start_foreign_task(&place.address, id));
     for (shell, setup) in [
         ("bash --norc", "source <(meseta completion bash)"),
         ("zsh -f", "autoload compinit; compinit -u; source <(meseta completion zsh)"),
@@ -82,18 +83,19 @@ fn full_screen_view_browses_reads_kills_and_drains() {
     let window = TmuxWindow::open(&place, "bash --norc");
     window.press("meseta top; meseta tui; echo status $?\r", "0.2/4");
     window.press("q", "Tasks: 2");
-    window.press("/id=web\r", "Tasks: 1, matching");
+    window.press("/id=web*\r", "Tasks: 1, matching");
     window.press("\r", "99\n100\n");
     window.press("e", "oops");
     window.press("qs", "echo status");
     window.press("cat stderr\r", "oops");
     window.press("exit\r", "Tasks: 1");
-    window.press("x", "Kill task web?");
-    window.press("y", "task web is killed");
+    window.press("x", "Kill task web.0.");
+    window.press("y", " is killed");
     window.press("2", "Agents: 1");
     window.press("dy", "drained");
     place.succeed("submit --name=later -- true");
-    window.press("3", "Jobs: 1");
+    window.press("3", "Jobs: 3");
+    window.press("/later\r", "Jobs: 1, matching");
     window.press("xy", "job later is being stopped");
     window.press("q", "status 0");
 }

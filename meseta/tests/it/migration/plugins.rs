@@ -42,7 +42,7 @@ fn plugins_take_part_in_containers_and_their_failures_spare_the_agent() {
     }
     let (_, output, errors) = run("good");
     assert_eq!(output, ["19"], "{errors:?}");
-    agent.wait_for("task-good stdout: '19'");
+    agent.wait_for(" stdout: '19'");
 }
 
 #[test]
@@ -102,6 +102,6 @@ fn authenticator_grants_its_role_and_no_more() {
     };
     // The logins are ann:right and ann:wrong.
     assert_eq!(status("/slaves", "YW5uOnJpZ2h0"), "200");
-    assert_eq!(status("/tokens", "YW5uOnJpZ2h0"), "403");
+    assert_eq!(status("/meseta/v1/tokens", "YW5uOnJpZ2h0"), "403");
     assert_eq!(status("/slaves", "YW5uOndyb25n"), "401");
 }

@@ -1,0 +1,111 @@
+//! Requests by which administrators read and change tokens, revoked nodes and secrets.
+
+use std::sync::Arc;
+
+use api::{ApiError, ErrorCode};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use libactor::Identity;
+use libactor::http::HttpRequest;
+use protocol::UnixTime;
+use registry::replication::{MembersRequest, ReplicaResponse};
+use registry::{AccessChange, State};
+use router::{Failure, Original};
+
+use super::masters::ask_replica;
+use crate::edge::Api;
+use crate::edge::responses::unavailable;
+
+/// Maximum length of a principal, or of the name of a node or secret, in bytes.
+const MAX_NAME_BYTES: usize = 256;
+
+/// A request of an administrator. As the first argument of a handler, it rejects all other clients before
+/// their bodies are parsed.
+pub(crate) struct Administrator {
+    pub(super) api: Arc<Api>,
+    request: Arc<HttpRequest>,
+}
+
+impl FromRequestParts<Arc<Api>> for Administrator {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Self, Failure> {
+        let Original(request) = Original::from_request_parts(parts, api).await?;
+        only_admin(&request.identity)?;
+        Ok(Self { api: api.clone(), request })
+    }
+}
+
+impl Administrator {
+    pub(super) fn now(&self) -> UnixTime {
+        UnixTime(self.api.node.clock().now().as_nanos())
+    }
+
+    /// Returns the registry of this master.
+    pub(super) async fn registry(&self) -> Result<Arc<State>, Failure> {
+        match ask_replica(&self.api.replica, &self.request, MembersRequest::Registry).await? {
+            ReplicaResponse::Registry(state) => Ok(state),
+            _ => Err(unavailable().into()),
+        }
+    }
+
+    /// Changes the registry, and logs the change once it is durable.
+    pub(super) async fn commit(&self, change: AccessChange) -> Result<(), Failure> {
+        let event = describe(&change);
+        ask_replica(&self.api.replica, &self.request, MembersRequest::ChangeAccess(change)).await?;
+        tracing::info!(by = %self.request.identity, from = %self.request.peer, "{event}");
+        Ok(())
+    }
+}
+
+fn only_admin(identity: &Identity) -> Result<(), ApiError> {
+    if identity.role() == Identity::TRUSTED_ROLE {
+        return Ok(());
+    }
+    let reason = format!("Only administrators may do this, and this request is {identity}");
+    Err(ApiError::new(ErrorCode::Forbidden, reason))
+}
+
+/// Validates a principal, or the name of a node or secret. A colon would end the principal in a `Basic`
+/// login.
+pub(super) fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
+    let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
+        && !name.contains(|letter: char| letter.is_control() || letter == ':');
+    if is_valid {
+        return Ok(());
+    }
+    let rules = format!("must have 1 to {MAX_NAME_BYTES} bytes, and no colon or control character");
+    Err(ApiError::invalid(format!("'{field}' {rules}")))
+}
+
+/// Returns the log line of a change, without secrets.
+fn describe(change: &AccessChange) -> String {
+    match change {
+        AccessChange::CreateToken { id, token } => {
+            format!("token created id={id} principal={} role={}", token.principal, token.role)
+        }
+        AccessChange::RevokeToken { id } => format!("token revoked id={id}"),
+        AccessChange::UseToken { id, .. } => format!("token used id={id}"),
+        AccessChange::RevokeNode { name, .. } => format!("node revoked name={name}"),
+        AccessChange::RotateJoinTokens => "join tokens rotated".to_owned(),
+        AccessChange::SetSecret { name, .. } => format!("secret set name={name}"),
+        AccessChange::RemoveSecret { name } => format!("secret removed name={name}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_administrators_are_served() {
+        let verified = |role: &str| Identity::verified(role, Some("bob".to_owned()));
+        assert!(only_admin(&Identity::Trusted).is_ok() && only_admin(&verified("admin")).is_ok());
+        for identity in ["operator", "framework", "viewer", "agent", "master", ""].map(verified) {
+            assert!(only_admin(&identity).is_err());
+        }
+        let error = only_admin(&Identity::Anonymous).unwrap_err();
+        assert_eq!(error.code, ErrorCode::Forbidden);
+        assert!(error.message.ends_with("this request is anonymous"), "{error}");
+    }
+}

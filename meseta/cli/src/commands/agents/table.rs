@@ -1,0 +1,119 @@
+//! Shows the agents, as a table or as JSON.
+
+use api::mesos::{Amounts, DrainPhase};
+use protocol::AgentId;
+use serde::Serialize;
+
+use super::inventory::{Inventory, KnownAgent};
+use crate::output::Listing;
+use crate::output::units::{optional, pairs};
+
+/// Resources that have a column in the table. JSON has them all.
+const RESOURCES: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
+
+/// An agent as scripts get it.
+#[derive(Serialize)]
+pub struct ListedAgent<'a> {
+    id: &'a AgentId,
+    hostname: Option<&'a str>,
+    port: Option<u16>,
+    state: String,
+    registered: bool,
+    deactivated: bool,
+    drain: Option<ListedDrain>,
+    tasks: Option<u64>,
+    resources: ListedResources<'a>,
+    attributes: &'a Amounts,
+}
+
+#[derive(Serialize)]
+struct ListedDrain {
+    drained: bool,
+    mark_gone: bool,
+    max_grace_period_seconds: Option<f64>,
+}
+
+#[derive(Serialize)]
+struct ListedResources<'a> {
+    total: &'a Amounts,
+    used: &'a Amounts,
+}
+
+impl<'a> From<&'a KnownAgent> for ListedAgent<'a> {
+    fn from(agent: &'a KnownAgent) -> Self {
+        let drain = agent.drain.as_ref().map(|drain| ListedDrain {
+            drained: drain.state == DrainPhase::Drained,
+            mark_gone: drain.config.mark_gone,
+            max_grace_period_seconds: drain
+                .config
+                .max_grace_period
+                .map(|period| period.nanoseconds as f64 / 1e9),
+        });
+        Self {
+            id: &agent.id,
+            hostname: agent.hostname.as_deref(),
+            port: agent.port,
+            state: agent.state(),
+            registered: agent.is_registered(),
+            deactivated: agent.deactivated,
+            drain,
+            tasks: agent.tasks,
+            resources: ListedResources { total: &agent.total, used: &agent.used },
+            attributes: &agent.attributes,
+        }
+    }
+}
+
+/// Lists the agents in the order of their IDs.
+pub fn listing(inventory: &Inventory) -> Listing {
+    let columns = ["ID", "HOST", "STATE", "TASKS", "CPUS", "MEM", "DISK", "GPUS", "ATTRIBUTES"];
+    let mut listing = Listing::new(&columns, &[]);
+    for agent in inventory.agents.values() {
+        let mut cells =
+            vec![agent.id.to_string(), optional(agent.host()), agent.state(), optional(agent.tasks)];
+        cells.extend(RESOURCES.map(|name| share(agent, name)));
+        cells.push(pairs(&agent.attributes.0));
+        listing.push(cells, &ListedAgent::from(agent));
+    }
+    listing
+}
+
+/// Formats a resource as `USED/TOTAL`, if the agent has it.
+fn share(agent: &KnownAgent, name: &str) -> String {
+    let used = agent.used.number(name).unwrap_or_default();
+    let total = agent.total.number(name).unwrap_or_default();
+    if used == 0.0 && total == 0.0 { String::new() } else { format!("{used}/{total}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::super::inventory::tests::inventory;
+    use super::*;
+
+    #[test]
+    fn agents_are_shown_as_a_table() {
+        let expected = "\
+ID      HOST     STATE                  TASKS  CPUS   MEM      DISK  GPUS  ATTRIBUTES
+3f-S0   h1:5051  active                 2      0.5/4  64/1024  -     1/2   level:3;rack:r1
+3f-S1   h2:5051  drained                0      0/4    0/1024   -     0/2   -
+3f-S10  h2:5052  awaited, deactivated   -      -      -        -     -     -
+3f-S2   h3:5051  unreachable, draining  -      -      -        -     -     -
+";
+        assert_eq!(listing(&inventory()).text(), expected);
+    }
+
+    #[test]
+    fn agents_are_shown_as_json() {
+        let list = listing(&inventory()).json();
+        assert_eq!(list[0]["resources"]["total"]["ports"], "[1-9]");
+        assert_eq!(list[0]["drain"], Value::Null);
+        let drain = json!({ "drained": true, "mark_gone": false, "max_grace_period_seconds": 5.0 });
+        assert_eq!((&list[1]["drain"], &list[1]["registered"]), (&drain, &json!(true)));
+        assert_eq!(
+            (&list[3]["hostname"], &list[3]["state"]),
+            (&json!("h3"), &json!("unreachable, draining"))
+        );
+    }
+}

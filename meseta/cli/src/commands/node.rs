@@ -1,0 +1,36 @@
+//! `meseta node`: revokes the certificates of nodes.
+
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::Subcommand;
+
+use crate::connection::ConnectionArgs;
+use crate::output::print;
+
+/// The verbs of `meseta node`.
+#[derive(Debug, Subcommand)]
+pub enum NodeVerb {
+    /// Reject the certificates of nodes, for example after a theft
+    Revoke {
+        /// The names in the certificates
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        #[command(flatten)]
+        connection: ConnectionArgs,
+    },
+}
+
+impl NodeVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let Self::Revoke { names, connection } = self;
+        let client = connection.connect()?;
+        for name in names {
+            client.revoke_node(&name).with_context(|| format!("cannot revoke node {name}"))?;
+            print(&format!(
+                "node {name} is revoked; if others know its join token, also run 'meseta token rotate'\n"
+            ));
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}

@@ -1,0 +1,144 @@
+//! `meseta secret`: lists, stores and removes secrets for tasks.
+
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal as _, Read as _};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, ensure};
+use api::secrets::SetSecret;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use clap::Subcommand;
+use client::Client;
+
+use super::common::ViewArgs;
+use crate::connection::ConnectionArgs;
+use crate::output::{Listing, print, print_progress};
+
+/// Maximum size of a value that is read, in bytes. The master accepts less, and its error names the limit.
+const MAX_INPUT_BYTES: u64 = 80 << 10;
+
+/// The verbs of `meseta secret`.
+#[derive(Debug, Subcommand)]
+pub enum SecretVerb {
+    /// List the secrets, without their values; this is the default
+    List(ViewArgs),
+    /// Store the bytes of standard input unchanged
+    #[command(override_usage = "meseta secret set [OPTIONS] <NAME> < FILE")]
+    Set {
+        /// The name by which tasks refer to the secret
+        name: String,
+        /// Principals of the frameworks that may use the secret [default: as before, or only administrators]
+        #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+        principals: Option<Vec<String>>,
+        #[command(flatten)]
+        connection: ConnectionArgs,
+    },
+    /// Remove secrets; running tasks keep their values
+    Rm {
+        /// The names of the secrets
+        #[arg(required = true, value_name = "SECRET")]
+        names: Vec<String>,
+        #[command(flatten)]
+        connection: ConnectionArgs,
+    },
+}
+
+impl SecretVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(view) => return view.show(listing),
+            Self::Set { name, principals, connection } => {
+                let client = connection.connect()?;
+                let request = request(name.clone(), read_value()?, principals);
+                client.set_secret(&request).with_context(|| format!("cannot set secret {name}"))?;
+                print(&format!("secret {name} is set\n"));
+            }
+            Self::Rm { names, connection } => {
+                let client = connection.connect()?;
+                for name in names {
+                    client.remove_secret(&name).with_context(|| format!("cannot remove secret {name}"))?;
+                    print(&format!("secret {name} is removed\n"));
+                }
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn request(name: String, value: Vec<u8>, principals: Option<Vec<String>>) -> SetSecret {
+    // `--principals=` leaves the secret to the administrators.
+    let principals = principals.map(|names| names.into_iter().filter(|name| !name.is_empty()));
+    let mut request =
+        SetSecret { name, principals: principals.map(BTreeSet::from_iter), ..SetSecret::default() };
+    match String::from_utf8(value) {
+        Ok(text) => request.value = Some(text),
+        Err(binary) => request.value_base64 = Some(BASE64_STANDARD.encode(binary.as_bytes())),
+    }
+    request
+}
+
+/// Reads the value from standard input: other users can see the arguments of a process.
+fn read_value() -> anyhow::Result<Vec<u8>> {
+    let input = io::stdin();
+    if input.is_terminal() {
+        print_progress("secret", "type the value, then Enter and Ctrl-D");
+    }
+    let mut value = Vec::new();
+    let read = input.lock().take(MAX_INPUT_BYTES).read_to_end(&mut value);
+    read.context("cannot read the value from standard input")?;
+    let is_one_line = value.strip_suffix(b"\n").is_some_and(|line| !line.contains(&b'\n'));
+    if is_one_line && input.is_terminal() {
+        // Enter ends the typing, and is no part of the value.
+        value.pop();
+    } else if is_one_line {
+        print_progress(
+            "secret",
+            "the value ends with a newline, which tasks get too; for a password, use printf %s instead of echo",
+        );
+    }
+    ensure!(!value.is_empty(), "the value is empty: write it to standard input");
+    Ok(value)
+}
+
+fn listing(client: &Client) -> anyhow::Result<Listing> {
+    let list = client.secrets().context("cannot list the secrets")?;
+    let mut listing = Listing::new(&["NAME", "VERSION", "PRINCIPALS"], &[]).within(&list, "secrets");
+    for secret in &list.secrets {
+        let principals: Vec<&str> = secret.principals.iter().map(String::as_str).collect();
+        listing.push([secret.name.clone(), secret.version.to_string(), principals.join(",")], secret);
+    }
+    Ok(listing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::UserCommand;
+    use crate::arguments::tests::{parse, rejection};
+
+    #[test]
+    fn arguments_are_parsed() {
+        let principals = |line| match parse(line).unwrap() {
+            UserCommand::Secret(SecretVerb::Set { name, principals, .. }) => {
+                request(name, Vec::new(), principals).principals.map(Vec::from_iter)
+            }
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(principals("secret set db"), None);
+        assert_eq!(principals("secret set db --principals="), Some(Vec::new()));
+        assert_eq!(principals("secret set db --principals=a,b"), Some(vec!["a".into(), "b".into()]));
+        for (line, expected) in [
+            ("secret set", "<NAME> is missing"),
+            (
+                "secret set db value",
+                "too many arguments; expected 'meseta secret set [OPTIONS] <NAME> < FILE'",
+            ),
+            ("secret rm", "<SECRET>... is missing"),
+            ("secret rm db --principals=a", "unknown flag '--principals'"),
+            ("secret show", "expected list, set, rm"),
+        ] {
+            let message = rejection(line);
+            assert!(message.contains(expected), "{line}: {message}");
+        }
+    }
+}

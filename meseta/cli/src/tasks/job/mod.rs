@@ -1,0 +1,257 @@
+//! `meseta job`: shows and changes services, batch jobs and scheduled jobs. `meseta submit` creates them.
+
+mod show;
+mod wait;
+
+use std::process::ExitCode;
+
+use api::job_file::SCHEMA;
+use api::jobs::{JobAction, JobId};
+use clap::{Args, Subcommand, ValueEnum};
+use client::Client;
+
+pub use self::show::job_listing;
+pub(super) use self::show::{headline, plan_text};
+pub(super) use self::wait::wait_for_all;
+use self::wait::wait_until_stopped;
+use super::scheduler::SchedulerArgs;
+use crate::output::{Format, ListArgs, Listing, print};
+
+/// The verbs of `meseta job` that are no commands of their own.
+#[derive(Debug, Subcommand)]
+pub enum JobCommand {
+    /// List the jobs; this is the default
+    List {
+        #[command(flatten)]
+        view: JobViewArgs,
+    },
+    /// Describe a job with its tasks, and say why it waits
+    Status {
+        /// The job to describe (default: list all)
+        #[arg(value_name = "JOB")]
+        name: Option<JobId>,
+        #[command(flatten)]
+        view: JobViewArgs,
+    },
+    /// List the versions of a job with their changes, or the jobs that have ended
+    History {
+        /// The job whose versions are listed
+        #[arg(value_name = "JOB")]
+        name: Option<JobId>,
+        #[command(flatten)]
+        view: JobViewArgs,
+    },
+    /// Wait until a batch job has ended, or a service is ready; exit with its result
+    Wait {
+        /// The jobs to wait for
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        #[command(flatten)]
+        report: JobReportArgs,
+    },
+    /// Set the instances of a service, or the simultaneous tasks of an array
+    Scale {
+        /// The job to scale
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        /// The new number of tasks
+        count: u32,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Replace the instances of a service, or run an ended job again
+    Restart {
+        /// The jobs to restart
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Continue an update after its canaries, or after its failure
+    Promote {
+        /// The service whose update continues
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Return to the previous version, or to another one
+    Rollback {
+        /// The job to roll back
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        /// A version that 'meseta history JOB' lists
+        #[arg(value_name = "VERSION")]
+        target: Option<u64>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Start a run of a scheduled job now
+    Trigger {
+        /// The scheduled job to run
+        #[arg(value_name = "JOB")]
+        name: JobId,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Kill all tasks; history and volumes remain
+    Stop {
+        /// The jobs to stop
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Stop a job and remove its history
+    Rm {
+        /// The jobs to remove
+        #[arg(value_name = "JOB", required = true)]
+        names: Vec<JobId>,
+        /// Destroy the data in persistent volumes
+        #[arg(long)]
+        volumes: bool,
+        #[command(flatten)]
+        change: JobChangeArgs,
+    },
+    /// Print the JSON schema of job files
+    Schema,
+}
+
+/// The flags of the verbs that print a list.
+#[derive(Debug, Args)]
+pub struct JobViewArgs {
+    #[command(flatten)]
+    list: ListArgs,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
+}
+
+/// The formats of a result that is no list.
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum ResultFormat {
+    #[default]
+    Text,
+    Json,
+    Yaml,
+}
+
+/// The flags of the verbs that print one result for each job.
+#[derive(Debug, Args)]
+pub struct JobReportArgs {
+    /// Format of the result
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", help_heading = "Output")]
+    output: ResultFormat,
+    /// The same as --output=json
+    #[arg(long, help_heading = "Output")]
+    json: bool,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
+}
+
+/// The flags of the verbs that change a job.
+#[derive(Debug, Args)]
+pub struct JobChangeArgs {
+    /// Wait for the result, as 'meseta wait' does
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    report: JobReportArgs,
+}
+
+impl JobCommand {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List { view } | Self::Status { name: None, view } => view.show(job_listing),
+            Self::Status { name: Some(name), view } => {
+                view.show(|client| show::status(client, &name, &view.list))
+            }
+            Self::History { name: None, view } => view.show(show::ended_jobs),
+            Self::History { name: Some(name), view } => view.show(|client| show::versions(client, &name)),
+            Self::Wait { names, report } => wait_for_all(&report.connect()?, &names, report.format()),
+            Self::Scale { name, count, change } => {
+                change.apply(&[name], JobAction::Scale { instances: count }, "is being scaled")
+            }
+            Self::Restart { names, change } => change.apply(&names, JobAction::Restart, "is being restarted"),
+            Self::Promote { name, change } => {
+                change.apply(&[name], JobAction::Promote, "continues its update")
+            }
+            Self::Rollback { name, target, change } => {
+                change.apply(&[name], JobAction::Rollback { version: target }, "is being rolled back")
+            }
+            Self::Trigger { name, change } => change.apply(&[name], JobAction::Trigger, "is started"),
+            Self::Stop { names, change } => change.stop(&names),
+            Self::Rm { names, volumes, change } => {
+                change.apply(&names, JobAction::Remove { volumes }, "is being removed")
+            }
+            Self::Schema => {
+                print(SCHEMA);
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    }
+}
+
+impl JobViewArgs {
+    fn show(&self, fetch: impl Fn(&Client) -> anyhow::Result<Listing>) -> anyhow::Result<ExitCode> {
+        let client = self.scheduler.connect()?;
+        self.list.show(|| fetch(&client))
+    }
+}
+
+impl JobReportArgs {
+    pub(super) fn connect(&self) -> anyhow::Result<Client> {
+        self.scheduler.connect()
+    }
+
+    pub(super) fn format(&self) -> Format {
+        match self.output {
+            _ if self.json => Format::Json,
+            ResultFormat::Text => Format::Table,
+            ResultFormat::Json => Format::Json,
+            ResultFormat::Yaml => Format::Yaml,
+        }
+    }
+}
+
+impl JobChangeArgs {
+    /// Changes each job. `effect` is the rest of a sentence about a job that is not waited for.
+    fn apply(&self, names: &[JobId], action: JobAction, effect: &str) -> anyhow::Result<ExitCode> {
+        let client = self.report.connect()?;
+        let format = self.report.format();
+        let mut awaited = Vec::new();
+        for name in names {
+            let receipt = client.change_job(name, action)?;
+            if !self.wait {
+                print(
+                    &format
+                        .structured(&receipt)
+                        .unwrap_or_else(|| format!("job {} {effect}\n", receipt.name)),
+                );
+            } else if matches!(action, JobAction::Remove { .. }) {
+                wait_until_stopped(&client, &receipt.name)?;
+            } else {
+                awaited.push(receipt.name);
+            }
+        }
+        wait_for_all(&client, &awaited, format)
+    }
+
+    fn stop(&self, names: &[JobId]) -> anyhow::Result<ExitCode> {
+        let client = self.report.connect()?;
+        for name in names {
+            stop(&client, name, self.wait, self.report.format())?;
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Stops a job and reports it. With `wait`, it returns when the tasks have ended.
+pub(super) fn stop(client: &Client, name: &JobId, wait: bool, format: Format) -> anyhow::Result<()> {
+    let receipt = client.change_job(name, JobAction::Stop)?;
+    if wait {
+        wait_until_stopped(client, name)?;
+    }
+    let state = if wait { "has ended" } else { "is being stopped" };
+    print(&format.structured(&receipt).unwrap_or_else(|| format!("job {name} {state}\n")));
+    Ok(())
+}

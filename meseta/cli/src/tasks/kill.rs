@@ -1,0 +1,167 @@
+//! `meseta kill`: kills tasks of any framework, and stops jobs.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use api::jobs::JobId;
+use api::tasks::{FoundTask, KillTaskRequest, TaskQuery};
+use clap::Args;
+use client::Client;
+use protocol::TaskState;
+use protocol::notation::Span;
+
+use super::job;
+use super::lookup::{FrameworkArg, NamedTasks, is_active, search, short_state};
+use super::scheduler::SchedulerArgs;
+use crate::exit::{self, invalid_flag, usage};
+use crate::output::{Format, Progress, print, print_error, printable};
+
+/// Interval at which a kill is repeated while its task is active, because a leader may fail before it
+/// forwards it.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The arguments of `meseta kill`.
+#[derive(Debug, Args)]
+pub struct KillArgs {
+    /// Tasks to kill, or jobs to stop; 'meseta ps' lists them
+    #[arg(value_name = "TASK|JOB", required = true)]
+    names: Vec<String>,
+    /// Time between SIGTERM and SIGKILL (default: that of the task)
+    #[arg(long, value_name = "DURATION")]
+    grace_period: Option<Span>,
+    /// Kill all tasks that a name matches
+    #[arg(short, long)]
+    all: bool,
+    /// Wait until the tasks have ended
+    #[arg(long, default_value_t = true)]
+    wait: bool,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
+}
+
+/// Everything that the arguments name.
+#[derive(Default)]
+struct Victims {
+    jobs: Vec<JobId>,
+    tasks: Vec<FoundTask>,
+}
+
+impl KillArgs {
+    /// All names are resolved before the first kill, and a rejected kill does not stop the others.
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let client = self.scheduler.connect()?;
+        let victims = self.resolve(&client)?;
+        for name in &victims.jobs {
+            job::stop(&client, name, self.wait, Format::Table)?;
+        }
+        let mut status = ExitCode::SUCCESS;
+        let mut killed = Vec::new();
+        for task in victims.tasks {
+            match self.kill(&client, &task) {
+                Ok(()) => killed.push(task),
+                Err(error) => {
+                    print_error("kill", &format!("{error:#}"));
+                    status = exit::status_of(&error).into();
+                }
+            }
+        }
+        for task in killed {
+            let outcome =
+                if self.wait { self.wait_for_end(&client, &task)? } else { "is being killed".to_owned() };
+            print(&printable(&format!("task {} {outcome}\n", task.id)));
+        }
+        Ok(status)
+    }
+
+    fn resolve(&self, client: &Client) -> anyhow::Result<Victims> {
+        let framework = self.framework.framework.as_deref();
+        let mut victims = Victims::default();
+        for name in &self.names {
+            if framework.is_none() && means_job(client, name)? {
+                if let Some(period) = self.grace_period {
+                    let problem = "it applies to tasks; a job has 'kill_grace' in its file";
+                    return Err(invalid_flag("grace_period", period.to_string(), problem));
+                }
+                victims.jobs.push(name.as_str().into());
+                continue;
+            }
+            let named = NamedTasks::find(client, name, framework)?;
+            let tasks = named.active_or_last()?;
+            if !tasks[0].is_active() {
+                let FoundTask { id, state, .. } = &tasks[0].task;
+                print(&printable(&format!("task {id} has already ended: {}\n", short_state(*state))));
+            } else if tasks.len() > 1 && !self.all {
+                return Err(usage(format!("{}, or kill them all with --all", named.ambiguity(&tasks))));
+            } else {
+                victims.tasks.extend(tasks.into_iter().map(|entry| entry.task.clone()));
+            }
+        }
+        Ok(victims)
+    }
+
+    fn kill(&self, client: &Client, task: &FoundTask) -> anyhow::Result<()> {
+        let request = KillTaskRequest {
+            framework_id: task.framework_id.clone(),
+            task_id: task.id.clone(),
+            grace_period_secs: self.grace_period.map(|period| period.0.as_secs_f64().ceil() as u32),
+        };
+        let Err(error) = client.kill_task(&request) else { return Ok(()) };
+        // The master also rejects the kill of a task that has ended since the lookup.
+        if outcome(client, task)?.is_some() {
+            return Ok(());
+        }
+        Err(error).with_context(|| format!("cannot kill task {}", task.id))
+    }
+
+    fn wait_for_end(&self, client: &Client, task: &FoundTask) -> anyhow::Result<String> {
+        let mut progress = Progress::transient();
+        let mut sent_at = client.clock().now();
+        loop {
+            if let Some(outcome) = outcome(client, task)? {
+                return Ok(outcome);
+            }
+            if client.clock().now().since(sent_at) >= REPEAT_INTERVAL {
+                self.kill(client, task)?;
+                sent_at = client.clock().now();
+            }
+            progress.update(&format!("waiting for the end of task {}", task.id), 0, 0);
+            client.pause();
+        }
+    }
+}
+
+/// Returns whether a name is that of a job. A job that has ended does not hide an active task with this ID.
+fn means_job(client: &Client, name: &str) -> anyhow::Result<bool> {
+    let Some(job) = client.find_job(&name.into())? else { return Ok(false) };
+    if job.ended_at.is_none() {
+        return Ok(true);
+    }
+    let query = TaskQuery { name: Some(name.to_owned()), ..TaskQuery::default() };
+    Ok(search(client, &query)?.iter().all(|task| task.id.as_str() != name))
+}
+
+/// Describes the end of a task, or returns `None` while it is active.
+fn outcome(client: &Client, task: &FoundTask) -> anyhow::Result<Option<String>> {
+    // A new leader lists the task only after its agent has reregistered, so the agent is checked first.
+    let is_registered = client.is_agent_registered(&task.agent_id).context("cannot read the agent")?;
+    let query = TaskQuery {
+        name: Some(task.id.to_string()),
+        framework: Some(task.framework_id.to_string()),
+        all: true,
+        ..TaskQuery::default()
+    };
+    let Some(now) = search(client, &query)?.into_iter().find(|now| now.id == task.id) else {
+        return Ok(is_registered.then(|| "has ended".to_owned()));
+    };
+    if task.container_id.is_some() && now.container_id.is_some() && now.container_id != task.container_id {
+        return Ok(Some("has ended, and its framework has started it again".to_owned()));
+    }
+    Ok(match now.state {
+        state if is_active(state) => None,
+        TaskState::Killed => Some("is killed".to_owned()),
+        state => Some(format!("has ended: {}", short_state(state))),
+    })
+}

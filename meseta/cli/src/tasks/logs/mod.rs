@@ -1,0 +1,379 @@
+//! `meseta logs`: prints and follows the output of tasks.
+
+mod selection;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
+
+use api::job_file::{JobKind, parse_time};
+use api::jobs::JobSummary;
+use clap::Args;
+use client::Client;
+use libactor::Clock;
+use protocol::notation::Span;
+use protocol::output::Stream;
+use protocol::{AgentId, FrameworkId, TaskId, TaskState, UnixTime};
+
+use self::selection::Wanted;
+use super::follower::{CopyOptions, OutputFollower, Reader, TaskEnd};
+use super::job::headline;
+use super::lookup::{FrameworkArg, NamedTasks, TaskEntry};
+use super::scheduler::SchedulerArgs;
+use crate::exit::{self, not_found, usage};
+use crate::output::{Progress, REFRESH_INTERVAL, print_progress};
+
+/// Number of requests for which a followed task may be unknown, as it is after a failover.
+const MAX_MISSES: u32 = 60;
+
+/// The arguments of `meseta logs`.
+#[derive(Debug, Args)]
+pub struct LogsArgs {
+    /// Tasks or jobs; 'meseta ps --all' lists the tasks
+    #[arg(value_name = "TASK|JOB", required = true)]
+    names: Vec<String>,
+    /// Continue until all tasks have ended, also with new tasks of these names
+    #[arg(short, long)]
+    follow: bool,
+    /// Start with this number of last lines of each stream
+    #[arg(short = 'n', long, value_name = "N")]
+    tail: Option<u64>,
+    /// Only output that is newer than a duration such as 10m, or a time such as 2030-01-31T08:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    since: Option<UnixTime>,
+    /// Start lines with the time of their arrival, in UTC
+    #[arg(short, long)]
+    timestamps: bool,
+    /// The task that each instance has had before its newest one
+    #[arg(short, long)]
+    previous: bool,
+    /// Only the standard output of the tasks
+    #[arg(long)]
+    stdout: bool,
+    /// Only the standard error of the tasks
+    #[arg(long)]
+    stderr: bool,
+    /// Start lines with the ID of their task (default: if there are several)
+    #[arg(long)]
+    prefix: Option<bool>,
+    /// All tasks with this name, also those that were replaced, and those of earlier jobs
+    #[arg(short, long)]
+    all: bool,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
+}
+
+fn parse_since(text: &str) -> anyhow::Result<UnixTime> {
+    if let Some(time) = parse_time(text) {
+        return Ok(time);
+    }
+    let Ok(Span(age)) = Span::parse_or_seconds(text) else {
+        anyhow::bail!(
+            "expected a duration such as 10m, or a time with its zone such as 2030-01-31T08:00:00Z"
+        );
+    };
+    Ok(UnixTime((Clock::real().now() - age).as_nanos()))
+}
+
+impl LogsArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let wanted = self.wanted()?;
+        let client = self.scheduler.connect()?;
+        let mut names = self.first_names(&client, wanted)?;
+        let mut followed = Followed::new(&names);
+        let tasks = followed.add(names.iter().flat_map(|named| named.select(wanted)));
+        let are_several =
+            tasks.len() > 1 || (self.follow && tasks.iter().any(|entry| entry.task.job.is_some()));
+        let options = CopyOptions {
+            streams: self.streams(),
+            since: self.since,
+            whole_lines: are_several,
+            has_prefix: self.prefix.unwrap_or(are_several),
+            has_timestamps: self.timestamps,
+            reader: Reader::Observer,
+        };
+        let mut output = OutputFollower::start(client.clone(), options)?;
+        for entry in &tasks {
+            output.follow(entry.sandbox(), self.tail);
+        }
+        followed.report_ended(&names, &mut output);
+        crate::block_on(async {
+            if self.follow {
+                match self.follow(&client.without_retries(), &mut output, &mut followed).await? {
+                    FollowEnd::TasksEnded(last) => names = last,
+                    FollowEnd::OutputEnded(status) => return Ok(status.into()),
+                }
+            }
+            let status = output.finish().await;
+            if wanted != Wanted::Previous {
+                for named in &names {
+                    followed.report_omitted(named);
+                }
+            }
+            Ok(status.into())
+        })
+    }
+
+    fn wanted(&self) -> anyhow::Result<Wanted> {
+        if !self.previous {
+            return Ok(if self.all { Wanted::All } else { Wanted::Current });
+        }
+        if self.all || self.follow {
+            return Err(usage("--previous cannot be combined with --all or --follow"));
+        }
+        Ok(Wanted::Previous)
+    }
+
+    fn streams(&self) -> &'static [Stream] {
+        if self.stdout == self.stderr {
+            &Stream::ALL
+        } else if self.stdout {
+            &[Stream::Stdout]
+        } else {
+            &[Stream::Stderr]
+        }
+    }
+
+    fn find_all(&self, client: &Client) -> anyhow::Result<Vec<Named>> {
+        let framework = self.framework.framework.as_deref();
+        self.names.iter().map(|name| Named::find(client, name, framework)).collect()
+    }
+
+    /// Looks up all arguments. With `--follow`, it waits for the first task of a job.
+    fn first_names(&self, client: &Client, wanted: Wanted) -> anyhow::Result<Vec<Named>> {
+        let mut progress = Progress::transient();
+        loop {
+            let names = self.find_all(client)?;
+            let without_tasks: Vec<&Named> =
+                names.iter().filter(|named| named.select(wanted).is_empty()).collect();
+            if let Some(named) =
+                without_tasks.iter().find(|named| named.unfinished_job().is_none() || !self.follow)
+            {
+                return Err(named.missing(wanted));
+            }
+            if without_tasks.len() < names.len() {
+                return Ok(names);
+            }
+            if let Some(job) = without_tasks.iter().find_map(|named| named.unfinished_job()) {
+                progress.update(&headline(job), 0, 0);
+            }
+            client.pause();
+        }
+    }
+
+    /// Reports new and ended tasks to `output` until none is active. The requests block the runtime, on which
+    /// nothing else runs.
+    async fn follow(
+        &self,
+        client: &Client,
+        output: &mut OutputFollower,
+        followed: &mut Followed,
+    ) -> anyhow::Result<FollowEnd> {
+        let mut misses = 0;
+        loop {
+            match self.find_all(client) {
+                Ok(names) => {
+                    let new = followed.take_new(&names);
+                    for entry in followed.add(new) {
+                        output.follow(entry.sandbox(), None);
+                    }
+                    followed.report_ended(&names, output);
+                    if !names.iter().any(Named::is_active) {
+                        return Ok(FollowEnd::TasksEnded(names));
+                    }
+                    misses = 0;
+                }
+                Err(error) => {
+                    misses += 1;
+                    match exit::status_of(&error) {
+                        exit::UNREACHABLE if misses == 1 => {
+                            print_progress("logs", "lost connection to the master; reconnecting");
+                        }
+                        exit::UNREACHABLE => misses = 1,
+                        exit::NOT_FOUND if misses < MAX_MISSES => {}
+                        _ => return Err(error),
+                    }
+                }
+            }
+            tokio::select! {
+                status = output.ended() => return Ok(FollowEnd::OutputEnded(status)),
+                () = client.clock().sleep(REFRESH_INTERVAL) => {}
+            }
+        }
+    }
+}
+
+/// Everything that one argument stands for.
+struct Named {
+    /// The job with this name.
+    job: Option<JobSummary>,
+    tasks: NamedTasks,
+}
+
+impl Named {
+    /// Looks up a name. A job need not have any task.
+    fn find(client: &Client, name: &str, framework: Option<&str>) -> anyhow::Result<Self> {
+        // A job may launch and end its last task between the two requests, so its state is read first.
+        let job = client.find_job(&name.into())?;
+        let tasks = NamedTasks::find(client, name, framework)?;
+        if job.is_none() && tasks.all.is_empty() {
+            return Err(tasks.missing());
+        }
+        Ok(Self { job: job.filter(|_| !tasks.is_id()), tasks })
+    }
+
+    fn select(&self, wanted: Wanted) -> Vec<TaskEntry> {
+        let kind = self.job.as_ref().map(|job| job.kind);
+        selection::select(&self.tasks, wanted, kind).into_iter().cloned().collect()
+    }
+
+    /// Returns the error for a name without a wanted task.
+    fn missing(&self, wanted: Wanted) -> anyhow::Error {
+        if wanted == Wanted::Previous {
+            return not_found(format!("'{}' has no previous task", self.tasks.name));
+        }
+        match &self.job {
+            Some(job) => not_found(format!("no task has started yet ({})", headline(job))),
+            None => self.tasks.missing(),
+        }
+    }
+
+    /// Returns the job, if it may launch further tasks.
+    fn unfinished_job(&self) -> Option<&JobSummary> {
+        self.job.as_ref().filter(|job| job.ended_at.is_none())
+    }
+
+    fn is_active(&self) -> bool {
+        self.unfinished_job().is_some() || self.tasks.all.iter().any(TaskEntry::is_active)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TaskKey {
+    agent_id: AgentId,
+    framework_id: FrameworkId,
+    task_id: TaskId,
+}
+
+impl TaskKey {
+    fn of(TaskEntry { task, .. }: &TaskEntry) -> Self {
+        Self {
+            agent_id: task.agent_id.clone(),
+            framework_id: task.framework_id.clone(),
+            task_id: task.id.clone(),
+        }
+    }
+}
+
+/// The sandbox into which a task writes. The tasks of a custom executor share one.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct OutputPlace<'a> {
+    agent_id: &'a AgentId,
+    sandbox: &'a str,
+}
+
+impl<'a> OutputPlace<'a> {
+    fn of(entry: &'a TaskEntry) -> Self {
+        Self { agent_id: &entry.task.agent_id, sandbox: &entry.task.sandbox }
+    }
+}
+
+/// Returns the name of a job without the number of a run.
+fn scheduled_name(job: &str) -> &str {
+    job.split_once(':').map_or(job, |(parent, _)| parent)
+}
+
+/// Tracks which tasks are shown.
+struct Followed {
+    /// Tasks of the last list. Any other one is new, even if it has ended already.
+    listed: BTreeSet<TaskKey>,
+    shown: BTreeSet<TaskKey>,
+    /// Shown tasks whose end has not been reported to the copier.
+    open: Vec<TaskEntry>,
+    /// The indices of the shown tasks, by their job.
+    indices: BTreeMap<String, BTreeSet<u32>>,
+}
+
+impl Followed {
+    fn new(names: &[Named]) -> Self {
+        let listed = names.iter().flat_map(|named| &named.tasks.all).map(TaskKey::of).collect();
+        Self { listed, shown: BTreeSet::new(), open: Vec::new(), indices: BTreeMap::new() }
+    }
+
+    /// Adds tasks, and returns those whose output must be copied. Tasks of a custom executor share its
+    /// output.
+    fn add(&mut self, tasks: impl IntoIterator<Item = TaskEntry>) -> Vec<TaskEntry> {
+        let first_added = self.open.len();
+        for entry in tasks {
+            let shares_output = |other: &TaskEntry| OutputPlace::of(other) == OutputPlace::of(&entry);
+            if self.shown.insert(TaskKey::of(&entry)) && !self.open.iter().any(shares_output) {
+                if let Some(job) = &entry.task.job
+                    && let Some(history) = entry.history
+                {
+                    self.indices.entry(scheduled_name(job).to_owned()).or_default().insert(history.index);
+                }
+                self.open.push(entry);
+            }
+        }
+        self.open[first_added..].to_vec()
+    }
+
+    /// Returns the tasks that have appeared since the last list, the oldest first.
+    fn take_new(&mut self, names: &[Named]) -> Vec<TaskEntry> {
+        let tasks = || names.iter().flat_map(|named| named.tasks.all.iter().rev());
+        let new = tasks().filter(|task| !self.listed.contains(&TaskKey::of(task))).cloned().collect();
+        // Never reduced to the present list: a new leader lists a task again only when its agent has
+        // reregistered.
+        self.listed.extend(tasks().map(TaskKey::of));
+        new
+    }
+
+    /// Reports the shown tasks that have ended. A task that is not listed has not ended: see
+    /// [`take_new`](Self::take_new).
+    fn report_ended(&mut self, names: &[Named], output: &mut OutputFollower) {
+        let tasks = || names.iter().flat_map(|named| &named.tasks.all);
+        let in_use: BTreeSet<_> = tasks().filter(|task| task.is_active()).map(OutputPlace::of).collect();
+        let ended: BTreeSet<TaskKey> = tasks().filter(|task| !task.is_active()).map(TaskKey::of).collect();
+        let has_ended = |task: &mut TaskEntry| {
+            ended.contains(&TaskKey::of(task)) && !in_use.contains(&OutputPlace::of(task))
+        };
+        for entry in self.open.extract_if(.., has_ended) {
+            let never_started = entry.task.started_at.is_none() || entry.task.state == TaskState::Dropped;
+            let end = if never_started { TaskEnd::MaybeBeforeStart } else { TaskEnd::AfterStart };
+            output.terminated(entry.sandbox(), end);
+        }
+    }
+
+    /// Tells the user about the tasks of a job whose output was not shown, although they might expect it.
+    fn report_omitted(&self, named: &Named) {
+        let Some(job) = &named.job else { return };
+        let is_hidden_failure = |task: &&TaskEntry| {
+            let has_failed = task.history.is_some_and(|history| history.failed && history.is_current);
+            has_failed && !self.shown.contains(&TaskKey::of(task))
+        };
+        let hidden = named.tasks.all.iter().filter(is_hidden_failure).count();
+        if hidden > 0 {
+            print_progress(
+                "logs",
+                &format!("{hidden} older tasks of {} have failed too; --all shows them", job.name),
+            );
+        }
+        let shown = self.indices.get(scheduled_name(&job.name)).map_or(0, BTreeSet::len);
+        let forgotten = (job.succeeded + job.failed).saturating_sub(shown as u64);
+        if job.kind == JobKind::Batch && forgotten > 0 {
+            let message = format!(
+                "the output of {forgotten} tasks of {} is not shown: the job no longer lists them",
+                job.name
+            );
+            print_progress("logs", &message);
+        }
+    }
+}
+
+enum FollowEnd {
+    /// No task is active, and no job will launch another one. Holds the last list.
+    TasksEnded(Vec<Named>),
+    /// The copier has ended before, with this exit status.
+    OutputEnded(u8),
+}

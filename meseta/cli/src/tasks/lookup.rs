@@ -1,0 +1,386 @@
+//! Finds the tasks of all frameworks by the names that people type.
+//!
+//! [`NamedTasks::current`] is the one rule for the tasks that a name stands for. Commands only narrow it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Context as _;
+use api::ErrorCode;
+use api::jobs::{JobId, JobTasks, TaskReport};
+use api::mesos::Amounts;
+use api::tasks::{FoundTask, TaskQuery};
+use clap::Args;
+use client::{Client, TaskSandbox};
+use protocol::{AgentId, FrameworkId, TaskId, TaskState};
+
+use crate::exit::{not_found, usage};
+
+/// Number of IDs that a message lists as examples.
+const EXAMPLES: usize = 5;
+
+/// The flag that tells apart tasks of several frameworks with the same ID.
+#[derive(Clone, Debug, Args)]
+pub struct FrameworkArg {
+    /// Only tasks of this framework
+    #[arg(long, value_name = "FRAMEWORK")]
+    pub(super) framework: Option<String>,
+}
+
+/// Returns whether a task in this state may still be running.
+pub(super) fn is_active(state: TaskState) -> bool {
+    matches!(
+        state,
+        TaskState::Staging
+            | TaskState::Starting
+            | TaskState::Running
+            | TaskState::Killing
+            | TaskState::Unreachable
+    )
+}
+
+/// Returns a state as tables show it, such as `running`.
+pub(super) fn short_state(state: TaskState) -> String {
+    state.name().trim_start_matches("TASK_").to_lowercase()
+}
+
+/// Returns the virtual path of the sandbox of a job's task. In a pod, `member` selects one of the containers.
+pub(super) fn sandbox_path(framework_id: &FrameworkId, task_id: &TaskId, member: Option<&TaskId>) -> String {
+    let below = member.map(|id| format!("/tasks/{id}")).unwrap_or_default();
+    format!("/frameworks/{framework_id}/executors/{task_id}/runs/latest{below}")
+}
+
+/// A task, with the facts that the master and its job have about it.
+#[derive(Clone, Debug)]
+pub(super) struct TaskEntry {
+    pub(super) task: FoundTask,
+    /// Absent if no job with the requested name lists the task.
+    pub(super) history: Option<TaskHistory>,
+}
+
+/// The facts about a task that only its job has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct TaskHistory {
+    /// Number of the service's instance, or index in the array.
+    pub(super) index: u32,
+    pub(super) failed: bool,
+    /// Whether the task belongs to the job or run that the name stands for now, and not to an earlier one.
+    pub(super) is_current: bool,
+}
+
+/// The place in a job that successive tasks fill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TaskSlot<'a> {
+    pub(super) index: u32,
+    /// Empty for the main task of a job. Otherwise it distinguishes the tasks with this index.
+    member: &'a str,
+}
+
+impl TaskEntry {
+    /// Describes a task that the master has forgotten. Its job does not record all fields.
+    fn of_report(job: &JobId, report: TaskReport) -> Self {
+        let member = (!report.sidecars.is_empty()).then_some(&report.id);
+        let task = FoundTask {
+            sandbox: sandbox_path(&report.framework_id, &report.id, member),
+            executor_id: report.id.as_str().into(),
+            id: report.id,
+            name: job.task_name(),
+            job: Some(job.to_string()),
+            state: report.state,
+            exit_status: report.exit_status,
+            healthy: None,
+            message: Some(report.message),
+            reason: report.reason.map(|reason| reason.name().to_owned()),
+            started_at: report.started_at,
+            ended_at: report.ended_at,
+            framework_id: report.framework_id,
+            framework: String::new(),
+            role: String::new(),
+            user: String::new(),
+            agent_id: report.agent_id,
+            host: Some(report.host),
+            agent_address: None,
+            container_id: None,
+            resources: Amounts::default(),
+            labels: BTreeMap::new(),
+        };
+        Self { task, history: None }
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        is_active(self.task.state)
+    }
+
+    /// Returns the place of the task. Tasks without a job share one only if they have the same ID.
+    pub(super) fn slot(&self) -> TaskSlot<'_> {
+        let id = self.task.id.as_str();
+        match &self.history {
+            Some(history) => {
+                let member = id.strip_prefix(self.task.executor_id.as_str()).unwrap_or(id);
+                TaskSlot { index: history.index, member }
+            }
+            None => TaskSlot { index: 0, member: id },
+        }
+    }
+
+    pub(super) fn sandbox(&self) -> TaskSandbox {
+        TaskSandbox::of(&self.task)
+    }
+
+    /// The executor of a job's task has the ID of that task, and the IDs of its sidecars are longer.
+    fn is_sidecar(&self) -> bool {
+        self.task.job.is_some() && self.task.id.as_str() != self.task.executor_id.as_str()
+    }
+
+    fn is_named(&self, name: &str) -> bool {
+        self.task.id.as_str() == name || self.task.job.as_deref() == Some(name) || self.task.name == name
+    }
+}
+
+/// Returns the selected tasks, the newest first.
+///
+/// # Errors
+/// The master does not answer, or the name of the agent is ambiguous.
+pub(crate) fn search(client: &Client, query: &TaskQuery) -> anyhow::Result<Vec<FoundTask>> {
+    let tasks = client.find_tasks(query).context("cannot list the tasks")?.tasks;
+    if let Some(name) = &query.agent {
+        check_agent_name(name, tasks.iter().map(|task| task.agent_id.as_str()))?;
+    }
+    Ok(tasks)
+}
+
+/// All tasks that a name matches, including those that have ended.
+#[derive(Clone, Debug)]
+pub(super) struct NamedTasks {
+    pub(super) name: String,
+    /// The newest first.
+    pub(super) all: Vec<TaskEntry>,
+}
+
+impl NamedTasks {
+    /// Looks up the ID, job or name of tasks, or the start of their IDs. An ID has precedence over the names
+    /// of other tasks. The result may be empty.
+    ///
+    /// # Errors
+    /// The name is empty, or the master does not answer.
+    pub(super) fn find(client: &Client, name: &str, framework: Option<&str>) -> anyhow::Result<Self> {
+        if name.is_empty() {
+            return Err(usage("the name of the task is empty"));
+        }
+        let query = TaskQuery {
+            name: Some(name.to_owned()),
+            framework: framework.map(str::to_owned),
+            all: true,
+            ..TaskQuery::default()
+        };
+        let all = search(client, &query)?.into_iter().map(|task| TaskEntry { task, history: None }).collect();
+        let mut named = Self { name: name.to_owned(), all };
+
+        // A master forgets ended tasks sooner than their jobs do, and does not know the names of runs. But
+        // the tasks of other frameworks must not depend on the scheduler of jobs.
+        let is_only_source = named.all.is_empty();
+        let scheduler = if is_only_source { client.clone() } else { client.without_retries() };
+        match scheduler.job_tasks(name) {
+            Ok(history) => named.add_history(history, framework),
+            Err(error)
+                if is_only_source && !error.is_not_found() && error.code() != ErrorCode::UnknownEndpoint =>
+            {
+                return Err(error).context("cannot list the tasks of jobs");
+            }
+            Err(error) => tracing::debug!(%error, "the tasks of jobs are not available"),
+        }
+        if named.is_id() {
+            named.all.retain(|entry| entry.task.id.as_str() == name);
+        }
+        Ok(named)
+    }
+
+    fn add_history(&mut self, JobTasks { jobs }: JobTasks, framework: Option<&str>) {
+        let of_job = jobs.get(self.name.as_str());
+        if of_job.is_some() && framework.is_none() {
+            // The name of a job does not stand for the start of other jobs' tasks.
+            self.all.retain(|entry| entry.is_named(&self.name));
+        }
+        // A scheduled job lists the tasks of its last run, and each run its own.
+        let of_last_run: Option<BTreeSet<TaskId>> =
+            of_job.map(|reports| reports.iter().map(|report| report.id.clone()).collect());
+        let mut listed: BTreeSet<TaskId> = self.all.iter().map(|entry| entry.task.id.clone()).collect();
+        let mut histories = BTreeMap::new();
+        for (job, mut reports) in jobs {
+            reports.retain(|report| framework.is_none_or(|id| report.framework_id.as_str() == id));
+            for report in reports {
+                let is_current =
+                    !report.earlier && of_last_run.as_ref().is_none_or(|ids| ids.contains(&report.id));
+                let history = TaskHistory { index: report.index, failed: report.failed, is_current };
+                histories.insert(report.id.to_string(), history);
+                if listed.insert(report.id.clone()) {
+                    self.all.push(TaskEntry::of_report(&job, report));
+                }
+            }
+        }
+        for entry in &mut self.all {
+            entry.history = histories.get(entry.task.executor_id.as_str()).copied();
+        }
+        let start = |entry: &TaskEntry| entry.task.started_at.or(entry.task.ended_at).unwrap_or(f64::MAX);
+        self.all.sort_by(|one, other| start(other).total_cmp(&start(one)));
+    }
+
+    /// Returns whether the name is the whole ID of a task.
+    pub(super) fn is_id(&self) -> bool {
+        self.all.iter().any(|entry| entry.task.id.as_str() == self.name)
+    }
+
+    /// Returns whether the name stands for a job, or for a part of one.
+    pub(super) fn is_of_job(&self) -> bool {
+        !self.is_id() && self.all.iter().any(|entry| entry.history.is_some())
+    }
+
+    /// Returns the tasks that the name stands for now, the newest first. These are the active tasks, and:
+    ///
+    /// - for a job, the ended tasks of its present submission or its last run;
+    /// - for other names, the ended tasks if none is active.
+    pub(super) fn current(&self) -> Vec<&TaskEntry> {
+        let is_of_job = self.is_of_job();
+        let has_active = self.all.iter().any(TaskEntry::is_active);
+        let counts_if_ended = |entry: &TaskEntry| {
+            if is_of_job { entry.history.is_some_and(|history| history.is_current) } else { !has_active }
+        };
+        self.all.iter().filter(|entry| entry.is_active() || counts_if_ended(entry)).collect()
+    }
+
+    /// Returns the error for a name without a current task.
+    pub(super) fn missing(&self) -> anyhow::Error {
+        let name = &self.name;
+        if self.all.is_empty() {
+            return not_found(format!("unknown task '{name}'; 'meseta ps --all' lists all tasks"));
+        }
+        not_found(format!("'{name}' has only tasks of an earlier job; 'meseta logs --all' shows them"))
+    }
+
+    /// Returns the current tasks without their sidecars. The result is not empty.
+    fn main_tasks(&self) -> anyhow::Result<Vec<&TaskEntry>> {
+        let mut tasks = self.current();
+        if tasks.is_empty() {
+            return Err(self.missing());
+        }
+        if !tasks.iter().all(|entry| entry.is_sidecar()) {
+            tasks.retain(|entry| !entry.is_sidecar());
+        }
+        Ok(tasks)
+    }
+
+    /// Returns the newest current task of each instance. The result is not empty.
+    pub(super) fn instances(&self) -> anyhow::Result<Vec<&TaskEntry>> {
+        let mut slots = BTreeSet::new();
+        Ok(self.main_tasks()?.into_iter().filter(|entry| slots.insert(entry.slot())).collect())
+    }
+
+    /// Returns the active tasks, or else the last one of each instance. The result is not empty.
+    pub(super) fn active_or_last(&self) -> anyhow::Result<Vec<&TaskEntry>> {
+        let mut active = self.main_tasks()?;
+        active.retain(|entry| entry.is_active());
+        if active.is_empty() { self.instances() } else { Ok(active) }
+    }
+
+    /// Returns the only active task, or else the newest one that has ended.
+    ///
+    /// # Errors
+    /// The name has no current task, several active ones, or several instances that have ended.
+    pub(super) fn only(&self) -> anyhow::Result<&TaskEntry> {
+        let tasks = self.active_or_last()?;
+        match tasks[..] {
+            [task] => Ok(task),
+            _ => Err(usage(self.ambiguity(&tasks))),
+        }
+    }
+
+    /// Explains that the name means several tasks.
+    pub(super) fn ambiguity(&self, tasks: &[&TaskEntry]) -> String {
+        let name = &self.name;
+        let count = tasks.len();
+        let examples = |id: fn(&FoundTask) -> &str| {
+            let ids: Vec<&str> = tasks.iter().take(EXAMPLES).map(|entry| id(&entry.task)).collect();
+            ids.join(", ") + if count > EXAMPLES { ", ..." } else { "" }
+        };
+        if self.is_id() {
+            let frameworks = examples(|task| task.framework_id.as_str());
+            return format!(
+                "{count} frameworks have a task '{name}' ({frameworks}); select one with --framework"
+            );
+        }
+        format!(
+            "'{name}' matches {count} tasks ({}); give one of these IDs",
+            examples(|task| task.id.as_str())
+        )
+    }
+}
+
+/// Checks that a name such as `S0` does not stand for several of these agents. Agents from Mesos or from
+/// older versions can have the same number.
+pub(crate) fn check_agent_name<'a>(name: &str, ids: impl Iterator<Item = &'a str>) -> anyhow::Result<()> {
+    let named: BTreeSet<AgentId> = ids.map(AgentId::from).filter(|id| id.is_named(name)).collect();
+    if named.len() < 2 {
+        return Ok(());
+    }
+    let examples: Vec<String> = named.iter().take(EXAMPLES).map(AgentId::abbreviated).collect();
+    Err(usage(format!(
+        "'{name}' matches {} agents, such as {}; give more of the ID",
+        named.len(),
+        examples.join(", ")
+    )))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Parses tasks such as `a:0:running`, the newest first: the ID, the index in a job, and the state.
+    pub(in crate::tasks) fn named(name: &str, text: &str) -> NamedTasks {
+        let parse = |word: &str| {
+            let [id, index, state] = word.split(':').collect::<Vec<_>>()[..] else { panic!("{word}") };
+            let index = index.parse().ok();
+            let task = json!({
+                "id": id, "name": name, "job": index.map(|_: u32| name), "executor_id": id.split('+').next(),
+                "state": if state == "running" { "TASK_RUNNING" } else { "TASK_KILLED" }, "sandbox": id,
+                "framework_id": "F", "framework": "f", "role": "*", "user": "u", "agent_id": "A",
+                "resources": {}, "labels": {},
+            });
+            let history =
+                |index| TaskHistory { index, failed: state == "failed", is_current: state != "earlier" };
+            TaskEntry { task: serde_json::from_value(task).unwrap(), history: index.map(history) }
+        };
+        NamedTasks { name: name.to_owned(), all: text.split(' ').map(parse).collect() }
+    }
+
+    pub(in crate::tasks) fn ids(tasks: &[&TaskEntry]) -> String {
+        tasks.iter().map(|entry| entry.task.id.as_str()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn all_selections_are_parts_of_the_current_tasks() {
+        for (name, all, [current, instances, active_or_last]) in [
+            ("job", "d:1:running c:0:ended b:1:failed a:0:earlier", ["d c b", "d c", "d"]),
+            ("job", "b+s:0:running b:0:running a:0:failed", ["b+s b a", "b", "b"]),
+            ("job", "c:1:ended b:0:ended a:0:failed", ["c b a", "c b", "c b"]),
+            ("job", "a:0:earlier", ["", "", ""]),
+            ("a", "a:0:earlier", ["a", "a", "a"]),
+            ("other", "b:-:running a:-:ended", ["b", "b", "b"]),
+            ("a", "a:-:ended a:-:ended", ["a a", "a", "a"]),
+        ] {
+            let tasks = named(name, all);
+            assert_eq!(ids(&tasks.current()), current, "{all}");
+            assert_eq!(ids(&tasks.instances().unwrap_or_default()), instances, "{all}");
+            assert_eq!(ids(&tasks.active_or_last().unwrap_or_default()), active_or_last, "{all}");
+        }
+    }
+
+    #[test]
+    fn number_of_two_agents_is_rejected() {
+        let ids = ["6a9d0d6e-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0", "3f9d808c-2f0a-4d2c-8f3c-1d6f1e1c2b3a-S0"];
+        let error = check_agent_name("S0", ids.into_iter()).unwrap_err().to_string();
+        assert!(error.contains("2 agents, such as 3f9d808c-S0, 6a9d0d6e-S0"), "{error}");
+        check_agent_name("6a9d0d6e-S0", ids.into_iter()).unwrap();
+        check_agent_name("S0", [ids[0], ids[0]].into_iter()).unwrap();
+    }
+}

@@ -1,0 +1,191 @@
+//! `meseta run` and `meseta local --run`: submit a batch job, follow its output, and exit with its status.
+//!
+//! The job is *attached*: it has a lease that the command renews, and its tasks wait for the reader of their
+//! output.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `session` | the threads that submit and watch the job, and renew its lease |
+//! | `states` | the changes of the job's containers |
+//! | `signals` | the signals that stop the job, or are forwarded to it |
+//! | `attached` | the loop that reacts to all of these |
+
+mod attached;
+mod session;
+mod signals;
+mod states;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use api::jobs::{MAX_LEASE, MIN_LEASE, SubmitRequest};
+use clap::Args;
+use client::{Client, ClientError, Cluster};
+use protocol::Resources;
+use protocol::notation::Span;
+
+use self::attached::{Attachment, rejection, run_attached};
+pub use self::signals::JobSignals;
+use super::flags::{TaskFlags, with_random_suffix};
+use super::scheduler::{SchedulerArgs, own_user, submission};
+use super::submit::submit;
+use crate::connection::DEFAULT_MASTER_TIMEOUT;
+use crate::exit::{self, ExitError, invalid_flag, usage};
+use crate::output::Format;
+
+/// Exit status if the command itself has failed. Source: `sysexits.h`.
+const INTERNAL: u8 = 70;
+/// Time for which a job survives its command, unless `--lease` is set.
+const DEFAULT_LEASE: Duration = Duration::from_secs(600);
+
+/// The exit statuses of the commands that run a task, for their help.
+pub const EXIT_STATUSES: &str = "\
+Exit status:
+  0      All tasks have finished successfully
+  1-255  The highest exit status of a task that has failed
+  128+N  Signal N has ended the task, or has interrupted this command; 137 if the task exceeded its memory
+  64     Invalid flags or arguments
+  65     The cluster has rejected the job
+  69     No leading master was found within --master_timeout
+  70     This command has failed
+  73     The agent could not start the task, for example because it lacks the program or the user
+  74     The tasks have succeeded, but some of their output could not be read or written
+  75     The task was lost with its agent, or its agent is drained; run it again
+  77     The login is missing or invalid, or lacks the permission
+  124    The task has exceeded --time_limit";
+
+/// Advice for the flags of `mesos-execute` with a password.
+const USE_TOKEN: &str =
+    "log in with a token instead: set MESETA_TOKEN, or write it to ~/.config/meseta/token";
+
+/// The arguments of `meseta run`.
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_STATUSES)]
+pub struct RunArgs {
+    /// Program to run, and its arguments
+    #[arg(value_name = "PROGRAM", trailing_var_arg = true)]
+    program: Vec<String>,
+    /// Submit the job, print its name, and exit
+    #[arg(short, long)]
+    detach: bool,
+    /// Print only the output of the tasks, and errors
+    #[arg(short, long)]
+    quiet: bool,
+    /// Stop the job if this command was killed, or has no connection to the master, for this long (default:
+    /// 10m)
+    #[arg(long, alias = "failover_timeout", value_name = "DURATION")]
+    lease: Option<Span>,
+    #[command(flatten)]
+    task: TaskFlags,
+    #[command(flatten)]
+    scheduler: SchedulerArgs,
+    #[command(flatten)]
+    rejected: RejectedFlags,
+}
+
+/// Flags that users may expect. They exist only so that their errors can give advice.
+#[derive(Debug, Args)]
+struct RejectedFlags {
+    #[arg(long, hide = true)]
+    instances: Option<u32>,
+    #[arg(short, long, hide = true)]
+    publish: Option<String>,
+    #[arg(long, hide = true)]
+    principal: Option<String>,
+    #[arg(long, hide = true)]
+    secret: Option<String>,
+}
+
+impl RejectedFlags {
+    fn check(&self) -> anyhow::Result<()> {
+        if let Some(count) = self.instances {
+            let last = count.saturating_sub(1);
+            return Err(usage(format!(
+                "'--instances' keeps the tasks of a service running, which needs 'meseta submit'; \
+                 use --array=0-{last} to run each task once"
+            )));
+        }
+        if let Some(ports) = &self.publish {
+            return Err(usage(format!(
+                "'--publish' puts a service behind 'meseta lb', which needs 'meseta submit'; \
+                 use --host_port={ports} for a port of the agent"
+            )));
+        }
+        if self.principal.is_some() || self.secret.is_some() {
+            return Err(usage(format!(
+                "the flags '--principal' and '--secret' are not supported; {USE_TOKEN}"
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl RunArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        self.try_run().map_err(distinct_from_tasks)
+    }
+
+    fn try_run(&self) -> anyhow::Result<ExitCode> {
+        self.rejected.check()?;
+        let lease = self.lease()?;
+        let request = submission(self.task.batch_job(&self.program)?)?;
+        let client = self.scheduler.connect()?;
+        if self.detach {
+            let submitted = submit(&client, request, false, Format::Table);
+            return submitted
+                .map_err(|error| error.downcast::<ClientError>().map_or_else(|other| other, rejection));
+        }
+        let attachment = Attachment { request, lease, all_states: !self.quiet };
+        crate::block_on(async { run_attached(&client, attachment, JobSignals::listen()?).await })
+    }
+
+    fn lease(&self) -> anyhow::Result<Duration> {
+        let Some(span) = self.lease else { return Ok(DEFAULT_LEASE) };
+        let invalid = |problem: String| invalid_flag("lease", span.to_string(), problem);
+        if self.detach {
+            return Err(invalid("a detached job has no lease".to_owned()));
+        }
+        if !(MIN_LEASE..=MAX_LEASE).contains(&span.0) {
+            return Err(invalid(format!("expected {} to {}", Span(MIN_LEASE), Span(MAX_LEASE))));
+        }
+        Ok(span.0)
+    }
+}
+
+/// Scripts must be able to tell a failure of this command from a task that has exited with the status 1.
+fn distinct_from_tasks(error: anyhow::Error) -> anyhow::Error {
+    if exit::status_of(&error) == exit::FAILED {
+        ExitError::new(INTERNAL, format!("{error:#}")).into()
+    } else {
+        error
+    }
+}
+
+/// The task of `meseta local --run`.
+#[derive(Clone, Debug)]
+pub struct LocalRun {
+    /// Address of the master in this process, as `ip:port`.
+    pub master: String,
+    /// The shell command of the task.
+    pub command: String,
+    /// The resources of the task.
+    pub resources: Resources,
+    /// Whether each state of the task is printed.
+    pub verbose: bool,
+}
+
+/// Runs a command on the cluster of this process, and returns its exit status. The future never blocks, so
+/// the cluster can run on the same thread.
+///
+/// # Errors
+/// The task is invalid, or the cluster does not run it.
+pub async fn run_local(task: LocalRun, signals: JobSignals) -> anyhow::Result<ExitCode> {
+    let flags = TaskFlags::of_command(with_random_suffix("local")?, task.command, task.resources);
+    // The token of the user belongs to another cluster. This master knows the user by the connection.
+    let cluster = Cluster { masters: vec![task.master], token: None };
+    let client = Client::new(cluster).with_leader_timeout(DEFAULT_MASTER_TIMEOUT);
+    let request = SubmitRequest { default_user: own_user(), ..SubmitRequest::new(flags.batch_job(&[])?) };
+    // The job ends with the cluster, so it needs no short lease, and survives a suspension of the process.
+    let attachment = Attachment { request, lease: MAX_LEASE, all_states: task.verbose };
+    run_attached(&client, attachment, signals).await.map_err(distinct_from_tasks)
+}

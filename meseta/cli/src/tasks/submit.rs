@@ -1,0 +1,88 @@
+//! `meseta submit` and `meseta plan`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use api::jobs::SubmitRequest;
+use clap::Args;
+use client::Client;
+
+use super::flags::{LifetimeFlags, TaskFlags};
+use super::job::{self, JobReportArgs};
+use super::scheduler::submission;
+use crate::exit;
+use crate::output::{Format, print, print_progress};
+
+/// The arguments of `meseta plan`, which `meseta submit` has too.
+#[derive(Debug, Args)]
+pub struct PlanArgs {
+    /// Job file in TOML or JSON; the same as --job_file
+    #[arg(value_name = "FILE")]
+    path: Option<PathBuf>,
+    /// Program to run, and its arguments
+    #[arg(value_name = "PROGRAM", last = true)]
+    program: Vec<String>,
+    #[command(flatten)]
+    task: TaskFlags,
+    #[command(flatten)]
+    lifetime: LifetimeFlags,
+    #[command(flatten)]
+    report: JobReportArgs,
+}
+
+/// The arguments of `meseta submit`.
+#[derive(Debug, Args)]
+pub struct SubmitArgs {
+    /// Wait for the result, as 'meseta wait' does
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    job: PlanArgs,
+}
+
+impl PlanArgs {
+    fn request(&self) -> anyhow::Result<SubmitRequest> {
+        let mut task = self.task.clone();
+        if let Some(path) = &self.path {
+            task.set_job_file(path.clone())?;
+        }
+        submission(task.job(&self.lifetime, &self.program)?)
+    }
+
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let request = self.request()?;
+        let plan = self.report.connect()?.plan_job(request)?;
+        print(&self.report.format().structured(&plan).unwrap_or_else(|| job::plan_text(&plan)));
+        Ok(if plan.fits { ExitCode::SUCCESS } else { exit::FAILED.into() })
+    }
+}
+
+impl SubmitArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let request = self.job.request()?;
+        submit(&self.job.report.connect()?, request, self.wait, self.job.report.format())
+    }
+}
+
+/// Submits a job and prints its name. With `wait`, it returns the result of the job.
+pub(super) fn submit(
+    client: &Client,
+    request: SubmitRequest,
+    wait: bool,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let receipt = client.submit_job(request)?;
+    match format.structured(&receipt) {
+        // Scripts expect one document, which is then the result.
+        Some(_) if wait => {}
+        Some(text) => print(&text),
+        None => print(&format!("{}\n", receipt.name)),
+    }
+    if !receipt.changed {
+        print_progress("submit", "the job is unchanged");
+    }
+    if let Some(warning) = &receipt.warning {
+        print_progress("submit", warning);
+    }
+    if wait { job::wait_for_all(client, &[receipt.name], format) } else { Ok(ExitCode::SUCCESS) }
+}

@@ -1,0 +1,200 @@
+//! Decides which nodes get a certificate of the cluster.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use access::audit::AuditLog;
+use access::join_tokens::{JoinTokenFiles, JoinTokens};
+use access::login::SealingKey;
+use access::messages::{AGENT, CLIENT, MASTER};
+use access::{AccessToken, Level};
+use libactor::login::{Fingerprint, SecretHash, Token};
+use libactor::security::join::{Admission, Admitted, JoinRequest, NameCheck, NameRequest};
+use libactor::security::{Authority, RemoteClient};
+use master::GroupHandle;
+use protocol::UnixTime;
+use registry::AccessChange;
+use registry::replication::{MembersRequest, ReplicaResponse};
+use tokio::time::timeout;
+
+use super::names::{self, MasterHosts};
+
+/// Purpose of the key that encrypts the secrets in the registry. Must never change.
+const SECRETS_KEY: &str = "meseta secrets 1";
+
+/// Time to read the registry and to resolve the names of masters. The node waits for longer.
+const NAMES_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Admits nodes with a token, and processes of the same user on the same host.
+#[derive(Clone)]
+pub struct TokenAdmission {
+    authority: Arc<Authority>,
+    /// The master, once it runs. Before that, only join tokens are valid.
+    master: Arc<OnceLock<GroupHandle>>,
+    /// Whether the registry of the master has caught up with the cluster.
+    knows_tokens: Arc<AtomicBool>,
+    files: JoinTokenFiles,
+    audit: Arc<AuditLog>,
+}
+
+impl TokenAdmission {
+    pub fn new(authority: Arc<Authority>, files: JoinTokenFiles, audit: Arc<AuditLog>) -> Self {
+        Self { authority, master: Arc::default(), knows_tokens: Arc::default(), files, audit }
+    }
+
+    /// Also admits nodes with the tokens in the registry of this master, and lets it decrypt the secrets there.
+    pub fn use_registry(&self, master: &GroupHandle) {
+        master.set_authority(Fingerprint::of_certificate(self.authority.certificate()));
+        if let Some(key) = SealingKey::derive(&self.authority.key(), SECRETS_KEY) {
+            master.set_secrets_key(key);
+        }
+        // An error means that this was called before.
+        let _ = self.master.set(master.clone());
+        self.files.follow(self.authority.clone(), master.access());
+        let master = master.clone();
+        let knows_tokens = self.knows_tokens.clone();
+        tokio::task::spawn_local(async move {
+            master.caught_up().await;
+            knows_tokens.store(true, Ordering::Release);
+        });
+    }
+
+    async fn decide(&self, request: &JoinRequest, client: &RemoteClient) -> Admitted {
+        let Some(token) = &request.token else { return without_token(&request.role, client) };
+        let Ok(token) = token.parse::<Token>() else {
+            return Admitted::No("the token is not valid".to_owned());
+        };
+        // Read first, so that it is not newer than the tokens.
+        let knows_tokens = self.knows_tokens.load(Ordering::Acquire);
+        let access = self.master.get().map(|master| master.access().borrow().clone()).unwrap_or_default();
+        // While the master starts, its registry may be empty, but replaced tokens stay invalid.
+        let generation = access.join_generation.max(self.files.generation());
+        let tokens = JoinTokens::new(&self.authority, generation);
+        let matches = |own: &Token| own.secret_hash() == token.secret_hash();
+        match request.role.as_str() {
+            AGENT if matches(&tokens.agent) => return admit(AGENT, None, None),
+            MASTER if matches(&tokens.master) => return admit(MASTER, None, None),
+            _ => {}
+        }
+        if !knows_tokens
+            && !access.tokens.contains_key(token.id())
+            && !matches(&tokens.agent)
+            && !matches(&tokens.master)
+        {
+            return Admitted::Later(
+                "the master cannot check this token before it has caught up with a leading master".to_owned(),
+            );
+        }
+        let now = UnixTime(libactor::Clock::real().now().as_nanos());
+        let known = access.tokens.get(token.id());
+        match known.filter(|known| SecretHash::from_bytes(known.hash.0) == token.secret_hash()) {
+            Some(known) if known.has_expired(now) => Admitted::No(
+                "the token is not valid: it has expired, according to the clock of the master; 'meseta token create' on \
+                 the host of a master creates a new one"
+                    .to_owned(),
+            ),
+            Some(known) if known.admits_nodes() && known.role == request.role => {
+                self.use_token(token.id(), known, now).await
+            }
+            Some(known) if !known.admits_nodes() && request.role == CLIENT => {
+                admit(&known.role, Some(&known.principal), Some(token.id()))
+            }
+            Some(known) => Admitted::No(format!(
+                "this token has the role '{}', which does not allow a node to join as {}",
+                known.role, request.role
+            )),
+            None => Admitted::No(
+                "the token is not valid, or has expired or been revoked; 'meseta token list' on the host of a master shows \
+                 the valid ones"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    async fn refused_names(&self, request: &NameRequest) -> NameCheck {
+        let Some(master) = self.master.get() else {
+            return Err("the master is starting; try again".to_owned());
+        };
+        match master.request(MembersRequest::Registry).await {
+            ReplicaResponse::Registry(registry) => {
+                let masters = MasterHosts::resolve(&registry).await;
+                Ok(names::refused(request, &masters, &registry))
+            }
+            ReplicaResponse::Rejected(reason) => Err(format!("cannot check the names of the node: {reason}")),
+            other => Err(format!("unexpected response: {other:?}")),
+        }
+    }
+
+    /// Counts a use of a token. Only the leading master can do that.
+    async fn use_token(&self, id: &str, token: &AccessToken, at: UnixTime) -> Admitted {
+        let Some(master) = self.master.get() else {
+            return Admitted::Later("the master is starting; try again".to_owned());
+        };
+        let change = AccessChange::UseToken { id: id.to_owned(), at };
+        match master.request(MembersRequest::ChangeAccess(change)).await {
+            ReplicaResponse::Done => admit(&token.role, None, None),
+            ReplicaResponse::NotLeading { leader: Some(leader) } => {
+                Admitted::Elsewhere(leader.address().to_string())
+            }
+            ReplicaResponse::NotLeading { leader: None } => {
+                Admitted::Later("no master leads; try again".to_owned())
+            }
+            ReplicaResponse::Rejected(reason) => Admitted::No(reason),
+            other => Admitted::No(format!("unexpected response: {other:?}")),
+        }
+    }
+}
+
+fn admit(role: &str, principal: Option<&str>, login: Option<&str>) -> Admitted {
+    Admitted::Yes {
+        role: role.to_owned(),
+        principal: principal.map(Into::into),
+        login: login.map(Into::into),
+        is_authority: role == MASTER,
+    }
+}
+
+fn without_token(role: &str, client: &RemoteClient) -> Admitted {
+    match role {
+        _ if !client.is_trusted() => Admitted::No(
+            "a process of another host or user needs a token; 'meseta token create' on the host of a master creates one"
+                .to_owned(),
+        ),
+        CLIENT => admit(Level::Admin.name(), None, None),
+        AGENT | MASTER => admit(role, None, None),
+        role => Admitted::No(format!("there is no role '{role}'")),
+    }
+}
+
+impl Admission for TokenAdmission {
+    fn admit(
+        &self,
+        request: JoinRequest,
+        client: RemoteClient,
+    ) -> Pin<Box<dyn Future<Output = Admitted> + Send>> {
+        let admission = self.clone();
+        Box::pin(async move {
+            let decision = admission.decide(&request, &client).await;
+            admission.audit.record_join(client.address, &decision, libactor::Clock::real().now());
+            if let Admitted::No(reason) = &decision {
+                tracing::warn!(client = %client.address, role = request.role, reason, "node rejected");
+            }
+            decision
+        })
+    }
+
+    fn check_names(&self, request: NameRequest) -> Pin<Box<dyn Future<Output = NameCheck> + Send>> {
+        let admission = self.clone();
+        Box::pin(async move {
+            let checked = timeout(NAMES_TIMEOUT, admission.refused_names(&request)).await;
+            let checked = checked.unwrap_or_else(|_| Err("the masters do not respond; try again".to_owned()));
+            if let Err(reason) = &checked {
+                tracing::warn!(source = %request.source, role = request.role, reason, "cannot check the names of a node");
+            }
+            checked
+        })
+    }
+}

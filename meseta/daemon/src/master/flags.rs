@@ -1,0 +1,104 @@
+//! Flags of a master.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use libactor::limits::MAX_WORKERS;
+
+use super::config::{AgentHealthFlags, HistoryFlags, LoginRequirementFlags, OfferFlags};
+use super::membership::ReplicationFlags;
+use super::scheduling::{AllocatorFlags, PriorityFlags};
+use crate::flags::parsers::{Names, optional_path, port};
+use crate::flags::{DaemonFlags, MesosFlag, NO_MODULES, SourceFlags};
+use crate::node::join_token::JoinFlags;
+use crate::node::listen::{AddressFlags, HttpFlags};
+use crate::node::logins::{LoginFlags, PermissionFlags};
+use crate::node::mesos_flags::{COMMON, MASTER_SECURITY, PERMISSIONS, SECURITY};
+use crate::node::report::ServedLogFlags;
+use crate::scheduler::EmbeddedSchedulerFlags;
+
+/// Run a master.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case", next_help_heading = "General")]
+#[command(override_usage = "meseta master --work_dir=DIR [--id=N --peers=ID=HOST:PORT,...] [flags]")]
+pub struct MasterFlags {
+    /// Directory for the registry; only one master can use it at a time.
+    #[arg(long, value_name = "DIR")]
+    pub work_dir: PathBuf,
+    /// Port to listen on; 0 selects any free port.
+    #[arg(long, value_name = "PORT", default_value = "5050", value_parser = port)]
+    pub port: u16,
+    /// Threads for the replica and the master, besides the one that serves connections; more than 2 have no
+    /// effect.
+    #[arg(long, value_name = "N", default_value = "2", value_parser = worker_threads)]
+    pub worker_threads: usize,
+    /// Name of the cluster that the web pages show.
+    #[arg(long, value_name = "NAME")]
+    pub cluster: Option<String>,
+    /// Serve the web interface from this copy of web/ (default: built in).
+    #[arg(long, value_name = "DIR", value_parser = optional_path)]
+    pub webui_dir: Option<PathBuf>,
+    /// Programs that are called for launched tasks and removed agents.
+    #[arg(long, value_name = "PROGRAM,...")]
+    pub hooks: Option<Names>,
+    #[command(flatten)]
+    pub address: AddressFlags,
+    #[command(flatten)]
+    _sources: SourceFlags,
+    #[command(flatten)]
+    pub replication: ReplicationFlags,
+    #[command(flatten)]
+    pub offers: OfferFlags,
+    #[command(flatten)]
+    pub allocator: AllocatorFlags,
+    #[command(flatten)]
+    pub priorities: PriorityFlags,
+    #[command(flatten)]
+    pub agents: AgentHealthFlags,
+    #[command(flatten)]
+    pub history: HistoryFlags,
+    #[command(flatten)]
+    pub scheduler: EmbeddedSchedulerFlags,
+    #[command(flatten)]
+    pub permissions: PermissionFlags,
+    #[command(flatten)]
+    pub log: ServedLogFlags,
+    #[command(flatten)]
+    pub http: HttpFlags,
+    #[command(flatten)]
+    pub logins: LoginFlags,
+    #[command(flatten)]
+    pub join: JoinFlags,
+    #[command(flatten)]
+    pub required_logins: LoginRequirementFlags,
+}
+
+impl DaemonFlags for MasterFlags {
+    const COMMAND: &'static str = "master";
+    const MESOS_FLAGS: &'static [&'static [MesosFlag]] =
+        &[MESOS, COMMON, PERMISSIONS, SECURITY, MASTER_SECURITY];
+}
+
+fn worker_threads(text: &str) -> anyhow::Result<usize> {
+    let workers = text.parse().ok().context("expected a whole number")?;
+    ensure!(workers <= MAX_WORKERS, "expected at most {MAX_WORKERS}");
+    Ok(workers)
+}
+
+/// Flags that only the masters of Mesos have.
+const MESOS: &[MesosFlag] = &[
+    MesosFlag::ineffective("registry_fetch_timeout", "A master is not elected before it has the registry"),
+    MesosFlag::ineffective("registry_store_timeout", "A leader that loses the majority steps down by itself"),
+    MesosFlag::fixed_switch("registry_strict", false, "It must be false, as in Mesos; remove it"),
+    MesosFlag::ineffective_switch("log_auto_initialize", "An empty work directory is always initialized"),
+    MesosFlag::ineffective("authentication_v0_timeout", "A login may always take 15 seconds"),
+    MesosFlag::ineffective_switch("publish_per_framework_metrics", "The metrics have a fixed set of names"),
+    MesosFlag::unsupported("master_contender", &[], NO_MODULES),
+    MesosFlag::unsupported(
+        "max_executors_per_agent",
+        &[],
+        "The number of executors is not limited; remove the flag, and limit the resources of the agents",
+    )
+    .aliases(&["max_executors_per_slave"]),
+];

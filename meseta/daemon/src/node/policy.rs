@@ -1,0 +1,258 @@
+//! Rules of a daemon that is not open to everyone.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use access::Level;
+use access::audit::AuditLog;
+use access::login::{Accounts, JwtKey, PasswordAccount};
+use access::messages::{self, EXECUTOR, LOCAL_USER};
+use access::realm::Realm;
+use libactor::http::{HttpResponse, StatusCode};
+use libactor::login::LoginError;
+use libactor::security::{Exchange, HttpHead, Policy, RemoteClient};
+use libactor::{Clock, Identity};
+use master::BrowserSessions;
+
+use super::authenticators::Authenticators;
+
+/// Headers of reverse proxies. Their requests come from others, even if the proxy runs as root on this host.
+const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
+
+/// Realms that require a login. All do by default.
+#[derive(Clone, Copy, Debug)]
+pub struct ProtectedRealms {
+    pub read_only: bool,
+    pub read_write: bool,
+    pub schedulers: bool,
+    /// Whether executors must have a token, even if they run as the right user.
+    pub executors: bool,
+}
+
+/// The settings from which a [`DaemonPolicy`] is created.
+pub struct LoginRules {
+    /// `master` or `agent`, for the names of realms.
+    pub component: &'static str,
+    pub protected: ProtectedRealms,
+    /// Whether HTTP clients of other users and hosts must use TLS.
+    pub requires_https: bool,
+    pub passwords: Vec<PasswordAccount>,
+    pub authenticators: Option<Arc<Authenticators>>,
+    /// Verifies the tokens of executors. Only an agent has one.
+    pub executor_key: Option<JwtKey>,
+}
+
+impl LoginRules {
+    /// Returns the default rules of a `master` or an `agent`: every client must log in, and none has a password.
+    pub fn new(component: &'static str) -> Self {
+        Self {
+            component,
+            protected: ProtectedRealms {
+                read_only: true,
+                read_write: true,
+                schedulers: true,
+                executors: false,
+            },
+            requires_https: false,
+            passwords: Vec::new(),
+            authenticators: None,
+            executor_key: None,
+        }
+    }
+}
+
+/// Rules of a daemon.
+pub struct DaemonPolicy {
+    /// `master` or `agent`, for the names of realms.
+    component: &'static str,
+    protected: ProtectedRealms,
+    /// Whether HTTP clients of other users and hosts must use TLS.
+    requires_https: bool,
+    /// Passwords and tokens.
+    pub accounts: Arc<Accounts>,
+    /// Sessions of the web interface. Only a master creates any.
+    pub sessions: Arc<BrowserSessions>,
+    authenticators: Option<Arc<Authenticators>>,
+    /// Verifies the tokens of executors.
+    executors: Option<JwtKey>,
+    clock: Clock,
+    /// Opened when the work directory is known.
+    audit: OnceLock<Arc<AuditLog>>,
+}
+
+impl DaemonPolicy {
+    /// Creates a policy that has no tokens and no audit log yet.
+    pub fn new(rules: LoginRules) -> Self {
+        let accounts = Accounts::default();
+        accounts.set_passwords(rules.passwords);
+        Self {
+            component: rules.component,
+            protected: rules.protected,
+            requires_https: rules.requires_https,
+            accounts: Arc::new(accounts),
+            sessions: Arc::default(),
+            authenticators: rules.authenticators,
+            executors: rules.executor_key,
+            clock: Clock::real(),
+            audit: OnceLock::new(),
+        }
+    }
+
+    /// Starts to record changes and rejected requests.
+    pub fn set_audit_log(&self, log: Arc<AuditLog>) {
+        // An error means that there is one already.
+        let _ = self.audit.set(log);
+    }
+
+    /// Returns the identity of an HTTP client, or the response that rejects it.
+    #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
+    fn identify(&self, request: &HttpHead<'_>, client: &RemoteClient) -> Result<Identity, HttpResponse> {
+        if self.requires_https && !client.is_encrypted && !client.is_trusted() {
+            let text = "This process only accepts encrypted connections: use https:// with the same port\n";
+            return Err(HttpResponse::text(StatusCode::FORBIDDEN, text));
+        }
+        let Some(login) = request.headers.get("authorization") else {
+            return self.without_login(request, client);
+        };
+        let login = login.to_str().unwrap_or_default();
+        if let Some(identity) = login.strip_prefix("Bearer ").and_then(|token| self.executor(token)) {
+            return Ok(identity);
+        }
+        if BrowserSessions::is_used_by(login) {
+            let reason = "The session or link has expired, or the link was used before: log in again.\n";
+            let identity = self.sessions.log_in(login, self.clock.now());
+            return identity.ok_or_else(|| HttpResponse::text(StatusCode::UNAUTHORIZED, reason));
+        }
+        if let Some(programs) = &self.authenticators
+            && let Some(identity) = programs.recall(login, client.address.ip(), self.clock.now())
+        {
+            return Ok(identity);
+        }
+        let error = match self.accounts.log_in(login, client.address.ip(), self.clock.now()) {
+            Ok(identity) => return Ok(identity),
+            Err(error @ LoginError::TokensIncomplete) => return Err(HttpResponse::retry_soon(error)),
+            Err(error) => error,
+        };
+        let realm = Realm::of(request.method, request.path).unwrap_or(Realm::ReadOnly);
+        tracing::warn!(client = %client.address, %error, "login rejected");
+        Err(match &error {
+            LoginError::TooManyFailures { retry_after } => {
+                let seconds = retry_after.as_secs() + 1;
+                self.unauthorized(realm, StatusCode::TOO_MANY_REQUESTS, &error.to_string())
+                    .with_header("retry-after", &seconds.to_string())
+            }
+            _ => self.unauthorized(realm, StatusCode::UNAUTHORIZED, &error.to_string()),
+        })
+    }
+
+    /// Returns the identity of a client without login, or the response that requests one.
+    #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
+    fn without_login(&self, request: &HttpHead<'_>, client: &RemoteClient) -> Result<Identity, HttpResponse> {
+        let is_forwarded = PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name));
+        let user = client.user.filter(|_| !is_forwarded);
+        let identity = RemoteClient { user, ..client.clone() }.identity();
+        if identity != Identity::Anonymous {
+            return Ok(identity);
+        }
+        let Some(realm) = Realm::of(request.method, request.path) else { return Ok(Identity::Anonymous) };
+        let open = |level: Level| Ok(Identity::verified(level.name(), None));
+        let socket = client.socket.unwrap_or_default();
+        if let Some(user) = user.filter(|_| realm == Realm::Executor && !self.protected.executors) {
+            return Ok(Identity::verified(LOCAL_USER, Some(format!("{user}/{socket}"))));
+        }
+        match realm {
+            Realm::ReadOnly if !self.protected.read_only => open(Level::Viewer),
+            Realm::ReadWrite if !self.protected.read_write => open(Level::Operator),
+            Realm::Scheduler if !self.protected.schedulers => open(Level::Framework),
+            _ => Err(self.unauthorized(realm, StatusCode::UNAUTHORIZED, "This cluster requires a login")),
+        }
+    }
+
+    fn unauthorized(&self, realm: Realm, status: StatusCode, reason: &str) -> HttpResponse {
+        let component = self.component;
+        let advice = match realm {
+            Realm::Executor => "executors send the token in MESOS_EXECUTOR_AUTHENTICATION_TOKEN",
+            _ => {
+                "use 'curl -u PRINCIPAL:SECRET' or the header 'Authorization: Bearer TOKEN'; \
+                 'meseta token create' on the host of a master creates a token"
+            }
+        };
+        HttpResponse::text(status, format!("{status}. {reason}: {advice}.\n"))
+            .with_header("www-authenticate", &format!("Basic realm=\"mesos-{component}-{realm}\""))
+    }
+
+    fn executor(&self, token: &str) -> Option<Identity> {
+        let claims = self.executors.as_ref()?.verify(token)?;
+        let run: Option<Vec<&str>> =
+            ["fid", "eid", "cid"].into_iter().map(|name| claims.get(name).map(String::as_str)).collect();
+        Some(Identity::verified(EXECUTOR, Some(run?.join("/"))))
+    }
+}
+
+impl fmt::Debug for DaemonPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "DaemonPolicy({:?})", self.protected)
+    }
+}
+
+impl Policy for DaemonPolicy {
+    // The edges of masters and agents identify the senders.
+    fn accepts_libprocess(&self, client: &RemoteClient) -> bool {
+        !self.requires_https || client.is_trusted()
+    }
+
+    fn reconsider(
+        &self,
+        request: &HttpHead<'_>,
+        client: &RemoteClient,
+    ) -> Option<tokio::task::JoinHandle<Option<Identity>>> {
+        let login = request.headers.get("authorization")?.to_str().ok()?;
+        self.authenticators.clone()?.check(login, client.address.ip(), self.clock.now())
+    }
+
+    // Standby masters forward the requests for jobs.
+    fn accepts_forwarded(&self, sender: &Identity) -> bool {
+        sender.role() == messages::MASTER && sender.node().is_some()
+    }
+
+    fn log_in_with_cram(
+        &self,
+        challenge: &[u8],
+        response: &[u8],
+        source: std::net::IpAddr,
+        now: libactor::Time,
+    ) -> Result<Identity, LoginError> {
+        self.accounts.log_in_with_cram(challenge, response, source, now)
+    }
+
+    fn has_all_tokens(&self) -> bool {
+        self.accounts.are_tokens_complete()
+    }
+
+    fn accepts(&self, role: &str, message: &str) -> bool {
+        messages::may_send(role, message)
+    }
+
+    fn responded(&self, exchange: &Exchange<'_>) {
+        if let Some(audit) = self.audit.get() {
+            let path: Vec<String> =
+                exchange.path.split('/').filter(|part| !part.is_empty()).map(Into::into).collect();
+            audit.record(exchange, Realm::of(exchange.method, &path), self.clock.now());
+        }
+    }
+
+    fn log_in(&self, login: &str) -> Option<Identity> {
+        self.executor(login)
+    }
+
+    fn authenticate(&self, request: &HttpHead<'_>, client: &RemoteClient) -> Result<Identity, HttpResponse> {
+        let mut identity = self.identify(request, client);
+        // The web interface has a login page, which the browser's own dialog would cover.
+        if let Err(response) = &mut identity
+            && request.headers.contains_key("x-requested-with")
+        {
+            response.headers.remove("www-authenticate");
+        }
+        identity
+    }
+}
