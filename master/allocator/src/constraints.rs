@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::validate::Invalid;
 use protocol::constraints::{AttributeConstraint, OfferConstraints, Predicate, Selector};
 use protocol::{AgentInfo, AttributeValue, Role};
 use regex_automata::meta::Regex;
@@ -58,9 +59,9 @@ impl CompiledConstraints {
         limits: &RegexLimits,
     ) -> Result<Self, Invalid> {
         if let Some(role) = source.0.keys().find(|role| !roles.contains(*role)) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "Offer constraints specify `role_constraints` for a role '{role}'not contained in the set of roles"
-            ));
+            )));
         }
         let regexes = compile(&source, limits);
         let regexes = regexes.map_err(|reason| format!("Offer constraints are not valid: {reason}"))?;
@@ -122,21 +123,21 @@ impl CompiledConstraints {
 fn compile(source: &OfferConstraints, limits: &RegexLimits) -> Result<BTreeMap<String, Regex>, Invalid> {
     for (role, groups) in &source.0 {
         if groups.is_empty() {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "'OfferConstraints::role_constraints' has an empty 'RoleConstraints::groups' for role {role}"
-            ));
+            )));
         }
         if groups.iter().any(Vec::is_empty) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "'OfferConstraints::RoleConstraints::groups' for role {role}contains an empty RoleConstraints::Group"
-            ));
+            )));
         }
     }
     if source.iter().nth(MAX_OFFER_CONSTRAINTS).is_some() {
-        return Err(format!("there are more than {MAX_OFFER_CONSTRAINTS}"));
+        return Err(Invalid(format!("there are more than {MAX_OFFER_CONSTRAINTS}")));
     }
     if source.text_bytes() > MAX_OFFER_CONSTRAINT_BYTES {
-        return Err(format!("their texts have more than {MAX_OFFER_CONSTRAINT_BYTES} bytes"));
+        return Err(Invalid(format!("their texts have more than {MAX_OFFER_CONSTRAINT_BYTES} bytes")));
     }
     let mut regexes = BTreeMap::new();
     for (role, groups) in &source.0 {
@@ -174,14 +175,14 @@ fn compile_regex(pattern: &str, limits: &RegexLimits) -> Result<Regex, Invalid> 
     let size = program.states().len();
     if size > limits.max_program_size {
         let max = limits.max_program_size;
-        return Err(format!(
+        return Err(Invalid(format!(
             "Regex '{pattern}' is too complex: program size of {size} is larger than maximum of {max} allowed"
-        ));
+        )));
     }
     let config = Regex::config().utf8_empty(false).hybrid_cache_capacity(MAX_AUTOMATON_BYTES);
     let whole = format!("^(?:{pattern})$");
     let regex = Regex::builder().configure(config).syntax(syntax).build(&whole);
-    regex.map_err(|error| failed(&error.to_string()))
+    regex.map_err(|error| Invalid(failed(&error.to_string())))
 }
 
 #[cfg(test)]

@@ -89,17 +89,17 @@ impl Maintenance {
         let mut named = BTreeSet::new();
         for window in windows {
             if window.machines.is_empty() {
-                return Err("List of machines in the maintenance window is empty".to_owned());
+                return Err(Invalid("List of machines in the maintenance window is empty".to_owned()));
             }
             validate_machines(&window.machines, &mut named)?;
         }
         if named.len() > MAX_MACHINES {
-            return Err(format!("A schedule has at most {MAX_MACHINES} machines"));
+            return Err(Invalid(format!("A schedule has at most {MAX_MACHINES} machines")));
         }
         match self.down.iter().find(|machine| !named.contains(machine)) {
             Some(machine) => {
                 let machine = machine_text(machine);
-                Err(format!("Machine '{machine}' is deactivated and cannot be removed from the schedule"))
+                Err(Invalid(format!("Machine '{machine}' is deactivated and cannot be removed from the schedule")))
             }
             None => Ok(()),
         }
@@ -133,7 +133,7 @@ impl Maintenance {
         validate_mode: impl Fn(&MachineId) -> Result<(), &'static str>,
     ) -> Result<(), Invalid> {
         if machines.is_empty() {
-            return Err("List of machines is empty".to_owned());
+            return Err(Invalid("List of machines is empty".to_owned()));
         }
         validate_machines(machines, &mut BTreeSet::new())?;
         let scheduled: BTreeSet<_> = self.scheduled().collect();
@@ -155,16 +155,16 @@ fn validate_machines<'a>(
 ) -> Result<(), Invalid> {
     for machine in machines {
         if machine.hostname.is_empty() && machine.ip.is_empty() {
-            return Err("Both 'hostname' and 'ip' for a machine are empty".to_owned());
+            return Err(Invalid("Both 'hostname' and 'ip' for a machine are empty".to_owned()));
         }
         if !machine.ip.is_empty() && machine.ip.parse::<IpAddr>().is_err() {
-            return Err(format!("Failed to parse IPv4: {}", machine.ip));
+            return Err(Invalid(format!("Failed to parse IPv4: {}", machine.ip)));
         }
         if !named.insert(machine) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "Machine '{}' appears more than once in the schedule",
                 machine_text(machine)
-            ));
+            )));
         }
     }
     Ok(())

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use protocol::validate::Invalid;
 use super::Level;
 
 /// An action with its object. Without an object, all objects of the kind are meant.

@@ -1,5 +1,6 @@
 //! Requirements of HTTP endpoints.
 
+use protocol::validate::Invalid;
 use super::{Acls, Action, ActionKind, Level, Subject, decide};
 
 /// What an endpoint requires from everyone who uses it.
@@ -48,11 +49,11 @@ impl Requirement {
             Self::Nothing => Ok(()),
             Self::Level(level) if subject.level >= Some(*level) => Ok(()),
             Self::Level(level) => {
-                Err(format!("403 Forbidden. This request needs a login with at least the role {level}"))
+                Err(Invalid(format!("403 Forbidden. This request needs a login with at least the role {level}")))
             }
             Self::Action(action) => {
                 let decision = decide(acls, subject, action);
-                if decision.allowed { Ok(()) } else { Err(decision.rejection(subject)) }
+                if decision.allowed { Ok(()) } else { Err(Invalid(decision.rejection(subject))) }
             }
         }
     }

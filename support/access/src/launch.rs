@@ -27,7 +27,7 @@ pub fn authorize_task(
     let own_user = task.command.as_ref().map(|command| user_of(command.user.as_deref(), &framework.user));
     for user in [executor_user, own_user].into_iter().flatten() {
         if !decide(acls, subject, &Action::on(ActionKind::RunTask, user)).allowed {
-            return Err(format!("Not authorized to launch as user '{user}'"));
+            return Err(Invalid(format!("Not authorized to launch as user '{user}'")));
         }
     }
     let kinds = [ActionKind::RequestCapability, ActionKind::MountHostPath, ActionKind::RunPrivileged];
@@ -63,17 +63,17 @@ pub fn authorize_container(
     let allows = |kind, object| decide(acls, subject, &Action::on(kind, object)).allowed;
     let linux = container.linux_info.as_ref();
     if let Some(name) = capabilities(linux).find(|name| !allows(ActionKind::RequestCapability, name)) {
-        return Err(format!("Not authorized to request the capability '{name}'"));
+        return Err(Invalid(format!("Not authorized to request the capability '{name}'")));
     }
     if let Some(path) =
         container.volumes.iter().filter_map(host_path).find(|path| !allows(ActionKind::MountHostPath, path))
     {
-        return Err(format!("Not authorized to mount the path '{path}' of the host"));
+        return Err(Invalid(format!("Not authorized to mount the path '{path}' of the host")));
     }
     if is_privileged(container) && !allows(ActionKind::RunPrivileged, user) {
         return Err(
-            "Not authorized to run a privileged container, one that shares the namespaces of the host, or one with a volume of a plugin"
-                .to_owned(),
+            Invalid("Not authorized to run a privileged container, one that shares the namespaces of the host, or one with a volume of a plugin"
+                .to_owned()),
         );
     }
     Ok(())

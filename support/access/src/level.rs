@@ -1,5 +1,7 @@
 //! Access levels of tokens and logins.
 
+use protocol::validate::Invalid;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -86,9 +88,9 @@ impl Subject {
     /// The sentence for the framework. Source: Mesos.
     pub fn check_principal(&self, claimed: Option<&str>) -> Result<(), Invalid> {
         match (&self.principal, claimed) {
-            (Some(own), Some(claimed)) if own != claimed && self.level != Some(Level::Admin) => Err(format!(
+            (Some(own), Some(claimed)) if own != claimed && self.level != Some(Level::Admin) => Err(Invalid(format!(
                 "Authenticated principal '{own}' does not match principal '{claimed}' set in `FrameworkInfo`"
-            )),
+            ))),
             _ => Ok(()),
         }
     }

@@ -30,7 +30,7 @@ impl FromStr for Acls {
     type Err = ParseAclsError;
 
     fn from_str(json: &str) -> Result<Self, ParseAclsError> {
-        parse(json).map_err(|problem| ParseAclsError { problem })
+        parse(json).map_err(|problem| ParseAclsError { problem: problem.0 })
     }
 }
 
@@ -92,9 +92,9 @@ fn parse(json: &str) -> Result<Acls, Invalid> {
         }
         let kind = name.parse::<ActionKind>().ok();
         let Some((kind, objects)) = kind.and_then(|kind| Some((kind, kind.objects()?))) else {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "'{name}' is not known: expected 'permissive' or an action such as 'run_tasks'"
-            ));
+            )));
         };
         let entries: Vec<Fields<JsonEntity>> = serde_json::from_str(value.get())
             .map_err(|error| format!("'{name}': {}", without_place(&error)))?;
@@ -122,7 +122,7 @@ fn acl(kind: ActionKind, objects: &str, entities: Vec<(String, JsonEntity)>) -> 
         let (target, object_type) = match name.as_str() {
             "principals" => (&mut principals, ObjectType::Text),
             name if name == objects => (&mut permitted, kind.object_type()),
-            _ => return Err(format!("unknown field '{name}': expected 'principals' and '{objects}'")),
+            _ => return Err(Invalid(format!("unknown field '{name}': expected 'principals' and '{objects}'"))),
         };
         *target = Some(self::entity(entity, object_type).map_err(|problem| format!("'{name}' {problem}"))?);
     }
@@ -137,15 +137,15 @@ fn entity(entity: JsonEntity, object_type: ObjectType) -> Result<Entity, Invalid
     let JsonEntity { r#type, values } = entity;
     if r#type != JsonType::Some {
         if !values.is_empty() {
-            return Err("has values, which its type ANY or NONE would ignore".to_owned());
+            return Err(Invalid("has values, which its type ANY or NONE would ignore".to_owned()));
         }
         return Ok(if r#type == JsonType::Any { Entity::Any } else { Entity::None });
     }
     if object_type == ObjectType::All {
-        return Err("must have the type ANY or NONE".to_owned());
+        return Err(Invalid("must have the type ANY or NONE".to_owned()));
     }
     if values.is_empty() {
-        return Err("stands for nothing: set 'values', or 'type' to ANY or NONE".to_owned());
+        return Err(Invalid("stands for nothing: set 'values', or 'type' to ANY or NONE".to_owned()));
     }
     values.iter().try_for_each(|value| check(value, object_type))?;
     Ok(Entity::Some(values))
@@ -156,15 +156,15 @@ fn check(value: &str, object_type: ObjectType) -> Result<(), Invalid> {
     match object_type {
         ObjectType::Role => {
             let role = Role::from(value.strip_suffix("/%").unwrap_or(value));
-            protocol::validate::role(&role).map_err(|invalid| format!("has an invalid value: {invalid}"))
+            protocol::validate::role(&role).map_err(|invalid| Invalid(format!("has an invalid value: {invalid}")))
         }
         ObjectType::Path if !value.starts_with('/') || value.split('/').any(|part| part == "..") => {
-            Err(format!("has the value '{value}', which is not an absolute path without '..'"))
+            Err(Invalid(format!("has the value '{value}', which is not an absolute path without '..'")))
         }
         ObjectType::Endpoint if !ENDPOINTS.contains(&value) => {
-            Err(format!("has the value '{value}', which is not one of {}", ENDPOINTS.join(", ")))
+            Err(Invalid(format!("has the value '{value}', which is not one of {}", ENDPOINTS.join(", "))))
         }
-        _ if value.is_empty() => Err("has an empty value".to_owned()),
+        _ if value.is_empty() => Err(Invalid("has an empty value".to_owned())),
         _ => Ok(()),
     }
 }

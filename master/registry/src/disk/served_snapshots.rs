@@ -74,7 +74,7 @@ fn read_piece(served_snapshots: &ServedSnapshots, wanted: PieceRequest) -> Optio
     if offset == 0
         && let Err(why) = file.verify()
     {
-        warn(&why);
+        warn(&why.to_string());
         return None;
     }
     match file.piece(offset) {

@@ -184,7 +184,7 @@ fn parse_reservations(entry: &Object) -> Result<Vec<Reservation>, Invalid> {
         let kind = match text(one, "type").map_err(in_reservation)? {
             Some("STATIC") => ReservationKind::Static,
             Some("DYNAMIC") => ReservationKind::Dynamic,
-            _ => return Err(Invalid(in_reservation("'type' must be STATIC or DYNAMIC".into()))),
+            _ => return Err(Invalid(in_reservation("'type' must be STATIC or DYNAMIC".into()).0)),
         };
         let role = text(one, "role")
             .map_err(in_reservation)?

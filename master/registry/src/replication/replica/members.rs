@@ -89,7 +89,7 @@ impl Replica {
             return;
         }
         match self.plan(&request) {
-            Err(why) => out.push(response(ReplicaResponse::Rejected(why))),
+            Err(why) => out.push(response(ReplicaResponse::Rejected(why.0))),
             Ok(steps) if steps.is_empty() => out.push(response(ReplicaResponse::Done)),
             Ok(steps) => {
                 self.change =
@@ -165,10 +165,10 @@ impl Replica {
         let lost = self.peers.get(&id).is_none_or(|peer| peer.lost);
         let me = self.identity.id;
         if there && id != me && self.responds(id) && !lost {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "master {id} is running with the work directory that the cluster knows, so there is nothing to replace. \
                  To give it a new work directory, stop it first"
-            ));
+            )));
         }
         self.reject_address(id, address)?;
         self.reject_minority(id, None)?;
@@ -190,7 +190,7 @@ impl Replica {
             self.reject_number(new)?;
             self.reject_address(new, address)?;
         } else if self.votes(new) {
-            return Err(format!("master {new} already votes: remove master {old} instead"));
+            return Err(Invalid(format!("master {new} already votes: remove master {old} instead")));
         }
         // The new master counts as responding, because it must catch up first.
         let others: Vec<_> =
@@ -230,9 +230,9 @@ impl Replica {
         let best = able.max_by_key(|id| (progress(id), std::cmp::Reverse(*id)));
         match (best, to) {
             (Some(to), _) => Ok(VecDeque::from([Step::HandOver { to, done }])),
-            (None, Some(to)) if !self.votes(to) => Err(format!("master {to} cannot lead: it does not vote")),
-            (None, Some(to)) => Err(format!("master {to} cannot lead: it does not respond")),
-            (None, None) => Err("no other voting master responds, so none can take over".to_owned()),
+            (None, Some(to)) if !self.votes(to) => Err(Invalid(format!("master {to} cannot lead: it does not vote"))),
+            (None, Some(to)) => Err(Invalid(format!("master {to} cannot lead: it does not respond"))),
+            (None, None) => Err(Invalid("no other voting master responds, so none can take over".to_owned())),
         }
     }
 

@@ -21,27 +21,27 @@ impl Replica {
             return Ok(());
         }
         let known: Vec<String> = self.state.masters.keys().map(MemberId::to_string).collect();
-        Err(format!("there is no master {id}; there are {}", known.join(", ")))
+        Err(Invalid(format!("there is no master {id}; there are {}", known.join(", "))))
     }
 
     /// Rejects a member id that cannot be given to a new master.
     pub(super) fn reject_number(&self, id: MemberId) -> Result<(), Invalid> {
         if id.0 == 0 {
-            return Err("0 is not the number of a master: numbers begin at 1".to_owned());
+            return Err(Invalid("0 is not the number of a master: numbers begin at 1".to_owned()));
         }
         if let Some(member) = self.state.masters.get(&id) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "number {id} is in use by the master at {}: choose another one",
                 member.address
-            ));
+            )));
         }
         if self.state.former_masters.contains_key(&id) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "number {id} was used before: choose another one, or replace master {id} by itself if it has a new disk"
-            ));
+            )));
         }
         if self.state.masters.len() >= MAX_MEMBERS {
-            return Err(format!("a cluster can have at most {MAX_MEMBERS} masters"));
+            return Err(Invalid(format!("a cluster can have at most {MAX_MEMBERS} masters")));
         }
         Ok(())
     }
@@ -51,12 +51,12 @@ impl Replica {
         if port.and_then(|(_, port)| port.parse::<u16>().ok()).is_none_or(|port| port == 0)
             || address.len() > 261
         {
-            return Err(format!("expected host:port as the address of master {id}, not {address:?}"));
+            return Err(Invalid(format!("expected host:port as the address of master {id}, not {address:?}")));
         }
         let other =
             self.state.masters.iter().find(|(other, member)| **other != id && member.address == address);
         match other {
-            Some((other, _)) => Err(format!("master {other} already has the address {address}")),
+            Some((other, _)) => Err(Invalid(format!("master {other} already has the address {address}"))),
             None => Ok(()),
         }
     }
@@ -66,18 +66,18 @@ impl Replica {
         let stay = self.members.voters.iter().map(|id| MemberId(*id)).filter(|id| *id != leaves);
         let after: Vec<MemberId> = stay.chain(comes).collect();
         if after.is_empty() {
-            return Err(format!("master {leaves} is the last one that votes: add another master first"));
+            return Err(Invalid(format!("master {leaves} is the last one that votes: add another master first")));
         }
         let silent: Vec<String> =
             after.iter().filter(|id| !self.responds(**id)).map(MemberId::to_string).collect();
         if (after.len() - silent.len()) * 2 > after.len() {
             return Ok(());
         }
-        Err(format!(
+        Err(Invalid(format!(
             "without master {leaves} there would be no majority: of {} remaining voters, these do not respond: {}. \
              Start them, or remove them first",
             after.len(),
             silent.join(", ")
-        ))
+        )))
     }
 }
