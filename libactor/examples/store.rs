@@ -78,7 +78,11 @@ impl Replica {
 }
 
 /// Sends a request to the first replica that responds.
-async fn ask<M: Request + Clone>(client: &Node, replicas: &[Pid], request: M) -> Result<M::Reply, String> {
+async fn ask<M: Request + Clone>(
+    client: &Node,
+    replicas: &[Pid],
+    request: M,
+) -> Result<M::Reply, Box<dyn Error>> {
     for replica in replicas {
         match client.ask(replica, request.clone(), TIMEOUT).await {
             Ok(response) => return Ok(response),

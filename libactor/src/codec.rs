@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bincode::enc::write::Writer;
-use bincode::error::EncodeError;
+use bincode::error::{DecodeError, EncodeError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -23,6 +23,17 @@ pub(crate) enum EncodeFailure {
     TooLarge,
     /// The type's serialization returned an error.
     Rejected(String),
+}
+
+/// Reason why bytes cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DecodeFailure {
+    /// The bytes are not a value of the expected type.
+    #[error("{0}")]
+    Invalid(DecodeError),
+    /// This many bytes follow the value.
+    #[error("{0} trailing bytes")]
+    Trailing(usize),
 }
 
 /// Capacity up to which the memory for encoded values is kept, in bytes.
@@ -83,17 +94,17 @@ pub(crate) fn with_encoded<T: Serialize, R>(
 }
 
 /// Decodes a value that fills `bytes`.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeFailure> {
     let (value, used) = decode_front(bytes)?;
     if used != bytes.len() {
-        return Err(format!("{} trailing bytes", bytes.len() - used));
+        return Err(DecodeFailure::Trailing(bytes.len() - used));
     }
     Ok(value)
 }
 
 /// Decodes a value from the start of `bytes`. Also returns its length.
-pub(crate) fn decode_front<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), String> {
-    bincode::serde::decode_from_slice(bytes, CONFIG).map_err(|error| error.to_string())
+pub(crate) fn decode_front<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), DecodeFailure> {
+    bincode::serde::decode_from_slice(bytes, CONFIG).map_err(DecodeFailure::Invalid)
 }
 
 #[cfg(test)]
@@ -109,14 +120,14 @@ mod tests {
     #[test]
     fn values_are_decoded_as_they_were_encoded() {
         let value = (7u64, "name".to_owned(), vec![Some(1i32), None]);
-        assert_eq!(decode::<(u64, String, Vec<Option<i32>>)>(&encoded(&value)), Ok(value));
+        assert_eq!(decode::<(u64, String, Vec<Option<i32>>)>(&encoded(&value)).unwrap(), value);
     }
 
     #[test]
     fn trailing_bytes_are_an_error() {
         let mut bytes = encoded(&1u8);
         bytes.extend_from_slice(b"x");
-        assert!(decode::<u8>(&bytes).unwrap_err().contains("1 trailing bytes"));
+        assert!(matches!(decode::<u8>(&bytes), Err(DecodeFailure::Trailing(1))));
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub enum Identity {
 pub struct VerifiedIdentity {
     /// Determines what the sender may do.
     pub role: String,
-    /// Name of the person, framework or program, as it appears in logs. Absent for processes that are known only by their
+    /// Name of the person or program, as it appears in logs. Absent for processes that are known only by their
     /// user.
     pub principal: Option<String>,
     /// The sender's node. Present if a certificate has proven the identity.

@@ -52,7 +52,9 @@
 //! | groups of actors | [`ActorGroup`] |
 //! | time and randomness | [`Clock`], [`Time`], [`Timers`]; [`Random`], [`entropy`](entropy()) |
 //! | HTTP (feature `http`) | [`http`] |
-//! | tokens and passwords | [`login`] |
+//! | the wire protocol of libprocess (feature `libprocess`) | [`libprocess`] |
+//! | encryption, certificates and tokens (feature `tls`) | [`security`], [`login`] |
+//! | names of the program's settings in errors | [`Advice`] |
 //! | metrics and logs | [`Metrics`], [`Timing`], [`log_to_stderr`] |
 //! | observing and dropping messages in tests | [`Filter`] |
 //! | all limits | [`limits`] |
@@ -61,9 +63,16 @@
 //! The node, its connections and the actors of [`Node::spawn_with`] run on one current-thread tokio runtime with a
 //! `LocalSet`, which [`main`](macro@main) and [`run`] provide. Other actors run on the worker threads of the node, if it has
 //! some. No actix `System` or `Arbiter` is needed.
+//!
+//! # Relation to actix
+//! Every actor implements actix's `Actor`, and uses its futures and timers. libactor replaces actix's context,
+//! mailboxes, addresses, threads and supervisor with its own. The README has the details.
 
 #![warn(missing_docs)]
-#![cfg_attr(not(feature = "http"), allow(dead_code, reason = "only pages read some of the state of a node"))]
+#![cfg_attr(
+    not(all(feature = "libprocess", feature = "tls")),
+    allow(dead_code, reason = "only the optional transports use some of the state of a node")
+)]
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
@@ -73,6 +82,7 @@ struct Readme;
 extern crate self as libactor;
 
 mod actor;
+mod advice;
 mod clock;
 mod codec;
 pub mod detect;
@@ -125,12 +135,13 @@ pub use {actix, serde};
 
 pub use actor::{Answer, Behavior, Context, Install, Me, OnExited, Receive, Reply, TimerHandle};
 pub use actor::{LocalAddress, LocalSendError};
+pub use advice::Advice;
 pub use clock::{Clock, Sleep};
 pub use entropy::entropy;
 pub use error::{AskError, BindError, SendError, SpawnError};
 pub use filter::{Delivery, Filter, Verdict};
 pub use group::ActorGroup;
-#[cfg(feature = "http")]
+#[cfg(feature = "libprocess")]
 pub use http::libprocess;
 #[cfg(feature = "http")]
 pub use http::{HttpBody, HttpRequest, HttpResponse};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Default capacity of an actor's mailbox, in deliveries: enough for a burst of a few thousand agents.
+/// Default capacity of an actor's mailbox, in deliveries: enough for a burst of a few thousand nodes.
 pub const MAILBOX_CAPACITY: usize = 16_384;
 /// Maximum number of deliveries that an actor handles before timers and sockets are polled.
 pub const MAX_DELIVERIES_PER_TURN: usize = 128;
@@ -94,7 +94,7 @@ pub const DETECT_ADDRESSES: usize = 64;
 /// Maximum number of nodes that a detector watches in addition to the configured ones: twice the size of any
 /// usual group.
 pub const DETECT_MEMBERS: usize = 16;
-/// Maximum number of actors that can subscribe to the leader: more than a cluster has agents and frameworks.
+/// Maximum number of actors that can subscribe to the leader: more than a large cluster has nodes.
 /// Others get a single response.
 pub const DETECT_WATCHERS: usize = 131_072;
 /// First delay between attempts to watch a node; doubled up to [`DETECT_RETRY_MAX`] and reduced by a random
@@ -117,7 +117,7 @@ pub const DETECT_REFRESH: Duration = Duration::from_secs(60);
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 /// Maximum total size of all HTTP request bodies in memory, in bytes; further requests get status 503.
 pub const HTTP_BODIES_BYTES: usize = 256 << 20;
-/// Maximum number of HTTP connections: enough for as many schedulers and tools, and leaves half of all
+/// Maximum number of HTTP connections: enough for as many clients and tools, and leaves half of all
 /// connections to nodes.
 pub const HTTP_CONNECTIONS: usize = 8192;
 /// Maximum size of an HTTP request's head, in bytes. Cookies can be long; Mesos accepts 80 KiB.
@@ -151,8 +151,7 @@ pub const BULK_CHUNKS: u64 = 2;
 /// Size up to which a shared body has a `Content-Length`, in bytes, if it is complete before the first head
 /// is sent.
 pub const SHARED_SMALL_BYTES: usize = 1 << 20;
-/// Maximum size of a shared body, in bytes: four times the state of a cluster of 50,000 agents and 250,000
-/// tasks.
+/// Maximum size of a shared body, in bytes: four times the state of a large cluster (50,000 hosts) as JSON.
 pub const SHARED_BODY_BYTES: usize = 2 << 30;
 /// Maximum total size of all shared bodies of a process that have readers, in bytes.
 pub const SHARED_BODIES_BYTES: usize = 4 << 30;

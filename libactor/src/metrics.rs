@@ -9,7 +9,7 @@ use crate::Timing;
 use crate::limits::MAX_METRICS;
 use crate::sync::lock;
 
-/// The metrics of a node. Clones refer to the same set. Names are paths: `master/tasks_running`.
+/// The metrics of a node. Clones refer to the same set. Names are paths: `store/keys`.
 #[derive(Clone, Default)]
 pub struct Metrics(Arc<Mutex<BTreeMap<String, Metric>>>);
 

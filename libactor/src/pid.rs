@@ -14,7 +14,7 @@ use crate::actor::ActorEntry;
 /// Maximum length of an actor's name, in bytes.
 pub const MAX_NAME_BYTES: usize = 255;
 
-/// The address of an actor, in the text form of libprocess: `master@10.0.0.1:5050`, `slave(1)@[::1]:5051`.
+/// The address of an actor, in the text form of libprocess: `store@10.0.0.1:5050`, `worker(1)@[::1]:5051`.
 #[derive(Clone)]
 pub struct Pid(Arc<PidParts>);
 

@@ -175,7 +175,8 @@ impl PipeReceiver {
         if self.received.len() < end {
             return Ok(None);
         }
-        let message = codec::decode(&self.received[LENGTH_BYTES..end]).map_err(PipeError::Unreadable)?;
+        let message = codec::decode(&self.received[LENGTH_BYTES..end])
+            .map_err(|error| PipeError::Unreadable(error.to_string()))?;
         self.received.advance(end);
         if self.received.is_empty() && self.received.capacity() > 16 * PIPE_READ_BYTES {
             self.received = BytesMut::new();

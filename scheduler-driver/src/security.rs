@@ -22,6 +22,7 @@ impl Policy for SchedulerPolicy {
 
 /// Returns the protection of a scheduler that listens at an address.
 pub(crate) fn of_scheduler(token: Option<Token>, ip: IpAddr) -> Security {
+    access::ADVICE.install();
     let found = token.map_or_else(find_token, |token| Ok(Some(token)));
     let token = found.unwrap_or_else(|problem| {
         tracing::warn!("{problem}");

@@ -201,6 +201,7 @@ impl ClusterThread {
     }
 
     async fn bind(&mut self, address: SocketAddr, delegate: &str) -> Result<Node, ClusterError> {
+        access::ADVICE.install();
         let config = NodeConfig {
             listen: address,
             clock: self.clock.clone(),

@@ -278,7 +278,8 @@ fn deliver<M: Message>(
     origin: Origin,
     _: Option<RemoteReply>,
 ) -> Result<(), Undelivered> {
-    let message = codec::decode::<M>(bytes).map_err(|reason| Undelivered::Undecodable(reason, None))?;
+    let message =
+        codec::decode::<M>(bytes).map_err(|error| Undelivered::Undecodable(error.to_string(), None))?;
     put(mailbox, installed.handler, Incoming { message, origin })
 }
 
@@ -293,7 +294,7 @@ fn deliver_request<M: Request>(
         Ok(message) => {
             put(mailbox, installed.handler, IncomingRequest { message, origin, reply: Reply::remote(reply) })
         }
-        Err(reason) => Err(Undelivered::Undecodable(reason, reply)),
+        Err(error) => Err(Undelivered::Undecodable(error.to_string(), reply)),
     }
 }
 

@@ -20,7 +20,7 @@ struct PageRequest<A: Actor<Context = Context<A>>> {
 }
 
 impl<A: Actor<Context = Context<A>>> Install<A> {
-    /// Serves an HTTP path: `/state` of the actor `master` is served as `/master/state`, with all paths below
+    /// Serves an HTTP path: `/state` of the actor `store` is served as `/store/state`, with all paths below
     /// it that have no route of their own. The handler runs beside the actor, not in it: it sends requests to
     /// the actor or reads data that the actor has published.
     ///

@@ -15,6 +15,9 @@ use super::{ActorEntry, Batch, Context, EXITED, Ending, FINISH, Handlers, Me};
 use crate::incident::Incident;
 use crate::limits::MAX_DELIVERIES_PER_TURN;
 
+/// The message of a panic in the code of an actor.
+struct Panic(String);
+
 thread_local! {
     /// The messages of the current turn. Shared by the actors of a thread, so that idle ones need no memory for it.
     static TURN: Cell<VecDeque<Batch>> = const { Cell::new(VecDeque::new()) };
@@ -47,19 +50,16 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
 
     /// Runs code of the actor. A panic ends this actor only.
     fn guard<T>(&mut self, run: impl FnOnce(&mut A, &mut Context<A>, &Handlers<A>) -> T) -> Option<T> {
-        self.catch(run).map_err(|text| self.fail(format!("panicked: {text}"))).ok()
+        self.catch(run).map_err(|Panic(text)| self.fail(format!("panicked: {text}"))).ok()
     }
 
-    /// Runs code of the actor. The error is the text of a panic.
-    fn catch<T>(
-        &mut self,
-        run: impl FnOnce(&mut A, &mut Context<A>, &Handlers<A>) -> T,
-    ) -> Result<T, String> {
+    /// Runs code of the actor. Returns its panic as an error.
+    fn catch<T>(&mut self, run: impl FnOnce(&mut A, &mut Context<A>, &Handlers<A>) -> T) -> Result<T, Panic> {
         let Self { actor, context, handlers, .. } = self;
         catch_unwind(AssertUnwindSafe(|| run(actor, context, handlers))).map_err(|panic| {
             let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
             let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
-            text.unwrap_or_else(|| "panic without a message".into())
+            Panic(text.unwrap_or_else(|| "panic without a message".into()))
         })
     }
 
@@ -94,7 +94,7 @@ impl<A: Actor<Context = Context<A>>> RunningActor<A> {
                     }
                 }
             });
-            if let Err(text) = result {
+            if let Err(Panic(text)) = result {
                 // The batch whose handler has panicked is still the first one.
                 let message = turn.front().and_then(|batch| entry.accepted.name_of(batch.handler));
                 let during = message.map_or_else(String::new, |name| format!(" while handling '{name}'"));

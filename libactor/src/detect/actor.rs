@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use tokio::sync::watch;
 
-use super::{Address, Detector, Input, Leader, LeaderAnnouncement, Output, Watch};
+use super::{Address, Detector, Input, Leader, LeaderAnnouncement, Output, ResolveError, Watch};
 use crate::shell::{self, Accept, Edge, ShellHandle};
 use crate::{Me, Node, Pid, SpawnError, entropy};
 
@@ -93,12 +93,12 @@ impl Accept<LeaderAnnouncement, Detector> for DetectorEdge {
 ///
 /// # Cancel safety
 /// The future can be dropped at any time.
-pub async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, String> {
+pub async fn resolve(address: &Address) -> Result<Vec<SocketAddr>, ResolveError> {
     if let Some(ip) = address.ip() {
         return Ok(vec![SocketAddr::new(ip, address.port)]);
     }
     let result = tokio::net::lookup_host((address.host.as_str(), address.port)).await;
-    let mut addresses: Vec<SocketAddr> = result.map_err(|error| error.to_string())?.collect();
+    let mut addresses: Vec<SocketAddr> = result?.collect();
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.dedup();
     Ok(addresses)

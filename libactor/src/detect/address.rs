@@ -1,15 +1,17 @@
 //! Addresses of nodes in text form.
 
 use std::fmt;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use crate::limits::DETECT_ADDRESSES;
 
 /// Maximum length of a host name, in bytes. Source: RFC 1035.
 const MAX_HOST_BYTES: usize = 253;
 
-/// Address of a node: `host:port`, `ip:port` or `[v6]:port`. A name before it, as in `master@host:port`, is
+/// Address of a node: `host:port`, `ip:port` or `[v6]:port`. A name before it, as in `leader@host:port`, is
 /// ignored, because the group announces which actor leads. Host names are resolved again at each attempt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
@@ -96,6 +98,17 @@ impl fmt::Display for Address {
         } else {
             write!(f, "{}:{}", self.host, self.port)
         }
+    }
+}
+
+/// The error of the system's resolver for a host name.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ResolveError(Arc<io::Error>);
+
+impl From<io::Error> for ResolveError {
+    fn from(error: io::Error) -> Self {
+        Self(Arc::new(error))
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::announced_leader::AnnouncedLeader;
 use super::watched_node::{WatchPhase, WatchedNode};
-use super::{Address, Leader, LeaderAnnouncement};
+use super::{Address, Leader, LeaderAnnouncement, ResolveError};
 use crate::limits::{DETECT_ADDRESSES, DETECT_MEMBERS, DETECT_RESOLVE};
 use crate::{Machine, Pid, Random, Time};
 
@@ -30,7 +30,7 @@ pub enum Input {
         /// Index from the output.
         index: u64,
         /// Addresses of the node, best first, or the reason for the failure.
-        result: Result<Vec<SocketAddr>, String>,
+        result: Result<Vec<SocketAddr>, ResolveError>,
     },
 }
 
@@ -170,7 +170,7 @@ impl Detector {
         &mut self,
         now: Time,
         index: u64,
-        result: Result<Vec<SocketAddr>, String>,
+        result: Result<Vec<SocketAddr>, ResolveError>,
         out: &mut Vec<Output>,
     ) {
         let Some(node) = self.nodes.get_mut(&index) else { return };

@@ -40,15 +40,15 @@
 //!     Leader(LeaderAnnouncement),
 //! }
 //!
-//! struct AgentHost {
+//! struct WorkerHost {
 //!     detector: Detector,
 //!     leader: Option<Leader>,
 //! }
 //!
-//! impl AgentHost {
+//! impl WorkerHost {
 //!     fn new(seed: u64, now: Time) -> Self {
-//!         let masters = Address::list("10.0.0.1:5050,10.0.0.2:5050").expect("the addresses are valid");
-//!         Self { detector: Detector::new("masters", masters, seed, now), leader: None }
+//!         let members = Address::list("10.0.0.1:5050,10.0.0.2:5050").expect("the addresses are valid");
+//!         Self { detector: Detector::new("members", members, seed, now), leader: None }
 //!     }
 //!
 //!     /// Handles a message. Exits are passed to both machines, as `Input::Exited`.
@@ -78,7 +78,7 @@
 //!                 Output::Watch { to } => send(&to, Message::Watch(Watch)),
 //!                 Output::Link { pid: _ } | Output::Unlink { pid: _ } => { /* cx.link(&pid), cx.unlink(&pid) */ }
 //!                 Output::Resolve { .. } => unreachable!("IP addresses are not resolved"),
-//!                 // Pass it to the other machine: `agent::core::Input::MasterDetected`.
+//!                 // Pass it to the other machine as one of its inputs.
 //!                 Output::Detected(leader) => self.leader = leader,
 //!             }
 //!         }
@@ -86,11 +86,11 @@
 //! }
 //!
 //! let now = Time::default();
-//! let mut host = AgentHost::new(1, now);
+//! let mut host = WorkerHost::new(1, now);
 //! let mut sent = Vec::new();
 //! host.tick(now, &mut |to, _| sent.push(to.clone()));
 //! assert_eq!(sent.len(), 2);
-//! let leader: Pid = "master@10.0.0.2:5050".parse().unwrap();
+//! let leader: Pid = "leader@10.0.0.2:5050".parse().unwrap();
 //! let announcement = LeaderAnnouncement { epoch: 3, leader: Some(leader.clone()), members: Vec::new() };
 //! host.message(now, sent[1].clone(), Message::Leader(announcement), &mut |_, _| {});
 //! assert_eq!(host.leader, Some(Leader { pid: leader, epoch: 3 }));
@@ -115,7 +115,7 @@ use serde::{Deserialize, Serialize};
 use crate::Pid;
 
 pub use actor::{local_ip_towards, resolve, spawn};
-pub use address::{Address, AddressError};
+pub use address::{Address, AddressError, ResolveError};
 pub use announcer::{Announcer, AnnouncerHandle, AnnouncerInput, AnnouncerOutput, spawn_announcer};
 pub use detector::{Detector, Input, Output};
 

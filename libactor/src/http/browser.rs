@@ -10,6 +10,7 @@ use hyper::{HeaderMap, Method, Uri};
 
 use super::StatusCode;
 use super::head::RequestError;
+use crate::Advice;
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
@@ -32,18 +33,19 @@ impl BrowserAccess {
         if !is_browser(headers) {
             return Ok(());
         }
+        let hosts_setting = Advice::current().browser_hosts_setting;
         let host = uri.authority().map(|authority| authority.as_str()).or_else(|| text(headers, &HOST));
         let host = host.unwrap_or_default();
         if !host.is_empty() && !self.allows_host(host) {
             let name = name_of(host);
             return forbidden(format!(
-                "Browsers cannot use this node as '{name}': if this is one of its names, add it to --http_browser_hosts, \
+                "Browsers cannot use this node as '{name}': if this is one of its names, add it to {hosts_setting}, \
                  or use its IP address"
             ));
         }
         match text(headers, &ORIGIN) {
             Some(origin) if !self.allows_origin(origin, host) => forbidden(format!(
-                "Pages of {origin} cannot send requests to this node: add their host to --http_browser_hosts to allow it"
+                "Pages of {origin} cannot send requests to this node: add their host to {hosts_setting} to allow it"
             )),
             // Browsers state the origin of every request that is not a plain GET or HEAD.
             Some(_) => Ok(()),
@@ -59,9 +61,8 @@ impl BrowserAccess {
         if !foreign || (reads && (link || self.jsonp)) {
             return Ok(());
         }
-        forbidden(
-            "Pages of other sites cannot use this node; --http_jsonp lets them read its state".to_owned(),
-        )
+        let setting = Advice::current().jsonp_setting;
+        forbidden(format!("Pages of other sites cannot use this node; {setting} lets them read its state"))
     }
 
     /// Whether browsers can use this node as `HOST[:PORT]`.

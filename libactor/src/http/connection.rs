@@ -190,7 +190,7 @@ impl HttpIo {
         }
         if let Some(end) = end_of_head(&self.buffer, searched) {
             self.blank = 0;
-            if libprocess_message(&self.buffer[..end]).is_some() {
+            if cfg!(feature = "libprocess") && libprocess_message(&self.buffer[..end]).is_some() {
                 self.has_message = true;
                 return self.rejected();
             }

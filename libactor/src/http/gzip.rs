@@ -101,7 +101,7 @@ pub(crate) fn pieces(mut plain: SharedReader) -> Arc<Chunks> {
             match stored {
                 Ok(None) => pieces.end(Ok(())),
                 Ok(more) => encoder = more,
-                Err(error) => pieces.end(Err(error.to_string())),
+                Err(error) => pieces.end(Err(error)),
             }
         }
     });

@@ -41,6 +41,7 @@ mod event_streams;
 mod forward;
 mod gzip;
 mod head;
+#[cfg(feature = "libprocess")]
 pub mod libprocess;
 mod limits;
 mod lists;

@@ -96,15 +96,28 @@ pub fn unescape_invalid(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// Parses a duration in the notation of Mesos: `10secs`, `1.5mins`. The errors are those of Mesos where it
-/// has one.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+/// Reason why a query parameter is not a duration. Clients see the texts, which are those of libprocess where
+/// it has one.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum DurationParameterError {
+    #[error("Invalid duration '{0}': expecting a number and a unit, such as 10secs")]
+    NoUnit(String),
+    #[error("Failed to convert '{0}' to number")]
+    Number(String),
+    #[error("Unknown duration unit '{0}': expecting ns, us, ms, secs, mins, hrs, days or weeks")]
+    UnknownUnit(String),
+    #[error("The duration '{0}' is too long")]
+    TooLong(String),
+}
+
+/// Parses a duration in the notation of libprocess: `10secs`, `1.5mins`.
+pub(crate) fn duration(text: &str) -> Result<Duration, DurationParameterError> {
     let is_number = |c: char| c.is_ascii_digit() || c == '.';
     let Some(unit) = text.find(|c| !is_number(c)) else {
-        return Err(format!("Invalid duration '{text}': expecting a number and a unit, such as 10secs"));
+        return Err(DurationParameterError::NoUnit(text.to_owned()));
     };
     let (number, unit) = text.split_at(unit);
-    let number: f64 = number.parse().map_err(|_| format!("Failed to convert '{number}' to number"))?;
+    let number: f64 = number.parse().map_err(|_| DurationParameterError::Number(number.to_owned()))?;
     let seconds = match unit {
         "ns" => 1e-9,
         "us" => 1e-6,
@@ -114,12 +127,10 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         "hrs" => 3600.0,
         "days" => 86_400.0,
         "weeks" => 604_800.0,
-        _ => {
-            let units = "ns, us, ms, secs, mins, hrs, days or weeks";
-            return Err(format!("Unknown duration unit '{unit}': expecting {units}"));
-        }
+        _ => return Err(DurationParameterError::UnknownUnit(unit.to_owned())),
     };
-    Duration::try_from_secs_f64(number * seconds).map_err(|_| format!("The duration '{text}' is too long"))
+    Duration::try_from_secs_f64(number * seconds)
+        .map_err(|_| DurationParameterError::TooLong(text.to_owned()))
 }
 
 #[cfg(test)]
@@ -164,7 +175,7 @@ mod tests {
         assert_eq!(duration("10secs"), Ok(Duration::from_secs(10)));
         assert_eq!(duration("1.5mins"), Ok(Duration::from_secs(90)));
         assert_eq!(duration("0ns"), Ok(Duration::ZERO));
-        assert_eq!(duration("bad"), Err("Failed to convert '' to number".into()));
+        assert_eq!(duration("bad").unwrap_err().to_string(), "Failed to convert '' to number");
         let long = format!("{}weeks", "9".repeat(99));
         for bad in ["10", "secs", "-1secs", "1.2.3secs", "10parsecs", "", &long] {
             assert!(duration(bad).is_err(), "{bad}");

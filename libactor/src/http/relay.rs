@@ -104,17 +104,21 @@ async fn copy(mut body: Incoming, chunks: &mpsc::Sender<io::Result<Bytes>>) {
     {}
 }
 
+#[cfg_attr(not(feature = "tls"), allow(unused_variables, reason = "only TLS needs the node"))]
 async fn connect(node: &Node, target: &RelayTarget<'_>) -> io::Result<Stream> {
     let stream = TcpStream::connect(target.address).await?;
     stream.set_nodelay(true)?;
-    let Some(tls) = node.security().tls() else { return Ok(Stream::Plain(stream)) };
-    let secured = tls.connect_https(stream, node.clock().now()).await?;
-    match secured.peer {
-        Some((_, peer)) if peer.role == target.role && !node.security().is_revoked(&peer.node) => {
-            Ok(Stream::Tls(Box::new(secured.stream)))
+    #[cfg(feature = "tls")]
+    if let Some(tls) = node.security().tls() {
+        let secured = tls.connect_https(stream, node.clock().now()).await?;
+        let peer = secured.peer.map(|peer| peer.identity);
+        if !peer.is_some_and(|peer| peer.role == target.role && !node.security().is_revoked(&peer.node)) {
+            let problem = format!("it has no valid certificate with the role '{}'", target.role);
+            return Err(io::Error::other(problem));
         }
-        _ => Err(io::Error::other(format!("it has no valid certificate with the role '{}'", target.role))),
+        return Ok(Stream::Tls(Box::new(secured.stream)));
     }
+    Ok(Stream::Plain(stream))
 }
 
 struct RelayedBody(BoxStream<'static, io::Result<Bytes>>);

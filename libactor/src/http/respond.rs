@@ -14,6 +14,7 @@ use hyper::{Request, Response};
 use super::serve::HttpServer;
 use super::shared::SharedReader;
 use super::{HttpBody, HttpResponse, Method, StatusCode, StreamBody, gzip, path};
+use crate::Advice;
 use crate::Identity;
 use crate::limits::{GZIP_MIN_BYTES, MAX_JSONP_BYTES, SHARED_CHUNK_BYTES as TURN_BYTES};
 use crate::net::activity::{Activity, RequestGuard};
@@ -42,6 +43,15 @@ fn valid_callback(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.$".contains(&byte))
 }
 
+/// Returns the rejection of a request for JSONP.
+fn jsonp_disabled() -> HttpResponse {
+    let setting = Advice::current().jsonp_setting;
+    let text = format!(
+        "JSONP is disabled, because it lets pages of any site read this node's state: enable it with {setting}"
+    );
+    HttpResponse::text(StatusCode::FORBIDDEN, text)
+}
+
 /// Creates the response that is sent.
 pub(crate) async fn respond(
     server: &HttpServer,
@@ -57,8 +67,7 @@ pub(crate) async fn respond(
         && matches!(response.body, HttpBody::Full(_) | HttpBody::Shared(_))
     {
         if !server.node.http_limits().browsers.jsonp {
-            let text = "JSONP is disabled, because it lets pages of any site read this node's state: enable it with --http_jsonp";
-            response = HttpResponse::text(StatusCode::FORBIDDEN, text);
+            response = jsonp_disabled();
         } else if valid_callback(&callback) {
             response.content_type = "text/javascript".to_owned();
             wrapper = Some(callback);

@@ -19,7 +19,10 @@ use tokio::time::{Instant, timeout};
 use super::connection::HttpIo;
 use super::forward::OriginalClient;
 use super::gzip::{self, DecompressError};
-use super::head::{RequestError, libprocess_message};
+use super::head::RequestError;
+#[cfg(feature = "libprocess")]
+use super::head::libprocess_message;
+#[cfg(feature = "libprocess")]
 use super::libprocess::Inbound;
 use super::respond::{ResponseBody, ResponseOptions, respond};
 use super::stream::Streams;
@@ -68,6 +71,7 @@ impl HttpServer {
         let Sniffed { stream, client: peer, connection } = sniffed;
         let (peer, connection) = (Arc::new(peer), Arc::new(connection));
         let mut buffer = BytesMut::with_capacity(SMALL_FRAME_BYTES);
+        #[cfg_attr(not(feature = "tls"), allow(irrefutable_let_patterns))]
         if let Stream::Plain(socket) = &stream {
             // The next read reports an error again, or the end of the connection.
             let _ = socket.try_read_buf(&mut buffer);
@@ -75,9 +79,12 @@ impl HttpServer {
         let activity = Arc::<Activity>::default();
         let mut next = Some((stream, buffer));
         while let Some((stream, buffer)) = next {
-            next = if libprocess_message(&buffer).is_some() {
-                Inbound::new(&self, &peer, stream, buffer).serve(&connection).await
-            } else if connection.becomes_http(activity.clone()) {
+            #[cfg(feature = "libprocess")]
+            if libprocess_message(&buffer).is_some() {
+                next = Inbound::new(&self, &peer, stream, buffer).serve(&connection).await;
+                continue;
+            }
+            next = if connection.becomes_http(activity.clone()) {
                 let io = HttpIo::new(stream, buffer, activity.clone(), self.limits.clone());
                 Box::pin(self.serve_requests(io, activity.clone(), peer.clone(), &connection)).await
             } else {

@@ -127,7 +127,7 @@ struct ChunkState {
     pieces: Vec<Bytes>,
     bytes: usize,
     /// Set at the end, with the error if the body is incomplete.
-    end: Option<Result<(), String>>,
+    end: Option<io::Result<()>>,
     waiting: Vec<Waker>,
 }
 
@@ -155,7 +155,7 @@ impl Chunks {
         Ok(())
     }
 
-    pub(crate) fn end(&self, end: Result<(), String>) {
+    pub(crate) fn end(&self, end: io::Result<()>) {
         let mut made = lock(&self.made);
         if made.end.is_some() {
             return;
@@ -227,7 +227,7 @@ struct FailOnDrop(Weak<Chunks>);
 impl Drop for FailOnDrop {
     fn drop(&mut self) {
         if let Some(pieces) = self.0.upgrade() {
-            pieces.end(Err("the writer panicked".to_owned()));
+            pieces.end(Err(io::Error::other("the writer panicked")));
         }
     }
 }
@@ -237,7 +237,7 @@ fn make(pieces: Weak<Chunks>, f: impl FnOnce(&mut dyn Write) -> io::Result<()>) 
     let mut writer = ChunkWriter { pieces: pieces.clone(), piece: Vec::new() };
     let written = f(&mut writer).and_then(|()| writer.hand_on());
     if let Some(pieces) = pieces.upgrade() {
-        pieces.end(written.map_err(|error| error.to_string()));
+        pieces.end(written);
     }
 }
 
@@ -257,7 +257,7 @@ impl SharedReader {
         }
         match &made.end {
             Some(Ok(())) => Poll::Ready(None),
-            Some(Err(reason)) => Poll::Ready(Some(Err(io::Error::other(reason.clone())))),
+            Some(Err(reason)) => Poll::Ready(Some(Err(io::Error::other(reason.to_string())))),
             None => {
                 made.wait(cx.waker());
                 Poll::Pending
@@ -277,7 +277,7 @@ impl SharedReader {
             }
             match &made.end {
                 Some(Ok(())) => Poll::Ready(Ok(Some(made.bytes))),
-                Some(Err(reason)) => Poll::Ready(Err(io::Error::other(reason.clone()))),
+                Some(Err(reason)) => Poll::Ready(Err(io::Error::other(reason.to_string()))),
                 None => {
                     made.wait(cx.waker());
                     Poll::Pending

@@ -26,9 +26,9 @@ mod tests {
     #[test]
     fn texts_match_the_test_vectors_of_the_rfc() {
         let base32_vectors = ["", "my", "mzxq", "mzxw6", "mzxw6yq", "mzxw6ytb", "mzxw6ytboi"];
-        for length in 0..=6 {
+        for (length, expected) in base32_vectors.into_iter().enumerate() {
             let bytes = &b"foobar"[..length];
-            assert_eq!(base32(bytes), base32_vectors[length]);
+            assert_eq!(base32(bytes), expected);
         }
     }
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use super::ParseTokenError;
-
 /// Reason for the rejection of a login.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoginError {
@@ -38,4 +36,32 @@ pub enum LoginError {
         /// Time until the next login is checked.
         retry_after: Duration,
     },
+}
+
+/// Error for a text that is not a token. Never contains the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseTokenError {
+    /// There is no text.
+    #[error("the token is empty")]
+    Empty,
+    /// The text has no dots, or too many.
+    #[error("a token has the form <id>.<secret> or <id>.<secret>.<fingerprint>, but this text has {0} parts")]
+    Parts(usize),
+    /// A part has a wrong length, as if it was copied incompletely.
+    #[error(
+        "the {part} of a token has {expected} characters, but this one has {actual}; copy the whole token"
+    )]
+    Length {
+        /// Name of the part.
+        part: &'static str,
+        /// Length of a valid part.
+        expected: usize,
+        /// Length of this part.
+        actual: usize,
+    },
+    /// A part contains other characters than base32.
+    #[error(
+        "the {0} of a token consists of the characters a-z and 2-7, but this one has others; copy the whole token"
+    )]
+    Characters(&'static str),
 }

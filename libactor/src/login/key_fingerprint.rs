@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+#[cfg(feature = "tls")]
 use ring::digest;
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +12,7 @@ pub struct KeyFingerprint([u8; 32]);
 
 impl KeyFingerprint {
     /// Returns the fingerprint of a public key in DER format.
+    #[cfg(feature = "tls")]
     pub fn of(public_key: &[u8]) -> Self {
         let mut hash = [0; 32];
         hash.copy_from_slice(digest::digest(&digest::SHA256, public_key).as_ref());

@@ -1,16 +1,22 @@
 //! Tokens, with which nodes join a closed group and clients log in, and the fingerprints of keys.
 //!
 //! libactor stores no accounts. It asks the program's [`Policy`](crate::security::Policy) for the identity of a client.
+//! Tokens and hashes need the feature `tls`.
 
+#[cfg(feature = "tls")]
 mod encoding;
 mod error;
 mod key_fingerprint;
+#[cfg(feature = "tls")]
 mod secret;
-#[cfg(test)]
+#[cfg(all(test, feature = "tls"))]
 mod tests;
+#[cfg(feature = "tls")]
 mod token;
 
-pub use error::LoginError;
+pub use error::{LoginError, ParseTokenError};
 pub use key_fingerprint::KeyFingerprint;
+#[cfg(feature = "tls")]
 pub use secret::SecretHash;
-pub use token::{Fingerprint, ParseTokenError, Token};
+#[cfg(feature = "tls")]
+pub use token::{Fingerprint, Token};

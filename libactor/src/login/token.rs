@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use ring::{digest, hmac};
 
+use super::ParseTokenError;
 use super::encoding::{base32, is_base32};
 use super::secret::SecretHash;
 use crate::entropy;
@@ -29,34 +30,6 @@ pub struct Token {
 /// Identifies a certificate authority: the first 20 bytes of the SHA-256 of its certificate, in base32.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fingerprint(String);
-
-/// Error for a text that is not a token. Never contains the text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ParseTokenError {
-    /// There is no text.
-    #[error("the token is empty")]
-    Empty,
-    /// The text has no dots, or too many.
-    #[error("a token has the form <id>.<secret> or <id>.<secret>.<fingerprint>, but this text has {0} parts")]
-    Parts(usize),
-    /// A part has a wrong length, as if it was copied incompletely.
-    #[error(
-        "the {part} of a token has {expected} characters, but this one has {actual}; copy the whole token"
-    )]
-    Length {
-        /// Name of the part.
-        part: &'static str,
-        /// Length of a valid part.
-        expected: usize,
-        /// Length of this part.
-        actual: usize,
-    },
-    /// A part contains other characters than base32.
-    #[error(
-        "the {0} of a token consists of the characters a-z and 2-7, but this one has others; copy the whole token"
-    )]
-    Characters(&'static str),
-}
 
 impl Token {
     /// Generates a token. Returns `None` if the operating system provides no randomness.

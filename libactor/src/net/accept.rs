@@ -7,18 +7,22 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
+#[cfg(feature = "tls")]
+use super::encrypted::serve_tls;
 use super::frame::DIAL_MAGIC;
 use super::handshake::PeerCertificate;
-use super::turns::Origin;
 use super::{AcceptedConnection, Stream, inbound};
 use crate::Node;
 use crate::http::HttpServer;
 use crate::incident::Incident;
-use crate::limits::{FIRST_BYTE_TIMEOUT, HANDSHAKE_TIMEOUT, MAX_CONNECTIONS};
-use crate::security::tls::{self, Protocol, Secured};
+use crate::limits::{FIRST_BYTE_TIMEOUT, MAX_CONNECTIONS};
 use crate::security::{RemoteClient, local};
 
-/// Listens with a long backlog: all agents connect to a new master at once, and each dropped attempt costs a second.
+/// First byte of a TLS connection: a handshake record.
+const TLS_FIRST_BYTE: u8 = 0x16;
+
+/// Listens with a long backlog: all nodes connect to a new leader at once, and each dropped attempt costs a
+/// second.
 pub(crate) fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
@@ -50,10 +54,10 @@ pub(crate) async fn accept(node: Node, listener: TcpListener, http: Arc<HttpServ
 }
 
 /// A connection whose protocol is not known yet.
-struct Accepted {
-    stream: TcpStream,
-    address: SocketAddr,
-    connection: AcceptedConnection,
+pub(super) struct Accepted {
+    pub(super) stream: TcpStream,
+    pub(super) address: SocketAddr,
+    pub(super) connection: AcceptedConnection,
 }
 
 /// A connection whose first byte indicates HTTP.
@@ -77,12 +81,12 @@ async fn sniff(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
         Ok(Some(first)) if first == DIAL_MAGIC[0] => {
             Box::pin(inbound::serve(node, Stream::Plain(stream), address, None, connection)).await;
         }
-        Ok(Some(tls::FIRST_BYTE)) => {
+        Ok(Some(TLS_FIRST_BYTE)) => {
             Box::pin(serve_tls(node, Accepted { stream, address, connection }, http)).await
         }
         // HTTP methods start with a letter. An invalid method gets an HTTP error response.
         Ok(Some(first)) if first.is_ascii_alphabetic() => {
-            let client = client_of(&node, &stream, address, &None, false);
+            let client = client_of(&node, &stream, address, None, false);
             Box::pin(http.serve(Sniffed { stream: Stream::Plain(stream), client, connection })).await;
         }
         Ok(Some(_)) => node.report_incident(Incident::BadPreface, &address),
@@ -91,56 +95,19 @@ async fn sniff(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
     }
 }
 
-/// Performs a TLS handshake and serves the protocol within.
-async fn serve_tls(node: Node, accepted: Accepted, http: Arc<HttpServer>) {
-    let Accepted { stream, address, connection } = accepted;
-    let Some(tls) = node.security().tls() else {
-        let about = format_args!("{address} uses TLS, but this node has no certificate");
-        return node.report_incident(Incident::BadPreface, &about);
-    };
-    let (turns, origin) = (&node.connections().handshakes, Origin::Client(address.ip()));
-    let handshake = Box::pin(turns.run(origin, tls.accept(stream, node.clock().now())));
-    let handshake = tokio::select! {
-        handshake = timeout(HANDSHAKE_TIMEOUT, handshake) => handshake,
-        () = connection.must_close() => return node.report_incident(Incident::TooManyConnections, &address),
-    };
-    let Secured { stream, protocol, peer } = match handshake {
-        Ok(Ok(secured)) => secured,
-        Ok(Err(error)) => {
-            let about = format_args!("{address}: TLS: {}", tls::describe(&error));
-            return node.report_incident(Incident::Unauthenticated, &about);
-        }
-        Err(_) => return node.report_incident(Incident::HandshakeTimeout, &address),
-    };
-    if peer.is_some() {
-        connection.certified();
-    }
-    let client = client_of(&node, stream.get_ref().0, address, &peer, true);
-    match protocol {
-        Protocol::Frames => {
-            inbound::serve(node, Stream::Tls(Box::new(stream)), address, peer, connection).await;
-        }
-        Protocol::Join => {
-            let certificate = peer.map(|(certificate, _)| certificate);
-            let joined = node.security().serve_join(stream, client, certificate, node.clock().now());
-            match timeout(HANDSHAKE_TIMEOUT, Box::pin(turns.run(origin, joined))).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%address, %error, "a request for a certificate has failed"),
-                Err(_) => node.report_incident(Incident::HandshakeTimeout, &address),
-            }
-        }
-        Protocol::Http => {
-            http.serve(Sniffed { stream: Stream::Tls(Box::new(stream)), client, connection }).await
-        }
-    }
+/// Closes a connection that starts a TLS handshake.
+#[cfg(not(feature = "tls"))]
+async fn serve_tls(node: Node, accepted: Accepted, _: Arc<HttpServer>) {
+    let about = format_args!("{} uses TLS, but libactor lacks the feature 'tls'", accepted.address);
+    node.report_incident(Incident::BadPreface, &about);
 }
 
 /// Returns what is known about the client of a connection. Open nodes do not need to know its user.
-fn client_of(
+pub(super) fn client_of(
     node: &Node,
     stream: &TcpStream,
     address: SocketAddr,
-    peer: &PeerCertificate,
+    peer: Option<&PeerCertificate>,
     is_encrypted: bool,
 ) -> RemoteClient {
     let is_closed = node.security().policy().is_some();
@@ -149,7 +116,7 @@ fn client_of(
     RemoteClient {
         address,
         is_encrypted,
-        certificate: peer.as_ref().map(|(_, certified)| certified.clone()),
+        certificate: peer.map(|peer| peer.identity.clone()),
         user: owner.map(|owner| owner.user),
         socket: owner.map(|owner| owner.inode),
     }

@@ -73,7 +73,7 @@ pub(crate) fn may_claim(
 /// The kernel does not report the owners of sockets.
 pub(crate) fn owner_of(socket: SocketAddr, other: SocketAddr) -> io::Result<Option<SocketOwner>> {
     thread_local! {
-        /// Opening a socket takes longer than a request, and a new master gets thousands of connections at once.
+        /// Opening a socket takes longer than a request, and a new leader gets thousands of connections at once.
         static NETLINK: Cell<Option<OwnedFd>> = const { Cell::new(None) };
     }
     let netlink = NETLINK.take().map_or_else(open, Ok)?;

@@ -12,9 +12,9 @@ use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::Rejection;
 use crate::codec;
 use crate::limits::{MAX_BODY_BYTES, MAX_FRAME_BYTES};
+use crate::{Advice, Rejection};
 
 /// Magic of the dialing side.
 pub(crate) const DIAL_MAGIC: [u8; 8] = *b"\x93lactor\n";
@@ -74,7 +74,8 @@ pub(crate) enum ConnectionError {
     #[error("the peer claims the address {0} of another process")]
     ForgedAddress(SocketAddr),
     #[error(
-        "the peer accepts only encrypted connections: remove --insecure, or give this node a certificate"
+        "the peer accepts only encrypted connections: remove {}, or give this node a certificate",
+        Advice::current().open_setting
     )]
     TlsRequired,
     #[error("TLS handshake failed: {0}")]
@@ -84,7 +85,9 @@ pub(crate) enum ConnectionError {
     #[error("no certificate: {0}")]
     Join(String),
     #[error(
-        "the peer is on another host and does not encrypt its connections: start it without --insecure, or this process with --insecure"
+        "the peer is on another host and does not encrypt its connections: start it without {setting}, \
+         or this process with {setting}",
+        setting = Advice::current().open_setting
     )]
     Unprotected,
     #[error("the certificate of the peer is revoked")]
@@ -213,7 +216,7 @@ pub(crate) fn open(frame: &[u8]) -> Result<(Head, &[u8]), ConnectionError> {
         [TELL, 1, from @ ..=MAX_SHORT, to @ ..=MAX_SHORT, message @ ..=MAX_SHORT, ..] => {
             (Head::Tell { from: Some(from.into()), to: to.into(), message: message.into() }, 5)
         }
-        _ => codec::decode_front(frame).map_err(ConnectionError::BadFrame)?,
+        _ => codec::decode_front(frame).map_err(|error| ConnectionError::BadFrame(error.to_string()))?,
     };
     Ok((head, &frame[used..]))
 }

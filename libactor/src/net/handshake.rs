@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
+#[cfg(feature = "tls")]
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::frame::{self, ACCEPT_MAGIC, ConnectionError, DIAL_MAGIC, LOGIN_MAGIC, TLS_MAGIC};
@@ -13,8 +14,13 @@ use crate::limits::{HANDSHAKE_TIMEOUT, MAX_LOGIN_BYTES};
 use crate::security::{CertifiedIdentity, HeldAddress, Policy, local};
 use crate::{Identity, Node};
 
-/// Certificate of a peer, and the identity in it.
-pub(crate) type PeerCertificate = Option<(CertificateDer<'static>, CertifiedIdentity)>;
+/// Verified certificate of a peer.
+pub(crate) struct PeerCertificate {
+    /// The certificate in DER format.
+    #[cfg(feature = "tls")]
+    pub(crate) der: CertificateDer<'static>,
+    pub(crate) identity: CertifiedIdentity,
+}
 
 /// A peer that has completed its handshake.
 pub(super) struct Peer {
@@ -32,7 +38,7 @@ pub(super) async fn shake_hands(
     node: &Node,
     stream: &mut Stream,
     socket: SocketAddr,
-    certificate: &PeerCertificate,
+    certificate: Option<&PeerCertificate>,
     connection: &AcceptedConnection,
 ) -> Option<Peer> {
     let handshake = tokio::select! {
@@ -74,7 +80,7 @@ async fn identify(
     node: &Node,
     stream: &mut Stream,
     socket: SocketAddr,
-    certificate: &PeerCertificate,
+    certificate: Option<&PeerCertificate>,
 ) -> Result<Peer, ConnectionError> {
     let (magic, claimed) = frame::read_preface(&[DIAL_MAGIC, LOGIN_MAGIC], stream).await?;
     let login = if magic == LOGIN_MAGIC { Some(read_login(stream).await?) } else { None };
@@ -82,7 +88,7 @@ async fn identify(
         None => (Identity::Trusted, false),
         Some(policy) => {
             let certified =
-                certificate.as_ref().map(|(_, certified)| certified.verified(is_at(socket, claimed)));
+                certificate.map(|certificate| certificate.identity.verified(is_at(socket, claimed)));
             identity(node, policy.as_ref(), stream, socket, certified, login.as_deref())?
         }
     };
@@ -94,7 +100,7 @@ async fn identify(
         let held = node.security().hold_address(claimed, name, is_proven);
         held.ok_or(ConnectionError::ForgedAddress(claimed))
     };
-    let held = certificate.as_ref().map(|(_, certified)| hold(&certified.node)).transpose()?;
+    let held = certificate.map(|certificate| hold(&certificate.identity.node)).transpose()?;
     Ok(Peer { address: claimed, identity, is_logged_in, held })
 }
 
@@ -126,6 +132,7 @@ fn identity(
         let is_revoked = node.security().rejects(&certified);
         return if is_revoked { Err(ConnectionError::Revoked) } else { Ok((certified, false)) };
     }
+    #[cfg(feature = "tls")]
     if let Stream::Tls(_) = stream {
         return Err(ConnectionError::Join("the peer has no certificate".to_owned()));
     }
@@ -136,7 +143,7 @@ fn identity(
     }
     // A node without certificate has found that its cluster is open, or has not contacted it yet.
     match user {
-        Some(user) if local::is_trusted_user(user) && node.security().tls().is_none() => {
+        Some(user) if local::is_trusted_user(user) && node.security().certified_identity().is_none() => {
             Ok((Identity::Trusted, false))
         }
         _ => Err(ConnectionError::TlsRequired),
@@ -149,16 +156,17 @@ fn has_own_address(
     stream: &Stream,
     socket: SocketAddr,
     claimed: SocketAddr,
-    certificate: &PeerCertificate,
+    #[cfg_attr(not(feature = "tls"), allow(unused_variables))] certificate: Option<&PeerCertificate>,
 ) -> bool {
     // A node never connects to itself, and trusts messages from its own address.
     if node.is_own_address(claimed) {
         return false;
     }
     // The kernel knows the owners of local addresses.
-    if let Some((certificate, _)) = certificate
+    #[cfg(feature = "tls")]
+    if let Some(certificate) = certificate
         && !is_at(socket, claimed)
-        && !crate::security::names_address(certificate, claimed.ip())
+        && !crate::security::names_address(&certificate.der, claimed.ip())
     {
         return false;
     }

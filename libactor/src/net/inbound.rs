@@ -52,10 +52,12 @@ pub(crate) async fn serve(
     node: Node,
     mut stream: Stream,
     socket: SocketAddr,
-    certificate: PeerCertificate,
+    certificate: Option<PeerCertificate>,
     connection: AcceptedConnection,
 ) {
-    let Some(peer) = shake_hands(&node, &mut stream, socket, &certificate, &connection).await else { return };
+    let Some(peer) = shake_hands(&node, &mut stream, socket, certificate.as_ref(), &connection).await else {
+        return;
+    };
     let Peer { address: remote, identity, is_logged_in, held } = peer;
     let security = node.security().clone();
     let _logged_in = is_logged_in.then(|| security.logged_in(remote));

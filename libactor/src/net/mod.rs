@@ -18,6 +18,8 @@ pub(crate) mod claims;
 mod connections;
 mod delivery;
 mod dial;
+#[cfg(feature = "tls")]
+mod encrypted;
 pub(crate) mod frame;
 mod handshake;
 mod inbound;
@@ -30,6 +32,8 @@ mod writer;
 
 pub(crate) use accept::{Sniffed, accept, listen};
 pub(crate) use connections::{AcceptedConnection, Connections};
+#[cfg(feature = "tls")]
+pub(crate) use handshake::PeerCertificate;
 pub(crate) use outbox::{Limit, Outbox, Refused};
 pub(crate) use peer::Peer;
 pub(crate) use room::FrameRoom;

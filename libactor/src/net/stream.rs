@@ -7,25 +7,30 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+#[cfg(feature = "tls")]
 use tokio_rustls::TlsStream;
 
+#[cfg(feature = "tls")]
 type Tls = TlsStream<TcpStream>;
 
 /// Connection to a node or an HTTP client.
 pub(crate) enum Stream {
     Plain(TcpStream),
+    #[cfg(feature = "tls")]
     Tls(Box<Tls>),
 }
 
 /// Receiving half of a connection.
 pub(crate) enum StreamReader {
     Plain(OwnedReadHalf),
+    #[cfg(feature = "tls")]
     Tls(tokio::io::ReadHalf<Box<Tls>>),
 }
 
 /// Sending half of a connection.
 pub(crate) enum StreamWriter {
     Plain(OwnedWriteHalf),
+    #[cfg(feature = "tls")]
     Tls(tokio::io::WriteHalf<Box<Tls>>),
 }
 
@@ -34,6 +39,7 @@ impl Stream {
     pub(crate) fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(stream) => stream,
+            #[cfg(feature = "tls")]
             Self::Tls(stream) => stream.get_ref().0,
         }
     }
@@ -44,6 +50,7 @@ impl Stream {
                 let (read, write) = stream.into_split();
                 (StreamReader::Plain(read), StreamWriter::Plain(write))
             }
+            #[cfg(feature = "tls")]
             Self::Tls(stream) => {
                 let (read, write) = tokio::io::split(stream);
                 (StreamReader::Tls(read), StreamWriter::Tls(write))
@@ -70,6 +77,7 @@ macro_rules! read {
             ) -> Poll<io::Result<()>> {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
+                    #[cfg(feature = "tls")]
                     Self::Tls(stream) => end_of_tls(Pin::new(stream).poll_read(cx, buffer)),
                 }
             }
@@ -87,6 +95,7 @@ macro_rules! write {
             ) -> Poll<io::Result<usize>> {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
+                    #[cfg(feature = "tls")]
                     Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
                 }
             }
@@ -98,6 +107,7 @@ macro_rules! write {
             ) -> Poll<io::Result<usize>> {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
+                    #[cfg(feature = "tls")]
                     Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
                 }
             }
@@ -109,6 +119,7 @@ macro_rules! write {
             fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
+                    #[cfg(feature = "tls")]
                     Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
                 }
             }
@@ -116,6 +127,7 @@ macro_rules! write {
             fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
                 match self.get_mut() {
                     Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
+                    #[cfg(feature = "tls")]
                     Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
                 }
             }

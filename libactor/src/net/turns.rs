@@ -1,6 +1,6 @@
 //! Limits the CPU time that handshakes take from established connections.
 //!
-//! All connections of a node share one thread. Thousands of TLS handshakes at once, as after the election of a master, would
+//! All connections of a node share one thread. Thousands of TLS handshakes at once, as after the election of a leader, would
 //! otherwise delay every message by seconds, including the heartbeats that prevent the next election.
 
 use std::future::poll_fn;

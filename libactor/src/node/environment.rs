@@ -8,6 +8,7 @@ use std::str::FromStr;
 use super::{Node, NodeConfig};
 use crate::BindError;
 use crate::limits::MAX_WORKERS;
+#[cfg(feature = "tls")]
 use crate::security::Security;
 
 /// An environment variable with an invalid value.
@@ -49,12 +50,24 @@ impl NodeConfig {
     /// # Errors
     /// A variable is not valid, or the directory cannot be used.
     pub fn from_environment() -> Result<Self, BindError> {
-        let mut config = Self::read(variable, Ipv4Addr::LOCALHOST.into())?;
-        if let Some(directory) = cluster_directory() {
-            let address = config.advertise.unwrap_or(config.listen).ip();
-            config.security = Security::of_cluster(Path::new(&directory), address)?;
+        let config = Self::read(variable, Ipv4Addr::LOCALHOST.into())?;
+        match cluster_directory() {
+            Some(directory) => config.in_cluster(Path::new(&directory)),
+            None => Ok(config),
         }
-        Ok(config)
+    }
+
+    #[cfg(feature = "tls")]
+    fn in_cluster(self, directory: &Path) -> Result<Self, BindError> {
+        let address = self.advertise.unwrap_or(self.listen).ip();
+        Ok(Self { security: Security::of_cluster(directory, address)?, ..self })
+    }
+
+    #[cfg(not(feature = "tls"))]
+    fn in_cluster(self, directory: &Path) -> Result<Self, BindError> {
+        let value = directory.display().to_string();
+        let expected = "no value, because libactor lacks the feature 'tls'";
+        Err(EnvironmentError { name: "LIBACTOR_CLUSTER", value, expected }.into())
     }
 
     /// Returns the default configuration with only the addresses of [`NodeConfig::from_environment`]. Without `LIBPROCESS_IP`,

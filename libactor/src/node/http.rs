@@ -4,6 +4,7 @@ use std::sync::{Arc, RwLock};
 
 use super::{Node, NodeConfig};
 use crate::http::{HttpLimits, HttpRequest, HttpResponse};
+#[cfg(feature = "libprocess")]
 use crate::libprocess::Receivers;
 use crate::sync::{read, write};
 
@@ -12,6 +13,7 @@ type HttpAuthorizer = Arc<dyn Fn(&HttpRequest) -> Option<HttpResponse> + Send + 
 
 pub(super) struct HttpHooks {
     delegate: RwLock<Option<String>>,
+    #[cfg(feature = "libprocess")]
     libprocess: Receivers,
     authorize: RwLock<Option<HttpAuthorizer>>,
 }
@@ -19,7 +21,12 @@ pub(super) struct HttpHooks {
 impl HttpHooks {
     pub(super) fn new(config: &NodeConfig) -> Self {
         let delegate = RwLock::new(config.delegate.clone());
-        Self { delegate, libprocess: Receivers::default(), authorize: RwLock::default() }
+        Self {
+            delegate,
+            #[cfg(feature = "libprocess")]
+            libprocess: Receivers::default(),
+            authorize: RwLock::default(),
+        }
     }
 }
 
@@ -29,6 +36,7 @@ impl Node {
         *write(&self.0.hooks.delegate) = Some(actor.to_owned());
     }
 
+    #[cfg(feature = "libprocess")]
     pub(crate) fn libprocess_receivers(&self) -> &Receivers {
         &self.0.hooks.libprocess
     }

@@ -72,7 +72,7 @@ pub struct NodeConfig {
     #[cfg(feature = "http")]
     pub http: HttpLimits,
     /// Actor that serves HTTP paths that do not start with the name of an actor: `/state` becomes
-    /// `/master/state`.
+    /// `/store/state` if the delegate is `store`.
     #[cfg(feature = "http")]
     pub delegate: Option<String>,
     /// Content of `/version`.

@@ -150,7 +150,8 @@ impl Node {
             self.send_to(to.address(), &outgoing).await.map_err(|rejected| rejected.of(to))?;
         }
         let body = answer.await.unwrap_or_else(|_| Err(AskError::Lost(to.clone())))?;
-        codec::decode(&body).map_err(|reason| AskError::Undecodable { pid: to.clone(), reason })
+        codec::decode(&body)
+            .map_err(|error| AskError::Undecodable { pid: to.clone(), reason: error.to_string() })
     }
 
     /// Handles a response, whose receiver may no longer wait.

@@ -17,9 +17,9 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use super::authority::{Subject, fingerprint_of};
 use super::certificate::{NodeKey, names_host};
 use super::{Authority, NodeCertificate, NodeRole, RemoteClient, SecurityError, local, tls};
-use crate::Time;
 use crate::limits::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT};
 use crate::login::{Fingerprint, KeyFingerprint};
+use crate::{Advice, Time};
 
 /// Maximum size of a message, in bytes.
 const MAX_BYTES: u32 = 64 << 10;
@@ -48,7 +48,7 @@ pub enum Admitted {
     Yes {
         /// Role of the node.
         role: String,
-        /// Name of the person or framework that uses the node.
+        /// Name of the person or program that uses the node.
         principal: Option<String>,
         /// ID of the login with which the node joins. The certificate is rejected when the login is no longer valid.
         login: Option<String>,
@@ -180,7 +180,8 @@ impl Office {
         let mut names =
             NameRequest { role: role.clone(), key: fingerprint_of(&public_key), source, names: requested };
         if login.is_some() {
-            // People and frameworks serve no HTTPS. Masters only check the addresses at which they listen.
+            // A node that joins with a login is a client and serves no HTTPS. Its peers only check the address
+            // at which it listens, so it needs no host names.
             names.names.retain(|name| name.parse::<IpAddr>().is_ok());
         }
         if let Some((_, certificate)) = &renewed {
@@ -214,11 +215,7 @@ impl Office {
     ///
     /// # Errors
     /// The owners of the names are not known yet.
-    async fn refuse_names(
-        &self,
-        request: &mut NameRequest,
-        own: Option<&NodeCertificate>,
-    ) -> Result<Vec<RefusedName>, String> {
+    async fn refuse_names(&self, request: &mut NameRequest, own: Option<&NodeCertificate>) -> NameCheck {
         let source = request.source.to_string();
         let own = own.filter(|_| !local::is_local(request.source));
         let names = &mut request.names;
@@ -325,7 +322,7 @@ fn log_refused(refused: &[RefusedName]) {
         tracing::warn!(
             name,
             reason,
-            "the certificate of this node lacks a name: clients cannot use it for HTTPS, and masters reject a node that \
+            "the certificate of this node lacks a name: clients cannot use it for HTTPS, and peers reject a node that \
              advertises it as its address"
         );
     }
@@ -364,10 +361,8 @@ async fn exchange(
     let stream = TcpStream::connect(address).await.map_err(failed)?;
     if fingerprint.is_none() && !local::is_trusted_listener(address) {
         let problem = match node.token {
-            Some(_) => "the token does not name the cluster's authority; copy the whole token",
-            None => {
-                "this node needs a token to join; 'meseta token create' on the host of a master creates one"
-            }
+            Some(_) => "the token does not name the cluster's authority; copy the whole token".to_owned(),
+            None => format!("this node needs a token to join; {}", Advice::current().token_source),
         };
         return Err(SecurityError::Rejected(format!("{address}: {problem}")));
     }

@@ -18,6 +18,8 @@
 //!
 //! [`Security::of_cluster`] is the simplest way to close a node: all nodes with the same directory trust one another.
 //!
+//! Without the feature `tls`, every node is open.
+//!
 //! | module | contents |
 //! |---|---|
 //! | [`Authority`], [`NodeCertificate`] | certificates, and the identity in them |
@@ -29,21 +31,37 @@
 //! | `files`, `private_file` | certificates and keys in files |
 
 mod addresses;
+#[cfg(feature = "tls")]
 mod authority;
+#[cfg(feature = "tls")]
 mod certificate;
+mod certified;
+#[cfg(feature = "tls")]
 mod cluster;
+#[cfg(feature = "tls")]
+mod credentials;
+#[cfg(feature = "tls")]
 mod files;
+#[cfg(feature = "tls")]
 pub mod join;
 pub(crate) mod local;
 mod policy;
 mod private_file;
 mod state;
+#[cfg(feature = "tls")]
 pub(crate) mod tls;
 
 pub(crate) use addresses::HeldAddress;
+#[cfg(feature = "tls")]
 pub use authority::Authority;
+#[cfg(feature = "tls")]
+pub use certificate::NodeCertificate;
+#[cfg(feature = "tls")]
 pub(crate) use certificate::names_address;
-pub use certificate::{CertifiedIdentity, NodeCertificate};
+pub use certified::CertifiedIdentity;
+#[cfg(feature = "tls")]
+pub use credentials::NodeRole;
+#[cfg(feature = "tls")]
 pub use files::{
     PemSections, read_authority, read_certificate, read_pem, write_authority, write_certificate,
 };
@@ -52,7 +70,8 @@ pub(crate) use policy::Forbidden;
 pub use policy::{Exchange, HttpHead};
 pub use policy::{Policy, RemoteClient};
 pub use private_file::{open_private, write_private};
-pub use state::{NodeRole, Revocations, Security};
+pub use state::{Revocations, Security};
+#[cfg(feature = "tls")]
 pub use tls::HttpsCertificate;
 
 /// Error of certificates and their use.

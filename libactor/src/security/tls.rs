@@ -22,9 +22,8 @@ use super::certificate::invalid;
 use super::{CertifiedIdentity, NodeCertificate, SecurityError};
 use crate::Time;
 use crate::login::Fingerprint;
+use crate::net::PeerCertificate;
 
-/// First byte of a TLS connection: a handshake record.
-pub(crate) const FIRST_BYTE: u8 = 0x16;
 /// Domain of the names that only authorities assign.
 pub(super) const RESERVED_DOMAIN: &str = ".libactor.internal";
 /// DNS name in the certificates of all nodes. Peers check it instead of the address, which can change.
@@ -77,8 +76,8 @@ impl fmt::Debug for HttpsCertificate {
 pub(crate) struct Secured {
     pub(crate) stream: TlsStream<TcpStream>,
     pub(crate) protocol: Protocol,
-    /// Certificate of the peer in DER format, and the identity in it.
-    pub(crate) peer: Option<(CertificateDer<'static>, CertifiedIdentity)>,
+    /// Certificate of the peer, if it has presented one.
+    pub(crate) peer: Option<PeerCertificate>,
 }
 
 /// TLS with the certificate of a node.
@@ -153,10 +152,7 @@ impl Tls {
 }
 
 /// Returns the certificate of a peer and the identity in it. TLS does not check the time when a session is resumed.
-fn identify(
-    chain: Option<&[CertificateDer<'_>]>,
-    now: Time,
-) -> io::Result<Option<(CertificateDer<'static>, CertifiedIdentity)>> {
+fn identify(chain: Option<&[CertificateDer<'_>]>, now: Time) -> io::Result<Option<PeerCertificate>> {
     let Some(certificate) = chain.and_then(<[_]>::first) else { return Ok(None) };
     let Some(identity) = CertifiedIdentity::of_certificate(certificate) else { return Ok(None) };
     if identity.has_expired(now) {
@@ -166,7 +162,7 @@ fn identify(
         let expired = rustls::Error::InvalidCertificate(expired);
         return Err(io::Error::new(io::ErrorKind::InvalidData, expired));
     }
-    Ok(Some((certificate.clone().into_owned(), identity)))
+    Ok(Some(PeerCertificate { der: certificate.clone().into_owned(), identity }))
 }
 
 /// Explains a failed handshake, if the peer's certificate is not valid at the time of this host.

@@ -121,7 +121,7 @@ async fn jsonp_wraps_json_if_it_is_enabled() {
         .await;
         let rejected = get(&closed, "/a/json?jsonp=cb", "").await;
         assert_eq!(rejected.status, 403);
-        assert!(rejected.text().contains("--http_jsonp"), "{}", rejected.text());
+        assert!(rejected.text().contains("BrowserAccess::jsonp"), "{}", rejected.text());
         closed.shutdown().await;
         let browsers = BrowserAccess { jsonp: true, ..BrowserAccess::default() };
         let node = node(HttpLimits { browsers, ..HttpLimits::default() }, |all| {

@@ -280,7 +280,7 @@ async fn pages_of_other_sites_cannot_send_requests() {
         assert_eq!(ask(&node, request(&node.address().to_string())).await.status, 200);
         let rejected = ask(&node, request("evil.example")).await;
         assert_eq!(rejected.status, 403);
-        assert!(rejected.text().contains("--http_browser_hosts"), "{}", rejected.text());
+        assert!(rejected.text().contains("BrowserAccess::hosts"), "{}", rejected.text());
         node.shutdown().await;
     })
     .await;

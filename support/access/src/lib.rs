@@ -19,6 +19,7 @@
 
 pub mod acls;
 pub mod action;
+mod advice;
 pub mod change;
 pub mod decision;
 pub mod endpoint;
@@ -33,6 +34,7 @@ mod tokens;
 
 pub use acls::Acls;
 pub use action::{Action, ActionKind};
+pub use advice::ADVICE;
 pub use decision::{Decision, Reason, decide};
 pub use endpoint::Requirement;
 pub use level::{Level, Subject};

@@ -63,7 +63,7 @@ fn input(words: &[&str]) -> Input {
         "resolved" => Input::Resolved {
             index: words[1].parse().unwrap(),
             result: match words.get(2) {
-                Some(&"error") => Err("no such host".to_owned()),
+                Some(&"error") => Err(std::io::Error::other("no such host").into()),
                 found => Ok(list(found.unwrap_or(&"")).iter().map(|node| node.parse().unwrap()).collect()),
             },
         },
