@@ -24,6 +24,7 @@
 pub mod acls;
 pub mod action;
 pub mod audit;
+mod advice;
 pub mod change;
 pub mod credentials;
 pub mod decision;
@@ -42,6 +43,7 @@ mod tokens;
 
 pub use acls::Acls;
 pub use action::{Action, ActionKind};
+pub use advice::ADVICE;
 pub use decision::{Decision, Reason, decide};
 pub use endpoint::Requirement;
 pub use level::{Level, Subject};
