@@ -1,4 +1,5 @@
-//! Records the time of the build, and the commit from which the program is built, if the sources are in a git repository.
+//! Records the time of the build, and the commit from which the program is built, if the sources are in a git
+//! repository.
 //! `SOURCE_DATE_EPOCH` sets another time, for reproducible builds.
 //!
 //! Also lists the files of the web interface, which become a part of the program.

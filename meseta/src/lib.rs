@@ -1,8 +1,8 @@
 //! Meseta, a cluster manager: master, agent, local cluster and command line in one program.
 //!
-//! This crate joins the commands for users (`cli`) and the commands of the daemons (`daemon`), and adds what the
-//! build provides: the version and the files of the web interface. A program with allocators or sorters of its
-//! own passes them to [`main`].
+//! This crate joins the commands for users (`cli`) and the commands of the daemons (`daemon`), and adds what
+//! the build provides: the version and the files of the web interface. A program with allocators or sorters
+//! of its own passes them to [`main`].
 
 mod version;
 mod web;

@@ -40,7 +40,8 @@ fn command<T: Args>(name: &'static str) -> Command {
     T::augment_args(Command::new(name))
 }
 
-/// Runs a command that [`add_commands`] has added, and prints its error. Returns `None` for any other command.
+/// Runs a command that [`add_commands`] has added, and prints its error. Returns `None` for any other
+/// command.
 pub fn run(line: &CommandLine, program: &Program) -> Option<ExitCode> {
     let path: Vec<&str> = line.path().iter().map(String::as_str).collect();
     let arguments = line.arguments();

@@ -19,7 +19,8 @@ use executor::command::ProcessContext;
 use crate::discovery::BECOME_HAPROXY;
 use crate::process::journal;
 
-/// Runs the helper that the arguments name, without the name of the program. Returns `None` if they name none.
+/// Runs the helper that the arguments name, without the name of the program. Returns `None` if they name
+/// none.
 ///
 /// Every task starts some of these processes, so they are recognized without the tree of commands.
 pub fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {

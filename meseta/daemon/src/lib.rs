@@ -14,8 +14,8 @@
 //! | `helpers` | the processes that daemons start, such as `meseta launch` |
 //! | `commands` | adds all these commands to the tree of the command line, and runs them |
 //!
-//! A program calls [`run_helper`] first. Then it builds its tree of commands with [`add_commands`], and offers
-//! the command line to [`run`].
+//! A program calls [`run_helper`] first. Then it builds its tree of commands with [`add_commands`], and
+//! offers the command line to [`run`].
 
 #![allow(unreachable_pub, reason = "in a program, `pub` marks what a module offers to the others")]
 

@@ -155,8 +155,8 @@ pub struct SchedulerFlags {
 }
 
 impl SchedulerFlags {
-    /// Runs the scheduler until a signal ends it. If the masters run one and no flag of the daemon is set, the
-    /// command is the plural of `job`, and lists the jobs.
+    /// Runs the scheduler until a signal ends it. If the masters run one and no flag of the daemon is set,
+    /// the command is the plural of `job`, and lists the jobs.
     ///
     /// # Errors
     /// The masters run a scheduler themselves, reject the login, or cannot be reached.

@@ -1,11 +1,12 @@
-//! The audit log: one JSON object per line for each change that a client requests, and for each request that is rejected.
+//! The audit log: one JSON object per line for each change that a client requests, and for each request that
+//! is rejected.
 //!
 //! ```json
 //! {"time":1798044407.5,"client":"10.0.0.9:41000","principal":"alice","role":"viewer","method":"POST","path":"/teardown","call":null,"status":403}
 //! ```
 //!
-//! Calls of schedulers and executors other than their subscriptions are not logged: there are thousands per second, and the
-//! subscription says who makes them.
+//! Calls of schedulers and executors other than their subscriptions are not logged: there are thousands per
+//! second, and the subscription says who makes them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -28,7 +29,8 @@ use crate::realm::Realm;
 
 /// Size from which on the log continues in a new file, in bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
-/// Minimum time between two lines about the input of one principal to containers. Browsers send a request per key.
+/// Minimum time between two lines about the input of one principal to containers. Browsers send a request per
+/// key.
 const INPUT_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of rotated files: `audit.log.1` is the newest.
 const ROTATED_FILES: u32 = 4;
@@ -104,7 +106,8 @@ impl AuditLog {
         });
     }
 
-    /// Records the decision about a request for a certificate, which is the login of a node or a scheduler driver.
+    /// Records the decision about a request for a certificate, which is the login of a node or a scheduler
+    /// driver.
     pub fn record_join(&self, client: SocketAddr, decision: &Admitted, now: Time) {
         let rejection = AuditRecord {
             time: seconds(now),

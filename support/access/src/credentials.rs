@@ -50,8 +50,8 @@ struct Mistake {
     problem: String,
 }
 
-/// Reads the file of `--credentials` or `--http_credentials`, given as `/PATH` or `file:///PATH`. Logs a warning if other
-/// users can access it.
+/// Reads the file of `--credentials` or `--http_credentials`, given as `/PATH` or `file:///PATH`. Logs a
+/// warning if other users can access it.
 ///
 /// # Errors
 /// See [`CredentialsError`].

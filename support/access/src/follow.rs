@@ -14,8 +14,8 @@ use crate::{AccessState, AccessToken};
 /// Time until the next check if no token expires sooner.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Keeps the accounts and the revocations of a node current, on the thread of the runtime, until the node shuts
-/// down. The state may lack valid tokens until `complete` resolves.
+/// Keeps the accounts and the revocations of a node current, on the thread of the runtime, until the node
+/// shuts down. The state may lack valid tokens until `complete` resolves.
 pub fn follow(
     node: &Node,
     accounts: Arc<Accounts>,

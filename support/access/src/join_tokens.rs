@@ -16,7 +16,8 @@ use crate::messages::{AGENT, MASTER};
 /// File with the generation of the tokens. Without it, they are the first ones.
 const GENERATION: &str = "join_generation";
 
-/// Tokens with which nodes of other hosts join. They follow from the key of the authority, so every master knows them.
+/// Tokens with which nodes of other hosts join. They follow from the key of the authority, so every master
+/// knows them.
 #[derive(Clone, Debug)]
 pub struct JoinTokens {
     pub agent: Token,

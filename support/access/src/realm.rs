@@ -41,7 +41,8 @@ impl Realm {
                 | "authority" | "favicon.ico",
                 ..,
             ] => None,
-            // These endpoints reject anonymous clients themselves. An open realm must not grant sessions for the others.
+            // These endpoints reject anonymous clients themselves. An open realm must not grant sessions for
+            // the others.
             ["ui", "api", "login" | "link", ..] => None,
             ["ui", "api", ..] => Some(Self::ReadOnly),
             ["ui" | "index.html", ..] => None,

@@ -85,8 +85,8 @@ struct DevicePermissions {
     mknod: Option<bool>,
 }
 
-/// Returns the paths in `--allowed_devices`, separated by commas. Mesos has a JSON format, which also limits the
-/// access.
+/// Returns the paths in `--allowed_devices`, separated by commas. Mesos has a JSON format, which also limits
+/// the access.
 fn device_paths(text: &str) -> Result<String> {
     if !text.trim_start().starts_with('{') {
         return Ok(text.to_owned());

@@ -26,8 +26,8 @@ pub struct GpuFlags {
 }
 
 impl GpuFlags {
-    /// Returns the GPUs that the agent offers. There are none if the isolator `gpu/nvidia` is disabled, because
-    /// containers could then use each other's GPUs.
+    /// Returns the GPUs that the agent offers. There are none if the isolator `gpu/nvidia` is disabled,
+    /// because containers could then use each other's GPUs.
     ///
     /// # Errors
     /// A selected GPU cannot be used.

@@ -1,7 +1,8 @@
 //! The work directory in which an agent lives.
 //!
-//! A work directory contains the ID of its agent. If somebody copies the directory, only one of the two may continue as
-//! that agent: the one that is in use, otherwise the one that is started first. The other starts as a new agent.
+//! A work directory contains the ID of its agent. If somebody copies the directory, only one of the two may
+//! continue as that agent: the one that is in use, otherwise the one that is started first. The other starts
+//! as a new agent.
 //!
 //! | work directory | agent |
 //! |---|---|
@@ -80,8 +81,8 @@ impl Claim {
         written.map_err(|error| anyhow!("cannot write {}: {error}", path.display()))
     }
 
-    /// Locks the runtime directory for this agent, which would otherwise kill the containers of another one that uses it.
-    /// The lock ends with the returned value.
+    /// Locks the runtime directory for this agent, which would otherwise kill the containers of another one
+    /// that uses it. The lock ends with the returned value.
     ///
     /// # Errors
     /// Another agent uses the directory or has running containers in it, or it cannot be written.
@@ -105,8 +106,8 @@ impl Claim {
     }
 }
 
-/// Decides whether the agent continues as the one that has left its state in this work directory, which this process has
-/// locked. If not, its state is set aside.
+/// Decides whether the agent continues as the one that has left its state in this work directory, which this
+/// process has locked. If not, its state is set aside.
 ///
 /// # Errors
 /// The state cannot be set aside.
@@ -171,8 +172,8 @@ fn lock_original(id: &str, original: &Path, work_dir: &Path) -> Original {
     }
 }
 
-/// Returns a path as the agent sees it that was last started in the work directory, or in its original. That agent may have
-/// another mount namespace.
+/// Returns a path as the agent sees it that was last started in the work directory, or in its original. That
+/// agent may have another mount namespace.
 fn path_in_previous_process(path: &Path, work_dir: &Path) -> Option<PathBuf> {
     let pid: u32 = fs::read_to_string(work_dir.join(PROCESS_FILE_NAME)).ok()?.parse().ok()?;
     Some(Path::new(&format!("/proc/{pid}/root")).join(path.strip_prefix("/").ok()?))
@@ -185,7 +186,8 @@ fn is_locked(directory: &Path) -> bool {
 
 /// Renames the state of another agent. Returns the new names.
 fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>> {
-    // With the records of the provisioner, this agent would remove the networks, volumes and Docker containers of the other one.
+    // With the records of the provisioner, this agent would remove the networks, volumes and Docker
+    // containers of the other one.
     let copied = [checkpoint::directory(work_dir), runtime_dir.to_owned(), provisioner::records(work_dir)];
     let mut backups = Vec::new();
     for path in copied.iter().filter(|path| path.starts_with(work_dir) && path.exists()) {
@@ -200,7 +202,8 @@ fn set_aside(work_dir: &Path, runtime_dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(backups)
 }
 
-/// Locks the directory that a flag names, because this agent cannot share it with another one. The lock ends with the returned value.
+/// Locks the directory that a flag names, because this agent cannot share it with another one. The lock ends
+/// with the returned value.
 ///
 /// # Errors
 /// Another agent uses the directory, or it cannot be written.

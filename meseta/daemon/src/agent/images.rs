@@ -75,8 +75,8 @@ enum UserNamespaceMode {
 }
 
 impl ImageFlags {
-    /// Returns the settings of the provisioner. `isolation` is the value of `--isolation`, and `stall_timeout`
-    /// the time after which a download without data fails.
+    /// Returns the settings of the provisioner. `isolation` is the value of `--isolation`, and
+    /// `stall_timeout` the time after which a download without data fails.
     ///
     /// # Errors
     /// A file that a flag names is not valid.

@@ -1,4 +1,5 @@
-//! Flags of Mesos that agents do not need or do not support, and names of isolators that have another one here.
+//! Flags of Mesos that agents do not need or do not support, and names of isolators that have another one
+//! here.
 
 use crate::flags::MesosFlag;
 use crate::flags::parsers::Names;

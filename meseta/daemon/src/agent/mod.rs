@@ -275,7 +275,8 @@ fn listen_config(flags: &AgentFlags, masters: &[Address]) -> Result<ListenConfig
     let masters: Vec<String> = masters.iter().map(ToString::to_string).collect();
     let mut listen = ListenConfig::new(&flags.address, flags.port, &masters)?;
     flags.http.apply(&mut listen.http);
-    // The final policy needs a key from the work directory. This one reports invalid flags before that is created.
+    // The final policy needs a key from the work directory. This one reports invalid flags before that is
+    // created.
     listen.policy = flags.logins.policy(|| Ok(LoginRules::new("agent")))?;
     listen.https = flags.logins.https_certificate()?;
     Ok(listen)

@@ -67,7 +67,8 @@ impl RecoveryFlags {
     /// # Errors
     /// The checkpoint cannot be opened, or is damaged although `--strict` is set.
     pub fn open_checkpoint(&self, work_dir: &Path) -> Result<OpenCheckpoint> {
-        // With --strict=false the operator expects damage, so a journal that was closed cleanly is inspected too.
+        // With --strict=false the operator expects damage, so a journal that was closed cleanly is inspected
+        // too.
         let inspect = |directory: &Path| journal::inspect("agent", directory, !self.strict);
         Ok(DiskStore::open_verified(&checkpoint::directory(work_dir), self.strict, &inspect)?)
     }
@@ -110,7 +111,8 @@ impl<'a> PreviousExecutors<'a> {
         (reconnects && !rebooted && !executors.is_empty()).then_some(Self { agent, executors })
     }
 
-    /// Checks that the work directory has not moved: the executors, their cgroups and their sandboxes have its path.
+    /// Checks that the work directory has not moved: the executors, their cgroups and their sandboxes have
+    /// its path.
     ///
     /// # Errors
     /// It was at another path.

@@ -96,7 +96,8 @@ impl AgentSecurityFlags {
     }
 }
 
-/// Uses the certificate that the agent got before, and renews it in time. Follows the tokens and revoked nodes of the cluster.
+/// Uses the certificate that the agent got before, and renews it in time. Follows the tokens and revoked
+/// nodes of the cluster.
 ///
 /// # Errors
 /// The certificate cannot be read.
@@ -106,7 +107,8 @@ pub fn keep_certificate(
     work_dir: &Path,
     mut master: watch::Receiver<Option<Leader>>,
 ) -> Result<()> {
-    // An expired certificate explains why the agent cannot log in, and is valid again if a wrong clock is corrected.
+    // An expired certificate explains why the agent cannot log in, and is valid again if a wrong clock is
+    // corrected.
     if let Some(certificate) = read_certificate(&security_directory(work_dir)?)? {
         node.security().set_certificate(certificate)?;
     }

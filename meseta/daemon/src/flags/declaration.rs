@@ -130,8 +130,8 @@ impl Flag {
         self.kind != FlagKind::Secret && self.field().and_then(placeholder) == Some("FILE")
     }
 
-    /// Checks a value and returns it. Switches and durations are returned in Mesos's notation, in which clients
-    /// of `/flags` expect them.
+    /// Checks a value and returns it. Switches and durations are returned in Mesos's notation, in which
+    /// clients of `/flags` expect them.
     ///
     /// # Errors
     /// Describes the expected value.

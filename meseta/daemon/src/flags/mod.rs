@@ -1,13 +1,14 @@
 //! Reads the flags of `master`, `agent` and `local` from all sources that Mesos has.
 //!
 //! A daemon defines its flags as a struct that derives [`clap::Args`], and reads them only from that struct.
-//! [`FlagValues::load`] collects a value for each flag, and remembers its origin. The first source that sets a
-//! flag wins: the command line, the environment (`MESOS_<NAME>`), a TOML file, a directory with one file per
-//! flag (such as `/etc/mesos-master/`), and last the default. A value `file:///path` is read from that file.
-//! [`FlagValues::parse`] then turns the values into arguments, from which clap fills the struct.
+//! [`FlagValues::load`] collects a value for each flag, and remembers its origin. The first source that sets
+//! a flag wins: the command line, the environment (`MESOS_<NAME>`), a TOML file, a directory with one file
+//! per flag (such as `/etc/mesos-master/`), and last the default. A value `file:///path` is read from that
+//! file. [`FlagValues::parse`] then turns the values into arguments, from which clap fills the struct.
 //!
-//! Flags of Mesos that Meseta does not need are accepted, and those that it does not support are rejected with
-//! advice ([`MesosFlag`]). Nothing is ignored silently: [`FlagValues::warnings`] lists what has no effect.
+//! Flags of Mesos that Meseta does not need are accepted, and those that it does not support are rejected
+//! with advice ([`MesosFlag`]). Nothing is ignored silently: [`FlagValues::warnings`] lists what has no
+//! effect.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! The files that the start script of Mesos's packages reads besides the directories of flags: `/etc/default/mesos*` with shell
-//! variables, and those in `/etc/mesos`.
+//! The files that the start script of Mesos's packages reads besides the directories of flags:
+//! `/etc/default/mesos*` with shell variables, and those in `/etc/mesos`.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

@@ -114,8 +114,8 @@ impl fmt::Debug for SecretText {
     }
 }
 
-/// The path of a file with secrets, optionally after `file://`. Unlike other values, it is not replaced by the
-/// content of the file, which would then appear in logs and pages.
+/// The path of a file with secrets, optionally after `file://`. Unlike other values, it is not replaced by
+/// the content of the file, which would then appear in logs and pages.
 #[derive(Clone, Debug)]
 pub struct SecretFile(String);
 

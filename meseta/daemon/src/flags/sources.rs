@@ -8,7 +8,8 @@ use super::error::FlagError;
 use super::origin::Origin;
 use super::values::{FlagValues, read_value};
 
-/// Prefix of environment variables that set flags. The rest of the name may be in upper or lower case, as in Mesos.
+/// Prefix of environment variables that set flags. The rest of the name may be in upper or lower case, as in
+/// Mesos.
 const VARIABLE_PREFIX: &str = "MESOS_";
 
 /// Variables with the prefix that Mesos's packages, images and executors set, and that are not flags.
@@ -47,7 +48,8 @@ const TLS_VARIABLES: [(&str, &str); 2] = [("CERT_FILE", "https_certificate"), ("
 /// Prefixes of the variables for TLS. Source: Mesos, where the second one is deprecated.
 const TLS_PREFIXES: [&str; 2] = ["LIBPROCESS_SSL_", "SSL_"];
 
-/// Returns advice if a variable for TLS, named without its prefix, is not understood or requests something that is missing.
+/// Returns advice if a variable for TLS, named without its prefix, is not understood or requests something
+/// that is missing.
 fn tls_problem(name: &str, value: &str) -> Option<&'static str> {
     const VERSIONS: &str = "TLS 1.2 and 1.3 are always served, and no other versions; unset it";
     let is_on = matches!(value, "1" | "true");
@@ -63,7 +65,8 @@ fn tls_problem(name: &str, value: &str) -> Option<&'static str> {
         "ENABLE_TLS_V1_2" => (!is_on).then_some(VERSIONS),
         "CIPHERS" | "ECDH_CURVES" => (value != "auto")
             .then_some("Ciphers and curves are fixed, and all have forward secrecy; unset it"),
-        // In Mesos, these only configure the verification that is rejected above. OpenSSL itself reads SSL_CERT_DIR.
+        // In Mesos, these only configure the verification that is rejected above. OpenSSL itself reads
+        // SSL_CERT_DIR.
         "CA_FILE"
         | "CA_DIR"
         | "VERIFY_DEPTH"
@@ -79,7 +82,8 @@ fn tls_problem(name: &str, value: &str) -> Option<&'static str> {
 
 const CLIENT_CERTIFICATES: &str = "HTTP clients log in with passwords or tokens, and nodes always have certificates of the cluster; unset it";
 
-/// Flags that may be directories with one file per attribute or resource. Source: Mesosphere's packages of Mesos.
+/// Flags that may be directories with one file per attribute or resource. Source: Mesosphere's packages of
+/// Mesos.
 const DIRECTORY_FLAGS: [&str; 2] = ["attributes", "resources"];
 
 /// Ends of the names of files that package managers and editors leave beside a configuration file.
@@ -108,13 +112,14 @@ const BACKUP_SUFFIXES: &[&str] = &[
 pub struct FlagSources {
     /// Environment variables by name.
     pub environment: BTreeMap<String, String>,
-    /// Directories with one file per flag, in the order in which they are read. Missing directories are skipped, and
+    /// Directories with one file per flag, in the order in which they are read. Missing directories are
+    /// skipped, and
     /// `--flags_dir` replaces them all.
     pub directories: Vec<PathBuf>,
     /// TOML file that is read if it exists. `--config` replaces it.
     pub config_file: Option<PathBuf>,
-    /// Whether the command is a daemon, whose environment is made for it: unknown variables are probably mistakes, and those
-    /// of libprocess apply.
+    /// Whether the command is a daemon, whose environment is made for it: unknown variables are probably
+    /// mistakes, and those of libprocess apply.
     pub is_daemon: bool,
     /// The directory with `mesos/` and `default/mesos*`. `--flags_dir` replaces these too.
     pub etc: Option<PathBuf>,

@@ -116,8 +116,8 @@ impl FlagValues {
         explained.into()
     }
 
-    /// Returns all values, including the defaults, in the order of their names. Secrets are left out, and so are
-    /// the flags of Mesos without a function, whose values may be secrets too.
+    /// Returns all values, including the defaults, in the order of their names. Secrets are left out, and so
+    /// are the flags of Mesos without a function, whose values may be secrets too.
     pub fn public(&self) -> impl Iterator<Item = &FlagValue> {
         let values = self.values.values();
         values.filter(|value| value.flag.field().is_some() && value.flag.kind != FlagKind::Secret)
@@ -264,7 +264,8 @@ impl FlagValues {
     }
 }
 
-/// Returns the file that a value refers to. As in Mesos, resources and ACLs may also be the plain path of a file.
+/// Returns the file that a value refers to. As in Mesos, resources and ACLs may also be the plain path of a
+/// file.
 fn value_file<'a>(flag: &Flag, value: &'a str) -> Option<&'a Path> {
     match flag.kind {
         // The value of an unsupported flag is not needed, and its file may not be readable.

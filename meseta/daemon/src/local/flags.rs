@@ -21,8 +21,8 @@ use crate::scheduler::EmbeddedSchedulerFlags;
 const DEFAULT_PORT: u16 = 5050;
 /// Maximum number of agents: more would need too many file descriptors for one process. Not in Mesos.
 const MAX_AGENTS: u64 = 1000;
-/// Default log level with `--run`. It hides the messages that libactor drops, because at the end of a task some
-/// are sent to actors that have just stopped.
+/// Default log level with `--run`. It hides the messages that libactor drops, because at the end of a task
+/// some are sent to actors that have just stopped.
 const TASK_LOG_LEVEL: &str = "WARNING,libactor::incident=error";
 
 /// Run a whole cluster in one process, and optionally a task.

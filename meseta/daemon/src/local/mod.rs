@@ -40,7 +40,8 @@ fn serve(values: &FlagValues, program: &Program) -> Result<ExitCode> {
     let info = ProcessInfo::new(values, flags.log_output.file("local"));
     let directory = ClusterDirectory::new(flags.work_dir.clone())?;
     let start = LocalCluster::start(&flags, listen, directory.work_dir.path(), &info, &log, program);
-    // In both cases, the handlers are installed first, so that a signal during the start leaves nothing behind.
+    // In both cases, the handlers are installed first, so that a signal during the start leaves nothing
+    // behind.
     process::block_on(async {
         let Some(command) = &flags.task.run else {
             let terminate = TerminationSignals::listen()?;
@@ -65,8 +66,8 @@ fn serve(values: &FlagValues, program: &Program) -> Result<ExitCode> {
     })
 }
 
-/// Waits for a signal that ends the cluster. SIGHUP ends it if its terminal was closed, and otherwise reopens the
-/// log file.
+/// Waits for a signal that ends the cluster. SIGHUP ends it if its terminal was closed, and otherwise reopens
+/// the log file.
 async fn wait_for_end(mut terminate: TerminationSignals, mut hangup: HangupSignal, log: &LogControl) {
     let has_terminal = io::stdin().is_terminal() && !hangup.is_ignored();
     loop {

@@ -45,7 +45,8 @@ impl TokenAdmission {
         Self { authority, master: Arc::default(), knows_tokens: Arc::default(), files, audit }
     }
 
-    /// Also admits nodes with the tokens in the registry of this master, and lets it decrypt the secrets there.
+    /// Also admits nodes with the tokens in the registry of this master, and lets it decrypt the secrets
+    /// there.
     pub fn use_registry(&self, master: &GroupHandle) {
         master.set_authority(Fingerprint::of_certificate(self.authority.certificate()));
         if let Some(key) = SealingKey::derive(&self.authority.key(), SECRETS_KEY) {

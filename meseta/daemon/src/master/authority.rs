@@ -25,16 +25,17 @@ const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for a master to send the authority.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same if this master creates a new authority unless there is one already. It must not start much later because of masters
-/// that are not running.
+/// The same if this master creates a new authority unless there is one already. It must not start much later
+/// because of masters that are not running.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(300);
 /// Number of times that the first master asks the others before it creates a new authority.
 const SEARCH_ATTEMPTS: u32 = 3;
 /// Number of failed attempts after which a message is logged.
 const ATTEMPTS_BEFORE_WARNING: u32 = 20;
 
-/// Gives a master its certificate, and lets it issue those of others. The first master of a cluster creates the authority, and
-/// the others get it from that one. Returns the admission of other nodes, unless the cluster is open.
+/// Gives a master its certificate, and lets it issue those of others. The first master of a cluster creates
+/// the authority, and the others get it from that one. Returns the admission of other nodes, unless the
+/// cluster is open.
 ///
 /// # Errors
 /// Another master rejects this one, or a file cannot be read or written.
@@ -97,8 +98,8 @@ pub async fn protect(
     Ok(Some(admission))
 }
 
-/// Returns the authority of the cluster. The first master creates it, unless another one has it: the first one may have lost its
-/// work directory.
+/// Returns the authority of the cluster. The first master creates it, unless another one has it: the first
+/// one may have lost its work directory.
 async fn find_authority(
     node: &Node,
     hostname: &str,

@@ -1,4 +1,5 @@
-//! Compares the flags of a master with the cluster that it belongs to. Where they differ, the cluster is right.
+//! Compares the flags of a master with the cluster that it belongs to. Where they differ, the cluster is
+//! right.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,8 +17,8 @@ use super::membership::{Bootstrap, Membership, format_members};
 /// Time without a leader after which a warning is logged. Elections are shorter.
 const LEADERLESS_WARNING_DELAY: Duration = Duration::from_secs(2);
 
-/// Logs each change of the leader, and with the first leader the differences between flags and cluster. Returns only if the
-/// work directory belongs to another cluster than the flags describe.
+/// Logs each change of the leader, and with the first leader the differences between flags and cluster.
+/// Returns only if the work directory belongs to another cluster than the flags describe.
 pub async fn watch_leadership(
     node: &Node,
     handle: &GroupHandle,
@@ -77,8 +78,8 @@ async fn check(
     Ok(())
 }
 
-/// Detects a work directory of another cluster: none of the other masters in `--peers` is a member of the directory's
-/// cluster.
+/// Detects a work directory of another cluster: none of the other masters in `--peers` is a member of the
+/// directory's cluster.
 fn reject_foreign_cluster(membership: &Membership, status: &Status) -> Result<()> {
     let Bootstrap::NewCluster(peers) = &membership.bootstrap else { return Ok(()) };
     let mut others = peers.iter().filter(|(id, _)| **id != status.id).peekable();
@@ -95,8 +96,8 @@ fn reject_foreign_cluster(membership: &Membership, status: &Status) -> Result<()
     )
 }
 
-/// Fails if another process with the same ID answers at the registered address of this master: two masters that vote under
-/// one ID could elect two leaders.
+/// Fails if another process with the same ID answers at the registered address of this master: two masters
+/// that vote under one ID could elect two leaders.
 pub async fn reject_duplicate(node: &Node, id: MemberId, registered: Option<&String>) -> Result<()> {
     let Some(address) = registered else { return Ok(()) };
     let own = node.address();
@@ -117,8 +118,8 @@ async fn resolve(address: &str) -> Option<SocketAddr> {
     addresses.first().copied()
 }
 
-/// Returns warnings for the operator. `own` is the address of this master, `registered` the resolved address that the cluster
-/// has for it.
+/// Returns warnings for the operator. `own` is the address of this master, `registered` the resolved address
+/// that the cluster has for it.
 fn warnings(
     quorum: Option<usize>,
     membership: &Membership,

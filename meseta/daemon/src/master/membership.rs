@@ -22,7 +22,8 @@ use crate::flags::parsers::{duration, items};
 use crate::flags::{InvalidFlag, invalid};
 use crate::node::listen::ListenConfig;
 
-/// With a shorter timeout, a busy disk or a thread that waits for a CPU would look like a failed leader. Not in Mesos.
+/// With a shorter timeout, a busy disk or a thread that waits for a CPU would look like a failed leader. Not
+/// in Mesos.
 const MIN_ELECTION_TIMEOUT: Duration = Duration::from_millis(50);
 /// Not in Mesos.
 const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -138,8 +139,8 @@ impl Membership {
         self.id.unwrap_or(MemberId(1))
     }
 
-    /// Makes the advertised address of this master agree with `--peers`, where the other masters look for it. If the master
-    /// listens on all addresses, the one in `--peers` is advertised.
+    /// Makes the advertised address of this master agree with `--peers`, where the other masters look for it.
+    /// If the master listens on all addresses, the one in `--peers` is advertised.
     ///
     /// # Errors
     /// The address in `--peers` can't be resolved, belongs to another host, or differs from the flags.

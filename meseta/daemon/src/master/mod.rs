@@ -237,8 +237,8 @@ async fn wait_for_end(
     }
 }
 
-/// Transfers the leadership to another master, if this one leads. The others would otherwise notice its end only after the
-/// election timeout.
+/// Transfers the leadership to another master, if this one leads. The others would otherwise notice its end
+/// only after the election timeout.
 async fn hand_over(handle: &GroupHandle) {
     if *handle.leadership().borrow() == Leadership::Leading {
         // The master shuts down in any case.

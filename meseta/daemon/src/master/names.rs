@@ -1,5 +1,5 @@
-//! Decides which host names and addresses a certificate may contain: those of masters and of other agents are refused. Otherwise,
-//! a node could pose as their HTTPS server.
+//! Decides which host names and addresses a certificate may contain: those of masters and of other agents are
+//! refused. Otherwise, a node could pose as their HTTPS server.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,7 +1,8 @@
-//! `meseta masters repair`: replaces the damaged work directory of a master by an empty one, which the other masters fill.
+//! `meseta masters repair`: replaces the damaged work directory of a master by an empty one, which the other
+//! masters fill.
 //!
-//! The old data is moved aside, never deleted. The cluster is asked first to replace the old disk by a new one of the same
-//! master; otherwise it would reject the master with the new disk.
+//! The old data is moved aside, never deleted. The cluster is asked first to replace the old disk by a new
+//! one of the same master; otherwise it would reject the master with the new disk.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

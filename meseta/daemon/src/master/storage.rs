@@ -15,8 +15,8 @@ use super::membership::{Bootstrap, Membership};
 use crate::flags::{InvalidFlag, invalid};
 use crate::process::{journal, random_seed};
 
-/// Maximum number of disk events that the replica has not handled yet. Each turn of the replica causes one or two. Not in
-/// Mesos.
+/// Maximum number of disk events that the replica has not handled yet. Each turn of the replica causes one or
+/// two. Not in Mesos.
 const MAX_EVENTS: usize = 1024;
 
 /// The storage of a replica, with the state that it has recovered.
@@ -31,7 +31,8 @@ pub struct OpenedRegistry {
     pub location: String,
 }
 
-/// Opens the registry in a work directory. If there is none, creates it as `membership` says. `own_address` is the
+/// Opens the registry in a work directory. If there is none, creates it as `membership` says. `own_address`
+/// is the
 /// `host:port` of this master.
 ///
 /// # Errors

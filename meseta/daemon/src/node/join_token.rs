@@ -1,5 +1,5 @@
-//! The token with which a daemon joins a cluster. It must not stay in the command line, which every user of the
-//! host can read in the process list.
+//! The token with which a daemon joins a cluster. It must not stay in the command line, which every user of
+//! the host can read in the process list.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -48,8 +48,8 @@ impl JoinFlags {
     }
 }
 
-/// Moves the token of `--join_token` to the environment: replaces this process by one with other arguments. Does nothing if
-/// the value is a file.
+/// Moves the token of `--join_token` to the environment: replaces this process by one with other arguments.
+/// Does nothing if the value is a file.
 ///
 /// # Errors
 /// The program cannot be started again.

@@ -45,7 +45,8 @@ impl AddressFlags {
         Self { ip, advertise_ip, advertise_port: None, hostname: None, hostname_lookup: true }
     }
 
-    /// Returns `--hostname`, or the name of this host. With `--no-hostname_lookup`, its address replaces the name.
+    /// Returns `--hostname`, or the name of this host. With `--no-hostname_lookup`, its address replaces the
+    /// name.
     pub fn hostname(&self) -> String {
         if let Some(name) = &self.hostname {
             return name.clone();
@@ -185,7 +186,8 @@ impl ListenConfig {
         self.advertise_ip.or((!self.ip.is_unspecified()).then_some(self.ip))
     }
 
-    /// Opens the node's socket. HTTP paths that do not start with the name of an actor go to the actor `delegate`.
+    /// Opens the node's socket. HTTP paths that do not start with the name of an actor go to the actor
+    /// `delegate`.
     ///
     /// # Errors
     /// The port is in use, the address does not belong to this host, or there is no address to advertise.

@@ -1,6 +1,6 @@
-//! Flags of Mesos 1.11 that Meseta does not need or does not support, as far as both daemons have them. A daemon accepts those
-//! that request nothing, and rejects the others with advice: an operator who has configured a protection must not get a
-//! cluster without it.
+//! Flags of Mesos 1.11 that Meseta does not need or does not support, as far as both daemons have them. A
+//! daemon accepts those that request nothing, and rejects the others with advice: an operator who has
+//! configured a protection must not get a cluster without it.
 
 use std::path::PathBuf;
 

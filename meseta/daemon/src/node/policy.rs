@@ -43,7 +43,8 @@ pub struct LoginRules {
 }
 
 impl LoginRules {
-    /// Returns the default rules of a `master` or an `agent`: every client must log in, and none has a password.
+    /// Returns the default rules of a `master` or an `agent`: every client must log in, and none has a
+    /// password.
     pub fn new(component: &'static str) -> Self {
         Self {
             component,

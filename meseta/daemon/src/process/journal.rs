@@ -8,8 +8,8 @@ use journal::JournalError;
 /// The command of that process.
 pub const COMMAND: &str = "inspect-journal";
 
-/// Starts a process that checks the journal of a component (`agent` or `master`). A journal that was closed cleanly is
-/// checked only with `always`.
+/// Starts a process that checks the journal of a component (`agent` or `master`). A journal that was closed
+/// cleanly is checked only with `always`.
 ///
 /// # Errors
 /// The journal is damaged, or the process can't be started.

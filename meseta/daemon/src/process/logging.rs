@@ -108,8 +108,8 @@ impl LogControl {
         Ok(self.handle.reload(filter)?)
     }
 
-    /// Opens the log file again by its path, because another program has renamed it. If that fails, the log continues in
-    /// the old file.
+    /// Opens the log file again by its path, because another program has renamed it. If that fails, the log
+    /// continues in the old file.
     pub fn reopen(&self) {
         match self.file.as_ref().map(LogFile::reopen) {
             None => tracing::info!(
@@ -175,7 +175,8 @@ pub fn start(level: &LogLevel, output: &LogOutputFlags, component: &str) -> Resu
             registry.with(lines).try_init()
         }
         Some(file) => {
-            // The reason why a daemon cannot work must reach the terminal or the journal of whoever has started it.
+            // The reason why a daemon cannot work must reach the terminal or the journal of whoever has
+            // started it.
             let writer = (move || file.clone()).and(io::stderr.with_max_level(Level::WARN));
             // A report of a failed write would panic if standard error is closed.
             registry
@@ -196,9 +197,9 @@ fn open(path: &Path) -> Result<File, LogFileError> {
         .map_err(|error| LogFileError { path: path.to_owned(), error })
 }
 
-/// Translates Mesos's names and numbers of levels to directives of tracing, and accepts such directives too. Returns `None`
-/// for other words: tracing would take them for names of modules and log nothing else, so that a typing error would
-/// silence the log.
+/// Translates Mesos's names and numbers of levels to directives of tracing, and accepts such directives too.
+/// Returns `None` for other words: tracing would take them for names of modules and log nothing else, so that
+/// a typing error would silence the log.
 fn parse_level(level: &str) -> Option<String> {
     let parts: Option<Vec<String>> = level
         .split(',')

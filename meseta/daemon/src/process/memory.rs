@@ -5,8 +5,8 @@
 #[cfg(target_env = "gnu")]
 const MAPPED_ALLOCATION_BYTES: i32 = 128 << 10;
 
-/// Makes the allocator return large allocations to the system as soon as they are freed. By default, glibc keeps more and more of
-/// them: the requests of a few clients could occupy hundreds of megabytes for good.
+/// Makes the allocator return large allocations to the system as soon as they are freed. By default, glibc
+/// keeps more and more of them: the requests of a few clients could occupy hundreds of megabytes for good.
 pub fn return_large_allocations() {
     #[cfg(target_env = "gnu")]
     {

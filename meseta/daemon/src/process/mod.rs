@@ -13,8 +13,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
 
-/// Number of tasks that run before tokio polls the sockets again. A task may copy a part of a large HTTP response, so more
-/// of them would delay new requests noticeably.
+/// Number of tasks that run before tokio polls the sockets again. A task may copy a part of a large HTTP
+/// response, so more of them would delay new requests noticeably.
 const EVENT_INTERVAL: u32 = 8;
 
 /// Runs a future, and the actors that it starts, on this thread.
@@ -41,8 +41,9 @@ fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().event_interval(EVENT_INTERVAL).build()
 }
 
-/// Raises the limit of open files to the hard limit, because each connection and container needs some. Systems start
-/// processes with 1024, for programs that use `select`. Processes that are started afterwards inherit the new limit.
+/// Raises the limit of open files to the hard limit, because each connection and container needs some.
+/// Systems start processes with 1024, for programs that use `select`. Processes that are started afterwards
+/// inherit the new limit.
 pub fn raise_open_file_limit() {
     let raised = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));

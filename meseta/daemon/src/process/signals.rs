@@ -50,7 +50,8 @@ impl UnregisterSignal {
     }
 }
 
-/// SIGHUP, which the kernel sends when the terminal of a process is closed, and operators to reopen log files.
+/// SIGHUP, which the kernel sends when the terminal of a process is closed, and operators to reopen log
+/// files.
 #[derive(Debug)]
 pub struct HangupSignal {
     signal: Signal,

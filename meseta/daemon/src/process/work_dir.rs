@@ -19,7 +19,8 @@ pub enum WorkDirError {
     InUse { path: PathBuf, component: &'static str },
 }
 
-/// Work directory that this process has locked. The lock is released on drop, or by the kernel when the process dies.
+/// Work directory that this process has locked. The lock is released on drop, or by the kernel when the
+/// process dies.
 #[derive(Debug)]
 pub struct WorkDir {
     path: PathBuf,
@@ -27,9 +28,9 @@ pub struct WorkDir {
 }
 
 impl WorkDir {
-    /// Creates the directory if necessary and locks it for a component. All files that this process creates from now on
-    /// are inaccessible to other users, unless it sets another mode: they contain the environment of tasks and other
-    /// secrets.
+    /// Creates the directory if necessary and locks it for a component. All files that this process creates
+    /// from now on are inaccessible to other users, unless it sets another mode: they contain the environment
+    /// of tasks and other secrets.
     ///
     /// # Errors
     /// See [`WorkDirError`]. At most an empty directory and its lock file are left behind.
@@ -57,8 +58,8 @@ impl WorkDir {
     }
 }
 
-/// Creates a directory and its missing parents. Other users can pass them, whatever the umask of this process is: the
-/// sandboxes of their tasks are below.
+/// Creates a directory and its missing parents. Other users can pass them, whatever the umask of this process
+/// is: the sandboxes of their tasks are below.
 pub fn create_public(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
         path.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.exists()).collect();
