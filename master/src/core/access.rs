@@ -40,10 +40,10 @@ impl Master {
         if info.roles.iter().any(denied) {
             let id = info.id.as_ref().map_or("", FrameworkId::as_str);
             let roles: Vec<&str> = info.roles.iter().map(Role::as_str).collect();
-            return Err(format!(
+            return Err(Invalid(format!(
                 "Not authorized to register framework {id} with roles {{ {} }}",
                 roles.join(", ")
-            ));
+            )));
         }
         Ok(())
     }
@@ -112,7 +112,7 @@ impl Master {
                 // Frameworks may only change what is offered to them. This request reaches the volumes of all roles.
                 Requirement::Level(Level::Operator)
                     .check(&self.config.acls, subject)
-                    .map_err(|reason| Response::Rejected(RejectionKind::Forbidden, reason))?;
+                    .map_err(|reason| Response::Rejected(RejectionKind::Forbidden, reason.0))?;
                 let existing = self.agents.get(agent_id).map(|agent| agent.info.resources.clone());
                 let change =
                     super::operations::with_recorded_creators(change.clone(), &existing.unwrap_or_default());

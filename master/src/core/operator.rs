@@ -127,7 +127,7 @@ fn validate_weights(weights: &BTreeMap<Role, u64>) -> Result<(), Invalid> {
     for (role, weight) in weights {
         protocol::validate::role(role).map_err(|reason| format!(": Invalid role '{role}': {reason}"))?;
         if *weight == 0 {
-            return Err(format!(" for role '{role}': Invalid weight '0': Weights must be positive"));
+            return Err(Invalid(format!(" for role '{role}': Invalid weight '0': Weights must be positive")));
         }
     }
     Ok(())

@@ -84,24 +84,24 @@ impl Master {
     fn validate_quota(&self, role: &Role, quota: &Quota) -> Result<(), Invalid> {
         protocol::validate::role(role).map_err(|reason| format!("invalid role '{role}': {reason}"))?;
         if role.is_default() {
-            return Err("the default role '*' cannot have a quota".to_owned());
+            return Err(Invalid("the default role '*' cannot have a quota".to_owned()));
         }
         for name in quota.guarantees.keys().chain(quota.limits.keys()) {
             if !self.allocator.supports_quota_of(name) {
-                return Err(format!(
+                return Err(Invalid(format!(
                     "the allocator supports no quotas of '{name}', because it has too many resources"
-                ));
+                )));
             }
         }
         let exceeds = |(name, guarantee): (&String, &Scalar)| {
             quota.limits.get(name).is_some_and(|limit| guarantee > limit)
         };
         if quota.guarantees.iter().any(exceeds) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "'QuotaConfig.guarantees' {} is not contained within the 'QuotaConfig.limits' {}",
                 text(&quota.guarantees),
                 text(&quota.limits)
-            ));
+            )));
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ impl Master {
             return;
         }
         if let Err(reason) = validate::agent(&info) {
-            return self.reject_agent(turn, from, reason);
+            return self.reject_agent(turn, from, reason.0);
         }
         if self.reject_domain(turn, &from, &info) {
             return;

@@ -44,7 +44,7 @@ impl Master {
             return;
         }
         if let Err(reason) = self.validate_return(&id, &agent) {
-            return self.reject_agent(turn, agent.pid, reason);
+            return self.reject_agent(turn, agent.pid, reason.0);
         }
         if self.reject_domain(turn, &agent.pid, &agent.info) {
             return;
@@ -95,22 +95,22 @@ impl Master {
     fn validate_return(&self, id: &AgentId, agent: &Reregistration) -> Result<(), Invalid> {
         validate::agent(&agent.info)?;
         if self.registry.gone.contains_key(id) {
-            return Err(MARKED_GONE.to_owned());
+            return Err(Invalid(MARKED_GONE.to_owned()));
         }
         if self.agents.is_removed(id) {
-            return Err(format!("agent {id} was removed: it must register as a new one"));
+            return Err(Invalid(format!("agent {id} was removed: it must register as a new one")));
         }
         let registered = self.agents.get(id);
         let counted = registered.is_some() || self.agents.is_recovered(&self.registry, id);
         if !counted && self.agent_limit_reached() {
-            return Err(AGENT_LIMIT.to_owned());
+            return Err(Invalid(AGENT_LIMIT.to_owned()));
         }
         for task in &agent.tasks {
             validate::reported_state(task.status_update_state.unwrap_or(task.state), task.state)
                 .map_err(|reason| format!("task {}: {reason}", task.task_id))?;
         }
         if self.is_down(&agent.info, &agent.pid) {
-            return Err(MACHINE_IS_DOWN.to_owned());
+            return Err(Invalid(MACHINE_IS_DOWN.to_owned()));
         }
         // Two machines may use copies of one work directory. A disconnected agent may have got another
         // address.
@@ -118,7 +118,7 @@ impl Master {
             && (registered.info.hostname != agent.info.hostname
                 || registered.pid.address().ip() != agent.pid.address().ip())
         {
-            return Err(format!("agent {id} is registered from another host or address"));
+            return Err(Invalid(format!("agent {id} is registered from another host or address")));
         }
         Ok(())
     }

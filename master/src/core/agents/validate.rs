@@ -9,7 +9,7 @@ use protocol::{AgentInfo, TaskState};
 /// # Errors
 /// The reason for the agent's operator.
 pub(super) fn agent(info: &AgentInfo) -> Result<(), Invalid> {
-    protocol::validate::agent(info).map_err(|invalid| invalid.0)
+    protocol::validate::agent(info).map_err(|invalid| Invalid(invalid.0))
 }
 
 /// Checks the states in a status update: the one that it reports, and the task's latest one. An agent knows
@@ -21,10 +21,10 @@ pub(super) fn agent(info: &AgentInfo) -> Result<(), Invalid> {
 pub(in crate::core) fn reported_state(reported: TaskState, latest: TaskState) -> Result<(), Invalid> {
     let known_to_agents = |state| !matches!(state, TaskState::Unreachable | TaskState::Unknown);
     if !known_to_agents(reported) || !known_to_agents(latest) {
-        return Err(format!("{reported} with {latest} as the newest state: an agent can't know that"));
+        return Err(Invalid(format!("{reported} with {latest} as the newest state: an agent can't know that")));
     }
     if reported.is_terminal() && reported != latest {
-        return Err(format!("{latest} can't follow {reported}"));
+        return Err(Invalid(format!("{latest} can't follow {reported}")));
     }
     Ok(())
 }

@@ -39,7 +39,7 @@ impl SchedulingLabels {
                 "gangs" => parsed.gangs = switch()?,
                 // Only the web interface uses this label, to explain why the framework waits.
                 "task_resources" => {}
-                "gang_topology" if value.is_empty() => return Err(expected("the name of an attribute")),
+                "gang_topology" if value.is_empty() => return Err(Invalid(expected("the name of an attribute"))),
                 "gang_topology" => parsed.topology = Some(value.to_owned()),
                 "gang_placement" => {
                     parsed.placement =
@@ -48,15 +48,15 @@ impl SchedulingLabels {
                 _ => {
                     let known =
                         "priority, preemptible, gangs, gang_topology, gang_placement or task_resources";
-                    return Err(format!(
+                    return Err(Invalid(format!(
                         "The label '{}' is unknown: expected {known} after '{PREFIX}'",
                         label.key
-                    ));
+                    )));
                 }
             }
         }
         if !parsed.gangs && (parsed.topology.is_some() || parsed.placement.is_some()) {
-            return Err("The topology and the placement of gangs need the label meseta.gangs=true".to_owned());
+            return Err(Invalid("The topology and the placement of gangs need the label meseta.gangs=true".to_owned()));
         }
         Ok(parsed)
     }

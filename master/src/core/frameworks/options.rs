@@ -34,9 +34,9 @@ impl FrameworkOptions {
         validate::listed_roles(info, &config.roles)?;
         let (scheduling, most) = (SchedulingLabels::parse(info)?, config.max_framework_priority);
         if scheduling.priority > most {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "The label 'meseta.priority' exceeds the master's --max_framework_priority={most}"
-            ));
+            )));
         }
         let constraints =
             Arc::new(CompiledConstraints::new(constraints, &info.roles, &config.allocator.regex_limits)?);

@@ -42,15 +42,15 @@ impl Master {
         let options = || self.options(&info, suppressed, constraints);
         let (id, options) = match id.and_then(|id| Ok((id, options()?))) {
             Ok(valid) => valid,
-            Err(reason) => return self.reject_subscription(turn, from, reason),
+            Err(reason) => return self.reject_subscription(turn, from, reason.0),
         };
         if let Err(reason) = self.authorize_subscription(&turn.subject, &mut info) {
-            return self.reject_subscription(turn, from, reason);
+            return self.reject_subscription(turn, from, reason.0);
         }
         let id = id.unwrap_or_else(|| self.frameworks.assign_id(&self.info.id));
         info.id = Some(id.clone());
         if let Err(reason) = self.keep_immutable_fields(&id, &mut info) {
-            return self.reject_subscription(turn, from, reason);
+            return self.reject_subscription(turn, from, reason.0);
         }
         let recorded =
             |framework: &Framework| framework.recorded == Recorded::Connected && framework.info == info;
@@ -86,11 +86,11 @@ impl Master {
     ) -> Result<Option<FrameworkId>, Invalid> {
         validate::subscription(claimed, info)?;
         if info.id.as_ref().is_some_and(|id| self.is_removed_framework(id)) {
-            return Err("Framework has been removed".to_owned());
+            return Err(Invalid("Framework has been removed".to_owned()));
         }
         let id = match (info.id.clone(), self.frameworks.of_scheduler(from).cloned()) {
             (Some(id), Some(other)) if id != other => {
-                return Err(format!("This scheduler is already subscribed as framework {other}"));
+                return Err(Invalid(format!("This scheduler is already subscribed as framework {other}")));
             }
             (Some(id), _) => Some(id),
             // The answer to its first call has not arrived: it is repeated.
@@ -99,7 +99,7 @@ impl Master {
         let known = id.as_ref().is_some_and(|id| self.frameworks.contains(id));
         if !known && self.framework_limit_reached() {
             let count = self.frameworks.all().len();
-            return Err(format!("This master has {count} frameworks and takes no more"));
+            return Err(Invalid(format!("This master has {count} frameworks and takes no more")));
         }
         Ok(id)
     }
@@ -111,7 +111,7 @@ impl Master {
         let pending = self.frameworks.pending.get(id).map(|pending| &*pending.info);
         let Some(current) = pending.or(framework.map(|framework| &framework.info)) else { return Ok(()) };
         if current.principal != info.principal {
-            return Err(validate::PRINCIPAL.to_owned());
+            return Err(Invalid(validate::PRINCIPAL.to_owned()));
         }
         if pending.is_some() || framework.is_some_and(|framework| framework.recorded != Recorded::Nothing) {
             info.user.clone_from(&current.user);
@@ -267,7 +267,7 @@ impl Master {
             return reject(format!("Supplied FrameworkInfo is not valid: {reason}"));
         }
         if let Err(reason) = self.authorize_subscription(&turn.subject, &mut info) {
-            return Some(Response::Rejected(RejectionKind::Forbidden, reason));
+            return Some(Response::Rejected(RejectionKind::Forbidden, reason.0));
         }
         let pending = self.frameworks.pending.get(id).map(|pending| &*pending.info);
         if let Err(reason) = validate::update(pending.unwrap_or(&framework.info), &info) {

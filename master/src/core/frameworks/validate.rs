@@ -14,9 +14,9 @@ pub(super) fn subscription(claimed: Option<&FrameworkId>, info: &FrameworkInfo) 
     if let Some(claimed) = claimed
         && info.id.as_ref() != Some(claimed)
     {
-        return Err("'framework_id' differs from 'subscribe.framework_info.id'".to_owned());
+        return Err(Invalid("'framework_id' differs from 'subscribe.framework_info.id'".to_owned()));
     }
-    protocol::validate::framework(info).map_err(|invalid| invalid.0)
+    protocol::validate::framework(info).map_err(|invalid| Invalid(invalid.0))
 }
 
 /// Checks that the framework is subscribed to each suppressed role.
@@ -25,7 +25,7 @@ pub(super) fn suppressed(info: &FrameworkInfo, suppressed: &BTreeSet<Role>) -> R
     if unknown.is_empty() {
         return Ok(());
     }
-    Err(format!("Suppressed roles {{ {} }} are not contained in the set of roles", unknown.join(", ")))
+    Err(Invalid(format!("Suppressed roles {{ {} }} are not contained in the set of roles", unknown.join(", "))))
 }
 
 /// Checks that the master lists each role of a framework, if it lists any. Source of the sentence: Mesos.
@@ -35,7 +35,7 @@ pub(super) fn listed_roles(info: &FrameworkInfo, listed: &BTreeSet<Role>) -> Res
     if listed.is_empty() || unknown.is_empty() {
         return Ok(());
     }
-    Err(format!("Roles {{ {} }} are not present in the master's --roles", unknown.join(", ")))
+    Err(Invalid(format!("Roles {{ {} }} are not present in the master's --roles", unknown.join(", "))))
 }
 
 /// Checks that an update changes none of the immutable fields.
@@ -46,7 +46,7 @@ pub(super) fn update(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), Inv
         ))
     };
     if old.principal != new.principal {
-        return Err(PRINCIPAL.to_owned());
+        return Err(Invalid(PRINCIPAL.to_owned()));
     }
     if old.user != new.user {
         return unsupported("user", &old.user, &new.user);

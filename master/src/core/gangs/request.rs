@@ -109,26 +109,26 @@ fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, Invalid>
     let role = named.next().or(roles.first().filter(|_| roles.len() == 1));
     match role.filter(|role| roles.contains(role) && named.all(|other| other == *role)) {
         Some(role) => Ok(role.clone()),
-        None => Err("The 'allocation_info' of a gang must name one of the framework's roles".to_owned()),
+        None => Err(Invalid("The 'allocation_info' of a gang must name one of the framework's roles".to_owned())),
     }
 }
 
 /// Validates the members of a gang, and groups equal ones.
 fn members(requests: &[Request]) -> Result<Vec<GangMembers>, Invalid> {
     if requests.len() > MAX_TASKS_IN_CALL {
-        return Err(format!("A gang can have at most {MAX_TASKS_IN_CALL} members, not {}", requests.len()));
+        return Err(Invalid(format!("A gang can have at most {MAX_TASKS_IN_CALL} members, not {}", requests.len())));
     }
     let mut counts = BTreeMap::new();
     for equal in requests.chunk_by(Request::eq) {
         let Request { agent_id, resources, .. } = equal[0].clone();
         if resources.is_empty() || resources.iter().any(|one| one.revocable || one.disk.is_some()) {
             let problem = "valid resources, without revocable ones, volumes and disk sources";
-            return Err(format!("Each member of a gang needs {problem}"));
+            return Err(Invalid(format!("Each member of a gang needs {problem}")));
         }
         *counts.entry((agent_id, resources)).or_insert(0) += equal.len() as u64;
     }
     if counts.keys().filter(|(agent_id, _)| agent_id.is_none()).count() > MAX_GANG_SHAPES {
-        return Err(format!("The members of a gang can have at most {MAX_GANG_SHAPES} different sizes"));
+        return Err(Invalid(format!("The members of a gang can have at most {MAX_GANG_SHAPES} different sizes")));
     }
     let group = |((agent_id, resources), count)| GangMembers { agent_id, resources, count };
     let mut members: Vec<GangMembers> = counts.into_iter().map(group).collect();

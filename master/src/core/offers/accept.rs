@@ -115,7 +115,7 @@ impl Master {
         let offered = Offered { framework_id, agent_id, role, resources };
         match self.change_offered(turn, &offered, change, allocated_to, operation_id) {
             Ok(resources) => pool.resources = resources,
-            Err(reason) => self.reject_operation(turn, framework_id, kind, id, reason),
+            Err(reason) => self.reject_operation(turn, framework_id, kind, id, reason.0),
         }
     }
 
@@ -163,10 +163,10 @@ impl Master {
         let mut pool: Option<Pool> = None;
         for (index, offer_id) in offer_ids.iter().enumerate() {
             if offer_ids[..index].contains(offer_id) {
-                return Err(format!("Duplicate offer {offer_id} in offer list"));
+                return Err(Invalid(format!("Duplicate offer {offer_id} in offer list")));
             }
             let Some(offer) = self.offers.of_framework(offer_id, framework_id) else {
-                return Err(format!("Offer {} is no longer valid", truncated(offer_id.as_str())));
+                return Err(Invalid(format!("Offer {} is no longer valid", truncated(offer_id.as_str()))));
             };
             match &mut pool {
                 None => {
@@ -178,18 +178,18 @@ impl Master {
                     });
                 }
                 Some(pool) if pool.agent_id != offer.agent_id => {
-                    return Err(format!(
+                    return Err(Invalid(format!(
                         "Aggregated offers must belong to one single agent. Offer {offer_id} uses agent {} \
                          and agent {}",
                         offer.agent_id, pool.agent_id
-                    ));
+                    )));
                 }
                 Some(pool) if pool.role != offer.role => {
-                    return Err(format!(
+                    return Err(Invalid(format!(
                         "Aggregated offers must be allocated to the same role. Offer {offer_id} uses role '{}' \
                          but another is using role '{}'",
                         offer.role, pool.role
-                    ));
+                    )));
                 }
                 Some(pool) => pool.resources += &offer.resources,
             }

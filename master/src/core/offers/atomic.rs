@@ -70,12 +70,12 @@ impl Master {
             .iter()
             .all(|one| matches!(one, Operation::Launch { .. } | Operation::LaunchGroup { .. }))
         {
-            return Err("A call that launches a gang cannot contain other operations".to_owned());
+            return Err(Invalid("A call that launches a gang cannot contain other operations".to_owned()));
         }
         if let Some(task) =
             operations.iter().flat_map(Operation::tasks).find(|task| !parts.contains_key(&task.agent_id))
         {
-            return Err(format!("The call has no offer of agent {}", truncated(task.agent_id.as_str())));
+            return Err(Invalid(format!("The call has no offer of agent {}", truncated(task.agent_id.as_str()))));
         }
         let pools = parts.values().map(|part| self.pool(id, &part.offer_ids)).collect::<Result<_, _>>()?;
         Ok((parts, pools))
@@ -87,12 +87,12 @@ impl Master {
         if let Some(task) =
             operations.iter().flat_map(Operation::tasks).find(|task| !ids.insert(&task.task_id))
         {
-            return Err(format!("Task has duplicate ID: {}", task.task_id));
+            return Err(Invalid(format!("Task has duplicate ID: {}", task.task_id)));
         }
         let existing = self.frameworks.get(id).map_or(0, |framework| framework.tasks.len());
         let room = self.config.bounds.tasks_per_framework.saturating_sub(existing);
         if ids.len() > room {
-            return Err(format!("The framework may have {room} more tasks, not {}", ids.len()));
+            return Err(Invalid(format!("The framework may have {room} more tasks, not {}", ids.len())));
         }
         Ok(())
     }

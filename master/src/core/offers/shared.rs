@@ -56,14 +56,14 @@ impl Master {
             |volumes| self.agents.get(agent_id).is_some_and(|agent| share_a_volume(&agent.used, volumes));
         match change {
             ResourceChange::Create { volumes } if !capable && volumes.iter().any(Resource::is_shared) => {
-                Err(format!(
+                Err(Invalid(format!(
                     "Create volume operation for '{}' has been attempted by framework '{framework_id}' with no \
                  SHARED_RESOURCES capability",
                     volumes.shared()
-                ))
+                )))
             }
             ResourceChange::Destroy { volumes } if is_used(volumes) => {
-                Err("Persistent volumes in use".to_owned())
+                Err(Invalid("Persistent volumes in use".to_owned()))
             }
             _ => Ok(()),
         }

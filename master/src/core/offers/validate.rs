@@ -63,9 +63,9 @@ pub(super) fn task(context: LaunchContext<'_>, task: &TaskInfo) -> Result<TaskRe
         return Ok(TaskResources { task: task.resources.clone(), executor });
     }
     let (total, available) = (Allocated(&total, role), Allocated(available, role));
-    Err(format!(
+    Err(Invalid(format!(
         "Total resources {total} required by task and its executor is more than available {available}"
-    ))
+    )))
 }
 
 /// Checks a part of a sum that is available: two halves of a volume or of a MOUNT disk add up to the whole.
@@ -73,8 +73,8 @@ fn whole_disks(available: &Resources, part: &Resources) -> Result<(), Invalid> {
     match available.contains(part) {
         true => Ok(()),
         false => {
-            Err("A persistent volume or a MOUNT disk cannot be divided between tasks and executors"
-                .to_owned())
+            Err(Invalid("A persistent volume or a MOUNT disk cannot be divided between tasks and executors"
+                .to_owned()))
         }
     }
 }
@@ -83,32 +83,32 @@ fn whole_disks(available: &Resources, part: &Resources) -> Result<(), Invalid> {
 fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), Invalid> {
     let LaunchContext { framework, agent, role, max_tasks, .. } = context;
     if let Some(problem) = &task.problem {
-        return Err(problem.clone());
+        return Err(Invalid(problem.clone()));
     }
     if framework.tasks.contains_key(&task.task_id) {
-        return Err(format!("Task has duplicate ID: {}", task.task_id));
+        return Err(Invalid(format!("Task has duplicate ID: {}", task.task_id)));
     }
     if framework.unreachable.contains_key(&task.task_id) {
-        return Err(format!("Task reuses the ID of an unreachable task: {}", task.task_id));
+        return Err(Invalid(format!("Task reuses the ID of an unreachable task: {}", task.task_id)));
     }
     if framework.tasks.len() >= max_tasks {
-        return Err(format!(
+        return Err(Invalid(format!(
             "The framework has {max_tasks} tasks whose end it has not acknowledged: that is the most"
-        ));
+        )));
     }
     if task.agent_id != agent.id {
-        return Err(format!(
+        return Err(Invalid(format!(
             "Task uses invalid agent {} while agent {} is expected",
             truncated(task.agent_id.as_str()),
             agent.id
-        ));
+        )));
     }
     if let Some(other) = task.allocated_to.as_ref().filter(|other| *other != role) {
         let other = truncated(other.as_str());
-        return Err(format!(
+        return Err(Invalid(format!(
             "Invalid task resources: The resources have multiple allocation roles ('{role}' and '{other}') but \
              only one allocation role is allowed"
-        ));
+        )));
     }
     Ok(())
 }
@@ -118,19 +118,19 @@ fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), Invalid> {
 fn executor(context: LaunchContext<'_>, requested: &ExecutorInfo) -> Result<bool, Invalid> {
     let LaunchContext { framework, agent, .. } = context;
     if let Some(id) = requested.framework_id.as_ref().filter(|id| **id != framework.id) {
-        return Err(format!(
+        return Err(Invalid(format!(
             "ExecutorInfo has an invalid FrameworkID (Actual: {id} vs Expected: {})",
             framework.id
-        ));
+        )));
     }
     let key = (framework.id.clone(), requested.executor_id.clone());
     match agent.executors.get(&key) {
         None => Ok(true),
         Some(running) if same_executor(&running.info, requested) => Ok(false),
-        Some(_) => Err(format!(
+        Some(_) => Err(Invalid(format!(
             "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID '{}'",
             requested.executor_id
-        )),
+        ))),
     }
 }
 
@@ -154,7 +154,7 @@ pub(super) fn group(
 ) -> Result<GroupResources, Invalid> {
     let room = context.max_tasks.saturating_sub(context.framework.tasks.len());
     if tasks.len() > room {
-        return Err(format!("The framework may have {room} more tasks, not {}", tasks.len()));
+        return Err(Invalid(format!("The framework may have {room} more tasks, not {}", tasks.len())));
     }
     let invalid_task = |task: &TaskInfo, reason: &str| {
         format!("Task '{}' is invalid: {reason}", truncated(task.task_id.as_str()))
@@ -162,7 +162,7 @@ pub(super) fn group(
     // Whatever could not be read is missing below: the reason for that comes first.
     for task in tasks {
         if let Some(problem) = &task.problem {
-            return Err(invalid_task(task, problem));
+            return Err(Invalid(invalid_task(task, problem)));
         }
     }
     protocol::validate::group(requested, tasks).map_err(|invalid| invalid.0)?;
@@ -172,15 +172,15 @@ pub(super) fn group(
         let invalid = |reason: String| invalid_task(task, &reason);
         common(context, task).map_err(invalid)?;
         if !named.insert(&task.task_id) {
-            return Err(invalid(format!("Task has duplicate ID: {}", task.task_id)));
+            return Err(Invalid(invalid(format!("Task has duplicate ID: {}", task.task_id))));
         }
         // Either the task has a command, or its executor knows what to run.
         protocol::validate::group_member(task, requested).map_err(|error| invalid(error.0))?;
         if task.executor.as_ref().is_some_and(|own| !same_executor(own, requested)) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "The `ExecutorInfo` of task '{}' is different from executor '{}'",
                 task.task_id, requested.executor_id
-            ));
+            )));
         }
     }
     let is_new = executor(context, requested)?;
@@ -194,9 +194,9 @@ pub(super) fn group(
         return Ok(GroupResources { tasks, executor });
     }
     let (total, available) = (Allocated(&total, role), Allocated(available, role));
-    Err(format!(
+    Err(Invalid(format!(
         "Total resources {total} required by task group and its executor are more than available {available}"
-    ))
+    )))
 }
 
 /// Checks the minimum resources of an executor for task groups. Source: Mesos.
@@ -209,18 +209,18 @@ fn validate_group_executor(requested: &ExecutorInfo) -> Result<(), Invalid> {
     };
     let (cpus, text) = amount_of("cpus", "");
     if cpus < MIN_GROUP_CPUS {
-        return Err(format!(
+        return Err(Invalid(format!(
             "Executor '{id}' uses less CPUs ({text}) than the minimum required ({MIN_GROUP_CPUS})"
-        ));
+        )));
     }
     let (mem, text) = amount_of("mem", "MB");
     if mem < MIN_GROUP_MEM {
-        return Err(format!(
+        return Err(Invalid(format!(
             "Executor '{id}' uses less memory ({text}) than the minimum required ({MIN_GROUP_MEM}MB)"
-        ));
+        )));
     }
     if amount_of("disk", "").0 == Scalar::default() {
-        return Err(format!("Executor '{id}' uses no disk"));
+        return Err(Invalid(format!("Executor '{id}' uses no disk")));
     }
     Ok(())
 }

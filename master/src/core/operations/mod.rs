@@ -88,13 +88,13 @@ impl Master {
         let principal =
             self.frameworks.get(framework_id).and_then(|framework| framework.info.principal.clone());
         if let Some(other) = allocated_to.filter(|other| other != role) {
-            return Err(protocol::validate::two_allocation_roles(other.as_str(), role.as_str()).0);
+            return Err(Invalid(protocol::validate::two_allocation_roles(other.as_str(), role.as_str()).0));
         }
         change.validate(principal.as_deref(), Some(role))?;
         let change = with_recorded_creators(change, resources);
         if prohibition(&self.config.acls, &turn.subject, &change).is_some() {
             let (what, principal) = (described(change.kind()), principal.unwrap_or_default());
-            return Err(format!("Not authorized to {what} as '{principal}'"));
+            return Err(Invalid(format!("Not authorized to {what} as '{principal}'")));
         }
         let result = change.apply(resources)?;
         self.validate_shared(framework_id, agent_id, &change)?;
@@ -118,12 +118,12 @@ impl Master {
         operation: AgentOperation,
     ) -> Result<(), Invalid> {
         let Some(agent) = self.agents.get_mut(id) else {
-            return Err(format!("Agent {id} is not registered"));
+            return Err(Invalid(format!("Agent {id} is not registered")));
         };
         if agent.operations.len() >= MAX_OPERATIONS_PER_AGENT {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "The agent has {MAX_OPERATIONS_PER_AGENT} operations that are pending or unacknowledged: that is the most"
-            ));
+            )));
         }
         let same_id = |other: &OperationRecord| {
             (&other.framework_id, &other.operation_id) == (&operation.framework_id, &operation.operation_id)
@@ -131,7 +131,7 @@ impl Master {
         if let Some(operation_id) = &operation.operation_id
             && agent.operations.iter().any(same_id)
         {
-            return Err(format!("The operation ID '{operation_id}' is in use"));
+            return Err(Invalid(format!("The operation ID '{operation_id}' is in use")));
         }
         let total = operation.change.apply(&agent.info.resources)?;
         let Conversion { consumed, converted } = operation.change.conversion()?;

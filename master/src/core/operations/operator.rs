@@ -49,7 +49,7 @@ impl Master {
             let is_invalid = matches!(change, ResourceChange::Create { .. });
             return rejected(
                 if is_invalid { RejectionKind::Invalid } else { RejectionKind::Conflict },
-                reason,
+                reason.0,
             );
         }
         for offer_id in self.offers_with(id, &(unused - agent.offered.clone()), &needed) {
@@ -62,7 +62,7 @@ impl Master {
                 self.allocate_soon(turn.now);
                 Response::Accepted
             }
-            Err(reason) => rejected(RejectionKind::Conflict, reason),
+            Err(reason) => rejected(RejectionKind::Conflict, reason.0),
         }
     }
 

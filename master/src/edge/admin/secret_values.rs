@@ -101,9 +101,9 @@ impl SecretValues {
         };
         let reveal = &mut |name: &str| reveal_within_limit(name).map_err(|error| error.to_string());
         if let Some(executor) = executor {
-            executor.reveal_secrets(reveal).map_err(RevealError::Task)?;
+            executor.reveal_secrets(reveal).map_err(|invalid| RevealError::Task(invalid.0))?;
         }
-        tasks.iter_mut().try_for_each(|task| task.reveal_secrets(reveal)).map_err(RevealError::Task)
+        tasks.iter_mut().try_for_each(|task| task.reveal_secrets(reveal)).map_err(|invalid| RevealError::Task(invalid.0))
     }
 
     fn reveal(&self, name: &str, principal: Option<&str>) -> Result<Bytes, RevealError> {

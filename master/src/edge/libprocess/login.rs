@@ -110,7 +110,7 @@ impl MasterWire {
         let reply = match short_name(&message.name) {
             "AuthenticateMessage" => {
                 let internal::AuthenticateMessage { pid } =
-                    unpack(&message.body).map_err(DropReason::Invalid)?;
+                    unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
                 let is_own =
                     |pid: &Pid| pid.address() == message.from.address() || message.comes_from(pid.address());
                 let client = Pid::parse_libprocess(&pid)
@@ -130,7 +130,7 @@ impl MasterWire {
             }
             "AuthenticationStartMessage" => {
                 let start: internal::AuthenticationStartMessage =
-                    unpack(&message.body).map_err(DropReason::Invalid)?;
+                    unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
                 let challenge = challenges.take(message, now)?;
                 if start.mechanism == CramKey::MECHANISM {
                     let data = challenge.text.clone().into();
@@ -151,7 +151,7 @@ impl MasterWire {
 
     fn finish_login(&self, message: &ReceivedMessage, challenge: &Challenge) -> Result<Packet, DropReason> {
         let internal::AuthenticationStepMessage { data } =
-            unpack(&message.body).map_err(DropReason::Invalid)?;
+            unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
         let (source, client) = (LoginSource::of(message), &challenge.client);
         match self.endpoint.log_in(challenge.text.as_bytes(), &data, source.0) {
             Ok(identity) => {
