@@ -1,6 +1,6 @@
 // Services, batch jobs and scheduled jobs.
 
-import { may, post } from '../lib/api.js';
+import { API, may, post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { number, words } from '../lib/format.js';
 import { endpoint, first } from '../lib/live.js';
@@ -43,31 +43,37 @@ function scaleAction(job) {
     text: 'Missing instances are started, and surplus ones are stopped.',
     fields: () => field('Instances', { name: 'instances', type: 'number', min: 0, required: true, value: job.desired }),
     done: `${job.name} is being scaled.`,
-    run: ({ instances }) => post('jobs/scale', { name: job.name, instances: Number(instances) }),
+    run: ({ instances }) => post(`${API}/jobs/change`, { name: job.name, action: { scale: { instances: Number(instances) } } }),
   });
 }
 
 function actions(job) {
   const { name } = job;
-  const change = (label, path, text, done, danger) =>
-    action(label, { title: `${label} ${name}?`, text, danger, done: `${name} ${done}.`, run: () => post(path, { name }) });
+  const change = (label, wanted, text, done, danger) =>
+    action(label, {
+      title: `${label} ${name}?`,
+      text,
+      danger,
+      done: `${name} ${done}.`,
+      run: () => post(`${API}/jobs/change`, { name, action: wanted }),
+    });
   return [
     scaleAction(job),
     job.kind === 'service' &&
       job.state === 'paused' &&
-      change('Promote', 'jobs/promote', 'The update continues with all other instances.', 'is updating'),
+      change('Promote', 'promote', 'The update continues with all other instances.', 'is updating'),
     job.kind === 'scheduled' && !hasEnded(job)
-      ? change('Run', 'jobs/trigger', 'A run starts now, in addition to the scheduled ones.', 'has started')
-      : change('Restart', 'jobs/restart', 'New tasks replace all tasks of the job.', 'is restarting'),
+      ? change('Run', 'trigger', 'A run starts now, in addition to the scheduled ones.', 'has started')
+      : change('Restart', 'restart', 'New tasks replace all tasks of the job.', 'is restarting'),
     job.versions.length > 1 &&
-      change('Roll back', 'jobs/rollback', 'The job returns to its previous version.', 'is rolling back'),
+      change('Roll back', { rollback: {} }, 'The job returns to its previous version.', 'is rolling back'),
     !hasEnded(job) &&
-      change('Stop', 'jobs/stop', 'All tasks of the job are killed, and no others are started.', 'is stopping', true),
+      change('Stop', 'stop', 'All tasks of the job are killed, and no others are started.', 'is stopping', true),
   ];
 }
 
 export async function index(page) {
-  const query = endpoint('/jobs/list');
+  const query = endpoint('/meseta/v1/jobs');
   const title = heading('Jobs', { text: 'Services, batch jobs and scheduled jobs.' });
   if ((await first(query, page.signal)).status === 404)
     return [title, h('div.card', empty('This master runs with ', code('--no-jobs')))];
@@ -126,7 +132,7 @@ function runList(page, query) {
 
 export async function detail(page, ...path) {
   const name = path.join('/');
-  const [query, filter] = [endpoint('/jobs/status', { name }), { job: name }];
+  const [query, filter] = [endpoint('/meseta/v1/jobs/status', { name }), { job: name }];
   const { kind } = await load(page, query);
   const title = (job) =>
     heading(name, {

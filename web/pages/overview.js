@@ -10,7 +10,7 @@ import { icon } from '../parts/icons.js';
 import { explain } from '../parts/why.js';
 
 const SUMMARY = { view: 'summary' };
-const JOBS = endpoint('/jobs/list');
+const JOBS = endpoint('/meseta/v1/jobs');
 const WAITING = { view: 'frameworks', state: 'waiting', limit: 3 };
 const RUNNING = { view: 'tasks', state: 'running', sort: '-updated_at', limit: 5 };
 const STARTING = { view: 'tasks', state: 'starting', sort: 'started_at', limit: 3 };

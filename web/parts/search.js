@@ -19,7 +19,7 @@ async function find(search, signal) {
   if (!search) return pages;
   const list = (view, sort) => ({ view, sort, search, limit: PER_KIND });
   const queries = [
-    endpoint('/jobs/list'),
+    endpoint('/meseta/v1/jobs'),
     list('agents'),
     list('tasks', '-updated_at'),
     list('frameworks', '-tasks'),

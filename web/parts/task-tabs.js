@@ -1,6 +1,6 @@
 // The logs, files and terminal of a job, framework, role or agent: those of one of its tasks.
 
-import { get, may } from '../lib/api.js';
+import { API, get, may } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { words } from '../lib/format.js';
 import { first } from '../lib/live.js';
@@ -35,8 +35,9 @@ function chooser(page, tasks, selected) {
 
 /** Returns the ended tasks of a job, the newest first. The job retains them after the master has forgotten them. */
 async function historyOf(name) {
-  const tasks = Object.values(await get('jobs/tasks', { name })).flat();
-  return tasks
+  const { jobs } = await get(`${API}/jobs/tasks`, { name });
+  return Object.values(jobs)
+    .flat()
     .filter((task) => task.ended_at)
     .sort((one, other) => other.ended_at - one.ended_at)
     .map((task) => ({ ...task, ended: true }));

@@ -26,6 +26,7 @@ static ZONE: LazyLock<DnsZone> = LazyLock::new(|| {
         "slaves": [{ "id": "m-S1", "pid": "slave(1)@10.0.0.1:5051" }],
         "frameworks": [{ "name": "jobs", "tasks": (0..30).map(task).collect::<Value>() }],
     });
+    let state = serde_json::from_value(state).expect("the state must be valid");
     DnsZone::new("mesos", 1, &state, &[], &BTreeMap::new())
 });
 

@@ -1,8 +1,8 @@
 //! Job files, and requests for the APIs of Marathon and Chronos.
 
-use jobs::spec::JobSpec;
+use api::job_file::JobSpec;
+use libactor::HttpRequest;
 use libactor::http::Method;
-use libactor::{HttpRequest, Identity};
 use serde_json::json;
 
 use crate::model_scheduler::ModelScheduler;
@@ -10,8 +10,8 @@ use crate::{TitledRecord, Verdict, records};
 
 /// Requests that render whatever an input has stored.
 const READS: [&str; 8] = [
-    "GET /jobs/list",
-    "GET /jobs/endpoints",
+    "GET /meseta/v1/jobs",
+    "GET /meseta/v1/jobs/endpoints",
     "GET /v2/apps?embed=apps.tasks",
     "GET /v2/pods/::status",
     "GET /v2/queue",
@@ -29,10 +29,10 @@ pub fn job_files(input: &[u8]) -> Verdict {
         let printed = spec.to_json();
         let again = JobSpec::parse(&printed.to_string()).expect("a printed job must be valid");
         assert_eq!(again.to_json(), printed);
-        let body = json!({ "file": file }).to_string();
-        requests.extend(request("POST /jobs/plan", body.as_bytes()));
-        requests.extend(request("POST /jobs/submit", body.as_bytes()));
-        requests.extend(request(&format!("GET /jobs/status?name={}", spec.name), b""));
+        let body = json!({ "job": printed }).to_string();
+        requests.extend(request("POST /meseta/v1/jobs/plan", body.as_bytes()));
+        requests.extend(request("POST /meseta/v1/jobs/submit", body.as_bytes()));
+        requests.extend(request(&format!("GET /meseta/v1/jobs/status?name={}", spec.name), b""));
     }
     run(&requests)
 }
@@ -46,18 +46,7 @@ pub fn marathon_json(input: &[u8]) -> Verdict {
 
 /// Creates a request from a line such as `PUT /v2/apps/web?force=true`.
 fn request(line: &str, body: &[u8]) -> Option<HttpRequest> {
-    let (method, target) = line.split_once(' ')?;
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let (actor, path) = path.strip_prefix('/')?.split_once('/')?;
-    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    Some(HttpRequest {
-        actor: actor.to_owned(),
-        path: format!("/{path}"),
-        query: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-        body: body.to_vec().into(),
-        identity: Identity::Trusted,
-        ..HttpRequest::for_test(method.parse().ok()?, target)
-    })
+    jobs::model::request(line, body.to_vec())
 }
 
 fn run(requests: &[HttpRequest]) -> Verdict {

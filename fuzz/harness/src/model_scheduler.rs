@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jobs::core::{Capacity, Input, Jobs, Output, StoredRecord, Tables};
+use access::Acls;
+use jobs::core::{Capacity, Input, Jobs, Output, RecordChange, Tables};
 use jobs::storage::RecordStorage;
 use libactor::http::StatusCode;
 use libactor::{HttpRequest, Machine, Time};
@@ -56,7 +57,8 @@ impl ModelScheduler {
     }
 
     pub(crate) fn respond(&mut self, request: &HttpRequest) -> StatusCode {
-        let response = jobs::respond_without_shell(self.jobs.at(self.now), request);
+        let jobs = self.jobs.at(self.now);
+        let response = jobs::model::respond(jobs, &Acls::default(), &marathon::adapters(), request.clone());
         self.settle();
         response.status
     }
@@ -133,7 +135,7 @@ impl ModelScheduler {
         }
     }
 
-    fn persist(&mut self, changes: Vec<(String, Option<StoredRecord>)>) {
+    fn persist(&mut self, changes: Vec<RecordChange>) {
         let mut next = Some(self.storage.write(changes));
         while let Some(transaction) = next {
             transaction.validate().expect("the store must accept the records of accepted requests");

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use driver::DriverEvent;
+use api::job_file::JobId;
 use jobs::core::{Capacity, Input, Jobs, Output, Submission};
-use jobs::spec::JobSpec;
 use jobs::storage::{PREFIX, RecordStorage};
 use libactor::detect::Leader;
 use libactor::sim::{Context, Host, Incarnation};
@@ -37,7 +37,9 @@ pub struct JobsWorld {
     /// The agents as the leader lists them.
     pub agents: BTreeMap<AgentId, Capacity>,
     /// Job files with their times. A user repeats the first one until it is acknowledged.
-    pub files: VecDeque<(Time, JobSpec)>,
+    pub files: VecDeque<(Time, Submission)>,
+    /// The attached job whose client renews the lease once a second, whenever a scheduler runs.
+    pub renewed: Option<JobId>,
     /// Number of starts from the store.
     pub terms: u64,
 }
@@ -203,11 +205,15 @@ impl JobsHost {
             (world.agents.clone(), world.files.front().cloned(), world.files.len() as u64)
         };
         self.step(now, Some(Input::Agents(agents)), cx);
-        if let (Some((jobs, _)), Some((_, spec))) = (&mut self.term, file.filter(|(at, _)| *at <= now)) {
-            if !jobs.tables().jobs.contains_key(&spec.name) || jobs.current(&spec.name).spec != spec {
-                jobs.at(now)
-                    .submit(vec![Submission { spec, ..Submission::default() }])
-                    .expect("the file must be valid");
+        let Some((jobs, _)) = &mut self.term else { return };
+        if let Some(name) = &self.world.borrow().renewed
+            && jobs.is_active(name)
+        {
+            jobs.at(now).renew(name).expect("the job must have a lease");
+        }
+        if let Some((_, submission)) = file.filter(|(at, _)| *at <= now) {
+            if jobs.find_current(&submission.spec.name).is_none_or(|version| version.spec != submission.spec) {
+                jobs.at(now).submit(vec![submission]).expect("the file must be valid");
             }
             self.step(now, Some(Input::Confirm(RequestId(files - 1))), cx);
         }

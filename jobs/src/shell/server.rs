@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+
 
 use access::Acls;
 use libactor::http::{HttpRequest, HttpResponse};
@@ -60,7 +60,7 @@ impl JobsServer {
 
     /// Runs an errand, or lets it wait for a change of its job.
     fn attend(&mut self, errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
-        let waited: Duration = now.since(since);
+        let waited = now.since(since);
         if let Some(remaining) = errand.remaining_wait(&self.jobs, &self.acls, waited) {
             self.watchers.push(Watcher { errand, since, due: now + remaining });
             return;
@@ -117,13 +117,10 @@ impl Machine for JobsServer {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let of_jobs = self.jobs.deadline();
-        if of_jobs == Some(Time::default()) {
-            return of_jobs;
-        }
+        
         let of_adapters = self.adapters.iter().filter_map(|adapter| adapter.deadline());
         let of_watchers = self.watchers.iter().map(|watcher| watcher.due);
-        of_adapters.chain(of_watchers).chain(of_jobs).min()
+        of_adapters.chain(of_watchers).chain(self.jobs.deadline()).min()
     }
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {

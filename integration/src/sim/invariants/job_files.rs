@@ -1,4 +1,5 @@
 //! What runs is what the job files ask for. A single job never has two processes, and each scheduled time has exactly one run.
+//! An attached job is stopped if its client has died, and never while that client renews the lease.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,8 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jobs::core::{Capacity, JobResult};
-use jobs::spec::{JobKind, JobSpec};
+use api::job_file::{JobId, JobKind, JobSpec};
+use jobs::core::{Capacity, JobResult, Submission};
 use libactor::sim::SimEvent;
 use libactor::{Random, Time};
 use protocol::messages::{Call, Event, ExecutorCallKind};
@@ -20,13 +21,19 @@ use crate::sim::{Message, SimulatedCluster};
 
 const RUNS: usize = 12;
 const PERIOD: Duration = Duration::from_secs(10);
+/// Shorter than many outages of the scheduler, which must not let a lease expire.
+const LEASE: Duration = Duration::from_secs(5);
+/// The attached job whose client stays.
+const FOLLOWED: &str = "followed";
+/// The attached job whose client dies right after the submission.
+const ORPHANED: &str = "orphaned";
 
 /// Submits job files at random times, and compares the processes with them.
 #[derive(Debug, Default)]
 pub struct JobFiles {
     pub(in crate::sim) world: Rc<RefCell<JobsWorld>>,
     /// The last file of each job.
-    wanted: BTreeMap<String, JobSpec>,
+    wanted: BTreeMap<JobId, JobSpec>,
     /// The variables of each launched task.
     launched: BTreeMap<TaskId, BTreeMap<String, String>>,
     /// Jobs and indices of the tasks that executors have completed.
@@ -50,6 +57,8 @@ impl JobFiles {
                 if gangs.is_empty() { "array='0-19%4'" } else { "" }
             ),
             format!("name='second';type='batch';{batch};after=['first']"),
+            format!("name='{FOLLOWED}';type='batch';command='sleep 30';retries=100;{gangs}"),
+            format!("name='{ORPHANED}';type='batch';command='sleep 1000000';retries=100;{gangs}"),
         ];
         for version in (0..3).filter(|_| gangs.is_empty()) {
             let service = format!(
@@ -58,13 +67,16 @@ impl JobFiles {
             files.push(format!("name='web';{service};instances={};ports=[{{}}]", 1 + random.below(5)));
             files.push(format!("name='single';{service};single=true"));
         }
-        let (mut this, mut at) = (Self::default(), start);
+        let mut this = Self::default();
+        let mut at = start;
+        this.world.borrow_mut().renewed = Some(FOLLOWED.into());
         for file in files {
             let spec = JobSpec::parse(&format!("restart.max_delay='8s';{file}").replace(';', "\n"))
                 .expect("the file must be valid");
             this.wanted.insert(spec.name.clone(), spec.clone());
-            this.world.borrow_mut().files.push_back((at, spec));
-            at = at + Duration::from_secs(random.below(25));
+            let lease = [FOLLOWED, ORPHANED].contains(&spec.name.as_str()).then_some(LEASE);
+            this.world.borrow_mut().files.push_back((at, Submission { spec, lease, ..Submission::default() }));
+            at = at + Duration::from_secs(random.below(20));
         }
         this
     }
@@ -134,6 +146,11 @@ impl Invariant for JobFiles {
 
     fn check(&mut self, cluster: &SimulatedCluster) {
         assert!(self.processes(cluster, "single").len() <= 1, "a single job has two processes");
+        if let Some(jobs) = cluster.sim().host(&jobs_host::address()).and_then(JobsHost::machine)
+            && let Some(job) = jobs.tables().jobs.get(FOLLOWED)
+        {
+            assert_ne!(job.result(), Some(JobResult::Stopped), "a lease has expired although it is renewed");
+        }
         let Some(master) = cluster.master() else { return };
         let agents = master.agents().into_iter().filter_map(|view| {
             let agent = master.machine().agents().get(&view.id)?;
@@ -180,16 +197,19 @@ impl Invariant for JobFiles {
         }
         for (name, job) in jobs.tables().jobs.iter() {
             let spec = &jobs.current(name).spec;
-            let has_succeeded =
-                matches!(job.result, Some((JobResult::Succeeded, _))) && self.is_complete(name, spec.size());
+            let is_done = if *name == ORPHANED {
+                job.result() == Some(JobResult::Stopped)
+            } else {
+                job.result() == Some(JobResult::Succeeded) && self.is_complete(name, spec.size())
+            };
             ensure!(
-                job.rollout.is_none() && (spec.kind() != JobKind::Batch || has_succeeded),
+                job.rollout.is_none() && (spec.kind() != JobKind::Batch || is_done),
                 "{name} is not done: {}",
                 jobs.explain(name)
             );
         }
         let time_of = |variables: &BTreeMap<String, String>| {
-            jobs::spec::parse_time(variables.get("MESETA_SCHEDULED_AT")?)
+            jobs::time::parse_time(variables.get("MESETA_SCHEDULED_AT")?)
         };
         let runs: BTreeSet<_> = self
             .launched
@@ -200,7 +220,7 @@ impl Invariant for JobFiles {
             runs.iter().zip(runs.iter().skip(1)).map(|(one, next)| next.0.since(one.0)).collect();
         // An outage of more than a minute has one run for all its times, and an event.
         let outages =
-            jobs.tables().jobs["tick"].events.iter().filter(|(_, event)| event.starts_with("missed")).count();
+            jobs.tables().jobs["tick"].events.iter().filter(|event| event.message.starts_with("missed")).count();
         let irregular: Vec<_> = gaps.iter().filter(|gap| **gap != PERIOD).collect();
         ensure!(
             runs.len() == RUNS

@@ -128,7 +128,7 @@ fn failing_update_under_load_loses_no_request_although_agent_and_leader_are_kill
     user.until("web", |job| ready(job, 2).len() >= 5);
     drop(agents[0].0.take());
     let leader =
-        (1..=3).find(|id| get(&masters.address(*id), "/jobs/list").starts_with("HTTP/1.1 200")).unwrap();
+        (1..=3).find(|id| get(&masters.address(*id), "/meseta/v1/jobs").starts_with("HTTP/1.1 200")).unwrap();
     masters.kill(leader);
     agents[0] = start_agent(0);
     let job = user.until("web", |job| ready(job, 2).is_empty() && job["state"] == "running");

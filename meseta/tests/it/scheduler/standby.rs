@@ -89,7 +89,7 @@ fn standby_forwards_requests_with_the_rights_of_their_client() {
     );
     assert!(viewer.expect(200, "GET /v2/apps?id=web", "", "").contains(r#""id":"/web""#));
     assert!(bob.expect(403, "DELETE /v2/apps/web?force=true", "", "").contains("only its owner"));
-    for path in ["/v1/scheduler/jobs", "/jobs/list"] {
+    for path in ["/v1/scheduler/jobs", "/meseta/v1/jobs"] {
         viewer.expect(200, &format!("GET {path}"), "", "");
     }
     viewer.expect(200, "HEAD /v2/pods", "", "");
