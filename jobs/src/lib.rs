@@ -1,8 +1,8 @@
 //! The built-in scheduler: it keeps services running, and runs batch jobs and scheduled jobs.
 //!
-//! The scheduler is a framework. It uses `scheduler-driver`, the masters' key-value store and the list of agents,
-//! as any other may. The job file and the types of its API are in the crate `api`. The APIs of Marathon and Chronos
-//! are [adapters](http::Adapter) in the crate `marathon`.
+//! The scheduler is a framework. It uses `scheduler-driver`, the masters' key-value store and the list of
+//! agents, as any other may. The job file and the types of its API are in the crate `api`. The APIs of
+//! Marathon and Chronos are [adapters](http::Adapter) in the crate `marathon`.
 //!
 //! | module | content |
 //! |---|---|

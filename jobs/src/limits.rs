@@ -27,7 +27,8 @@ pub(crate) const MAX_EVENTS: usize = 30;
 pub(crate) const MAX_MESSAGE_CHARS: usize = 400;
 /// Number of array tasks that may wait for a retry before no further one starts.
 pub(crate) const MAX_RETRYING: usize = 1000;
-/// Maximum number of tasks that are launched or reconciled in one turn. A driver queues at most 4,096 replies.
+/// Maximum number of tasks that are launched or reconciled in one turn. A driver queues at most 4,096
+/// replies.
 pub(crate) const TASKS_PER_TURN: usize = 2000;
 /// Service ports that are assigned automatically. Source: Marathon.
 pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
@@ -45,18 +46,20 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Time that a new instance waits for resources before an old one is stopped to make room.
 pub(crate) const ROOM_DELAY: Duration = Duration::from_secs(5);
-/// Time that tasks wait for the first task of their version to report the digests of its images. That task may hang.
+/// Time that tasks wait for the first task of their version to report the digests of its images. That task
+/// may hang.
 pub(crate) const DIGEST_WAIT: Duration = Duration::from_secs(60);
 /// Delay after which a scheduled time counts as missed. A failover takes much less.
 pub(crate) const MISSED_AFTER: Duration = Duration::from_secs(60);
-/// Difference between the clocks of two leaders up to which a schedule waits instead of repeating runs. The new leader cannot know
-/// which clock is right.
+/// Difference between the clocks of two leaders up to which a schedule waits instead of repeating runs. The
+/// new leader cannot know which clock is right.
 pub(crate) const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
 /// Time by which a stored time may be in the future without a correction.
 pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_secs(10);
 /// Time by which a single run may have started early without being repeated at its right time. Source: cron.
 pub(crate) const MAX_EARLY_RUN: Duration = Duration::from_secs(3 * 3600);
-/// Time after a failover or a change of the clock in which no history expires, so that NTP can correct the clock.
+/// Time after a failover or a change of the clock in which no history expires, so that NTP can correct the
+/// clock.
 pub(crate) const CLOCK_PROBATION: Duration = Duration::from_secs(3600);
 /// Longest time until the scheduler notices that the clock was set.
 pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);

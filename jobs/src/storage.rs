@@ -1,6 +1,7 @@
 //! The records of the scheduler as JSON in the key-value store.
 //!
-//! Every transaction rewrites a fence key, and expects its last version. A scheduler that was superseded thus changes nothing.
+//! Every transaction rewrites a fence key, and expects its last version. A scheduler that was superseded thus
+//! changes nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +15,8 @@ pub const PREFIX: &str = "jobs/";
 /// Sorts first, so that a write during a read of several pages makes the next transaction fail.
 const FENCE: &str = "jobs/0-fence";
 
-/// The stored records cannot be used. Skipping one could kill or duplicate tasks, so the scheduler does not start.
+/// The stored records cannot be used. Skipping one could kill or duplicate tasks, so the scheduler does not
+/// start.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// A record is damaged, or was written by a newer release.

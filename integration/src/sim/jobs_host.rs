@@ -1,13 +1,13 @@
-//! The simulated scheduler of jobs: its machine, one session, and the store in the real replicas. As in a master's process, it starts
-//! from the store again whenever the leader changes.
+//! The simulated scheduler of jobs: its machine, one session, and the store in the real replicas. As in a
+//! master's process, it starts from the store again whenever the leader changes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use driver::DriverEvent;
 use api::job_file::JobId;
+use driver::DriverEvent;
 use jobs::core::{Capacity, Input, Jobs, Output, Submission};
 use jobs::storage::{PREFIX, RecordStorage};
 use libactor::detect::Leader;
@@ -212,7 +212,8 @@ impl JobsHost {
             jobs.at(now).renew(name).expect("the job must have a lease");
         }
         if let Some((_, submission)) = file.filter(|(at, _)| *at <= now) {
-            if jobs.find_current(&submission.spec.name).is_none_or(|version| version.spec != submission.spec) {
+            if jobs.find_current(&submission.spec.name).is_none_or(|version| version.spec != submission.spec)
+            {
                 jobs.at(now).submit(vec![submission]).expect("the file must be valid");
             }
             self.step(now, Some(Input::Confirm(RequestId(files - 1))), cx);

@@ -25,7 +25,8 @@ const PERCENTILES: [(&str, usize); 5] = [
     ("99thPercentile", 99),
 ];
 
-/// The abbreviations that Java accepts as time zones. Most are ambiguous, so job files do not have them. Source: `ZoneId.SHORT_IDS`.
+/// The abbreviations that Java accepts as time zones. Most are ambiguous, so job files do not have them.
+/// Source: `ZoneId.SHORT_IDS`.
 const JAVA_ZONES: [(&str, &str); 25] = [
     ("ACT", "Australia/Darwin"),
     ("AET", "Australia/Sydney"),
@@ -95,10 +96,14 @@ fn job_file(job: &Value, parents: &[String]) -> Value {
         "resources": { "cpus": job["cpus"], "mem": job["mem"], "disk": job["disk"] },
         "priority": u8::from(job["highPriority"] == true),
         "constraints": items(&job["constraints"]).iter().map(constraint).collect::<Value>(),
-        "fetch": items(&job["fetch"]).iter().map(fetch).chain(items(&job["uris"]).iter().map(|uri| json!({ "uri": uri }))).collect::<Value>(),
+        "fetch": items(&job["fetch"]).iter().map(fetch).chain(items(&job["uris"]).iter().map(|uri| json!({
+            "uri": uri,
+        }))).collect::<Value>(),
         "image": container["image"],
         "force_pull": container["forcePullImage"],
-        "docker": text(&container["type"]).eq_ignore_ascii_case("docker").then(|| json!({ "parameters": docker_parameters(container) })),
+        "docker": text(&container["type"]).eq_ignore_ascii_case("docker").then(|| json!({
+            "parameters": docker_parameters(container),
+        })),
         "network": container["networkName"].as_str().or(mode.as_deref()),
         "volumes": items(&container["volumes"]).iter().map(volume).collect::<Value>(),
         "retries": job["retries"],
@@ -270,7 +275,14 @@ impl ApiCall<'_> {
             0 => "queued".to_owned(),
             running => format!("{running} running"),
         };
-        json!({ "name": name, "status": status, "state": state, "schedule": text(&job["schedule"]), "parents": items(&job["parents"]), "disabled": job["disabled"] })
+        json!({
+            "name": name,
+            "status": status,
+            "state": state,
+            "schedule": text(&job["schedule"]),
+            "parents": items(&job["parents"]),
+            "disabled": job["disabled"],
+        })
     }
 
     /// Returns statistics of the durations of the retained successful runs, in milliseconds.
@@ -281,7 +293,10 @@ impl ApiCall<'_> {
         let mut millis: Vec<f64> =
             runs.filter_map(|run| Some(run.ended_at?.since(run.submitted_at).as_millis() as f64)).collect();
         millis.sort_by(f64::total_cmp);
-        let mut statistics = json!({ "count": millis.len(), "mean": millis.iter().fold(0.0, |sum, one| sum + one) / millis.len().max(1) as f64 });
+        let mut statistics = json!({
+            "count": millis.len(),
+            "mean": millis.iter().fold(0.0, |sum, one| sum + one) / millis.len().max(1) as f64,
+        });
         for (name, percent) in PERCENTILES {
             statistics[name] = millis.get(millis.len() * percent / 100).copied().unwrap_or(0.0).into();
         }

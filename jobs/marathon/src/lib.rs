@@ -1,8 +1,8 @@
 //! The APIs of Marathon and Chronos, as an adapter for Meseta's scheduler of jobs.
 //!
-//! An app, a pod or a job of Chronos becomes a job file, and is submitted together with its original JSON, from
-//! which the responses are rendered. That JSON stays untyped here, because clients expect to get back exactly the
-//! fields and the errors that Marathon would send.
+//! An app, a pod or a job of Chronos becomes a job file, and is submitted together with its original JSON,
+//! from which the responses are rendered. That JSON stays untyped here, because clients expect to get back
+//! exactly the fields and the errors that Marathon would send.
 //!
 //! | module | content |
 //! |---|---|
@@ -113,7 +113,8 @@ impl<'a> ApiCall<'a> {
         self.request.query.get(name).map(String::as_str)
     }
 
-    /// Names the fields without an effect in the log and in a header. Strict clients would reject a further field.
+    /// Names the fields without an effect in the log and in a header. Strict clients would reject a further
+    /// field.
     fn report_ignored(&self, response: HttpResponse) -> HttpResponse {
         if self.ignored.is_empty() {
             return response;

@@ -1,7 +1,8 @@
 //! Checks JSON against a template, and fills in defaults.
 //!
-//! A template is an example with the default of each field. A whole number demands one, `null` allows any value, and an array shows one
-//! item but defaults to none. The start of a field's name says how it is treated:
+//! A template is an example with the default of each field. A whole number demands one, `null` allows any
+//! value, and an array shows one item but defaults to none. The start of a field's name says how it is
+//! treated:
 //!
 //! | name | meaning |
 //! |---|---|

@@ -6,7 +6,8 @@
 //! | failed launch | that policy, but at least [`MIN_LAUNCH_DELAY`] | a growing pause of the whole job before the launch is repeated |
 //! | loss after a longer run, drain | no delay | no delay |
 //!
-//! A batch job pauses as a whole, because an array would otherwise continue at full speed with its next positions.
+//! A batch job pauses as a whole, because an array would otherwise continue at full speed with its next
+//! positions.
 
 use std::time::Duration;
 
@@ -19,8 +20,8 @@ use super::{Instance, JobRecord, Jobs};
 use crate::limits::{MAX_LAUNCH_PAUSE, MIN_LAUNCH_DELAY, SHORT_RUN};
 
 impl Instance {
-    /// Reports whether a task that has just ended counts as a failed launch: it has never run, whatever the state and the reason
-    /// are, or it was lost right after its start.
+    /// Reports whether a task that has just ended counts as a failed launch: it has never run, whatever the
+    /// state and the reason are, or it was lost right after its start.
     pub(super) fn is_failed_launch(&self, now: Time) -> bool {
         if self.kill_at.is_some() || self.state == TaskState::Finished {
             return false;
@@ -65,7 +66,8 @@ impl JobRecord {
         self.pause.get_or_insert_default().extend(now, MAX_LAUNCH_PAUSE, doubled);
     }
 
-    /// Shortens the pause of a batch job after a task has run, so that one broken agent does not stall the others.
+    /// Shortens the pause of a batch job after a task has run, so that one broken agent does not stall the
+    /// others.
     pub(super) fn shorten_pause(&mut self, now: Time) {
         if let Some(pause) = &mut self.pause {
             pause.delay = Duration::ZERO;

@@ -28,7 +28,8 @@ pub(super) fn max_active(spec: &JobSpec) -> usize {
 impl Instance {
     /// Reports whether an ended task is known not to have reached its agent.
     fn was_never_delivered(&self) -> bool {
-        // The leader can fail before it sends a task. The agent then does not know the task when it is reconciled.
+        // The leader can fail before it sends a task. The agent then does not know the task when it is
+        // reconciled.
         let is_unknown = self.state == TaskState::Gone && self.reason == Some(Reason::Reconciliation);
         self.started_at.is_none() && (self.state == TaskState::Dropped || is_unknown)
     }
@@ -90,8 +91,8 @@ impl Jobs {
         self.decide(name, JobResult::Failed, reason);
     }
 
-    /// Counts the end of a task. One that was lost with its agent runs again without using up a retry, unless the job
-    /// is attached: its client may have passed on the output already.
+    /// Counts the end of a task. One that was lost with its agent runs again without using up a retry, unless
+    /// the job is attached: its client may have passed on the output already.
     pub(super) fn count_batch_task(&mut self, name: &JobId, task: &Instance, verdict: &Verdict) {
         let version = self.current(name).clone();
         let spec = &version.spec;

@@ -1,5 +1,5 @@
-//! Changes that users request for existing jobs. The edge has checked their permissions, and responds when the
-//! change is durable.
+//! Changes that users request for existing jobs. The edge has checked their permissions, and responds when
+//! the change is durable.
 
 use std::sync::Arc;
 
@@ -81,8 +81,8 @@ impl Jobs {
         Ok(())
     }
 
-    /// Returns to a version. Without a number, it returns to the last other description and retains the number of
-    /// instances.
+    /// Returns to a version. Without a number, it returns to the last other description and retains the
+    /// number of instances.
     ///
     /// # Errors
     /// There is no such version, or it would be refused as a submission.
@@ -161,7 +161,8 @@ impl Jobs {
         self.tables.jobs.edit(name).purge = true;
     }
 
-    /// Kills an active task. A service replaces it; with `wipe`, on new volumes. In a batch job, it counts as failed.
+    /// Kills an active task. A service replaces it; with `wipe`, on new volumes. In a batch job, it counts as
+    /// failed.
     pub fn kill_task(&mut self, id: &TaskId, wipe: bool) {
         let Some(key) = self.task_keys.get(id).cloned() else { return };
         if wipe {

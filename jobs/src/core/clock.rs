@@ -1,5 +1,5 @@
-//! The time of the scheduler. Schedules and records need the time of day, so the machine works with it, and corrects its records when the
-//! clock of its host is set, or when the clock of an earlier leader was wrong.
+//! The time of the scheduler. Schedules and records need the time of day, so the machine works with it, and
+//! corrects its records when the clock of its host is set, or when the clock of an earlier leader was wrong.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ fn past_times(task: &mut Instance) -> impl Iterator<Item = &mut Time> {
     optional.into_iter().flatten().chain([&mut task.launched_at])
 }
 
-/// Returns whether the next time of a schedule was computed by a clock that was ahead of `now` by more than `tolerance`.
+/// Returns whether the next time of a schedule was computed by a clock that was ahead of `now` by more than
+/// `tolerance`.
 fn is_too_late(schedule: &Schedule, next: Time, origin: Time, now: Time, tolerance: Duration) -> bool {
     let Some(first) = next_run(schedule, now + tolerance, origin).filter(|first| *first < next) else {
         return false;
@@ -58,7 +59,8 @@ impl Jobs {
         self.stale.extend(self.tables.jobs.keys_where(|job| job.ended_at.is_none()));
     }
 
-    /// Returns the reading of the clock at which the machine must handle an alarm, or notice that the clock was set.
+    /// Returns the reading of the clock at which the machine must handle an alarm, or notice that the clock
+    /// was set.
     pub(super) fn wake_time(&self, alarm: Time) -> Time {
         self.reading.locate(alarm).min(self.reading + CLOCK_CHECK_INTERVAL)
     }
@@ -92,8 +94,8 @@ impl Jobs {
         }
     }
 
-    /// Corrects the times that a clock has recorded which was ahead. A schedule that is ahead by at most `tolerance` waits instead,
-    /// because a correction repeats its runs.
+    /// Corrects the times that a clock has recorded which was ahead. A schedule that is ahead by at most
+    /// `tolerance` waits instead, because a correction repeats its runs.
     pub(super) fn check_stored_times(&mut self, tolerance: Duration) {
         let now = self.now;
         self.clock_trusted_from = now + self.history.min(CLOCK_PROBATION);

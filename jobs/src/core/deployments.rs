@@ -29,8 +29,8 @@ impl Jobs {
         }
     }
 
-    /// Tracks changed services until they are ready, and cancels other deployments of them. `jobs` has the version of
-    /// each service before the change. Returns the ID of the deployment.
+    /// Tracks changed services until they are ready, and cancels other deployments of them. `jobs` has the
+    /// version of each service before the change. Returns the ID of the deployment.
     pub fn start_deployment(&mut self, jobs: BTreeMap<JobId, Option<u64>>) -> String {
         let overlaps = |other: &Deployment| other.jobs.keys().any(|name| jobs.contains_key(name));
         for id in self.tables.deployments.keys_where(overlaps) {
@@ -56,8 +56,8 @@ impl Jobs {
         }
     }
 
-    /// Ends the deployments whose services are ready or stopped. A failed one stays listed, because clients take its
-    /// absence for success.
+    /// Ends the deployments whose services are ready or stopped. A failed one stays listed, because clients
+    /// take its absence for success.
     pub(super) fn finish_deployments(&mut self) {
         let is_settled = |job: &JobRecord| job.rollout.is_none() && !job.is_stopping();
         let finished = self.tables.deployments.keys_where(|deployment| {

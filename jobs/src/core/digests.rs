@@ -4,8 +4,8 @@
 //!   new template ──► one task with NAME:TAG ──► its agent reports the digest ──► all other tasks with NAME:TAG@DIGEST
 //! ```
 //!
-//! Agents resolve tags because only they have the logins, the mirrors and a route to the registries. All versions of a template
-//! have the same digests, so scaling and rollbacks retain the build.
+//! Agents resolve tags because only they have the logins, the mirrors and a route to the registries. All
+//! versions of a template have the same digests, so scaling and rollbacks retain the build.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +46,8 @@ impl ImageDigests {
         self.by_name.iter().any(|(name, digest)| other.by_name.get(name).is_some_and(|other| other != digest))
     }
 
-    /// Returns the digests with which new tasks of a job start. With `force_pull`, they check their tags again.
+    /// Returns the digests with which new tasks of a job start. With `force_pull`, they check their tags
+    /// again.
     pub(super) fn inherited_by(&self, spec: &JobSpec) -> Self {
         let mut by_name = self.by_name.clone();
         by_name.retain(|name, _| !spec.force_pull && spec.tagged_images().any(|image| image == name));
@@ -59,7 +60,8 @@ impl ImageDigests {
 }
 
 impl Jobs {
-    /// Lets only one task start while the digests of its version are unknown. A gang can only start as a whole.
+    /// Lets only one task start while the digests of its version are unknown. A gang can only start as a
+    /// whole.
     pub(super) fn limit_until_resolved(&self, wanted: Wanted) -> Wanted {
         if wanted.version.spec.nodes.is_some() || !wanted.version.digests.are_awaited(&wanted.version.spec) {
             return wanted;
@@ -72,7 +74,8 @@ impl Jobs {
         Wanted { count, ..wanted }
     }
 
-    /// Returns the time until which further tasks of a version wait for its digests, if a task is resolving them.
+    /// Returns the time until which further tasks of a version wait for its digests, if a task is resolving
+    /// them.
     pub(super) fn digest_deadline(&self, version: &JobVersion) -> Option<Time> {
         if !version.digests.are_awaited(&version.spec) {
             return None;

@@ -66,7 +66,8 @@ fn describe(obstacle: &Obstacle, version: &JobVersion, vacancies: &[&Vacancy<'_>
 }
 
 impl Jobs {
-    /// Explains why a job does not have all its tasks, or why it has failed. Empty if there is nothing to explain.
+    /// Explains why a job does not have all its tasks, or why it has failed. Empty if there is nothing to
+    /// explain.
     pub fn explain(&self, name: &JobId) -> String {
         match self.why_waiting(name) {
             Some(wait) => wait.message,
@@ -122,8 +123,8 @@ impl Jobs {
         })
     }
 
-    /// Returns the time of the last offer that has left a job waiting. Busy agents make no offers, so the time is at
-    /// least the start of the wait.
+    /// Returns the time of the last offer that has left a job waiting. Busy agents make no offers, so the
+    /// time is at least the start of the wait.
     pub fn last_unused_offer(&self, name: &JobId) -> Option<Time> {
         let demand = self.demands.get(name)?;
         self.subscriptions[&demand.framework_id].offered_at.max(Some(demand.since))
@@ -190,7 +191,8 @@ impl Jobs {
         if !has_further_tasks || self.digest_deadline(version)? <= self.now {
             return None;
         }
-        let message = "waits until its first task reports the digest of the image, so that all tasks run the same build";
+        let message = "waits until its first task reports the digest of the image, \
+                       so that all tasks run the same build";
         Some(Wait::new(WaitReason::ImageDigest, message))
     }
 
@@ -273,8 +275,8 @@ impl Jobs {
         unfit
     }
 
-    /// Explains why a task fits on none of the free resources. It distinguishes busy agents from those that are too
-    /// small.
+    /// Explains why a task fits on none of the free resources. It distinguishes busy agents from those that
+    /// are too small.
     pub(super) fn explain_placement(
         &self,
         version: &JobVersion,

@@ -19,7 +19,8 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 /// The error for a framework that an operator has removed. Source: Mesos.
 const REMOVED: &str = "Framework has been removed";
 
-/// An agent that only jobs of at least a certain priority may use, so that small ones cannot starve a large one.
+/// An agent that only jobs of at least a certain priority may use, so that small ones cannot starve a large
+/// one.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ReservedAgent {
     pub(super) agent_id: AgentId,
@@ -93,7 +94,8 @@ impl Jobs {
         Ok(())
     }
 
-    /// Returns the framework of a tenant. The scheduler chooses new IDs itself, so that it can store them before it subscribes.
+    /// Returns the framework of a tenant. The scheduler chooses new IDs itself, so that it can store them
+    /// before it subscribes.
     pub(super) fn ensure_framework(&mut self, tenant: Tenant) -> FrameworkId {
         self.framework_of(&tenant).unwrap_or_else(|| {
             let id = FrameworkId::from(format!("{}-{:016x}", tenant.name, self.random.next_u64()));
@@ -158,7 +160,8 @@ impl Jobs {
         }
     }
 
-    /// Removes a framework. Its jobs are stopped: their old tasks may still be running, and nothing reports their end.
+    /// Removes a framework. Its jobs are stopped: their old tasks may still be running, and nothing reports
+    /// their end.
     pub(super) fn remove_framework(&mut self, id: &FrameworkId) {
         for key in self.tables.tasks.keys_where(|task| task.framework_id == *id) {
             self.decide(&key.job, JobResult::Stopped, REMOVED.to_owned());
@@ -187,7 +190,8 @@ impl Jobs {
         self.reconcile(id);
     }
 
-    /// Asks for the state of the next tasks, until each one is confirmed. The master is silent about agents that are recovering.
+    /// Asks for the state of the next tasks, until each one is confirmed. The master is silent about agents
+    /// that are recovering.
     pub(super) fn reconcile(&mut self, id: &FrameworkId) {
         let Some(Subscription { connected: true, to_reconcile, .. }) = self.subscriptions.get_mut(id) else {
             return;

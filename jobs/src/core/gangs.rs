@@ -1,4 +1,5 @@
-//! Gangs. The scheduler chooses the agents; the master collects their resources without deadlocks, and offers them together.
+//! Gangs. The scheduler chooses the agents; the master collects their resources without deadlocks, and offers
+//! them together.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use super::placement::{Placement, Placer, Vacancy};
 use super::{JobVersion, Jobs, Output};
 use crate::launch::Peers;
 
-/// Time for which a request stays although other agents are free. A new request goes to the end of the master's queue.
+/// Time for which a request stays although other agents are free. A new request goes to the end of the
+/// master's queue.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The gang that a framework has requested.
@@ -72,7 +74,8 @@ impl Jobs {
         (placed.len() == size as usize).then_some(placed)
     }
 
-    /// Requests the first gang of a framework that can ever run. `has_news` means that its queue or the agents may have changed.
+    /// Requests the first gang of a framework that can ever run. `has_news` means that its queue or the
+    /// agents may have changed.
     pub(super) fn request_gang(&mut self, id: &FrameworkId, has_news: bool) {
         let subscription = &self.subscriptions[id];
         let is_cancelled = subscription.gang.as_ref().is_some_and(|gang| !self.is_wanted(gang));
@@ -125,7 +128,8 @@ impl Jobs {
             .is_some_and(|demand| Arc::ptr_eq(&demand.wanted.version, &gang.version))
     }
 
-    /// Launches the requested gang once all of its offers have arrived. Declines offers for an earlier request.
+    /// Launches the requested gang once all of its offers have arrived. Declines offers for an earlier
+    /// request.
     pub(super) fn launch_gang(&mut self, id: &FrameworkId) {
         let subscription = &self.subscriptions[id];
         let gang = subscription.gang.as_ref().filter(|gang| self.is_wanted(gang));

@@ -97,8 +97,8 @@ impl Jobs {
         waiting.flat_map(|(name, _)| &self.current(name).spec.after).map(|after| after.job.clone()).collect()
     }
 
-    /// Returns the ended attached jobs beyond the newest ones of each owner. A client that was disconnected may
-    /// still ask for the result, so each job stays at least for the length of its lease.
+    /// Returns the ended attached jobs beyond the newest ones of each owner. A client that was disconnected
+    /// may still ask for the result, so each job stays at least for the length of its lease.
     fn surplus_attached_jobs(&self) -> Vec<JobId> {
         let mut ended: Vec<_> = self.tables.jobs.iter().filter(|(_, job)| job.ended_at.is_some()).collect();
         ended.sort_by_key(|(_, job)| Reverse(job.ended_at));
@@ -115,8 +115,8 @@ impl Jobs {
         surplus
     }
 
-    /// Removes the frameworks that nothing refers to, and reconciles the others. The master shows the ended tasks of
-    /// a framework, and thus their logs, only as long as that framework exists.
+    /// Removes the frameworks that nothing refers to, and reconciles the others. The master shows the ended
+    /// tasks of a framework, and thus their logs, only as long as that framework exists.
     fn sweep_frameworks(&mut self) {
         let names = self.tables.jobs.keys().filter(|name| !name.is_run());
         let of_volumes = self.tables.volumes.values().map(|claim| claim.tenant.clone());

@@ -1,8 +1,8 @@
 //! Attached jobs. Their client, such as `meseta run`, reads their output and renews their lease.
 //!
-//! A job whose client has died would otherwise wait for a reader forever, and hold its resources. Only the length
-//! of a lease is stored. A renewal thus needs no write, and a new leader grants the full length again, because no
-//! client could renew while no scheduler ran.
+//! A job whose client has died would otherwise wait for a reader forever, and hold its resources. Only the
+//! length of a lease is stored. A renewal thus needs no write, and a new leader grants the full length again,
+//! because no client could renew while no scheduler ran.
 
 use api::job_file::{JobId, JobKind};
 use api::jobs::{MAX_LEASE, MIN_LEASE};

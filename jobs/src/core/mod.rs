@@ -9,8 +9,8 @@
 //! ```
 //!
 //! A review depends only on the records, so a new leader continues every update and schedule by reviewing all
-//! jobs. No effect leaves the machine before its records are durable: a task is recorded before it is launched,
-//! and its end before it is acknowledged.
+//! jobs. No effect leaves the machine before its records are durable: a task is recorded before it is
+//! launched, and its end before it is acknowledged.
 //!
 //! | module | content |
 //! |---|---|
@@ -90,7 +90,8 @@ pub enum Input {
     Driver(FrameworkId, Callback),
     /// All registered agents, as the master lists them. Repeated about once a second.
     Agents(BTreeMap<AgentId, Capacity>),
-    /// The last [`Output::Persist`] is durable. If it fails instead, the machine must be recovered from the store.
+    /// The last [`Output::Persist`] is durable. If it fails instead, the machine must be recovered from the
+    /// store.
     Persisted {
         /// Size of all stored records.
         bytes: u64,
@@ -102,9 +103,11 @@ pub enum Input {
 /// Instructions for the edge, to be executed in order.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// Write and remove records, unless another scheduler has written any. One such output is pending at a time.
+    /// Write and remove records, unless another scheduler has written any. One such output is pending at a
+    /// time.
     Persist(Vec<RecordChange>),
-    /// Start a driver with explicit acknowledgements and a suppressed role, in place of any earlier one for this ID.
+    /// Start a driver with explicit acknowledgements and a suppressed role, in place of any earlier one for
+    /// this ID.
     Subscribe(FrameworkId, FrameworkInfo),
     /// Stop a driver, and remove its framework.
     Teardown(FrameworkId),
@@ -196,7 +199,8 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// Returns a scheduler that continues with stored records. `history` is the time for which ended jobs are retained.
+    /// Returns a scheduler that continues with stored records. `history` is the time for which ended jobs are
+    /// retained.
     pub fn recover(tables: Tables, history: Duration, seed: u64, reading: Time) -> Self {
         let now = reading.time_of_day();
         let mut timers = Timers::default();

@@ -78,7 +78,8 @@ impl Jobs {
     fn launch_queue(&mut self, id: &FrameworkId) {
         let mut offers = by_agent(std::mem::take(&mut self.subscription(id).offers));
         for AgentOffers { agent_id, info, .. } in &offers {
-            // An offer can be newer than the list of agents. Constraints need every agent, so the offer stands in for it.
+            // An offer can be newer than the list of agents. Constraints need every agent, so the offer
+            // stands in for it.
             let capacity = || Capacity {
                 info: info.clone(),
                 free: info.resources.clone(),
@@ -150,7 +151,8 @@ impl Jobs {
         placed
     }
 
-    /// Reports whether a job has constraints that count its tasks, and tasks whose agents have not returned after a failover.
+    /// Reports whether a job has constraints that count its tasks, and tasks whose agents have not returned
+    /// after a failover.
     fn has_uncounted_tasks(&self, name: &JobId) -> bool {
         let counts = |rule: &Rule| matches!(rule, Rule::MaxPer(_) | Rule::Cluster);
         self.current(name).spec.constraints.iter().any(|constraint| counts(&constraint.rule))
@@ -196,7 +198,8 @@ impl Jobs {
         self.task_keys.insert(task.id.clone(), key.clone());
         self.tables.tasks.insert(key.clone(), task);
         self.touch_task(&key);
-        // Placements derive their ports from the generator without advancing it. The next one must choose others.
+        // Placements derive their ports from the generator without advancing it. The next one must choose
+        // others.
         self.random.next_u64();
         if let Some(demand) = self.demands.get_mut(name) {
             demand.since = self.now;
@@ -223,8 +226,8 @@ impl Jobs {
         self.tables.volumes.insert(key, claim);
     }
 
-    /// Chooses an agent on which the first waiting job fits once the framework's batch tasks there have ended. Needed only if jobs with a
-    /// lower priority wait too.
+    /// Chooses an agent on which the first waiting job fits once the framework's batch tasks there have
+    /// ended. Needed only if jobs with a lower priority wait too.
     pub(super) fn agent_to_reserve(&self, id: &FrameworkId) -> Option<ReservedAgent> {
         let queue = &self.subscriptions[id].queue;
         let first = queue.first()?;

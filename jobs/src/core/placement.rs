@@ -21,7 +21,8 @@ pub(super) struct Vacancy<'a> {
 /// The resources for one instance.
 #[derive(Clone, Debug)]
 pub(super) struct Fit {
-    /// The resources of each container, in the order of [`crate::launch::sizes`]. The first one has the ports.
+    /// The resources of each container, in the order of [`crate::launch::sizes`]. The first one has the
+    /// ports.
     pub(super) parts: Vec<Resources>,
     pub(super) ports: Vec<u16>,
     pub(super) volumes: Option<VolumePlan>,
@@ -183,7 +184,8 @@ impl<'a> Placer<'a> {
         Ok((Fit { parts, ports, volumes }, free))
     }
 
-    /// Places as many instances as possible, one per agent in turn. Agents whose GPUs the job would block come last.
+    /// Places as many instances as possible, one per agent in turn. Agents whose GPUs the job would block
+    /// come last.
     pub(super) fn place(
         &mut self,
         vacancies: &mut [Vacancy<'a>],

@@ -20,7 +20,8 @@ struct Remainder<'a> {
 }
 
 impl Jobs {
-    /// Returns what a submission would change, and where its tasks would run once the replaced ones have ended.
+    /// Returns what a submission would change, and where its tasks would run once the replaced ones have
+    /// ended.
     ///
     /// # Errors
     /// The submission would be refused.

@@ -1,8 +1,9 @@
 //! The sidecars of batch tasks.
 //!
-//! Each container reports its states in a stream of its own, so the kill of the job's own container can arrive
-//! before the failure that has caused it. A batch task therefore ends only when all its containers have, and then
-//! counts with the state of the container that has failed. A service needs neither, and ignores its sidecars.
+//! Each container reports its states in a stream of its own, so the kill of the job's own container can
+//! arrive before the failure that has caused it. A batch task therefore ends only when all its containers
+//! have, and then counts with the state of the container that has failed. A service needs neither, and
+//! ignores its sidecars.
 
 use api::job_file::JobSpec;
 use api::jobs::exit_status;
@@ -38,7 +39,8 @@ impl Instance {
         has_exited(self.state) && self.sidecars.iter().any(|sidecar| !has_ended(sidecar.state))
     }
 
-    /// Returns the IDs to kill or to reconcile: that of the job's own container, or else those of the awaited sidecars.
+    /// Returns the IDs to kill or to reconcile: that of the job's own container, or else those of the awaited
+    /// sidecars.
     pub(super) fn live_ids(&self) -> Vec<TaskId> {
         if !self.awaits_sidecars() {
             return vec![self.id.clone()];
@@ -47,7 +49,8 @@ impl Instance {
         awaited.map(|sidecar| sidecar_id(&self.id, &sidecar.name)).collect()
     }
 
-    /// Returns the end of the first sidecar that has spoiled the task, or else that of the job's own container.
+    /// Returns the end of the first sidecar that has spoiled the task, or else that of the job's own
+    /// container.
     pub(super) fn verdict(&self, spec: &JobSpec) -> Verdict {
         let culprit = self.sidecars.iter().zip(&spec.sidecars).find(|(sidecar, described)| {
             let is_incomplete =

@@ -21,7 +21,8 @@ pub struct RecordChange {
     pub record: Option<StoredRecord>,
 }
 
-/// Declares the tables, in the order in which their records are written: a record refers only to earlier ones.
+/// Declares the tables, in the order in which their records are written: a record refers only to earlier
+/// ones.
 macro_rules! tables {
     ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty),)*) => {
         /// A record of any table.
@@ -37,7 +38,8 @@ macro_rules! tables {
         }
 
         impl Tables {
-            /// Adds a record under the key with which it was written. Returns whether that key is well-formed.
+            /// Adds a record under the key with which it was written. Returns whether that key is
+            /// well-formed.
             #[must_use]
             pub(crate) fn restore(&mut self, key: &str, record: StoredRecord) -> bool {
                 let Some((_, key)) = key.split_once('/') else { return false };
@@ -50,8 +52,8 @@ macro_rules! tables {
                 $(self.$table.has_changed())||*
             }
 
-            /// Returns the changed records, and then the removed ones in reverse order. Every prefix of the list
-            /// is consistent.
+            /// Returns the changed records, and then the removed ones in reverse order. Every prefix of the
+            /// list is consistent.
             pub(super) fn take_changes(&mut self) -> Vec<RecordChange> {
                 let mut written = Vec::new();
                 let mut removed = Vec::new();
@@ -109,7 +111,8 @@ impl Tables {
     }
 }
 
-/// The identity under which tasks are launched. Each one is a framework, so that the master applies shares, quotas and permissions.
+/// The identity under which tasks are launched. Each one is a framework, so that the master applies shares,
+/// quotas and permissions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Tenant {
     /// The name of the framework.
@@ -178,7 +181,8 @@ pub struct JobVersion {
     pub service_ports: Vec<u16>,
     /// The kind of the change, such as "scaled to 3".
     pub note: String,
-    /// Whether `spec.user` replaces the user of the job's images. The default, which is the submitter, does not.
+    /// Whether `spec.user` replaces the user of the job's images. The default, which is the submitter, does
+    /// not.
     #[serde(default)]
     pub sets_image_user: bool,
     /// The builds of the images, as far as tasks have reported them.

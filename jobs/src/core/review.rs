@@ -1,4 +1,5 @@
-//! The parts of a review that all types of jobs share: dependencies, kills, the end, and the demand for resources.
+//! The parts of a review that all types of jobs share: dependencies, kills, the end, and the demand for
+//! resources.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -285,8 +286,8 @@ impl Jobs {
         self.lost_at(name, task).is_some_and(|at| at <= self.now)
     }
 
-    /// Gives up unreachable tasks. A service retains them until it has replacements, so that they continue after a partition of the
-    /// whole cluster.
+    /// Gives up unreachable tasks. A service retains them until it has replacements, so that they continue
+    /// after a partition of the whole cluster.
     fn abandon_lost(&mut self, name: &JobId) {
         let spec = &self.current(name).spec;
         let others =
@@ -308,7 +309,8 @@ impl Jobs {
         }
         let Some(wanted) = wanted else { return };
         let old = old.filter(|old| old.wanted.version.number == wanted.version.number);
-        // The framework has declined offers while it needed fewer tasks. If it needs more now, it must get them again.
+        // The framework has declined offers while it needed fewer tasks. If it needs more now, it must get
+        // them again.
         let has_grown = old.as_ref().is_none_or(|old| old.wanted.count < wanted.count);
         let demand = match old {
             Some(old) => Demand { wanted, ..old },

@@ -1,7 +1,7 @@
 //! Revisions, by which a client learns what has changed since its last request.
 //!
-//! One counter numbers the changes of all jobs and tasks. It is not stored, so a revision also names the term of
-//! its scheduler. For a revision of another term, everything counts as changed.
+//! One counter numbers the changes of all jobs and tasks. It is not stored, so a revision also names the term
+//! of its scheduler. For a revision of another term, everything counts as changed.
 
 use api::job_file::JobId;
 use api::jobs::Revision;

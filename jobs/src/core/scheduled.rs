@@ -1,5 +1,5 @@
-//! Scheduled jobs. Each run is a batch job with the name `JOB:NUMBER`. It is stored together with the next time of
-//! the schedule, so that a failover neither loses nor repeats it.
+//! Scheduled jobs. Each run is a batch job with the name `JOB:NUMBER`. It is stored together with the next
+//! time of the schedule, so that a failover neither loses nor repeats it.
 
 use std::time::Duration;
 
@@ -128,7 +128,8 @@ impl Jobs {
         self.record_event(name, format!("skipped the run of {}: {reason}", format_time(due)));
     }
 
-    /// Starts a run, also outside of the schedule, and returns its name. `arguments` are appended to the command.
+    /// Starts a run, also outside of the schedule, and returns its name. `arguments` are appended to the
+    /// command.
     ///
     /// # Errors
     /// The job is not an active scheduled job, it has too many active runs, or the scheduler is full.
@@ -147,7 +148,8 @@ impl Jobs {
         let run = name.run(job.launched);
         let owner = job.owner.clone();
         if self.tables.jobs.contains_key(&run) {
-            // The previous leader has stored only the first part of a very large write, which contains this run.
+            // The previous leader has stored only the first part of a very large write, which contains this
+            // run.
             return Ok(run);
         }
         let spec = &mut submission.spec;

@@ -20,7 +20,8 @@ use crate::limits::ROOM_DELAY;
 /// An entry of the table of tasks.
 type Keyed<'a> = (&'a TaskKey, &'a Instance);
 
-/// The instances of a service that are neither lost nor being stopped. The lists start with those that are stopped first.
+/// The instances of a service that are neither lost nor being stopped. The lists start with those that are
+/// stopped first.
 struct Census<'a> {
     new: Vec<Keyed<'a>>,
     old: Vec<Keyed<'a>>,
@@ -94,8 +95,8 @@ impl Jobs {
         })
     }
 
-    /// Restarts the deadlines of updates: the time without a scheduler says nothing about a version. Restarts shutdown delays too,
-    /// because load balancers could not ask for changes.
+    /// Restarts the deadlines of updates: the time without a scheduler says nothing about a version. Restarts
+    /// shutdown delays too, because load balancers could not ask for changes.
     pub(super) fn extend_deadlines(&mut self) {
         for key in self.tables.tasks.keys_where(|task| task.kill_at.is_some()) {
             self.tables.tasks.edit_in_memory(&key).kill_at = None;
@@ -106,7 +107,8 @@ impl Jobs {
         }
     }
 
-    /// Reports whether a task is known to serve. Nothing is known while its agent is away, or after a failover.
+    /// Reports whether a task is known to serve. Nothing is known while its agent is away, or after a
+    /// failover.
     fn is_available(&self, task: &Instance) -> bool {
         task.is_serving()
             && task.confirmed
@@ -138,7 +140,8 @@ impl Jobs {
         }
     }
 
-    /// Orders tasks: those with surplus volumes, those that do not serve, those of the largest group, the highest positions.
+    /// Orders tasks: those with surplus volumes, those that do not serve, those of the largest group, the
+    /// highest positions.
     fn sort_for_stopping(&self, spec: &JobSpec, tasks: &mut [Keyed<'_>]) {
         let spread = spec.constraints.iter().find(|constraint| matches!(constraint.rule, Rule::GroupBy(_)));
         tasks.sort_by_key(|(_, task)| (!task.is_serving(), task.position));
@@ -294,7 +297,8 @@ impl Jobs {
     fn complete_rollout(&mut self, name: &JobId) {
         let job = self.tables.jobs.edit(name);
         if job.is_overdue() {
-            // The version has become ready after all. A failure that a rollback has left behind stays visible.
+            // The version has become ready after all. A failure that a rollback has left behind stays
+            // visible.
             job.update_failure = None;
         }
         job.rollout = None;

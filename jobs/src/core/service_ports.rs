@@ -1,4 +1,5 @@
-//! The ports of services at load balancers. Each number belongs to one active service, and stays over its updates.
+//! The ports of services at load balancers. Each number belongs to one active service, and stays over its
+//! updates.
 
 use std::collections::BTreeMap;
 

@@ -24,7 +24,8 @@ pub struct Submission {
     pub principal: Option<String>,
     /// Becomes the field [`JobVersion::sets_image_user`] of the new version.
     pub sets_image_user: bool,
-    /// Attaches a new job to its client. An update of an attached job needs no lease, and retains the present one.
+    /// Attaches a new job to its client. An update of an attached job needs no lease, and retains the present
+    /// one.
     pub lease: Option<Duration>,
 }
 
@@ -51,7 +52,8 @@ pub(super) fn is_scaling(old: &JobSpec, new: &JobSpec) -> bool {
 }
 
 impl Jobs {
-    /// Creates or changes several jobs, all or none. A job that does not differ from before gets no new version.
+    /// Creates or changes several jobs, all or none. A job that does not differ from before gets no new
+    /// version.
     ///
     /// # Errors
     /// As [`Self::check_submissions`].
@@ -137,7 +139,8 @@ impl Jobs {
         let invalid = |other: &JobId, problem: &str| {
             Err(Refusal::Invalid(format!("'{}' depends on '{other}', {problem}", spec.name)))
         };
-        // A job that the previous version depended on may have left the history. That must not prevent an update.
+        // A job that the previous version depended on may have left the history. That must not prevent an
+        // update.
         let is_old = |name: &JobId| {
             stored(&spec.name).is_some_and(|old| prerequisites(old).any(|other| other == name))
         };
@@ -219,8 +222,8 @@ impl Jobs {
         })
     }
 
-    /// Reports whether the tasks of a version are the stable ones, or those of an update that has not failed. With
-    /// `force_pull`, a submission continues no other tasks: their tag may name a repaired build by now.
+    /// Reports whether the tasks of a version are the stable ones, or those of an update that has not failed.
+    /// With `force_pull`, a submission continues no other tasks: their tag may name a repaired build by now.
     fn is_in_service(&self, version: &JobVersion) -> bool {
         let name = &version.spec.name;
         let job = &self.tables.jobs[name];

@@ -20,7 +20,8 @@ pub(super) fn has_exited(state: TaskState) -> bool {
     matches!(state, TaskState::Finished | TaskState::Failed | TaskState::Killed)
 }
 
-/// Reports whether the master reconciles an exit. The agent repeats the original update, which also has the reason.
+/// Reports whether the master reconciles an exit. The agent repeats the original update, which also has the
+/// reason.
 pub(super) fn is_repeated_later(status: &TaskStatus) -> bool {
     has_exited(status.state) && status.reason == Some(Reason::Reconciliation)
 }
@@ -92,8 +93,8 @@ impl Jobs {
         let Some(agent_id) = status.agent_id else { return };
         let acknowledgement =
             Output::Call(id.clone(), Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
-        // After a failover, reconciliation recovers the state of an active task, but neither an end nor the digests.
-        // Only these must be durable before the agent stops repeating them.
+        // After a failover, reconciliation recovers the state of an active task, but neither an end nor the
+        // digests. Only these must be durable before the agent stops repeating them.
         if has_ended(status.state) || has_new_digests {
             self.held.push(acknowledgement);
         } else {
@@ -106,7 +107,8 @@ impl Jobs {
         if has_ended(status.state) {
             self.tables.abandoned.remove(&status.task_id);
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Killing) {
-            // The task may belong to a newer scheduler. A write fails in that case, and the kill is never sent.
+            // The task may belong to a newer scheduler. A write fails in that case, and the kill is never
+            // sent.
             self.must_write = true;
             let task_id = status.task_id.clone();
             let call = Call::Kill { task_id, agent_id: status.agent_id.clone(), kill_policy: None };

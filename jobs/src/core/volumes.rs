@@ -1,4 +1,5 @@
-//! Persistent volumes. Only their disk space is reserved, so that the other resources of a service can change.
+//! Persistent volumes. Only their disk space is reserved, so that the other resources of a service can
+//! change.
 
 use std::collections::btree_map;
 use std::sync::Arc;
@@ -37,7 +38,8 @@ fn operation(change: ResourceChange) -> Operation {
     Operation::Change { change, allocated_to: None, operation_id: None }
 }
 
-/// Takes the volumes of an instance from free resources. Each step of their creation is repeated if it was lost.
+/// Takes the volumes of an instance from free resources. Each step of their creation is repeated if it was
+/// lost.
 pub(super) fn plan(
     version: &JobVersion,
     claim: Option<&VolumeClaim>,
@@ -139,7 +141,8 @@ impl Jobs {
         let trusts_clock = self.trusts_clock();
         self.tables.volumes.retain(|claim| {
             claim.released_at.is_none_or(|since| match self.agents.get(&claim.agent_id) {
-                // The operation that creates the volumes may still be on its way, so their absence proves nothing at first.
+                // The operation that creates the volumes may still be on its way, so their absence proves
+                // nothing at first.
                 Some(agent) => {
                     self.now < since + KILL_INTERVAL
                         || agent.info.resources.iter().any(|resource| claim_of(resource) == Some(&claim.id))

@@ -1,7 +1,8 @@
 //! The server of `meseta lb`: it runs HAProxy for the ready tasks of services.
 //!
-//! This process owns the listening sockets, and each HAProxy inherits them. A reload starts another HAProxy and lets the previous one
-//! finish its connections. No socket is closed meanwhile, so no connection is refused.
+//! This process owns the listening sockets, and each HAProxy inherits them. A reload starts another HAProxy
+//! and lets the previous one finish its connections. No socket is closed meanwhile, so no connection is
+//! refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -24,7 +25,8 @@ use super::{AskError, ask};
 
 /// Arguments of HAProxy: stay in the foreground, and read the configuration from the standard input.
 const OPTIONS: [&str; 3] = ["-db", "-f", "/dev/stdin"];
-/// The user and group of HAProxy if this process is root. It needs no privileges, because it inherits its sockets.
+/// The user and group of HAProxy if this process is root. It needs no privileges, because it inherits its
+/// sockets.
 const NOBODY: u32 = 65_534;
 /// Interval in which the tasks of services are read. Must be well below the shutdown delay of services.
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
@@ -40,8 +42,8 @@ pub struct BalancerSettings {
     pub bind: IpAddr,
     /// The port for virtual hosts, which is opened if a service has one.
     pub http_port: u16,
-    /// Serve only services with one of these labels HAPROXY_GROUP. Without any, serve all that have labels of HAProxy
-    /// or an explicit service port.
+    /// Serve only services with one of these labels HAPROXY_GROUP. Without any, serve all that have labels of
+    /// HAProxy or an explicit service port.
     pub groups: Vec<String>,
     /// The program of HAProxy 2.5 or later.
     pub haproxy: String,
@@ -65,7 +67,8 @@ pub enum BalancerError {
     },
 }
 
-/// Replaces this process by HAProxy, which reads its configuration from the standard input. Returns only on failure.
+/// Replaces this process by HAProxy, which reads its configuration from the standard input. Returns only on
+/// failure.
 pub fn become_haproxy(program: &str) -> io::Error {
     match prepare_child() {
         Ok(()) => Process::new(program).args(OPTIONS).arg("-q").exec(),
@@ -79,7 +82,8 @@ fn prepare_child() -> nix::Result<()> {
         setgid(NOBODY.into())?;
         setuid(NOBODY.into())?;
     }
-    // With this signal, HAProxy finishes its connections and frees the ports when its parent ends, also by kill -9.
+    // With this signal, HAProxy finishes its connections and frees the ports when its parent ends, also by
+    // kill -9.
     nix::sys::prctl::set_pdeathsig(Signal::SIGUSR1)
 }
 
@@ -97,7 +101,8 @@ pub async fn configuration(settings: &BalancerSettings, client: &Client) -> Resu
         .configuration(settings.http_port, |port| Some(SocketAddr::new(settings.bind, port).to_string())))
 }
 
-/// Runs HAProxy until this process ends. If the masters become unreachable, it continues with the last configuration.
+/// Runs HAProxy until this process ends. If the masters become unreachable, it continues with the last
+/// configuration.
 ///
 /// # Errors
 /// The services cannot be listed at the start, or HAProxy is not installed.

@@ -80,7 +80,8 @@ impl StateTask {
         self.statuses.last().and_then(|status| status.healthy).unwrap_or(self.health_check.is_none())
     }
 
-    /// Returns the addresses of the task's own networks. Those in a bridge are reachable only from their own host.
+    /// Returns the addresses of the task's own networks. Those in a bridge are reachable only from their own
+    /// host.
     fn routable_ips(&self) -> Vec<IpAddr> {
         let is_bridge = |network: &StateNetwork| network.name.as_deref() == Some(BRIDGE_NETWORK);
         let is_bridged = self.container.docker.network.as_deref() == Some("BRIDGE")
@@ -110,7 +111,8 @@ impl StateTask {
 }
 
 impl DnsZone {
-    /// Derives the records from the master's `/state`. `serving` says for the tasks of services whether they should get traffic.
+    /// Derives the records from the master's `/state`. `serving` says for the tasks of services whether they
+    /// should get traffic.
     pub fn new(
         domain: &str,
         ttl: u32,
@@ -208,7 +210,8 @@ impl DnsZone {
             self.add_host(&format!("{name}.{scope}"), &ips);
             self.add_host(&format!("{unique}.{scope}"), &ips);
             for port in &ports {
-                // A port of the agent that is mapped into the container is reachable only at the agent's address.
+                // A port of the agent that is mapped into the container is reachable only at the agent's
+                // address.
                 let is_mapped = ips != [agent]
                     && host_ports.iter().any(|(first, last)| (first..=last).contains(&port.number));
                 let target = format!("{unique}.{}", if is_mapped { &agent_scope } else { scope });
@@ -253,7 +256,8 @@ impl DnsZone {
         self.record(name, RData::SOA(soa))
     }
 
-    /// Answers a DNS message, unless it is malformed or a response. Records are shuffled, so that clients spread their load.
+    /// Answers a DNS message, unless it is malformed or a response. Records are shuffled, so that clients
+    /// spread their load.
     pub fn answer(&self, query: &[u8], is_udp: bool, random: &mut Random) -> Option<DnsReply> {
         let query = Packet::parse(query).ok().filter(|query| !query.has_flags(PacketFlag::RESPONSE))?;
         let [question] = &query.questions[..] else { return None };

@@ -1,6 +1,7 @@
 //! HAProxy's configuration for the ready tasks of services. Source of the labels: marathon-lb.
 //!
-//! Every user who submits jobs can set labels, so their values are validated, and none can add lines of its own.
+//! Every user who submits jobs can set labels, so their values are validated, and none can add lines of its
+//! own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -26,7 +27,8 @@ defaults
   timeout tunnel 1h
   timeout http-request 15s
 ";
-/// The second option lets a previous process answer one more request on an idle connection, rather than race with it.
+/// The second option lets a previous process answer one more request on an idle connection, rather than race
+/// with it.
 const HTTP_FRONTEND: &str = "  mode http\n  option forwardfor\n  option idle-close-on-response\n";
 
 /// The ports that one load balancer serves.
@@ -87,7 +89,8 @@ fn is_plain(text: &str, signs: &str) -> bool {
 }
 
 impl<'a> Routing<'a> {
-    /// Selects the ports with one of these groups. Without groups, it selects those with any group or with an explicit service port.
+    /// Selects the ports with one of these groups. Without groups, it selects those with any group or with an
+    /// explicit service port.
     pub fn new(services: &'a [ServiceEndpoints], groups: &[String]) -> Self {
         let mut routing = Self::default();
         for service in services {
@@ -163,8 +166,9 @@ impl<'a> Routing<'a> {
         Ok(())
     }
 
-    /// Returns the configuration. `bind` returns HAProxy's notation for the socket of a port, unless that is not available. Virtual hosts
-    /// are served on `http_port`, and requests for other names go to the service with that port.
+    /// Returns the configuration. `bind` returns HAProxy's notation for the socket of a port, unless that is
+    /// not available. Virtual hosts are served on `http_port`, and requests for other names go to the service
+    /// with that port.
     pub fn configuration(&self, http_port: u16, mut bind: impl FnMut(u16) -> Option<String>) -> String {
         // Writing to a string cannot fail.
         let mut text = DEFAULTS.to_owned();
@@ -193,7 +197,8 @@ impl<'a> Routing<'a> {
         for (number, pool) in &self.pools {
             let _ = write!(text, "\nbackend {}\n  balance {}\n", pool.name, pool.balance);
             if pool.is_http || shared_port == Some(*number) {
-                text += "  mode http\n  retry-on conn-failure empty-response\n  http-request disable-l7-retry unless METH_GET\n";
+                text += "  mode http\n  retry-on conn-failure empty-response\n";
+                text += "  http-request disable-l7-retry unless METH_GET\n";
             }
             if pool.is_sticky {
                 text +=

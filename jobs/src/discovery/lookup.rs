@@ -63,7 +63,8 @@ fn or_empty<T: Default>(mut records: Vec<T>) -> Vec<T> {
 }
 
 impl DnsZone {
-    /// Returns the response for a path below `/v1/`, such as `hosts/web.jobs.mesos`, unless the path is unknown.
+    /// Returns the response for a path below `/v1/`, such as `hosts/web.jobs.mesos`, unless the path is
+    /// unknown.
     pub fn lookup(&self, path: &str) -> Option<Lookup> {
         let (kind, given) = path.split_once('/').unwrap_or((path, ""));
         let name = given.trim_end_matches('.').to_ascii_lowercase();

@@ -33,8 +33,8 @@ pub enum AskError {
     Thread(#[from] std::io::Error),
 }
 
-/// Makes a blocking call on a thread of its own. Tokio's pool would delay the exit of the process until the call
-/// has returned, which can take as long as the search for a leader.
+/// Makes a blocking call on a thread of its own. Tokio's pool would delay the exit of the process until the
+/// call has returned, which can take as long as the search for a leader.
 async fn ask<T: Send + 'static>(
     client: &Client,
     call: impl FnOnce(&Client) -> Result<T, ClientError> + Send + 'static,

@@ -123,8 +123,8 @@ impl actix::Actor for NameServer {
     type Context = Context<Self>;
 }
 
-/// Serves DNS until the future is dropped. It must run in a `LocalSet`. If the masters become unreachable, the server
-/// continues with the last records.
+/// Serves DNS until the future is dropped. It must run in a `LocalSet`. If the masters become unreachable,
+/// the server continues with the last records.
 ///
 /// # Errors
 /// The cluster is unreachable at the start, or a socket fails.
@@ -208,8 +208,8 @@ impl ZoneSource {
             return Ok(());
         }
         let state: ClusterState = ask(&self.client, |client| client.get("/state")).await?;
-        // A new leader lists no tasks before their agents have returned, which takes seconds. Until then, the last
-        // records are the better ones.
+        // A new leader lists no tasks before their agents have returned, which takes seconds. Until then, the
+        // last records are the better ones.
         let age = seconds(self.client.clock().now().time_of_day()) - state.elected_time.unwrap_or_default();
         let is_recovering = !state.recovered_agents.is_empty() && age.abs() < self.interval.as_secs_f64();
         if is_recovering && self.due.is_some() {
@@ -322,7 +322,8 @@ impl NameServer {
 
     async fn serve_tcp(&self, listener: TcpListener) -> Infallible {
         let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
-        // Each connection holds a reference to the entry of its host, so the references count the connections.
+        // Each connection holds a reference to the entry of its host, so the references count the
+        // connections.
         let mut hosts = BTreeMap::<IpAddr, Arc<()>>::new();
         loop {
             let permit = permits.clone().acquire_owned().await.expect("the semaphore must stay open");

@@ -1,5 +1,5 @@
-//! The parts of the master's `/state` from which DNS records are derived. The operator API would not do, because it
-//! lacks the addresses of schedulers.
+//! The parts of the master's `/state` from which DNS records are derived. The operator API would not do,
+//! because it lacks the addresses of schedulers.
 
 use serde::Deserialize;
 
@@ -56,7 +56,8 @@ pub(super) struct StateTask {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct PortResources {
-    /// Ranges such as `[31000-31001]`, unless an agent has declared a resource of another type with this name.
+    /// Ranges such as `[31000-31001]`, unless an agent has declared a resource of another type with this
+    /// name.
     pub(super) ports: Option<api::mesos::NumberOrText>,
 }
 

@@ -12,8 +12,8 @@ use crate::core::{JobEvent, Jobs};
 /// An API that translates its requests into changes of jobs.
 ///
 /// An adapter lives for one term of the scheduler, on the machine's thread, and must not block. The scheduler
-/// forwards requests to the leader, checks the role of the client and the size of the body, and holds each response
-/// back until the changes are durable.
+/// forwards requests to the leader, checks the role of the client and the size of the body, and holds each
+/// response back until the changes are durable.
 pub trait Adapter: Send {
     /// Handles a request. `address` is that of this scheduler.
     fn respond(&mut self, caller: Caller<'_>, request: &HttpRequest, address: SocketAddr) -> HttpResponse;

@@ -14,7 +14,8 @@ use crate::discovery::dns::dns_label;
 use crate::discovery::haproxy::claims;
 use crate::launch;
 
-/// The principal of clients that the operator has exempted from logins. Jobs without a principal may use all secrets.
+/// The principal of clients that the operator has exempted from logins. Jobs without a principal may use all
+/// secrets.
 const ANONYMOUS: &str = "anonymous";
 
 /// The client of a request, together with the jobs that it asks for.
@@ -110,8 +111,8 @@ impl<'a> Caller<'a> {
         Ok(())
     }
 
-    /// Checks that a job takes no DNS name, and no host name or port at load balancers, from a service that the client
-    /// may not change.
+    /// Checks that a job takes no DNS name, and no host name or port at load balancers, from a service that
+    /// the client may not change.
     fn may_route(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let wanted: BTreeSet<String> = claims(spec).chain([dns_label(&spec.name)]).collect();
         for name in self.jobs.active_jobs().filter(|name| self.may_change(name).is_err()) {
@@ -127,8 +128,8 @@ impl<'a> Caller<'a> {
         Ok(())
     }
 
-    /// Completes and checks a job. Without a user, it runs as `default_user`, which is the client's account on its
-    /// host; or else as the running job does; or else as the client's principal.
+    /// Completes and checks a job. Without a user, it runs as `default_user`, which is the client's account
+    /// on its host; or else as the running job does; or else as the client's principal.
     ///
     /// # Errors
     /// The job is invalid, the client lacks a permission, or a job of another API has the name.

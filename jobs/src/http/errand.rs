@@ -61,7 +61,8 @@ impl Errand {
             }
             timeout = timeout.min(WATCH_COALESCING);
         }
-        // A wait would reveal a job that the client may not see. The ACLs are slow, so only a new errand asks them.
+        // A wait would reveal a job that the client may not see. The ACLs are slow, so only a new errand asks
+        // them.
         if waited.is_zero() && !super::may_view(acls, &self.subject, &version.spec) {
             return None;
         }
@@ -114,7 +115,8 @@ impl Session {
             Ok(Ok(body)) => Ok(Json(body)),
             Ok(Err(refusal)) => Err(ApiError::from(refusal).into()),
             Err(_) => {
-                let message = "The scheduler of jobs is not available: it is failing over, and may have stored the change";
+                let message = "The scheduler of jobs is not available: it is failing over, \
+                               and may have stored the change";
                 Err(ApiError::new(ErrorCode::Unavailable, message).into())
             }
         }

@@ -1,7 +1,7 @@
 //! The HTTP APIs of the scheduler.
 //!
-//! A request is parsed on the node's thread, and then handled on the machine's thread as one step. Its response
-//! waits until the state that it shows is durable.
+//! A request is parsed on the node's thread, and then handled on the machine's thread as one step. Its
+//! response waits until the state that it shows is durable.
 //!
 //! | module | content |
 //! |---|---|
@@ -38,7 +38,8 @@ pub fn subject_of(request: &HttpRequest) -> Subject {
     Subject::new(request.identity.role(), request.identity.principal())
 }
 
-/// Returns the response for a request that no API may parse: the role of its client is too low, or it is too large.
+/// Returns the response for a request that no API may parse: the role of its client is too low, or it is too
+/// large.
 pub(crate) fn rejection(request: &HttpRequest) -> Option<HttpResponse> {
     let needed = if request.method.is_safe() { Level::Viewer } else { Level::Framework };
     if subject_of(request).level < Some(needed) {

@@ -82,8 +82,8 @@ async fn tasks(session: Session, Query(query): Query<JobTasksQuery>) -> Response
 #[utoipa::path(get, path = jobs::ENDPOINTS, tag = "jobs", operation_id = "list_endpoints", params(EndpointsQuery),
     responses((status = OK, body = Vec<ServiceEndpoints>), (status = "default", body = ApiError)))]
 async fn endpoints(session: Session, Query(query): Query<EndpointsQuery>) -> Response<Vec<ServiceEndpoints>> {
-    // The shutdown delay of a task starts before its record is durable. Load balancers must get the whole delay,
-    // however slow the disks are.
+    // The shutdown delay of a task starts before its record is durable. Load balancers must get the whole
+    // delay, however slow the disks are.
     let timing = Timing { responds_at_once: true, ..Timing::default() };
     session.ask(timing, move |caller| Ok(caller.endpoints(query.name.as_ref()))).await
 }

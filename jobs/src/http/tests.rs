@@ -1,4 +1,5 @@
-//! Meseta's own API on a model of a cluster. The tests of the crate `marathon` cover the permissions of all APIs.
+//! Meseta's own API on a model of a cluster. The tests of the crate `marathon` cover the permissions of all
+//! APIs.
 
 use access::Acls;
 use api::job_file::JobSpec;

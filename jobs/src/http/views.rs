@@ -117,8 +117,8 @@ pub(super) fn task(jobs: &Jobs, name: &JobId, task: &Instance) -> TaskReport {
     }
 }
 
-/// Returns the active tasks of a job, and then the ended ones with the newest first. A scheduled job shows those of
-/// its last run.
+/// Returns the active tasks of a job, and then the ended ones with the newest first. A scheduled job shows
+/// those of its last run.
 pub(super) fn tasks(jobs: &Jobs, name: &JobId) -> Vec<TaskReport> {
     let owner = jobs.runs(name).pop().unwrap_or_else(|| name.clone());
     let ended = jobs.tables().ended.of(&owner).rev().map(|(_, task)| task);

@@ -56,7 +56,8 @@ impl TaskContext<'_> {
         let mut variables = self.variables();
         variables.extend(fields.env.clone());
         variables.extend(preamble.variables);
-        // A container without an image has the user of its framework, and one with an image that of the image.
+        // A container without an image has the user of its framework, and one with an image that of the
+        // image.
         let replaces_image_user = self.version.sets_image_user && fields.image.is_some();
         let user_of_job = replaces_image_user.then(|| self.version.spec.user.clone());
         CommandInfo {
@@ -99,7 +100,8 @@ impl TaskContext<'_> {
             arguments,
             ..CommandInfo::default()
         };
-        // Unlike the arguments of other containers, those of Docker do not start with the name of the program.
+        // Unlike the arguments of other containers, those of Docker do not start with the name of the
+        // program.
         let skipped = usize::from(spec.docker.is_some());
         match &member.fields.command {
             Some(CommandLine::Shell(text)) => {

@@ -113,7 +113,8 @@ impl TaskContext<'_> {
 
     fn requested_image(&self, name: &str) -> RequestedImage {
         match self.version.digests.pinned_name(name) {
-            // A digest names one build forever, so the registry need not be reachable if the agent has that build.
+            // A digest names one build forever, so the registry need not be reachable if the agent has that
+            // build.
             Some(pinned) => RequestedImage { name: pinned, force_pull: false },
             None => RequestedImage { name: name.to_owned(), force_pull: self.version.spec.force_pull },
         }

@@ -1,5 +1,5 @@
-//! The Mesos tasks for an instance of a job. They are built as the messages of the scheduler API, and converted as
-//! those of any client.
+//! The Mesos tasks for an instance of a job. They are built as the messages of the scheduler API, and
+//! converted as those of any client.
 //!
 //! | module | content |
 //! |---|---|
@@ -95,8 +95,8 @@ pub(crate) fn example(spec: &JobSpec) -> Operation {
     TaskContext { version: &version, task: &task, attempt: 0, peers: None }.operation(parts)
 }
 
-/// Applies the rules of job files, and then the master's rules for tasks. A user thus learns of a violation at the
-/// submission, and not from a failed launch.
+/// Applies the rules of job files, and then the master's rules for tasks. A user thus learns of a violation
+/// at the submission, and not from a failed launch.
 pub(crate) fn validate(spec: &JobSpec) -> Result<(), SpecError> {
     spec.validate()?;
     validate_launch(&example(spec)).map_err(|invalid| SpecError {

@@ -1,8 +1,8 @@
-//! The machine with a small model of a cluster, for tests. The simulation in `integration/` runs it with real masters
-//! and agents.
+//! The machine with a small model of a cluster, for tests. The simulation in `integration/` runs it with real
+//! masters and agents.
 //!
-//! A task's command decides its fate: `exit N` ends after a second, `sick` never passes a check, and others run until
-//! they are killed.
+//! A task's command decides its fate: `exit N` ends after a second, `sick` never passes a check, and others
+//! run until they are killed.
 
 #![allow(clippy::unwrap_used, reason = "a failure of the model is a failure of its test")]
 
@@ -146,7 +146,8 @@ impl ModelCluster {
         self.settle();
     }
 
-    /// Lets time pass. In each second, tasks exit, the agents are listed, and their free resources are offered.
+    /// Lets time pass. In each second, tasks exit, the agents are listed, and their free resources are
+    /// offered.
     pub fn run(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.now = self.now + Duration::from_secs(1);
@@ -204,7 +205,8 @@ impl ModelCluster {
         }
     }
 
-    /// Sends a status update of a running task. While its agent is away, the state is TASK_UNREACHABLE instead.
+    /// Sends a status update of a running task. While its agent is away, the state is TASK_UNREACHABLE
+    /// instead.
     pub(crate) fn report(&mut self, id: &TaskId, state: TaskState, refine: impl FnOnce(&mut TaskStatus)) {
         let Some(RunningTask { framework_id, info }) = self.running.get(id).cloned() else { return };
         let state = if self.agents.contains_key(&info.agent_id) { state } else { TaskState::Unreachable };

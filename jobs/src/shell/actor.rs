@@ -14,7 +14,8 @@ use super::JobsConfig;
 use super::server::{JobsServer, ServerInput};
 use crate::core::{Input, Jobs, Output, RecordChange};
 
-/// The actor whose thread the scheduler shares in a master's process. A long turn on the replica's thread could cost the leadership.
+/// The actor whose thread the scheduler shares in a master's process. A long turn on the replica's thread
+/// could cost the leadership.
 const NEIGHBOR: &str = "master";
 
 /// Work for the node's thread.
@@ -86,7 +87,8 @@ impl Edge<JobsServer> for Drivers {
             Output::Durable(_) | Output::Notify(_) => return,
         };
         if self.chores.try_send(chore).is_err() {
-            // A lost chore would leave the machine waiting forever. The next term recovers from the store instead.
+            // A lost chore would leave the machine waiting forever. The next term recovers from the store
+            // instead.
             me.stop();
         }
     }

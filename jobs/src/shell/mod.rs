@@ -1,7 +1,8 @@
 //! Runs the scheduler on a node.
 //!
-//! A *term* loads the records, starts the machine, and writes its changes. It ends when a write fails, because the store may then differ
-//! from the machine; the next term starts from the store. A scheduler without jobs writes nothing and has no framework.
+//! A *term* loads the records, starts the machine, and writes its changes. It ends when a write fails,
+//! because the store may then differ from the machine; the next term starts from the store. A scheduler
+//! without jobs writes nothing and has no framework.
 
 mod actor;
 mod agents;
@@ -133,7 +134,8 @@ impl JobsService {
         );
     }
 
-    /// Schedules jobs until the future is dropped, which leaves their tasks running. `agents` lists the agents, unless no master answers.
+    /// Schedules jobs until the future is dropped, which leaves their tasks running. `agents` lists the
+    /// agents, unless no master answers.
     pub async fn run(
         &self,
         mut agents: impl AsyncFnMut() -> Option<BTreeMap<AgentId, Capacity>>,

@@ -140,7 +140,8 @@ impl JobsService {
         }
     }
 
-    /// Passes a request to the machine of this node, after a list of the agents that is not older than `agents_age`.
+    /// Passes a request to the machine of this node, after a list of the agents that is not older than
+    /// `agents_age`.
     async fn feed(&self, input: ServerInput, agents_age: Option<Duration>) -> Result<(), Unavailable> {
         let mut listed = self.agents_listed.subscribe();
         let listed_at = *listed.borrow_and_update();
@@ -154,7 +155,8 @@ impl JobsService {
         shell.feed(input).await.map_err(|_| Unavailable::FailingOver)
     }
 
-    /// Lets the leader handle a request. A redirect would not do: clients drop their login when the host changes.
+    /// Lets the leader handle a request. A redirect would not do: clients drop their login when the host
+    /// changes.
     async fn forward_to(&self, leader: SocketAddr, request: HttpRequest) -> HttpResponse {
         let mut destinations = self.destination.subscribe();
         let deposed = async move {

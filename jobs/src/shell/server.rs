@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-
 use access::Acls;
 use libactor::http::{HttpRequest, HttpResponse};
 use libactor::{Machine, RequestId, Time};
@@ -117,7 +116,6 @@ impl Machine for JobsServer {
     }
 
     fn deadline(&self) -> Option<Time> {
-        
         let of_adapters = self.adapters.iter().filter_map(|adapter| adapter.deadline());
         let of_watchers = self.watchers.iter().map(|watcher| watcher.due);
         of_adapters.chain(of_watchers).chain(self.jobs.deadline()).min()

@@ -1,7 +1,7 @@
 //! The calls to the scheduler of jobs.
 //!
-//! Every change carries a random token, so that it takes effect once although it is repeated after a failover. All
-//! methods fail with the code `unknown_endpoint` if the masters run no scheduler.
+//! Every change carries a random token, so that it takes effect once although it is repeated after a
+//! failover. All methods fail with the code `unknown_endpoint` if the masters run no scheduler.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -72,8 +72,8 @@ impl Client {
         self.ask_scheduler(&Request::get(jobs::SUMMARY).with_query(&JobQuery { name: name.clone() }))
     }
 
-    /// Returns the state of a job, unless there is no such job or no scheduler. For a name that may also be that of a
-    /// task or of a framework.
+    /// Returns the state of a job, unless there is no such job or no scheduler. For a name that may also be
+    /// that of a task or of a framework.
     ///
     /// # Errors
     /// See [`Client::send`].
@@ -115,7 +115,8 @@ impl Client {
     /// Creates or updates a job.
     ///
     /// # Errors
-    /// The code is `invalid_request` for an invalid job, and `conflict` if an active job cannot be changed this way.
+    /// The code is `invalid_request` for an invalid job, and `conflict` if an active job cannot be changed
+    /// this way.
     pub fn submit_job(&self, mut request: SubmitRequest) -> Result<JobReceipt, ClientError> {
         request.token.get_or_insert_with(new_token);
         self.ask_scheduler(&Request::post(jobs::SUBMIT, &request))
@@ -132,7 +133,8 @@ impl Client {
     /// Changes an existing job, and returns before its tasks have followed.
     ///
     /// # Errors
-    /// The code is `not_found` if there is no such job, and `conflict` if its state does not allow the action.
+    /// The code is `not_found` if there is no such job, and `conflict` if its state does not allow the
+    /// action.
     pub fn change_job(&self, name: &JobId, action: JobAction) -> Result<JobReceipt, ClientError> {
         let request = ChangeRequest { name: name.clone(), action, token: Some(new_token()) };
         self.ask_scheduler(&Request::post(jobs::CHANGE, &request))

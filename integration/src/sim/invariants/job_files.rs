@@ -1,5 +1,6 @@
-//! What runs is what the job files ask for. A single job never has two processes, and each scheduled time has exactly one run.
-//! An attached job is stopped if its client has died, and never while that client renews the lease.
+//! What runs is what the job files ask for. A single job never has two processes, and each scheduled time has
+//! exactly one run. An attached job is stopped if its client has died, and never while that client renews the
+//! lease.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +39,8 @@ pub struct JobFiles {
     launched: BTreeMap<TaskId, BTreeMap<String, String>>,
     /// Jobs and indices of the tasks that executors have completed.
     finished: BTreeSet<(String, String)>,
-    /// Tasks of agents that an operator has marked gone. That promises that they have ended, which the simulated one may break.
+    /// Tasks of agents that an operator has marked gone. That promises that they have ended, which the
+    /// simulated one may break.
     gone: BTreeSet<TaskId>,
 }
 
@@ -75,7 +77,10 @@ impl JobFiles {
                 .expect("the file must be valid");
             this.wanted.insert(spec.name.clone(), spec.clone());
             let lease = [FOLLOWED, ORPHANED].contains(&spec.name.as_str()).then_some(LEASE);
-            this.world.borrow_mut().files.push_back((at, Submission { spec, lease, ..Submission::default() }));
+            this.world
+                .borrow_mut()
+                .files
+                .push_back((at, Submission { spec, lease, ..Submission::default() }));
             at = at + Duration::from_secs(random.below(20));
         }
         this
@@ -219,8 +224,11 @@ impl Invariant for JobFiles {
         let gaps: Vec<_> =
             runs.iter().zip(runs.iter().skip(1)).map(|(one, next)| next.0.since(one.0)).collect();
         // An outage of more than a minute has one run for all its times, and an event.
-        let outages =
-            jobs.tables().jobs["tick"].events.iter().filter(|event| event.message.starts_with("missed")).count();
+        let outages = jobs.tables().jobs["tick"]
+            .events
+            .iter()
+            .filter(|event| event.message.starts_with("missed"))
+            .count();
         let irregular: Vec<_> = gaps.iter().filter(|gap| **gap != PERIOD).collect();
         ensure!(
             runs.len() == RUNS

@@ -17,7 +17,8 @@ const DEADLINE_SECONDS: u64 = 600;
 /// Delay of the first probe for the protocols that Marathon checked itself, in seconds. Source: Marathon.
 const FIRST_PROBE_SECONDS: u64 = 5;
 
-/// Rewrites the fields of versions before 1.5 in an object, so that a partial update replaces their successors.
+/// Rewrites the fields of versions before 1.5 in an object, so that a partial update replaces their
+/// successors.
 pub(super) fn modernize(mut app: Value) -> Result<Value, Fault> {
     if !app.is_object() {
         return Err(Fault::invalid("/", "error.expected.jsobject"));
@@ -84,7 +85,13 @@ pub(crate) fn constraint(words: &Value) -> String {
 pub(crate) fn fetch(file: &Value) -> Value {
     let names = ["destPath", "output_file", "output"].map(|field| text(&file[field]));
     let output = names.into_iter().find(|name| !name.is_empty());
-    json!({ "uri": file["uri"], "extract": file["extract"], "executable": file["executable"], "cache": file["cache"], "output_file": output })
+    json!({
+        "uri": file["uri"],
+        "extract": file["extract"],
+        "executable": file["executable"],
+        "cache": file["cache"],
+        "output_file": output,
+    })
 }
 
 pub(crate) fn docker_parameters(docker: &Value) -> Value {
@@ -95,7 +102,12 @@ pub(crate) fn docker_parameters(docker: &Value) -> Value {
 }
 
 pub(crate) fn volume(volume: &Value) -> Value {
-    json!({ "path": volume["containerPath"], "host_path": volume["hostPath"], "size": volume["persistent"]["size"], "read_only": volume["mode"] != "RW" })
+    json!({
+        "path": volume["containerPath"],
+        "host_path": volume["hostPath"],
+        "size": volume["persistent"]["size"],
+        "read_only": volume["mode"] != "RW",
+    })
 }
 
 /// Returns the name of the cluster's secret for the field `secret` of a variable or volume.
@@ -154,7 +166,11 @@ pub(super) fn with_strategies(file: Value, upgrade: &Value, unreachable: &Value)
         if unreachable == "disabled" { &json!("3650d") } else { &unreachable["inactiveAfterSeconds"] };
     Ok(merged(
         file,
-        json!({ "type": "service", "update": update, "replace_after": (!is_exclusive).then_some(replace_after) }),
+        json!({
+            "type": "service",
+            "update": update,
+            "replace_after": (!is_exclusive).then_some(replace_after),
+        }),
     ))
 }
 
@@ -219,7 +235,13 @@ fn job_file(app: &Value, name: &str, network: Option<String>) -> Result<Value, F
         .map(|one| Ok(merged(volume(one), json!({ "secret": secret(app, one)? }))));
     let readiness = app["readinessChecks"].get(0).map(|check| {
         let statuses = check.get("httpStatusCodesForReady").cloned().unwrap_or(json!([200]));
-        json!({ "http": check["path"], "port": check["portName"], "interval": check["intervalSeconds"], "timeout": check["timeoutSeconds"], "statuses": statuses })
+        json!({
+            "http": check["path"],
+            "port": check["portName"],
+            "interval": check["intervalSeconds"],
+            "timeout": check["timeoutSeconds"],
+            "statuses": statuses,
+        })
     });
     let file = json!({
         "name": name,
@@ -228,7 +250,10 @@ fn job_file(app: &Value, name: &str, network: Option<String>) -> Result<Value, F
         "image": docker["image"],
         "force_pull": docker["forcePullImage"],
         "pull_secret": secret(app, &docker["pullConfig"])?,
-        "docker": uses_docker.then(|| json!({ "privileged": docker["privileged"], "parameters": docker_parameters(docker) })),
+        "docker": uses_docker.then(|| json!({
+            "privileged": docker["privileged"],
+            "parameters": docker_parameters(docker),
+        })),
         "network": network,
         "user": app["user"],
         "role": app["role"].as_str().filter(|role| *role != "*"),
@@ -253,7 +278,8 @@ fn job_file(app: &Value, name: &str, network: Option<String>) -> Result<Value, F
 }
 
 impl ApiCall<'_> {
-    /// Reports the labels of ports that request a virtual IP of DC/OS: neither the address nor its name will exist.
+    /// Reports the labels of ports that request a virtual IP of DC/OS: neither the address nor its name will
+    /// exist.
     pub(super) fn report_virtual_ips(&mut self, ports: &Value, path: &str) {
         for (index, port) in items(ports).iter().enumerate() {
             for (label, _) in
@@ -264,7 +290,8 @@ impl ApiCall<'_> {
         }
     }
 
-    /// Converts a [modernized](modernize) app whose ID is relative to a group. `path` is its place in the body.
+    /// Converts a [modernized](modernize) app whose ID is relative to a group. `path` is its place in the
+    /// body.
     pub(super) fn read_app(&mut self, app: &Value, group: &str, path: &str) -> Result<Submission, Fault> {
         let mut app = conform(app, &APP, path, &mut self.ignored)?;
         let (name, network) = (resolve(group, text(&app["id"]))?, network(&mut app)?);
@@ -294,7 +321,10 @@ impl ApiCall<'_> {
             app[kind] = items(&app[kind]).iter().take(1).cloned().collect();
         }
         if let Some(check) = app["healthChecks"].get_mut(0).filter(|check| check["protocol"] != "COMMAND") {
-            let defaults = json!({ "portIndex": check["port"].is_null().then_some(0), "path": text(&check["protocol"]).contains("HTTP").then_some("/") });
+            let defaults = json!({
+                "portIndex": check["port"].is_null().then_some(0),
+                "path": text(&check["protocol"]).contains("HTTP").then_some("/"),
+            });
             *check = merged(defaults, check.take());
         }
         let app = crate::json::without_nulls(app);

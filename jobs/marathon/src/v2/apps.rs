@@ -206,7 +206,8 @@ impl ApiCall<'_> {
         )
     }
 
-    /// Kills tasks. Responds with the deployment if their services are scaled down too, and otherwise with `body` of the tasks.
+    /// Kills tasks. Responds with the deployment if their services are scaled down too, and otherwise with
+    /// `body` of the tasks.
     pub(super) fn kill(
         &mut self,
         ids: &BTreeSet<TaskId>,

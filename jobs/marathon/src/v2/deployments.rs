@@ -72,8 +72,8 @@ fn action(verb: &str, name: &JobId, origin: &JobOrigin) -> Value {
     }
 }
 
-/// Returns the actions of a deployment for the services that a client may see. All run in one step: each service waits for its own
-/// dependencies.
+/// Returns the actions of a deployment for the services that a client may see. All run in one step: each
+/// service waits for its own dependencies.
 pub(super) fn actions(
     jobs: &Jobs,
     deployment: &Deployment,
@@ -176,7 +176,8 @@ impl ApiCall<'_> {
     pub(super) fn deploy(&mut self, mut change: ChangeSet, force: bool) -> Result<Started, Fault> {
         self.link(&mut change)?;
         let versions = self.caller.jobs.check_submissions(change.put.clone())?;
-        // An unchanged service that is not ready yet belongs to the deployment, because clients wait for its end.
+        // An unchanged service that is not ready yet belongs to the deployment, because clients wait for its
+        // end.
         let is_done = |name: &JobId| self.caller.jobs.tables().jobs[name].rollout.is_none();
         let changed = versions
             .iter()
@@ -307,7 +308,13 @@ impl ApiCall<'_> {
         let unused_at =
             self.caller.jobs.last_unused_offer(name).filter(|_| !obstacles.is_empty()).map(format_time);
         let unused = obstacles.iter().map(|UnfitAgent { id, info, obstacle }| {
-            let offer = json!({ "id": id, "agentId": id, "hostname": info.hostname, "resources": [], "attributes": [] });
+            let offer = json!({
+                "id": id,
+                "agentId": id,
+                "hostname": info.hostname,
+                "resources": [],
+                "attributes": [],
+            });
             json!({ "offer": offer, "timestamp": unused_at, "reason": [reason_of(obstacle)] })
         });
         let kind = if self.is_pod(name) { "pod" } else { "app" };

@@ -1,4 +1,5 @@
-//! `/v2/events`: server-sent events. A stream ends when the scheduler fails over, so that its client connects again.
+//! `/v2/events`: server-sent events. A stream ends when the scheduler fails over, so that its client connects
+//! again.
 
 use std::time::Duration;
 
@@ -103,7 +104,12 @@ impl EventBus {
 
 fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> bool) -> Vec<Named> {
     let is_pod = |version: &JobVersion| matches!(version.origin, JobOrigin::Pod(_));
-    let request = |kind: &str, version: &JobVersion| json!({ "clientIp": "", "uri": format!("/v2/{kind}/{}", version.spec.name) });
+    let request = |kind: &str, version: &JobVersion| {
+        json!({
+            "clientIp": "",
+            "uri": format!("/v2/{kind}/{}", version.spec.name),
+        })
+    };
     match event {
         JobEvent::Submitted(version)
         | JobEvent::Ended(version)
@@ -135,15 +141,28 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
                 ),
                 (
                     "instance_health_changed_event",
-                    json!({ "runSpecId": id, "instanceId": task.id, "runSpecVersion": at, "healthy": task.healthy }),
+                    json!({
+                        "runSpecId": id,
+                        "instanceId": task.id,
+                        "runSpecVersion": at,
+                        "healthy": task.healthy,
+                    }),
                 ),
             ]
         }
         JobEvent::Deployment { id, deployment, stage } => {
-            let step = json!({ "actions": deployments::actions(jobs, deployment, |name| is_visible(jobs.current(name))) });
+            let step = json!({
+                "actions": deployments::actions(jobs, deployment, |name| is_visible(jobs.current(name))),
+            });
             // The Python client needs both trees. They are empty, as in the format `light`.
             let root = json!({ "id": "/" });
-            let plan = json!({ "id": id, "original": root, "target": root, "version": format_time(deployment.at), "steps": [step] });
+            let plan = json!({
+                "id": id,
+                "original": root,
+                "target": root,
+                "version": format_time(deployment.at),
+                "steps": [step],
+            });
             let (progress, end) =
                 (json!({ "plan": plan, "currentStep": step }), json!({ "id": id, "plan": plan }));
             match stage {
@@ -166,7 +185,12 @@ fn of_task(version: &JobVersion, task: &Instance) -> Vec<Named> {
     let (id, at, state) = (format!("/{}", version.spec.name), format_time(version.at), render::state(task));
     let common =
         json!({ "appId": id, "taskId": task.id, "slaveId": task.agent_id, "host": task.host, "version": at });
-    let status = json!({ "taskStatus": state.name(), "message": task.message, "ipAddresses": render::addresses(task), "ports": task.ports });
+    let status = json!({
+        "taskStatus": state.name(),
+        "message": task.message,
+        "ipAddresses": render::addresses(task),
+        "ports": task.ports,
+    });
     let instance = json!({
         "instanceId": task.id,
         "condition": format!("{state:?}"),

@@ -138,7 +138,8 @@ impl ApiCall<'_> {
 
     fn restore_group(&mut self, group: &str, time: &str) -> Answered {
         let content = self.content_at(group, timestamp(time)?);
-        // A service whose early versions have left the history must not be taken for a later one, and be deleted.
+        // A service whose early versions have left the history must not be taken for a later one, and be
+        // deleted.
         let delete: Vec<_> = self
             .services(group)
             .into_iter()

@@ -1,5 +1,5 @@
-//! Marathon's REST API, version 2. Apps and pods are services whose origin has their JSON. Sentences and the order of keys in errors
-//! are those that clients compare. Source: Marathon 1.11.
+//! Marathon's REST API, version 2. Apps and pods are services whose origin has their JSON. Sentences and the
+//! order of keys in errors are those that clients compare. Source: Marathon 1.11.
 //!
 //! | module | content |
 //! |---|---|

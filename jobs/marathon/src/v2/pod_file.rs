@@ -1,4 +1,5 @@
-//! Conversion of Marathon's pods into job files. The first container becomes the main task, and the others its sidecars.
+//! Conversion of Marathon's pods into job files. The first container becomes the main task, and the others
+//! its sidecars.
 
 use std::sync::LazyLock;
 
@@ -34,7 +35,14 @@ fn container(pod: &Value, container: &Value) -> Result<Value, Fault> {
     let health = container.get("healthCheck").map(|check| {
         let scheme = if check["http"]["scheme"] == "HTTPS" { "https" } else { "http" };
         let port = check["http"].get("endpoint").or(check["tcp"].get("endpoint"));
-        merged(check_timing(check), json!({ scheme: check["http"]["path"], "port": port, "command": check["exec"]["command"]["shell"] }))
+        merged(
+            check_timing(check),
+            json!({
+                scheme: check["http"]["path"],
+                "port": port,
+                "command": check["exec"]["command"]["shell"],
+            }),
+        )
     });
     let command = &container["exec"]["command"];
     let fields = json!({
@@ -52,7 +60,8 @@ fn container(pod: &Value, container: &Value) -> Result<Value, Fault> {
     ))
 }
 
-/// Rejects the mounts of persistent volumes that a job cannot express: it creates a volume for each mount of its main task.
+/// Rejects the mounts of persistent volumes that a job cannot express: it creates a volume for each mount of
+/// its main task.
 fn check_persistent_mounts(pod: &Value) -> Result<(), Fault> {
     for volume in items(&pod["volumes"]).iter().filter(|volume| !volume["persistent"].is_null()) {
         let count = |container: &Value| {

@@ -81,7 +81,13 @@ impl ApiCall<'_> {
         let is_stable = self.caller.jobs.tasks(name).filter(|task| task.is_serving()).count()
             == version.spec.size() as usize;
         let ended = self.caller.jobs.tables().ended.of(name).rev().take(TERMINATIONS).map(|(_, task)| {
-            json!({ "instanceID": task.id, "startedAt": format_time(task.launched_at), "terminatedAt": task.ended_at.map(format_time), "message": task.message, "containers": [] })
+            json!({
+                "instanceID": task.id,
+                "startedAt": format_time(task.launched_at),
+                "terminatedAt": task.ended_at.map(format_time),
+                "message": task.message,
+                "containers": [],
+            })
         });
         json!({
             "id": format!("/{name}"),

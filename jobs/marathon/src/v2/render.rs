@@ -36,7 +36,8 @@ pub(super) fn definition(version: &JobVersion) -> Value {
     merged(definition, state)
 }
 
-/// Returns the state of a task. It is TASK_KILLING during the shutdown delay, so that load balancers remove the task.
+/// Returns the state of a task. It is TASK_KILLING during the shutdown delay, so that load balancers remove
+/// the task.
 pub(super) fn state(task: &Instance) -> TaskState {
     if task.kill_at.is_some() && task.state == TaskState::Running { TaskState::Killing } else { task.state }
 }
@@ -81,7 +82,8 @@ impl ApiCall<'_> {
         })
     }
 
-    /// Returns an app with its state. Tasks and the last failure are included if `complete` or the request says so.
+    /// Returns an app with its state. Tasks and the last failure are included if `complete` or the request
+    /// says so.
     pub(super) fn app(&self, name: &JobId, complete: bool) -> Value {
         let [staged, running, healthy, unhealthy] = counts(self.caller.jobs.tasks(name));
         let failure = self

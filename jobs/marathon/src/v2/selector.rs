@@ -1,4 +1,5 @@
-//! Label selectors: `a`, `a==b`, `a!=b`, `a in (x,y)` and `a notin (x,y)`, joined by commas. A backslash escapes any character.
+//! Label selectors: `a`, `a==b`, `a!=b`, `a in (x,y)` and `a notin (x,y)`, joined by commas. A backslash
+//! escapes any character.
 
 use std::collections::BTreeMap;
 

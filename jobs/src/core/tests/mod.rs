@@ -40,7 +40,8 @@ impl ModelCluster {
         self.run(seconds);
     }
 
-    /// Returns the lowest number of serving tasks and the highest number of all tasks since the last submission.
+    /// Returns the lowest number of serving tasks and the highest number of all tasks since the last
+    /// submission.
     fn extremes(&self) -> (usize, usize) {
         (self.min_serving, self.max_running)
     }

@@ -1,7 +1,8 @@
-//! Cron expressions, ISO 8601 intervals and time zones. The program contains the database of zones, so that all masters agree.
+//! Cron expressions, ISO 8601 intervals and time zones. The program contains the database of zones, so that
+//! all masters agree.
 //!
-//! When the clocks change, a job with fixed hours runs once: a skipped time moves forward by the change, and a repeated time counts the
-//! first time. A job for every hour runs in every real hour.
+//! When the clocks change, a job with fixed hours runs once: a skipped time moves forward by the change, and
+//! a repeated time counts the first time. A job for every hour runs in every real hour.
 
 use jiff::civil::{Date, DateTime};
 use jiff::fmt::temporal::DateTimeParser;
@@ -63,7 +64,8 @@ pub struct Cron {
     either_day: bool,
 }
 
-/// Parses a field whose numbers repeat themselves after `period`. A range may wrap around, as `sat-sun` and `22-2` do.
+/// Parses a field whose numbers repeat themselves after `period`. A range may wrap around, as `sat-sun` and
+/// `22-2` do.
 fn field(text: &str, min: usize, max: usize, period: usize, names: &[&str]) -> Option<u64> {
     let number = |text: &str| {
         let named = names.iter().position(|name| name.eq_ignore_ascii_case(text)).map(|index| index + min);
@@ -157,7 +159,8 @@ impl Notation for Cron {
     }
 }
 
-/// A repeating interval of ISO 8601, such as `R5/2026-12-18T10:00:00Z/PT1H`, or a period alone, such as `PT1H` or `15m`.
+/// A repeating interval of ISO 8601, such as `R5/2026-12-18T10:00:00Z/PT1H`, or a period alone, such as
+/// `PT1H` or `15m`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Interval {
     /// Number of runs; absent for no limit.
@@ -199,8 +202,8 @@ impl Interval {
         })
     }
 
-    /// Returns the first scheduled time after another one. Each time is computed from the start, so that months do not drift. A zone
-    /// overrides the offset of the start, as in Chronos.
+    /// Returns the first scheduled time after another one. Each time is computed from the start, so that
+    /// months do not drift. A zone overrides the offset of the start, as in Chronos.
     pub fn next(&self, after: UnixTime, zone: Option<&Zone>, submitted: UnixTime) -> Option<UnixTime> {
         let own = zone.map_or(TimeZone::UTC, |zone| zone.0.clone());
         let start = match self.start {

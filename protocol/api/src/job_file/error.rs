@@ -91,7 +91,8 @@ pub struct SourceLine {
 /// The kinds of mistakes in a job file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileProblem {
-    /// The text is neither TOML nor JSON, or has an unknown field or a malformed value. Holds the parser's message.
+    /// The text is neither TOML nor JSON, or has an unknown field or a malformed value. Holds the parser's
+    /// message.
     #[error("{0}")]
     Malformed(String),
     /// The fields are well-formed, but one breaks a rule.

@@ -13,8 +13,8 @@ const RUN_SEPARATOR: char = ':';
 
 /// The name of a job, such as `shop/web`, or of a run of a scheduled job, such as `backup:3`.
 ///
-/// Any text can be converted, because a lookup needs no valid name. [`JobSpec::validate`](super::JobSpec::validate)
-/// checks the names of new jobs.
+/// Any text can be converted, because a lookup needs no valid name.
+/// [`JobSpec::validate`](super::JobSpec::validate) checks the names of new jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
 #[schema(value_type = String)]

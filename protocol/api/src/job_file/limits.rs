@@ -4,8 +4,8 @@ use std::time::Duration;
 
 /// Maximum length of a job's name, in bytes: task IDs contain it, and have at most 255.
 pub const MAX_NAME_BYTES: usize = 128;
-/// Maximum size of a job's description as JSON, in bytes. A version with its original must fit into a value of
-/// the store.
+/// Maximum size of a job's description as JSON, in bytes. A version with its original must fit into a value
+/// of the store.
 pub const MAX_SPEC_BYTES: usize = 256 << 10;
 /// Maximum size of a script, in bytes. It travels in a variable, for which Linux allows 128 KiB.
 pub const MAX_SCRIPT_BYTES: usize = 100 << 10;

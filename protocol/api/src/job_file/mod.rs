@@ -1,7 +1,7 @@
 //! The job file, which describes a service, a batch job or a scheduled job.
 //!
-//! The docstrings of its fields are also the descriptions in `docs/job.schema.json`. CONTRIBUTING.md lists the
-//! steps for a new field.
+//! The docstrings of its fields are also the descriptions in `docs/job.schema.json`. CONTRIBUTING.md lists
+//! the steps for a new field.
 //!
 //! ```
 //! use api::job_file::JobSpec;
@@ -45,8 +45,8 @@ pub const SCHEMA: &str = include_str!("../../../../docs/job.schema.json");
 /// The default role of jobs with persistent volumes, which cannot be reserved for `*`.
 const VOLUME_ROLE: &str = "jobs";
 
-/// Omits an unused field from the stored form of a job. Masters of an earlier release reject fields that they do
-/// not know, and must be able to lead during an upgrade.
+/// Omits an unused field from the stored form of a job. Masters of an earlier release reject fields that they
+/// do not know, and must be able to lead during an upgrade.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -59,7 +59,8 @@ pub struct JobSpec {
     /// Required. Letters, digits, '-', '_' and '.', with '/' between groups.
     #[cfg_attr(test, schemars(with = "String"))]
     pub name: JobId,
-    /// Required. A service runs until it is stopped, a batch job runs to completion, and a scheduled job starts batch runs.
+    /// Required. A service runs until it is stopped, a batch job runs to completion, and a scheduled job
+    /// starts batch runs.
     #[serde(rename = "type")]
     pub kind: Option<JobKind>,
     /// A shell command, or a list with a program and its arguments. Default: the command of the image.
@@ -85,13 +86,15 @@ pub struct JobSpec {
     /// Further networks of CNI to join. Ports are mapped only into the first network.
     #[serde(skip_serializing_if = "is_default")]
     pub extra_networks: Vec<String>,
-    /// The host name that the containers see. Default: that of the agent, or the ID of a container with a network.
+    /// The host name that the containers see. Default: that of the agent, or the ID of a container with a
+    /// network.
     #[serde(skip_serializing_if = "is_default")]
     pub hostname: Option<String>,
     /// Give the command a terminal, to which 'meseta attach' connects.
     #[serde(skip_serializing_if = "is_default")]
     pub tty: bool,
-    /// The user of the tasks; in an image also "UID:GID". Default: the user of the image, or else the submitter.
+    /// The user of the tasks; in an image also "UID:GID". Default: the user of the image, or else the
+    /// submitter.
     pub user: String,
     /// The role whose resources the job uses. Default: "*", or "jobs" with persistent volumes.
     pub role: Option<String>,
@@ -119,7 +122,8 @@ pub struct JobSpec {
     pub volumes: Vec<VolumeSpec>,
     /// Further containers that run with each task, on its agent and in its network.
     pub sidecars: Vec<Sidecar>,
-    /// With sidecars: the containers without limits share the sum of their resources. Default: each has its own.
+    /// With sidecars: the containers without limits share the sum of their resources. Default: each has its
+    /// own.
     #[serde(skip_serializing_if = "is_default")]
     pub share_cgroups: bool,
     /// With sidecars: a check that must pass once before the containers count as running.
@@ -143,9 +147,11 @@ pub struct JobSpec {
     pub readiness: Option<CheckSpec>,
     /// Services: the replacement of tasks by a new version.
     pub update: UpdatePolicy,
-    /// Services: time between the removal of a task from DNS and load balancers, and SIGTERM. Default with ports: 2s.
+    /// Services: time between the removal of a task from DNS and load balancers, and SIGTERM. Default with
+    /// ports: 2s.
     pub shutdown_delay: Option<Written<Span>>,
-    /// Batch: indices and a limit for simultaneous tasks, such as "0-499%20". A task finds its own in MESETA_INDEX.
+    /// Batch: indices and a limit for simultaneous tasks, such as "0-499%20". A task finds its own in
+    /// MESETA_INDEX.
     pub array: Option<Written<Array>>,
     /// Batch: a gang with one task on each of this many agents. All start together, and end if one fails.
     pub nodes: Option<u32>,

@@ -61,7 +61,8 @@ impl Default for CheckSpec {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct UpdatePolicy {
-    /// Instances that must stay ready, such as 4 or "80%". Default: all, or one less if a new instance only fits in place of an old one.
+    /// Instances that must stay ready, such as 4 or "80%". Default: all, or one less if a new instance only
+    /// fits in place of an old one.
     pub min_healthy: Option<Written<Portion>>,
     /// Additional instances during an update. One is added if the update could not proceed otherwise.
     pub max_surge: Written<Portion>,
@@ -127,7 +128,8 @@ pub struct Schedule {
     pub cron: Option<Written<Cron>>,
     /// A period such as "15m", or a repeating interval of ISO 8601 such as "R5/2026-12-18T10:00:00Z/PT1H".
     pub interval: Option<Written<Interval>>,
-    /// Run whenever each of these scheduled jobs has had another successful run. The prefixes of 'after' apply.
+    /// Run whenever each of these scheduled jobs has had another successful run. The prefixes of 'after'
+    /// apply.
     pub parents: Vec<Written<Dependency>>,
     /// A zone such as "Europe/Berlin". Default: UTC.
     pub time_zone: Option<Written<Zone>>,

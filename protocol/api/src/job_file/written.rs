@@ -54,7 +54,8 @@ fn resource_amount(size: ByteSize) -> Option<Scalar> {
     Scalar::from_f64(size.bytes() as f64 / BYTES_PER_MEGABYTE).ok()
 }
 
-/// A parsed value that is shown and stored as its author wrote it. Two values are equal if they mean the same.
+/// A parsed value that is shown and stored as its author wrote it. Two values are equal if they mean the
+/// same.
 #[derive(Clone, Debug)]
 pub struct Written<T> {
     text: String,

@@ -1,4 +1,5 @@
-//! The exit status with which a failed task counts for its job: that of its command, or a number from `sysexits.h`.
+//! The exit status with which a failed task counts for its job: that of its command, or a number from
+//! `sysexits.h`.
 
 use protocol::{Reason, TaskState};
 

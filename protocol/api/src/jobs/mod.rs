@@ -104,8 +104,8 @@ pub struct JobUpdate {
     pub revision: Revision,
     /// The present state of the job.
     pub summary: JobSummary,
-    /// If requested, the tasks that have changed since `after`, in the order of their launches. After a failover,
-    /// these are all retained tasks. Those of an earlier job with the same name are never listed.
+    /// If requested, the tasks that have changed since `after`, in the order of their launches. After a
+    /// failover, these are all retained tasks. Those of an earlier job with the same name are never listed.
     pub tasks: Vec<TaskReport>,
 }
 
@@ -117,17 +117,17 @@ pub struct SubmitRequest {
     #[serde(serialize_with = "JobSpec::serialize_briefly")]
     #[schema(value_type = Object)]
     pub job: JobSpec,
-    /// The account of the client, for a job without a user. Unlike that field, it does not replace the user of an
-    /// image.
+    /// The account of the client, for a job without a user. Unlike that field, it does not replace the user
+    /// of an image.
     #[serde(default)]
     pub default_user: Option<String>,
-    /// Attaches a new batch job to the client, which reads its output. The job is stopped unless the client renews
-    /// the lease within this time, in milliseconds. Its tasks wait for a slow reader instead of losing output,
-    /// and one that has started runs again only as a retry.
+    /// Attaches a new batch job to the client, which reads its output. The job is stopped unless the client
+    /// renews the lease within this time, in milliseconds. Its tasks wait for a slow reader instead of losing
+    /// output, and one that has started runs again only as a retry.
     #[serde(default)]
     pub lease_ms: Option<u64>,
-    /// A random text. A request with the token of the job's last change has no further effect, so that a client can
-    /// repeat it after a failover.
+    /// A random text. A request with the token of the job's last change has no further effect, so that a
+    /// client can repeat it after a failover.
     #[serde(default)]
     pub token: Option<String>,
 }
@@ -447,7 +447,8 @@ pub struct TaskReport {
     /// The agent that runs the task.
     #[schema(value_type = String)]
     pub agent_id: AgentId,
-    /// The address of the agent at the launch, as `ip:port`. Absent for a task that an earlier release launched.
+    /// The address of the agent at the launch, as `ip:port`. Absent for a task that an earlier release
+    /// launched.
     pub agent_address: Option<String>,
     /// The host name of the agent.
     pub host: String,
@@ -461,7 +462,8 @@ pub struct TaskReport {
     pub exit_status: Option<i32>,
     /// Whether the task, or a sidecar that it depends on, has ended by a fault of its own.
     pub failed: bool,
-    /// Whether the task belongs to an earlier job of the same name, which had ended when this one was submitted.
+    /// Whether the task belongs to an earlier job of the same name, which had ended when this one was
+    /// submitted.
     pub earlier: bool,
     /// The message of the last status update.
     pub message: String,
