@@ -2,6 +2,12 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | [`durable`] | writes that survive a crash or a power failure |
+//! | [`netlink`] | requests that read or change the network |
 //! | [`procfs`] | the processes of this host, read from `/proc` |
+//! | [`task_dir`] | safe access to directories whose contents a task controls |
 
+pub mod durable;
+pub mod netlink;
 pub mod procfs;
+pub mod task_dir;

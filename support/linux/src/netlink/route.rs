@@ -1,0 +1,287 @@
+//! Interfaces, IPv4 addresses and routes in the network namespace of the calling thread.
+//!
+//! All functions return the errors of the kernel. Changes need the capability `NET_ADMIN`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::{AsRawFd, BorrowedFd};
+
+use netlink_packet_core::{
+    Emitable, NLM_F_EXCL, NLM_F_REPLACE, NetlinkSerializable, NlasIterator, Parseable, ParseableParametrized,
+};
+use netlink_packet_route::address::{AddressAttribute, AddressMessage};
+use netlink_packet_route::link::{
+    InfoBridgePort, InfoData, InfoKind, InfoPortData, InfoVeth, LinkAttribute, LinkFlags, LinkHeader,
+    LinkInfo, LinkMessage,
+};
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+};
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
+use rustix::io::Errno;
+
+use super::{CREATE, DUMP, Family, invalid};
+
+/// A network interface.
+#[derive(Debug)]
+pub struct Interface {
+    index: u32,
+    /// The name of the interface, such as `eth0`.
+    pub name: String,
+    /// Whether it is up and has a carrier, and is not the loopback interface.
+    pub is_connected: bool,
+    /// Maximum size of a packet, in bytes.
+    pub mtu: u32,
+}
+
+impl Interface {
+    fn parse(body: &[u8]) -> Option<Self> {
+        let header = LinkHeader::parse(body).ok()?;
+        let mut name = None;
+        let mut mtu = None;
+        // A newer kernel may have attributes that the library rejects, so each is parsed on its own.
+        for attribute in NlasIterator::new(body.get(header.buffer_len()..)?) {
+            match LinkAttribute::parse_with_param(&attribute.ok()?, header.interface_family) {
+                Ok(LinkAttribute::IfName(value)) => name = Some(value),
+                Ok(LinkAttribute::Mtu(value)) => mtu = Some(value),
+                _ => {}
+            }
+        }
+        Some(Self {
+            index: header.index,
+            // The library rejects a name that is not UTF-8.
+            name: name.unwrap_or_default(),
+            is_connected: header.flags.contains(LinkFlags::Running)
+                && !header.flags.contains(LinkFlags::Loopback),
+            mtu: mtu?,
+        })
+    }
+
+    /// Reads the interface that a message selects by its index or name.
+    fn read(selector: LinkMessage) -> io::Result<Self> {
+        let mut found = None;
+        super::query(Family::Route, &encode(&RouteNetlinkMessage::GetLink(selector), 0), |body| {
+            found = Self::parse(body);
+            Ok(())
+        })?;
+        found.ok_or_else(|| invalid("an invalid interface"))
+    }
+}
+
+/// An IPv4 address of an interface.
+#[derive(Clone, Copy, Debug)]
+pub struct InterfaceAddress {
+    interface_index: u32,
+    /// The address itself, without its prefix length.
+    pub ip: Ipv4Addr,
+}
+
+/// The two ends of a virtual cable between a bridge and another network namespace.
+#[derive(Debug)]
+pub struct InterfacePair<'a> {
+    /// Name of the end on the bridge.
+    pub name: &'a str,
+    /// Name of the existing bridge.
+    pub bridge: &'a str,
+    /// Name of the other end.
+    pub peer: &'a str,
+    /// The network namespace of the other end.
+    pub namespace: BorrowedFd<'a>,
+    /// The address that the other end will get.
+    pub address: Ipv4Addr,
+    /// Maximum size of a packet, in bytes. The kernel gives the bridge the smallest MTU of its ports.
+    pub mtu: u32,
+}
+
+/// Returns the IPv4 addresses of all interfaces.
+pub fn addresses() -> io::Result<Vec<InterfaceAddress>> {
+    let mut selector = AddressMessage::default();
+    selector.header.family = AddressFamily::Inet;
+    let mut all = Vec::new();
+    super::query(Family::Route, &encode(&RouteNetlinkMessage::GetAddress(selector), DUMP), |body| {
+        all.extend(parse_address(body));
+        Ok(())
+    })?;
+    Ok(all)
+}
+
+fn parse_address(body: &[u8]) -> Option<InterfaceAddress> {
+    let header = netlink_packet_route::address::AddressHeader::parse(body).ok()?;
+    let mut attributes = NlasIterator::new(body.get(header.buffer_len()..)?).map_while(Result::ok);
+    attributes.find_map(|attribute| match AddressAttribute::parse(&attribute) {
+        Ok(AddressAttribute::Local(IpAddr::V4(ip))) => {
+            Some(InterfaceAddress { interface_index: header.index, ip })
+        }
+        _ => None,
+    })
+}
+
+/// Returns the interfaces that have an IPv4 address.
+pub fn interfaces_with_addresses() -> io::Result<Vec<Interface>> {
+    let mut all = Vec::new();
+    for index in BTreeSet::from_iter(addresses()?.iter().map(|address| address.interface_index)) {
+        let mut selector = LinkMessage::default();
+        selector.header.index = index;
+        match Interface::read(selector) {
+            // The interface was removed meanwhile.
+            Err(error) if is_missing(&error) => {}
+            interface => all.push(interface?),
+        }
+    }
+    Ok(all)
+}
+
+/// Brings an interface up.
+pub fn set_up(name: &str) -> io::Result<()> {
+    request(&RouteNetlinkMessage::NewLink(up(link(name, []))), 0)
+}
+
+/// Removes an interface, if it exists.
+pub fn remove(name: &str) -> io::Result<()> {
+    match request(&RouteNetlinkMessage::DelLink(link(name, [])), 0) {
+        Err(error) if is_missing(&error) => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Creates a bridge that will get this address, unless it exists, and brings it up.
+pub fn add_bridge(name: &str, address: Ipv4Addr) -> io::Result<()> {
+    let kind = LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Bridge)]);
+    let bridge = up(link(name, [hardware_address(address), kind]));
+    match request(&RouteNetlinkMessage::NewLink(bridge), CREATE | NLM_F_EXCL) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => set_up(name),
+        added => added,
+    }
+}
+
+/// Creates a pair of interfaces, and brings the end on the bridge up. Fails if that end exists.
+pub fn add_pair(pair: &InterfacePair<'_>) -> io::Result<()> {
+    let namespace = LinkAttribute::NetNsFd(pair.namespace.as_raw_fd());
+    let peer = link(pair.peer, [LinkAttribute::Mtu(pair.mtu), hardware_address(pair.address), namespace]);
+    let kind = vec![LinkInfo::Kind(InfoKind::Veth), LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer)))];
+    let bridge = LinkAttribute::Controller(index(pair.bridge)?);
+    let port = up(link(pair.name, [LinkAttribute::Mtu(pair.mtu), bridge, LinkAttribute::LinkInfo(kind)]));
+    request(&RouteNetlinkMessage::NewLink(port), CREATE | NLM_F_EXCL)?;
+    // In hairpin mode, a container reaches itself through its mapped ports.
+    let hairpin = LinkInfo::PortData(InfoPortData::BridgePort(vec![InfoBridgePort::HairpinMode(true)]));
+    request(&RouteNetlinkMessage::NewLink(up(link(pair.name, [LinkAttribute::LinkInfo(vec![hairpin])]))), 0)
+}
+
+/// Gives an interface an address with a prefix length, unless it has that address.
+pub fn add_address(name: &str, address: Ipv4Addr, prefix: u8) -> io::Result<()> {
+    let mut message = AddressMessage::default();
+    message.header.family = AddressFamily::Inet;
+    message.header.prefix_len = prefix;
+    message.header.index = index(name)?;
+    message.attributes.push(AddressAttribute::Local(address.into()));
+    request(&RouteNetlinkMessage::NewAddress(message), CREATE | NLM_F_REPLACE)
+}
+
+/// Adds a default route, unless there is one.
+pub fn add_default_route(gateway: Ipv4Addr) -> io::Result<()> {
+    let mut route = RouteMessage::default();
+    route.header.address_family = AddressFamily::Inet;
+    route.header.table = RouteHeader::RT_TABLE_MAIN;
+    route.header.protocol = RouteProtocol::Boot;
+    route.header.scope = RouteScope::Universe;
+    route.header.kind = RouteType::Unicast;
+    route.attributes.push(RouteAttribute::Gateway(RouteAddress::Inet(gateway)));
+    match request(&RouteNetlinkMessage::NewRoute(route), CREATE | NLM_F_EXCL) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        added => added,
+    }
+}
+
+fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+    let mut message = LinkMessage::default();
+    message.attributes.push(LinkAttribute::IfName(name.to_owned()));
+    message.attributes.extend(attributes);
+    message
+}
+
+fn up(mut message: LinkMessage) -> LinkMessage {
+    message.header.flags = LinkFlags::Up;
+    message.header.change_mask = LinkFlags::Up;
+    message
+}
+
+/// Derives a hardware address from an IP address, so that the caches of neighbors stay valid when the IP
+/// address is reused.
+fn hardware_address(address: Ipv4Addr) -> LinkAttribute {
+    LinkAttribute::Address([&[0x02, 0x6d][..], &address.octets()].concat())
+}
+
+fn index(name: &str) -> io::Result<u32> {
+    Ok(Interface::read(link(name, []))?.index)
+}
+
+fn is_missing(error: &io::Error) -> bool {
+    Errno::from_io_error(error) == Some(Errno::NODEV)
+}
+
+fn encode(message: &RouteNetlinkMessage, flags: u16) -> Vec<u8> {
+    let mut body = vec![0; NetlinkSerializable::buffer_len(message)];
+    message.serialize(&mut body);
+    super::message(message.message_type(), flags, &[body])
+}
+
+fn request(message: &RouteNetlinkMessage, flags: u16) -> io::Result<()> {
+    super::request(Family::Route, &encode(message, flags))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::os::fd::AsFd;
+    use std::process::Command;
+
+    use super::*;
+
+    /// Set when the test runs in a network namespace of its own.
+    const INSIDE_VARIABLE: &str = "MESETA_TEST_OWN_NETWORK";
+
+    #[test]
+    #[ignore = "system test: needs root and unshare"]
+    fn bridge_with_a_port_and_a_route_is_created_and_removed() {
+        if std::env::var_os(INSIDE_VARIABLE).is_none() {
+            let name = "netlink::route::tests::bridge_with_a_port_and_a_route_is_created_and_removed";
+            let mut command = Command::new("unshare");
+            command.arg("--net").arg(std::env::current_exe().unwrap()).args(["--ignored", "--exact", name]);
+            let output = command.env(INSIDE_VARIABLE, "1").output().unwrap();
+            let stdout = String::from_utf8_lossy(&output.stdout);
+            assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
+            return;
+        }
+        let gateway = Ipv4Addr::new(10, 9, 0, 1);
+        let namespace = File::open("/proc/thread-self/ns/net").unwrap();
+        let pair = InterfacePair {
+            name: "port",
+            bridge: "bridge",
+            peer: "peer",
+            namespace: namespace.as_fd(),
+            address: Ipv4Addr::new(10, 9, 0, 2),
+            mtu: 1400,
+        };
+        add_bridge("bridge", gateway).unwrap();
+        add_bridge("bridge", gateway).unwrap();
+        add_pair(&pair).unwrap();
+        assert_eq!(add_pair(&pair).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        set_up("peer").unwrap();
+        for _ in 0..2 {
+            add_address("peer", pair.address, 24).unwrap();
+            add_default_route(gateway).unwrap();
+        }
+        let routes = std::fs::read_to_string("/proc/thread-self/net/route").unwrap();
+        assert!(routes.contains("peer\t00000000\t0100090A"), "{routes}");
+        assert_eq!(Vec::from_iter(addresses().unwrap().iter().map(|address| address.ip)), [pair.address]);
+        let interfaces = interfaces_with_addresses().unwrap();
+        assert_eq!(
+            Vec::from_iter(interfaces.iter().map(|one| (one.name.as_str(), one.mtu))),
+            [("peer", 1400)]
+        );
+        remove("port").unwrap();
+        remove("port").unwrap();
+        assert!(addresses().unwrap().is_empty());
+    }
+}
