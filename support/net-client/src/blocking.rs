@@ -1,0 +1,153 @@
+//! The setup of blocking HTTP clients, which are agents of [`ureq`].
+//!
+//! All of them name Meseta as their user agent, and return a response with any status as `Ok`.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use net_client::blocking::{HttpOptions, Timeouts};
+//!
+//! let options = HttpOptions { max_redirects: 10, ..HttpOptions::new(Timeouts::Stall(Duration::from_secs(60))) };
+//! assert_eq!(options.agent().config().max_redirects(), 10);
+//! ```
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ureq::config::Config;
+use ureq::http::Uri;
+use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{Connector, DefaultConnector, NextTimeout};
+use ureq::{Agent, Error, Proxy};
+
+/// Environment variable with the path of trusted certificates. Source: OpenSSL.
+pub const CERTIFICATES_VARIABLE: &str = "SSL_CERT_FILE";
+/// Default paths of trusted certificates. If none exists, Mozilla's list is used, which the `webpki-roots`
+/// crate contains.
+const SYSTEM_CERTIFICATES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+
+/// The time after which a request fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timeouts {
+    /// Limits the whole exchange. For responses of a known, small size.
+    Total {
+        /// Time to look up the server's name, and time to connect to it.
+        connect: Duration,
+        /// Time from the start of the request to the end of the response.
+        total: Duration,
+    },
+    /// Limits the lookup, the connection, the wait for the response, and each read. For downloads of any size.
+    Stall(Duration),
+    /// The connector of [`HttpOptions::agent_with_connector`] enforces its own timeouts.
+    OfConnector,
+}
+
+/// The settings in which blocking HTTP clients differ.
+#[derive(Clone, Debug)]
+pub struct HttpOptions {
+    /// The time after which a request fails.
+    pub timeouts: Timeouts,
+    /// Number of redirects that are followed, without the header `Authorization`. With zero, the caller gets
+    /// the redirect as the response.
+    pub max_redirects: u32,
+    /// Whether the proxies of `http_proxy` and similar variables are used.
+    pub uses_proxies: bool,
+    /// Whether connections stay open for later requests.
+    pub reuses_connections: bool,
+    /// Trusted authorities and the certificate of the client. Absent: Mozilla's list, and no certificate.
+    pub tls: Option<TlsConfig>,
+}
+
+impl HttpOptions {
+    /// Creates options without redirects, proxies and reuse of connections.
+    pub fn new(timeouts: Timeouts) -> Self {
+        Self { timeouts, max_redirects: 0, uses_proxies: false, reuses_connections: false, tls: None }
+    }
+
+    /// Creates a client that connects to the host of each URL.
+    pub fn agent(&self) -> Agent {
+        Agent::new_with_config(self.config())
+    }
+
+    /// Creates a client that connects to `host:port` for every URL. The host of a URL is then only the name
+    /// that the server's certificate must contain.
+    pub fn agent_for_address(&self, address: &str) -> Agent {
+        Agent::with_parts(self.config(), DefaultConnector::default(), FixedAddress(address.to_owned()))
+    }
+
+    /// Creates a client with another transport than TCP, such as a Unix socket.
+    pub fn agent_with_connector(&self, connector: impl Connector) -> Agent {
+        Agent::with_parts(self.config(), connector, DefaultResolver::default())
+    }
+
+    fn config(&self) -> Config {
+        let proxy = if self.uses_proxies { Proxy::try_from_env() } else { None };
+        let mut config = Agent::config_builder()
+            .http_status_as_error(false)
+            .user_agent(concat!("meseta/", env!("CARGO_PKG_VERSION")))
+            .max_redirects(self.max_redirects)
+            .proxy(proxy);
+        if !self.reuses_connections {
+            config = config.max_idle_connections(0);
+        }
+        if let Some(tls) = &self.tls {
+            config = config.tls_config(tls.clone());
+        }
+        let config = match self.timeouts {
+            Timeouts::Total { connect, total } => config
+                .timeout_resolve(Some(connect))
+                .timeout_connect(Some(connect))
+                .timeout_global(Some(total)),
+            Timeouts::Stall(stall) => config
+                .timeout_resolve(Some(stall))
+                .timeout_connect(Some(stall))
+                .timeout_recv_response(Some(stall))
+                .timeout_per_read(Some(stall)),
+            Timeouts::OfConnector => config,
+        };
+        config.build()
+    }
+}
+
+/// Resolves every host name to the address of one server.
+#[derive(Debug)]
+struct FixedAddress(String);
+
+impl Resolver for FixedAddress {
+    fn resolve(&self, _: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        let address = format!("http://{}/", self.0).parse::<Uri>().map_err(|_| Error::HostNotFound)?;
+        DefaultResolver::default().resolve(&address, config, timeout)
+    }
+}
+
+/// The file that [`CERTIFICATES_VARIABLE`] names cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read {}: {error}", path.display())]
+pub struct CertificatesError {
+    /// The value of the variable.
+    pub path: PathBuf,
+    /// The reason why the file cannot be read.
+    pub error: io::Error,
+}
+
+/// Returns TLS settings that trust the authorities in [`CERTIFICATES_VARIABLE`], or else those of this host.
+///
+/// # Errors
+/// The variable names a file that cannot be read.
+pub fn system_tls() -> Result<TlsConfig, CertificatesError> {
+    let text = match std::env::var_os(CERTIFICATES_VARIABLE).map(PathBuf::from) {
+        Some(path) => Some(std::fs::read(&path).map_err(|error| CertificatesError { path, error })?),
+        None => SYSTEM_CERTIFICATES.iter().find_map(|path| std::fs::read(path).ok()),
+    };
+    let roots = text.map_or(RootCerts::WebPki, |text| {
+        let certificates = parse_pem(&text).filter_map(|item| match item {
+            Ok(PemItem::Certificate(certificate)) => Some(certificate),
+            _ => None,
+        });
+        RootCerts::from(certificates.collect::<Vec<_>>())
+    });
+    Ok(TlsConfig::builder().root_certs(roots).build())
+}
