@@ -1,9 +1,10 @@
 //! The handle through which an executor calls its agent.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use driver::{Calls, DriverEvent, DriverHandle, seed, spawn_thread};
+use libactor::sync::lock;
 use protocol::TaskStatus;
 use protocol::messages::ExecutorCallKind;
 
@@ -53,8 +54,7 @@ impl ExecutorDriver {
 
     fn with_startup(executor: Box<dyn Executor>, config: SessionConfig, watchdog: Watchdog) -> Self {
         let (driver, calls) = Self::without_thread();
-        *driver.startup.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Startup { executor, config, calls, watchdog });
+        *lock(&driver.startup) = Some(Startup { executor, config, calls, watchdog });
         driver
     }
 
@@ -75,7 +75,7 @@ impl ExecutorDriver {
 
     /// Starts the driver on a thread of its own: it subscribes with the agent.
     pub fn start(&self) -> Status {
-        let startup = self.startup.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let startup = lock(&self.startup).take();
         if let Some(Startup { executor, config, calls, watchdog }) = startup
             && self.handle.start()
         {

@@ -146,7 +146,11 @@ fn run_callback(driver: &ExecutorDriver, executor: &mut dyn Executor, callback: 
         Callback::Reregistered { agent_id, agent } => executor.reregistered(driver, &agent_id, &agent),
         Callback::Disconnected => executor.disconnected(driver),
         Callback::Launch(task) => executor.launch_task(driver, task),
-        Callback::LaunchGroup(tasks) => tasks.into_iter().for_each(|task| executor.launch_task(driver, task)),
+        Callback::LaunchGroup(tasks) => {
+            for task in tasks {
+                executor.launch_task(driver, task);
+            }
+        }
         Callback::Kill { task_id, kill_policy } => executor.kill_task(driver, &task_id, kill_policy),
         Callback::Message(data) => executor.framework_message(driver, data),
         Callback::Shutdown => executor.shutdown(driver),

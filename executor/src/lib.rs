@@ -36,6 +36,7 @@ pub mod core;
 mod driver;
 mod edge;
 mod environment;
+mod error;
 mod executor;
 #[cfg(test)]
 #[path = "../../libactor/tests/support/golden.rs"]

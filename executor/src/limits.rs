@@ -35,8 +35,6 @@ pub const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 pub const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum time between two reports of a check. Changes in between are reported together.
 pub const MIN_REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum size of the head of a response to an HTTP check, in bytes.
-pub const MAX_PROBE_HEAD: usize = 64 << 10;
 /// Maximum size of the response body that an HTTP check reads, in bytes. It reads the body so that the server can
 /// finish its response.
 pub const MAX_PROBE_BODY: usize = 1 << 20;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use linux::procfs::{Environment, Matches, ProcessTable, Search, Stat, children, descendants};
@@ -18,6 +18,8 @@ use nix::unistd::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
+
+use crate::error::LaunchFailure;
 
 /// Delay between two searches for the remaining processes of a task that was killed.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -60,7 +62,7 @@ pub(crate) struct AwaitedChild {
 impl AwaitedPids {
     /// Ignores that another thread panicked: the set is valid after every change.
     fn pids(&self) -> MutexGuard<'_, BTreeSet<i32>> {
-        self.pids.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.pids)
     }
 }
 
@@ -430,22 +432,22 @@ pub(crate) fn give_terminal(command: &mut std::process::Command) {
 ///
 /// # Errors
 /// If the user does not exist, or if this process may not run commands as that user.
-pub(crate) fn identity(user: &str) -> Result<Option<Identity>, String> {
+pub(crate) fn identity(user: &str) -> Result<Option<Identity>, LaunchFailure> {
     let found = match User::from_name(user) {
         Ok(Some(found)) => found,
-        Ok(None) => return Err(format!("user '{user}' does not exist")),
-        Err(error) => return Err(format!("cannot look up user '{user}': {error}")),
+        Ok(None) => return Err(LaunchFailure::UnknownUser(user.to_owned())),
+        Err(source) => return Err(LaunchFailure::UserLookup { user: user.to_owned(), source }),
     };
     if found.uid == geteuid() {
         return Ok(None);
     }
     if !geteuid().is_root() {
-        return Err(format!("only root can run commands as another user, '{user}'"));
+        return Err(LaunchFailure::NotRoot(user.to_owned()));
     }
-    let cannot =
-        |error: &dyn std::fmt::Display| format!("cannot look up the groups of user '{user}': {error}");
-    let name = CString::new(user).map_err(|error| cannot(&error))?;
-    let groups = getgrouplist(&name, found.gid).map_err(|error| cannot(&error))?;
+    let groups = CString::new(user)
+        .map_err(|_| nix::Error::EINVAL)
+        .and_then(|name| getgrouplist(&name, found.gid))
+        .map_err(|source| LaunchFailure::GroupLookup { user: user.to_owned(), source })?;
     Ok(Some(Identity { uid: found.uid, gid: found.gid, groups }))
 }
 
@@ -489,9 +491,9 @@ mod tests {
 
     #[test]
     fn only_other_users_need_an_identity() {
-        assert!(identity("no-such-user-here").unwrap_err().contains("does not exist"));
+        assert!(identity("no-such-user-here").unwrap_err().to_string().contains("does not exist"));
         let me = User::from_uid(geteuid()).unwrap().unwrap();
-        assert_eq!(identity(&me.name), Ok(None));
+        assert_eq!(identity(&me.name).unwrap(), None);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use protocol::{Check, CheckStatus, HealthCheck, Probe, TaskInfo};
 
 use super::machine::{CheckKind, Checks, Input, Output, ProbeResult};
 use super::probe::{ProbeTarget, RunningProbe};
+use crate::error::LaunchFailure;
 
 /// The checks that a task requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,15 +22,17 @@ impl TaskChecks {
     ///
     /// # Errors
     /// If a check is invalid, or has a secret whose value is not available.
-    pub(crate) fn from_task(task: &TaskInfo) -> Result<Self, String> {
+    pub(crate) fn from_task(task: &TaskInfo) -> Result<Self, LaunchFailure> {
         if task.unread.is_none() {
             return Ok(Self::default());
         }
-        task.check_secret_values().map_err(|missing| missing.to_string())?;
+        task.check_secret_values()?;
         let unread = task.read_unread();
+        let health = unread.health_check.as_ref().map(convert::health_check).transpose();
+        let general = unread.check.as_ref().map(convert::check).transpose();
         Ok(Self {
-            health: unread.health_check.as_ref().map(convert::health_check).transpose()?,
-            general: unread.check.as_ref().map(convert::check).transpose()?,
+            health: health.map_err(LaunchFailure::InvalidCheck)?,
+            general: general.map_err(LaunchFailure::InvalidCheck)?,
         })
     }
 

@@ -33,8 +33,10 @@ pub(crate) enum ProbeResult {
     Exited(i32),
     /// The status code of the HTTP response.
     HttpStatus(u16),
-    /// Whether the TCP connection succeeded, or the error.
-    Connected(Result<(), String>),
+    /// The TCP connection succeeded, or the gRPC service is serving.
+    Connected,
+    /// The TCP connection failed, with the reason.
+    NotConnected(String),
     /// The probe timed out or could not run, with the reason.
     Failed(String),
 }
@@ -190,15 +192,15 @@ impl Health {
         if !self.schedule.probe_finished(now) {
             return;
         }
-        match judge(result) {
-            Ok(()) => {
+        match failure(result) {
+            None => {
                 self.initializing = false;
                 self.consecutive_failures = 0;
                 self.last = Some(true);
                 self.message = format!("{} health check passed", self.probe);
                 self.report_if_due(now, out);
             }
-            Err(error) => self.failed(now, &error, out),
+            Some(error) => self.failed(now, &error, out),
         }
     }
 
@@ -215,7 +217,8 @@ impl Health {
         self.last = Some(false);
         tracing::warn!(%error, failures = self.consecutive_failures, "{probe} health check failed");
         // Mesos treats a limit of 0 as 1.
-        let (failures, max_failures) = (self.consecutive_failures, self.max_failures.max(1));
+        let max_failures = self.max_failures.max(1);
+        let failures = self.consecutive_failures;
         self.message = format!("{probe} health check failed ({failures} of {max_failures}): {error}");
         if failures >= max_failures || self.reported.next <= now {
             self.report(now, false, out);
@@ -252,7 +255,8 @@ impl General {
         self.last = match (result, self.no_result) {
             (ProbeResult::Exited(status), CheckStatus::Command(_)) => CheckStatus::Command(Some(*status)),
             (ProbeResult::HttpStatus(code), CheckStatus::Http(_)) => CheckStatus::Http(Some(*code)),
-            (ProbeResult::Connected(result), CheckStatus::Tcp(_)) => CheckStatus::Tcp(Some(result.is_ok())),
+            (ProbeResult::Connected, CheckStatus::Tcp(_)) => CheckStatus::Tcp(Some(true)),
+            (ProbeResult::NotConnected(_), CheckStatus::Tcp(_)) => CheckStatus::Tcp(Some(false)),
             (ProbeResult::Failed(error), _) => {
                 tracing::warn!(%error, "check has no result");
                 self.no_result
@@ -299,14 +303,15 @@ impl Checks {
     }
 }
 
-/// Returns an error that explains why a result is that of an unhealthy task. Source: Mesos `health_checker.cpp`.
-fn judge(result: &ProbeResult) -> Result<(), String> {
+/// Returns why a result is that of an unhealthy task, or `None` if it is healthy. Source: Mesos
+/// `health_checker.cpp`.
+fn failure(result: &ProbeResult) -> Option<String> {
     match result {
-        ProbeResult::Exited(0) | ProbeResult::HttpStatus(200..400) | ProbeResult::Connected(Ok(())) => Ok(()),
-        ProbeResult::Exited(status) => Err(format!("Command exited with status {status}")),
-        ProbeResult::HttpStatus(code) => Err(format!("Unexpected HTTP response code: {code}")),
-        ProbeResult::Connected(Err(error)) => Err(format!("TCP connection failed: {error}")),
-        ProbeResult::Failed(error) => Err(error.clone()),
+        ProbeResult::Exited(0) | ProbeResult::HttpStatus(200..400) | ProbeResult::Connected => None,
+        ProbeResult::Exited(status) => Some(format!("Command exited with status {status}")),
+        ProbeResult::HttpStatus(code) => Some(format!("Unexpected HTTP response code: {code}")),
+        ProbeResult::NotConnected(error) => Some(format!("TCP connection failed: {error}")),
+        ProbeResult::Failed(error) => Some(error.clone()),
     }
 }
 

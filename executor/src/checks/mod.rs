@@ -5,19 +5,18 @@
 //! | `machine` | schedules probes and judges their results, as plain data |
 //! | `checker` | runs the machine with a clock and probes |
 //! | `probe` | probes a task with a command, an HTTP request or a TCP connection |
-//! | `grpc` | a minimal client for the health service of gRPC |
-//! | `http`, `tls` | a minimal HTTP client that needs neither a process nor a thread |
+//! | `grpc` | judges the reply of the health service of gRPC |
+//! | `http` | requests a path, and follows redirects on this host |
 
 mod checker;
 mod grpc;
 mod http;
 mod machine;
 mod probe;
-mod tls;
 
 pub(crate) use checker::{CheckReport, Checker, TaskChecks};
 pub(crate) use machine::ProbeResult;
-pub(crate) use probe::{ProbeTarget, Prober, RunningProbe, Timeout};
+pub(crate) use probe::{ProbeTarget, Prober, RunningProbe, Timeout, command_result};
 
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::Pin;
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,21 +54,25 @@ pub(crate) trait ProbeTarget: Send {
         match probe.clone() {
             Probe::Command(info) => self.run_command(info, timeout),
             Probe::Grpc { port, service, ipv6 } => Box::pin(timeout.limit(async move {
-                let checked = grpc::check(SocketAddr::new(http::loopback(ipv6), port), &service).await;
-                checked.map_or_else(ProbeResult::Failed, |()| ProbeResult::Connected(Ok(())))
+                match grpc::check(SocketAddr::new(http::loopback(ipv6), port), &service).await {
+                    Ok(()) => ProbeResult::Connected,
+                    Err(error) => ProbeResult::Failed(error.to_string()),
+                }
             })),
             Probe::Http { secure, port, path, ipv6 } => {
                 let target = Target::new(secure, SocketAddr::new(http::loopback(ipv6), port), &path);
                 Box::pin(timeout.limit(async move {
                     match http::get(target).await {
                         Ok(code) => ProbeResult::HttpStatus(code),
-                        Err(error) => ProbeResult::Failed(error),
+                        Err(error) => ProbeResult::Failed(error.to_string()),
                     }
                 }))
             }
             Probe::Tcp { port, ipv6 } => Box::pin(timeout.limit(async move {
-                let connected = TcpStream::connect((http::loopback(ipv6), port)).await;
-                ProbeResult::Connected(connected.map(drop).map_err(|error| error.to_string()))
+                match TcpStream::connect((http::loopback(ipv6), port)).await {
+                    Ok(_) => ProbeResult::Connected,
+                    Err(error) => ProbeResult::NotConnected(error.to_string()),
+                }
             })),
         }
     }
@@ -108,25 +113,30 @@ impl Drop for KillGroupOnDrop {
     }
 }
 
+/// Returns the result of a command that has ended with this status, or with an unknown one.
+pub(crate) fn command_result(status: Option<ExitStatus>) -> ProbeResult {
+    if let Some(code) = status.and_then(|status| status.code()) {
+        return ProbeResult::Exited(code);
+    }
+    ProbeResult::Failed(match status.and_then(|status| status.signal()) {
+        Some(signal) => format!("Command terminated with signal {}", process::signal_name(signal)),
+        None => "Command terminated with an unknown status".to_owned(),
+    })
+}
+
 async fn run_command(prober: Prober, info: CommandInfo, timeout: Timeout) -> ProbeResult {
     // Identifies the processes of the check, also those that have left its process group.
     let mark = ("MESETA_CHECK", format!("{:016x}", seed()));
     let mut launched = match launch_check(&info, &prober.task, &prober.context, &mark) {
         Ok(launched) => launched,
-        Err(error) => return ProbeResult::Failed(error),
+        Err(error) => return ProbeResult::Failed(error.to_string()),
     };
     let group = KillGroupOnDrop(launched.pid);
     let scope = TaskScope::Marked(format!("{}={}", mark.0, mark.1));
     let result = tokio::select! {
         biased;
         exited = launched.child.wait() => match exited {
-            Ok(status) => match (status.code(), status.signal()) {
-                (Some(code), _) => ProbeResult::Exited(code),
-                (None, signal) => {
-                    let name = signal.map_or_else(|| "unknown".to_owned(), process::signal_name);
-                    ProbeResult::Failed(format!("Command terminated with signal {name}"))
-                }
-            },
+            Ok(status) => command_result(Some(status)),
             Err(error) => ProbeResult::Failed(format!("Failed to wait for the command: {error}")),
         },
         () = timeout.elapsed() => {

@@ -17,15 +17,17 @@ use protocol::{Carried, Reason, TaskState, TaskStatus};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::UnixStream;
 
+use crate::error::LaunchFailure;
+
 /// Delay between two checks whether a killed container has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum number of such checks. The agent removes a container that needs longer.
 const MAX_POLLS: u32 = 500;
 
 /// Returns the command of a proxy. Variables of the task do not apply to it, because it runs as root on the host.
-pub(super) fn proxy_command(proxy: &[String], request: &ProxyRequest) -> Result<Command, String> {
-    let (program, arguments) = proxy.split_first().ok_or("the agent has named no proxy for Docker")?;
-    let request = serde_json::to_string(request).map_err(|error| error.to_string())?;
+pub(super) fn proxy_command(proxy: &[String], request: &ProxyRequest) -> Result<Command, LaunchFailure> {
+    let (program, arguments) = proxy.split_first().ok_or(LaunchFailure::NoProxy)?;
+    let request = serde_json::to_string(request).map_err(LaunchFailure::ProxyRequest)?;
     let mut command = Command::new(program);
     command.args(arguments).env_clear().env(ProxyRequest::VARIABLE, request);
     Ok(command)
@@ -60,21 +62,22 @@ impl DockerTask {
 
     /// Waits until the container has started, for which the proxy has a timeout. This thread then joins the network of
     /// the container, so that checks reach its ports.
-    pub(super) async fn wait_for_start(&mut self) -> Result<(), String> {
-        (self.process, self.networks) = match self.next_report().await {
+    pub(super) async fn wait_for_start(&mut self) -> Result<(), LaunchFailure> {
+        match self.next_report().await {
             Some(ProxyReport::Started { process, networks }) => {
-                (process, networks.as_ref().map(Carried::read))
+                self.process = process;
+                self.networks = networks.as_ref().map(Carried::read);
             }
-            Some(ProxyReport::Failed(error)) => return Err(error),
-            _ => return Err("the proxy of the Docker container has exited; see stderr in the sandbox".into()),
-        };
+            Some(ProxyReport::Failed(error)) => return Err(LaunchFailure::ProxyFailed(error)),
+            _ => return Err(LaunchFailure::ProxyExited),
+        }
         let Some(pid) = self.running_process().filter(|_| self.networks.is_some()) else { return Ok(()) };
         match File::open(format!("/proc/{pid}/ns/net"))
             .and_then(|network| Ok(setns(network, CloneFlags::CLONE_NEWNET)?))
         {
             // A process that is exiting has no namespaces.
             Err(error) if error.kind() != io::ErrorKind::NotFound && self.running_process().is_some() => {
-                Err(format!("cannot join the network of the Docker container: {error}"))
+                Err(LaunchFailure::JoinNetwork(error))
             }
             _ => Ok(()),
         }

@@ -12,6 +12,7 @@ use protocol::{Command, CommandInfo, TaskInfo};
 use tokio::process::Child;
 
 use super::docker::{self, DockerTask};
+use crate::error::LaunchFailure;
 use crate::process::{self, AwaitedChild, AwaitedChildren};
 
 const SHELL: &str = "/bin/sh";
@@ -56,18 +57,19 @@ pub(crate) struct LaunchedProcess {
 }
 
 /// Launches the command of a task.
-pub(super) fn launch(task: &TaskInfo, context: &LaunchContext) -> Result<LaunchedProcess, String> {
-    let info = task.command.as_ref().ok_or("the task has no command")?;
+pub(super) fn launch(task: &TaskInfo, context: &LaunchContext) -> Result<LaunchedProcess, LaunchFailure> {
+    let info = task.command.as_ref().ok_or(LaunchFailure::NoCommand)?;
     let of_image;
     let info = match &context.runtime {
         TaskRuntime::Image(image) => {
-            of_image = CommandInfo { command: image.resolve(&info.command)?, ..info.clone() };
+            let command = image.resolve(&info.command).map_err(LaunchFailure::NoProgram)?;
+            of_image = CommandInfo { command, ..info.clone() };
             &of_image
         }
         _ => info,
     };
     let docker = matches!(context.runtime, TaskRuntime::Docker { .. }).then(DockerTask::new).transpose();
-    let (docker, reports) = docker.map_err(|error| format!("cannot create a socket: {error}"))?.unzip();
+    let (docker, reports) = docker.map_err(LaunchFailure::ProxySocket)?.unzip();
     let make = |mode| {
         let mut command = for_runtime(prepare(info, &[info], task, context, mode)?, info, context, false)?;
         if let Some(reports) = &reports {
@@ -90,13 +92,14 @@ fn for_runtime(
     info: &CommandInfo,
     context: &LaunchContext,
     joins: bool,
-) -> Result<std::process::Command, String> {
+) -> Result<std::process::Command, LaunchFailure> {
     let TaskRuntime::Docker { proxy, container } = &context.runtime else { return Ok(command) };
     let text = |text: &OsStr| text.to_string_lossy().into_owned();
     let environment =
         command.get_envs().filter_map(|(name, value)| Some((text(name), text(value?)))).collect();
-    let (container, command) = (container.clone(), info.command.clone());
-    docker::proxy_command(proxy, &ProxyRequest { container, joins, command, environment })
+    let request =
+        ProxyRequest { container: container.clone(), joins, command: info.command.clone(), environment };
+    docker::proxy_command(proxy, &request)
 }
 
 /// Launches the command of a check like the task's command: in its environment and sandbox, and as its user. The check
@@ -108,10 +111,10 @@ pub(crate) fn launch_check(
     task: &TaskInfo,
     context: &LaunchContext,
     mark: &(&str, String),
-) -> Result<LaunchedProcess, String> {
+) -> Result<LaunchedProcess, LaunchFailure> {
     let own_user = task.command.as_ref().and_then(|own| own.user.as_ref());
     if context.runtime != TaskRuntime::Host && info.user.as_ref().is_some_and(|user| Some(user) != own_user) {
-        return Err("a check in an image runs as the user of its task; leave its 'user' out".into());
+        return Err(LaunchFailure::UserOfCheck);
     }
     let as_task = CommandInfo { user: info.user.clone().or_else(|| own_user.cloned()), ..info.clone() };
     let variables: Vec<&CommandInfo> = task.command.iter().chain([info]).collect();
@@ -123,9 +126,7 @@ pub(crate) fn launch_check(
             TaskOutput::Files { stderr, .. } => command.stdout(duplicate(stderr)?).stderr(duplicate(stderr)?),
             TaskOutput::Inherited => {
                 let stderr = std::io::stderr().as_fd().try_clone_to_owned();
-                command.stdout(
-                    stderr.map_err(|error| format!("cannot copy standard error for the check: {error}"))?,
-                )
+                command.stdout(stderr.map_err(LaunchFailure::CheckOutput)?)
             }
         };
         Ok(command)
@@ -148,7 +149,7 @@ fn prepare(
     task: &TaskInfo,
     context: &LaunchContext,
     mode: ExecMode,
-) -> Result<std::process::Command, String> {
+) -> Result<std::process::Command, LaunchFailure> {
     let mut command = match &info.command {
         Command::Shell(text) => {
             let mut command = std::process::Command::new(SHELL);
@@ -218,32 +219,31 @@ fn find_program(name: &str, search: Option<&OsStr>) -> PathBuf {
         return name.into();
     }
     let directories = std::env::split_paths(search.unwrap_or(OsStr::new(DEFAULT_SEARCH_PATH)));
-    let candidates = directories.map(|directory| match directory.as_os_str().is_empty() {
-        true => Path::new(".").join(name),
-        false => directory.join(name),
+    let candidates = directories.map(|directory| {
+        if directory.as_os_str().is_empty() { Path::new(".").join(name) } else { directory.join(name) }
     });
     candidates.into_iter().find(|path| process::is_executable(path)).unwrap_or_else(|| name.into())
 }
 
-fn set_variables(command: &mut std::process::Command, info: &CommandInfo) -> Result<(), String> {
-    for (name, value) in info.variables().map_err(|missing| missing.to_string())? {
+fn set_variables(command: &mut std::process::Command, info: &CommandInfo) -> Result<(), LaunchFailure> {
+    for (name, value) in info.variables()? {
         if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
-            return Err(format!("invalid environment variable '{}'", name.escape_debug()));
+            return Err(LaunchFailure::Variable(name.to_string()));
         }
         command.env(name, value);
     }
     Ok(())
 }
 
-fn duplicate(file: &File) -> Result<File, String> {
-    file.try_clone().map_err(|error| format!("cannot pass the output files to the task: {error}"))
+fn duplicate(file: &File) -> Result<File, LaunchFailure> {
+    file.try_clone().map_err(LaunchFailure::Output)
 }
 
 fn start(
-    make: impl Fn(ExecMode) -> Result<std::process::Command, String>,
+    make: impl Fn(ExecMode) -> Result<std::process::Command, LaunchFailure>,
     info: &CommandInfo,
     context: &LaunchContext,
-) -> Result<LaunchedProcess, String> {
+) -> Result<LaunchedProcess, LaunchFailure> {
     let program = match &info.command {
         Command::Shell(_) => SHELL,
         Command::Argv { path, .. } => path,
@@ -254,15 +254,12 @@ fn start(
         command.process_group(0);
         Ok(tokio::process::Command::from(command).spawn())
     };
-    let mut spawned: Result<_, String> = spawn(ExecMode::Direct);
+    let mut spawned: Result<_, LaunchFailure> = spawn(ExecMode::Direct);
     if matches!(&spawned, Ok(Err(error)) if process::is_unknown_format(error)) {
         spawned = spawn(ExecMode::Shell);
     }
-    let child = spawned?.map_err(|error| format!("cannot execute '{}': {error}", program.escape_debug()))?;
-    let pid = child
-        .id()
-        .and_then(|pid| i32::try_from(pid).ok())
-        .ok_or("the process has exited before its ID was read")?;
+    let child = spawned?.map_err(|source| LaunchFailure::Execute { program: program.to_owned(), source })?;
+    let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).ok_or(LaunchFailure::NoProcessId)?;
     Ok(LaunchedProcess { child, pid, docker: None, _awaited: context.awaited.add(pid) })
 }
 

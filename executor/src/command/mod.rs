@@ -41,6 +41,7 @@ pub use launch::TaskOutput;
 
 use crate::core::{Input, Session, SessionConfig};
 use crate::edge::{self, Callbacks, Watchdog};
+use crate::error::ExecutorFailure;
 use crate::piped::{self, PipeEnd};
 use crate::process::{self, AwaitedChildren, TaskScope};
 use crate::{ExecutorDriver, Status};
@@ -137,16 +138,15 @@ pub fn main(context: ProcessContext) -> u8 {
     }
 }
 
-fn run(context: ProcessContext) -> Result<(), String> {
+fn run(context: ProcessContext) -> Result<(), ExecutorFailure> {
     let ProcessContext { mut environment, pipe, listener } = context;
     let variable =
         |wanted: &str| environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone());
-    let session = SessionConfig::from_variables(variable, seed()).map_err(|error| error.to_string())?;
+    let session = SessionConfig::from_variables(variable, seed())?;
     let runtime = variable(TaskRuntime::VARIABLE).map(|text| serde_json::from_str(&text)).transpose();
-    let runtime =
-        runtime.map_err(|error| format!("invalid {}: {error}", TaskRuntime::VARIABLE))?.unwrap_or_default();
+    let runtime = runtime.map_err(ExecutorFailure::TaskRuntime)?.unwrap_or_default();
     environment.retain(|(name, _)| name != TaskRuntime::VARIABLE);
-    process::become_subreaper().map_err(|error| format!("cannot become a child subreaper: {error}"))?;
+    process::become_subreaper().map_err(ExecutorFailure::Subreaper)?;
     let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
     let awaited = AwaitedChildren::default();
     let context = LaunchContext {
@@ -164,12 +164,12 @@ fn run(context: ProcessContext) -> Result<(), String> {
         tokio::select! {
             () = run => {}
             () = signals => {}
-            Err(error) = orphans => return Err(format!("cannot reap orphans: {error}")),
+            Err(error) = orphans => return Err(ExecutorFailure::Orphans(error)),
         }
-        executor.driver.error().map_or(Ok(()), Err)
+        executor.driver.error().map(ExecutorFailure::Session).map_or(Ok(()), Err)
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| error.to_string())?;
+    let runtime = runtime.map_err(ExecutorFailure::Runtime)?;
     let result = runtime.block_on(work);
     // The process exits now: the kernel releases everything faster than destructors do.
     std::mem::forget(runtime);
@@ -178,9 +178,12 @@ fn run(context: ProcessContext) -> Result<(), String> {
 
 /// Shuts the executor down on SIGTERM and SIGINT, as if the agent had requested it. The future never completes. SIGHUP is
 /// ignored: operators send it to all processes of the program to reopen log files.
-pub(crate) fn shut_down_on_signals(driver: ExecutorDriver) -> Result<impl Future<Output = ()>, String> {
-    let listen = |kind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
-    let (mut term, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+pub(crate) fn shut_down_on_signals(
+    driver: ExecutorDriver,
+) -> Result<impl Future<Output = ()>, ExecutorFailure> {
+    let listen = |kind| signal(kind).map_err(ExecutorFailure::Signals);
+    let mut term = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
     let mut hangup = listen(SignalKind::hangup())?;
     Ok(async move {
         loop {

@@ -99,7 +99,9 @@ impl Runner {
         }
         match launched {
             Err(error) => {
-                self.update(status(TaskState::Failed).because(Reason::CommandExecutorFailed, error));
+                self.update(
+                    status(TaskState::Failed).because(Reason::CommandExecutorFailed, error.to_string()),
+                );
                 self.driver.callback_returned();
             }
             Ok((process, checks)) => {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use driver::seed;
 use libactor::Clock;
+use linux::task_dir::{Create, TaskDir};
 use protocol::wire::v1::agent::call::{self, Type};
 use protocol::wire::v1::agent::response::WaitContainer;
 use protocol::wire::v1::agent::{Call, ProcessIo, Response};
@@ -17,8 +18,8 @@ use tokio::sync::{mpsc, watch};
 
 use super::client::{AgentClient, NOT_FOUND, RejectedCall};
 use super::group::{MemberEvent, StopSignal};
-use crate::checks::{Checker, ProbeResult, ProbeTarget, RunningProbe, TaskChecks, Timeout};
-use crate::process;
+use crate::checks::{Checker, ProbeResult, ProbeTarget, RunningProbe, TaskChecks, Timeout, command_result};
+use crate::error::LaunchFailure;
 
 #[derive(Clone)]
 pub(super) struct TaskContainer {
@@ -55,7 +56,7 @@ impl TaskContainer {
     ) -> MemberEvent {
         let checks = match self.launch(task, environment).await {
             Ok(checks) => checks,
-            Err(error) => return MemberEvent::LaunchFailed(error),
+            Err(error) => return MemberEvent::LaunchFailed(error.to_string()),
         };
         self.report(MemberEvent::Launched).await;
         let checking = async {
@@ -86,11 +87,11 @@ impl TaskContainer {
         &self,
         task: &TaskInfo,
         mut environment: Vec<(String, String)>,
-    ) -> Result<TaskChecks, String> {
-        task.check_secret_values().map_err(|missing| missing.to_string())?;
+    ) -> Result<TaskChecks, LaunchFailure> {
+        task.check_secret_values()?;
         let checks = TaskChecks::from_task(task)?;
-        self.link_sandbox(task).map_err(|error| format!("cannot link the sandbox of the task: {error}"))?;
-        let mut command = task.command.clone().ok_or("the task has no command")?;
+        self.link_sandbox(task).map_err(LaunchFailure::LinkSandbox)?;
+        let mut command = task.command.clone().ok_or(LaunchFailure::NoCommand)?;
         environment.push(("MESOS_TASK_ID".to_owned(), task.task_id.to_string()));
         environment.push(("MESOS_TASK_NAME".to_owned(), task.name.clone()));
         command.environment.0.splice(..0, environment);
@@ -103,18 +104,19 @@ impl TaskContainer {
             limits: fields.limits,
         });
         let launched = self.agent.call(Call { launch_container, ..of_type(Type::LaunchContainer) }).await;
-        launched.map(|_| checks).map_err(|rejected| rejected.text)
+        launched.map(|_| checks).map_err(|rejected| LaunchFailure::Rejected(rejected.text))
     }
 
     /// Makes the sandbox of a task available as `tasks/<task ID>` in that of the executor. Source: Mesos.
     fn link_sandbox(&self, task: &TaskInfo) -> io::Result<()> {
-        std::fs::create_dir_all("tasks")?;
-        let link = Path::new("tasks").join(task.task_id.as_str());
+        // The executor may be root, and its tasks may share its sandbox.
+        let tasks = TaskDir::open(Path::new("."))?.resolve("tasks", Create::Directories)?.into_directory()?;
+        let name = task.task_id.as_str();
         // An earlier task may have had the same ID.
-        if link.is_symlink() {
-            std::fs::remove_file(&link)?;
+        if tasks.read_link(name).is_ok() {
+            tasks.remove_file(name)?;
         }
-        std::os::unix::fs::symlink(Path::new("../containers").join(self.id.name()), link)
+        tasks.create_symlink(name, &Path::new("../containers").join(self.id.name()))
     }
 
     async fn wait(&self, id: &ContainerId) -> Result<WaitContainer, RejectedCall> {
@@ -161,14 +163,7 @@ impl TaskContainer {
             () = timeout.elapsed() => return Ok(timeout.result()),
         }
         let status = self.wait(&id).await?.exit_status.map(ExitStatus::from_raw);
-        Ok(match status.map(|status| (status.code(), status.signal())) {
-            Some((Some(code), _)) => ProbeResult::Exited(code),
-            Some((_, Some(signal))) => ProbeResult::Failed(format!(
-                "Command terminated with signal {}",
-                process::signal_name(signal)
-            )),
-            _ => ProbeResult::Failed("Command terminated with an unknown status".to_owned()),
-        })
+        Ok(command_result(status))
     }
 }
 

@@ -199,7 +199,8 @@ impl PodGroup {
 
     /// Stops, launches and announces the tasks whose turn has come.
     fn advance(&mut self, now: Time, out: &mut Vec<Output>) {
-        let (ending, grace) = (self.ending.clone(), self.grace);
+        let ending = self.ending.clone();
+        let grace = self.grace;
         if let Some(cause) = &ending {
             let others = self.live().filter(|member| !member.is_sidecar());
             others.for_each(|member| member.stop(now, cause, grace, out));
@@ -248,12 +249,13 @@ impl Machine for PodGroup {
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
         for member in self.live() {
-            match (member.deadline.take_if(|deadline| *deadline <= now), &member.stopping) {
-                (None, _) => {}
-                (Some(_), Some(_)) => out.push(member.signal(StopSignal::Kill)),
-                (Some(_), None) => {
-                    member.stop(now, &StopCause::Own(TerminationReason::MaxCompletionTime), None, out)
-                }
+            if member.deadline.take_if(|deadline| *deadline <= now).is_none() {
+                continue;
+            }
+            if member.stopping.is_some() {
+                out.push(member.signal(StopSignal::Kill));
+            } else {
+                member.stop(now, &StopCause::Own(TerminationReason::MaxCompletionTime), None, out);
             }
         }
     }

@@ -26,6 +26,7 @@ use crate::ExecutorDriver;
 use crate::command::{ProcessContext, Transport, run_session, shut_down_on_signals};
 use crate::core::{Session, SessionConfig};
 use crate::edge::{Callbacks, Watchdog};
+use crate::error::ExecutorFailure;
 use client::AgentClient;
 use runner::PodRunner;
 
@@ -45,7 +46,7 @@ const OWN_VARIABLES: [&str; 6] = [
 pub fn main(context: ProcessContext, agent_directory: OwnedFd) -> u8 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     // The process exits afterwards: the kernel releases everything faster than destructors do.
-    let runtime = runtime.map(std::mem::ManuallyDrop::new).map_err(|error| error.to_string());
+    let runtime = runtime.map(std::mem::ManuallyDrop::new).map_err(ExecutorFailure::Runtime);
     match runtime.and_then(|runtime| runtime.block_on(Box::pin(run(context, agent_directory)))) {
         Ok(()) => 0,
         Err(message) => {
@@ -55,11 +56,11 @@ pub fn main(context: ProcessContext, agent_directory: OwnedFd) -> u8 {
     }
 }
 
-async fn run(context: ProcessContext, agent_directory: OwnedFd) -> Result<(), String> {
+async fn run(context: ProcessContext, agent_directory: OwnedFd) -> Result<(), ExecutorFailure> {
     let ProcessContext { mut environment, pipe, listener } = context;
     let variable =
         |wanted: &str| environment.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone());
-    let config = SessionConfig::from_variables(variable, seed()).map_err(|error| error.to_string())?;
+    let config = SessionConfig::from_variables(variable, seed())?;
     environment.retain(|(name, _)| !OWN_VARIABLES.contains(&name.as_str()));
 
     let clock = Clock::real();
@@ -80,5 +81,5 @@ async fn run(context: ProcessContext, agent_directory: OwnedFd) -> Result<(), St
         outcome = session => driver.handle().terminate(outcome),
         () = signals => {}
     }
-    driver.error().map_or(Ok(()), Err)
+    driver.error().map(ExecutorFailure::Session).map_or(Ok(()), Err)
 }

@@ -76,7 +76,9 @@ impl PodRunner {
                     self.groups.iter_mut().for_each(|group| group.tick(clock.now(), &mut out));
                 }
             }
-            out.into_iter().for_each(|output| self.execute(output, &sender));
+            for output in out {
+                self.execute(output, &sender);
+            }
             let had_groups = !self.groups.is_empty();
             self.groups.retain(|group| !group.has_ended());
             if self.groups.is_empty() {

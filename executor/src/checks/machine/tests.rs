@@ -49,8 +49,8 @@ fn result(words: &[&str]) -> ProbeResult {
     match words[0] {
         "exited" => ProbeResult::Exited(words[1].parse().unwrap()),
         "status" => ProbeResult::HttpStatus(words[1].parse().unwrap()),
-        "connected" => ProbeResult::Connected(Ok(())),
-        "refused" => ProbeResult::Connected(Err("Connection refused".to_owned())),
+        "connected" => ProbeResult::Connected,
+        "refused" => ProbeResult::NotConnected("Connection refused".to_owned()),
         "timeout" => ProbeResult::Failed("no response within 20secs".to_owned()),
         other => panic!("unknown result {other}"),
     }
@@ -134,7 +134,7 @@ fn reports_are_rate_limited() {
 
 #[test]
 fn probe_results_determine_health() {
-    let refused = ProbeResult::Connected(Err("Connection refused".to_owned()));
+    let refused = ProbeResult::NotConnected("Connection refused".to_owned());
     for (result, error) in [
         (ProbeResult::Exited(0), None),
         (ProbeResult::Exited(3), Some("Command exited with status 3")),
@@ -142,11 +142,11 @@ fn probe_results_determine_health() {
         (ProbeResult::HttpStatus(200), None),
         (ProbeResult::HttpStatus(399), None),
         (ProbeResult::HttpStatus(400), Some("Unexpected HTTP response code: 400")),
-        (ProbeResult::Connected(Ok(())), None),
+        (ProbeResult::Connected, None),
         (refused, Some("TCP connection failed: Connection refused")),
         (ProbeResult::Failed("it hung".to_owned()), Some("it hung")),
     ] {
-        assert_eq!(judge(&result).err().as_deref(), error, "{result:?}");
+        assert_eq!(failure(&result).as_deref(), error, "{result:?}");
     }
 }
 
@@ -190,7 +190,7 @@ fn invariants_hold_for_random_results() {
                 1..50 if std::mem::take(&mut running[general]) => {
                     let (kind, result) = match general {
                         0 => (CheckKind::Health, ProbeResult::Exited(failed.into())),
-                        _ => (CheckKind::General, ProbeResult::Connected(Ok(()))),
+                        _ => (CheckKind::General, ProbeResult::Connected),
                     };
                     let ignored =
                         was_initializing && !grace_period.is_zero() && now.since(START) <= grace_period;

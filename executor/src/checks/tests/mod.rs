@@ -166,7 +166,7 @@ async fn probes_fail_without_a_valid_response() {
     let address = socket.local_addr().unwrap();
     assert_failed(run_probe(http(address, "/")).await, "Connection refused");
     match run_probe(Probe::Tcp { port: address.port(), ipv6: false }).await {
-        ProbeResult::Connected(Err(why)) => assert!(why.contains("Connection refused"), "{why}"),
+        ProbeResult::NotConnected(why) => assert!(why.contains("Connection refused"), "{why}"),
         other => panic!("{other:?}"),
     }
 }
@@ -221,10 +221,7 @@ async fn https_probes_accept_any_certificate() {
 async fn probes_support_ipv6() {
     let listener = TcpListener::bind("[::1]:0").await.expect("this host must have IPv6");
     let address = listener.local_addr().unwrap();
-    assert_eq!(
-        run_probe(Probe::Tcp { port: address.port(), ipv6: true }).await,
-        ProbeResult::Connected(Ok(()))
-    );
+    assert_eq!(run_probe(Probe::Tcp { port: address.port(), ipv6: true }).await, ProbeResult::Connected);
     let answering = async {
         // The connection of the TCP probe.
         drop(listener.accept().await.unwrap());
