@@ -46,19 +46,11 @@
 //! ```
 
 pub mod access;
-mod account;
 pub mod checkpoint;
-pub mod containerizer;
 pub mod core;
-pub mod crash_points;
-mod descriptors;
-mod disk_space;
 pub mod edge;
-pub mod fetcher;
-mod os;
 pub mod oversubscription;
-mod retry;
-pub mod sandbox_gc;
 pub mod shell;
 
-pub use containerizer::launch;
+pub use containerizer::host::crash_points;
+pub use containerizer::{self, fetcher, launch, sandbox_gc};

@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use containerizer::host::crash_points;
+use containerizer::sandbox_gc::{Collector, SandboxGcSettings};
+use containerizer::{ContainerEvent, Containerizer};
 use libactor::detect::{self, Address, Leader};
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::{Clock, Counter, Gauge, Identity, Me, Node, PendingRequests, Pid, SpawnError, Time};
@@ -17,26 +20,19 @@ use protocol::{Capability, ContainerId, ExecutorInfo, FrameworkInfo};
 use tokio::sync::{mpsc, watch};
 
 use crate::checkpoint::{OpenCheckpoint, Store, StoreStatus};
-use crate::containerizer::{ContainerEvent, Containerizer};
 use crate::core::{Agent, AgentConfig, Found, IncompatibleConfig, Input, Output};
-use crate::crash_points;
-use crate::edge::access;
 use crate::edge::api::Api;
-use crate::edge::containers;
-use crate::edge::executor_identity;
 use crate::edge::libprocess::AgentWire;
 use crate::edge::limits::{MAX_PENDING_REQUESTS, MAX_SNAPSHOT_REQUESTS};
 use crate::edge::metrics::AgentMetrics;
 use crate::edge::pipes::{self, Pipes};
-use crate::edge::routes;
 use crate::edge::sandboxes::{Sandboxes, files};
 use crate::edge::snapshot::Snapshot;
 use crate::edge::socket_owners::SocketOwners;
 use crate::edge::statistics::Statistics;
-use crate::edge::streams;
 use crate::edge::view::{Feeder, View};
 use crate::edge::volumes::Volumes;
-use crate::sandbox_gc::{Collector, SandboxGcSettings};
+use crate::edge::{access, containers, executor_identity, routes, streams};
 use readiness::AgentReadiness;
 use reports::{report_checkpoints, report_masters};
 
@@ -318,7 +314,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
                 }
             }
             Output::ToExecutor { to, event } => {
-                let crash_point = crash_points::of_event(&event);
+                let crash_point = crash_point_of(&event);
                 self.send_to_executor(to, event, me);
                 crash_point.into_iter().for_each(crash_points::reached);
             }
@@ -474,5 +470,15 @@ impl ContainerReporter {
             ContainerEvent::Reported(container_id, report) => Input::ContainerReported(container_id, report),
             ContainerEvent::Resources { total } => Input::ResourcesChanged { total },
         })
+    }
+}
+
+/// Returns the crash point that is passed by sending this event.
+fn crash_point_of(event: &ExecutorEvent) -> Option<&'static str> {
+    match event {
+        ExecutorEvent::Subscribed { .. } => Some("subscribed"),
+        ExecutorEvent::Launch(_) | ExecutorEvent::LaunchGroup(_) => Some("task-delivered"),
+        ExecutorEvent::Acknowledged { .. } => Some("update-accepted"),
+        _ => None,
     }
 }

@@ -1,1 +1,41 @@
-//! Runs tasks in containers: launcher, isolators, images, networks and volumes.
+//! The containerizer of Meseta's agent: launches, monitors and destroys the containers in which executors run.
+//!
+//! The agent calls a [`Containerizer`], which replies with [`ContainerEvent`]s. The containerizer has five parts. Each
+//! part uses only those in the rows below it:
+//!
+//! | part | contents |
+//! |---|---|
+//! | `containers` | the life of a container: launch, updates, teardown, and recovery after a restart of the agent |
+//! | [`provisioner`] | provides [`image`]s, [`network`]s, volumes of plugins and [`docker`] containers, and removes them |
+//! | [`isolation`] | the isolators, which enforce limits and isolate containers from each other |
+//! | [`launch`] | the launcher, which forks the processes of a container and sets them up, and the logger of their output |
+//! | [`plan`] | plain values: the requested container, the steps of its launch, and its resource usage |
+//!
+//! Two services work beside them. The [`fetcher`] downloads the URIs of a command into its sandbox, and [`sandbox_gc`]
+//! removes the sandboxes of completed runs. All of them reach the operating system through [`host`].
+//!
+//! The *main process* of a container is the one that the launcher forked for it; it becomes the executor.
+
+mod containers;
+pub mod fetcher;
+pub mod host;
+mod interface;
+pub mod isolation;
+pub mod launch;
+pub mod plan;
+pub mod provisioner;
+pub mod sandbox_gc;
+
+pub use containers::config::ProcessConfig;
+pub use containers::family::api::{ContainerApi, ContainerCallError, ContainerRequest};
+pub use containers::family::console::{InputAttachment, OutputChunk};
+pub use containers::family::directories::is_guarded;
+pub use containers::family::{ContainerKind, ContainerOrigin, ContainerResult, Relative};
+pub use containers::full_disk::make_room_to_start;
+pub use containers::records::has_running_containers;
+pub use containers::{ContainerizerError, ProcessContainerizer};
+pub use host::extension;
+pub use host::process_tree::{LauncherError, LauncherKind};
+pub use interface::{ContainerEvent, Containerizer, Meter, all_ended};
+pub use plan::Usage;
+pub use provisioner::{docker, image, network};

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 
+use containerizer::host::crash_points;
 use journal::{GiveUp, JournalError};
 use tokio::sync::watch;
 
@@ -12,7 +13,6 @@ use super::error::CheckpointError;
 use super::open::{Opened, PORTIONS, open};
 use super::{OpenCheckpoint, Store, StoreStatus};
 use crate::core::checkpoint::Batch;
-use crate::crash_points;
 
 /// Maximum number of batches that are not durable yet. Each task that ends causes a few, and thousands may end at once. More
 /// means that the disk is stuck, which is reported.
@@ -106,5 +106,5 @@ pub fn verify(directory: &Path) -> ExitCode {
 
 /// Returns the checkpoint directory of an agent with this work directory.
 pub fn directory(work_dir: &Path) -> PathBuf {
-    work_dir.join("checkpoint")
+    containerizer::plan::layout::checkpoint_directory(work_dir)
 }

@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
+use containerizer::host::{crash_points, disk_space};
 use journal::{GiveUp, Journal, StoredRecord, catch_panic};
 use tokio::sync::watch;
 
@@ -13,8 +14,6 @@ use super::codec::{self, Entry, Group};
 use super::error::describe_fault;
 use super::index::RecordIndex;
 use crate::core::checkpoint::{Batch, Change, Record, RecordKey};
-use crate::crash_points;
-use crate::disk_space;
 
 /// Maximum number of obsolete journal values that are removed after each group.
 const MAX_REMOVED_VALUES: usize = 256;

@@ -76,19 +76,18 @@ mod golden;
 use libactor::{Machine, Pid, Random, Time, Timers};
 use protocol::messages::{AgentEvent, ExecutorCallKind};
 
+use executors::Caller;
+use state::Timer;
+
 pub use config::{AgentConfig, ReconfigurationPolicy, RecoveryMode};
+pub use containerizer::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation};
 pub use executors::ResourceSum;
 pub use history::{CompletedExecutor, CompletedFramework};
-pub use input::{
-    ContainerEnd, ContainerReport, ContainerSpec, Found, Input, Limitation, Output, Rejection, RequestId,
-};
+pub use input::{Input, Output, Rejection, RequestId};
 pub use registration::RegistrationPhase;
 pub use registration::reconfiguration::IncompatibleConfig;
 pub use state::{Agent, Counters, Executor, ExecutorState, Framework};
 pub use tasks::TaskOrGroup;
-
-use executors::Caller;
-use state::Timer;
 
 impl Agent {
     /// Creates an agent without records of a previous process. The same seed gives the same container ids and backoff

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use access::Acls;
+use containerizer::ContainerApi;
 use files::Files;
 use libactor::http::{HttpBody, HttpResponse, SharedBody, StatusCode};
 use libactor::{Node, PendingRequests, RequestError, RequestId};
@@ -19,7 +20,6 @@ use super::statistics::Statistics;
 use super::streams::ExecutorStreams;
 use super::v0;
 use super::view::{Feeder, View};
-use crate::containerizer::ContainerApi;
 use crate::core::{Input, Rejection};
 
 /// The machine's response to a request over HTTP.

@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 
 use access::messages::{EXECUTOR, LOCAL_USER};
+use containerizer::host::account::Account;
 use libactor::Identity;
 use libactor::http::StatusCode;
 use protocol::messages::ExecutorCall;
@@ -10,7 +11,6 @@ use protocol::{ExecutorId, FrameworkId};
 
 use super::api::Api;
 use super::error_response::ErrorResponse;
-use crate::account::Account;
 use crate::core::Executor;
 
 /// Reports whether an actor may make a call: an executor that has logged in only makes calls of its own run.
@@ -83,7 +83,7 @@ async fn is_in_container(
 /// Returns the ID that the user of an executor has on the host.
 async fn user_of(api: &Api, executor: &Executor) -> Option<u32> {
     let sandbox = std::fs::metadata(api.work_dir.join(&executor.sandbox)).ok()?;
-    if !crate::containerizer::is_guarded(&sandbox) {
+    if !containerizer::is_guarded(&sandbox) {
         return Some(sandbox.uid());
     }
     let Some(name) = api.containers.as_ref()?.find(&executor.container_id).ok()?.origin.user.clone() else {

@@ -1,10 +1,10 @@
 //! Metrics of the agent. They have the names of Mesos's metrics, with `slave`, because dashboards refer to them.
 
+use containerizer::plan::{Pressure, Stall};
 use libactor::{Counter, Gauge, Metrics, Time};
 use protocol::TaskState;
 use protocol::resources::Resources;
 
-use crate::containerizer::usage::{Pressure, Stall};
 use crate::core::{Agent, Counters, ExecutorState, RegistrationPhase};
 
 /// Up to this number of tasks, the gauges are updated after every input; beyond it, once a second. Not in Mesos.

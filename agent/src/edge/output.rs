@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use containerizer::launch::logger::reader;
 use files::limits::READ_BYTES;
 use files::{Files, FilesError, ReadFile};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
@@ -10,7 +11,6 @@ use protocol::output::{OutputPart, OutputRequest, Stream};
 use super::access::{self, subject};
 use super::api::Api;
 use super::error_response::ErrorResponse;
-use crate::containerizer::logger::reader;
 
 /// Handles a request to `/files/output`.
 pub(super) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse {

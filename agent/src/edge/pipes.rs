@@ -10,6 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use containerizer::host::crash_points;
 use libactor::Pid;
 use libactor::pipe::{self, PipeError, PipeReceiver, PipeSender};
 use protocol::ContainerId;
@@ -18,7 +19,6 @@ use tokio::sync::Notify;
 
 use super::view::Feeder;
 use crate::core::Input;
-use crate::crash_points;
 
 /// The open sockets.
 #[derive(Debug)]

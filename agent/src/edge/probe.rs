@@ -3,11 +3,10 @@
 use std::io;
 use std::path::Path;
 
+use containerizer::host::os;
+use containerizer::isolation::gpu::GpuSettings;
 use protocol::resources::{Reservation, ReservationKind, ResourcesError, Scalar, Value};
 use protocol::{Resource, Resources, Role};
-
-use crate::containerizer::isolation::gpu::GpuSettings;
-use crate::os;
 
 const MB: u64 = 1 << 20;
 /// Memory that is not offered, for the system and the agent. Source: Mesos, which offers half if less than twice this
@@ -190,7 +189,7 @@ fn parse_meminfo(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::containerizer::isolation::gpu::Device;
+    use containerizer::isolation::gpu::Device;
 
     fn none() -> GpuSettings {
         GpuSettings::none("a test")

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use containerizer::host::sandbox_mounts;
+use containerizer::launch::logger::layout::DIRECTORY;
 use files::Files;
 use protocol::{ContainerId, ExecutorId, FrameworkId};
 
-use crate::containerizer::logger::layout::DIRECTORY;
-use crate::containerizer::sandbox_mounts;
 use crate::core::{Agent, ContainerSpec};
 use crate::shell::LOG_PATH;
 

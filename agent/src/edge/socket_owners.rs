@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::{Arc, Mutex};
 
+use containerizer::Meter;
 use libactor::sync::lock;
 use protocol::ContainerId;
 
 use super::limits::MAX_KNOWN_SOCKETS;
-use crate::containerizer::Meter;
 
 /// Containers of sockets.
 pub(crate) struct SocketOwners {
@@ -60,7 +60,7 @@ mod tests {
     use std::os::fd::AsRawFd;
 
     use super::*;
-    use crate::containerizer::Usage;
+    use containerizer::plan::Usage;
 
     /// This process is the only one of the container `own`.
     struct OwnProcess;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use containerizer::Meter;
+use containerizer::plan::{DeviceIo, GpuUsage, Pids, Pressure, Usage};
 use libactor::Time;
 use protocol::wire::v0::V0Message;
 use protocol::wire::v1;
@@ -14,9 +16,6 @@ use tokio::sync::Semaphore;
 use super::limits::MEASUREMENT_TIMEOUT;
 use super::snapshot::{ExecutorRun, Snapshot};
 use super::v0::seconds;
-use crate::containerizer::isolation::gpu::GpuUsage;
-use crate::containerizer::usage::{DeviceIo, Pids, Pressure};
-use crate::containerizer::{Meter, Usage};
 
 /// Measures the resource usage of containers, one request at a time.
 pub(crate) struct Statistics {
@@ -30,7 +29,7 @@ impl Statistics {
         Self { meter, permit: Arc::new(Semaphore::new(1)) }
     }
 
-    pub(crate) fn images(&self) -> Option<Arc<crate::containerizer::image::ImageStore>> {
+    pub(crate) fn images(&self) -> Option<Arc<containerizer::image::store::ImageStore>> {
         self.meter.as_ref()?.images()
     }
 

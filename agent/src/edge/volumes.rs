@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use containerizer::host::{crash_points, volumes};
 use protocol::Resources;
 
 use super::view::Feeder;
-use crate::containerizer::volumes;
 use crate::core::Input;
 use crate::core::checkpoint::{VolumeChange, VolumeChangeKind};
-use crate::crash_points;
 
 /// Changes volumes for the machine.
 #[derive(Debug)]

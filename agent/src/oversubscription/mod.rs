@@ -9,10 +9,10 @@ mod builtin;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use containerizer::plan::Usage;
 use libactor::Clock;
 use protocol::{ContainerId, Resource, Resources};
 
-use crate::containerizer::Usage;
 use crate::core::Input;
 use crate::shell::AgentHandle;
 

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use containerizer::host::disk_space::{self, Shortage};
 use libactor::sync::lock;
 use libactor::{Clock, Node, Time};
 use tokio::sync::watch;
 
 use crate::checkpoint::StoreStatus;
 use crate::core::RegistrationPhase;
-use crate::disk_space::{self, Shortage};
 
 /// Time without a completed write after which the disk counts as stalled.
 const MAX_WRITE_TIME: Duration = Duration::from_secs(5);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use actix::Actor;
 use agent::checkpoint::{NullStore, OpenCheckpoint};
-use agent::containerizer::usage::{DeviceIo, Pids, Throttling};
+use agent::containerizer::plan::{DeviceIo, Pids, Throttling};
 use agent::containerizer::{ContainerEvent, Containerizer, Meter, Usage, all_ended};
 use agent::core::{AgentConfig, ContainerEnd, ContainerSpec, Found};
 use agent::edge::snapshot::Snapshot;

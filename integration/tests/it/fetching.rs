@@ -53,7 +53,7 @@ fn uris_are_fetched_and_old_sandboxes_are_removed() {
     let directory = tempfile::tempdir().unwrap();
     let flags = ["--isolation=posix/cpu", "--gc_delay=1secs", "--disk_watch_interval=500ms"];
     let mut harness = IsolationHarness::start(directory.path(), &flags);
-    let archive = include_bytes!("../../../agent/src/fetcher/process/file.tar.xz");
+    let archive = include_bytes!("../../../agent/containerizer/src/fetcher/process/file.tar.xz");
     let address = serve(archive.to_vec());
     let name = format!("http://{address}/a.tar.xz");
     harness.task(

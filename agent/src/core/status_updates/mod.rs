@@ -3,6 +3,7 @@
 
 mod stream;
 
+use containerizer::plan::{ContainerReport, Limitation};
 use libactor::Time;
 use protocol::container::ResolvedImage;
 use protocol::messages::{AgentCall, ExecutorEvent};
@@ -11,14 +12,13 @@ use protocol::{
     TaskStatus, UnixTime, Uuid,
 };
 
-use crate::core::Output;
-use crate::core::checkpoint::RecordKey;
-use crate::core::executors::{add_container_status, add_limitation};
-use crate::core::input::{ContainerReport, Limitation};
-use crate::core::limits::{MAX_REPORTED_IMAGES, MAX_UPDATE_RETRY, MIN_UPDATE_RETRY};
-use crate::core::registration::RegistrationPhase;
-use crate::core::state::{Agent, Timer};
-use crate::core::tasks::dropped_state_for;
+use super::Output;
+use super::checkpoint::RecordKey;
+use super::executors::{add_container_status, add_limitation};
+use super::limits::{MAX_REPORTED_IMAGES, MAX_UPDATE_RETRY, MIN_UPDATE_RETRY};
+use super::registration::RegistrationPhase;
+use super::state::{Agent, Timer};
+use super::tasks::dropped_state_for;
 
 pub(in crate::core) use stream::UpdateStream;
 

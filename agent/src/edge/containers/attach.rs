@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative};
 use files::Files;
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, RequestStream, StatusCode};
 use protocol::ContainerId;
@@ -16,7 +17,6 @@ use protocol::wire::{self, Format, process_io, recordio};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative};
 use crate::edge::error_response::ErrorResponse;
 use crate::edge::limits::MAX_RECORD_BYTES;
 use crate::edge::{LARGE_BODIES, sandboxes};

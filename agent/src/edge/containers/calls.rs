@@ -1,11 +1,11 @@
 //! Converts and validates the calls on containers.
 
+use containerizer::{ContainerKind, ContainerRequest};
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::{LaunchContainer, Type, attach_container_input};
 use protocol::wire::{convert, v1};
 use protocol::{CommandInfo, ContainerId, ResourceLimits, Scalar, validate};
 
-use crate::containerizer::{ContainerKind, ContainerRequest};
 use crate::edge::error_response::ErrorResponse;
 
 /// A valid call on one container.

@@ -2,11 +2,11 @@
 
 use access::ActionKind;
 use access::launch::user_of;
+use containerizer::{ContainerKind, Relative};
 use protocol::wire::v1;
 use protocol::wire::v1::agent::call::GetContainers;
 use protocol::wire::v1::agent::response::get_containers::Container;
 
-use crate::containerizer::{ContainerKind, Relative};
 use crate::edge::access::ViewRights;
 use crate::edge::api::Api;
 use crate::edge::statistics::statistics;

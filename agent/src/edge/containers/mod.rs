@@ -16,6 +16,7 @@ pub(crate) mod socket;
 
 use std::sync::Arc;
 
+use containerizer::{ContainerApi, ContainerCallError, ContainerKind, ContainerResult};
 use libactor::http::{HttpResponse, StatusCode};
 use protocol::wire::negotiate::BodyFormat;
 use protocol::wire::v1::agent::call::Type;
@@ -24,10 +25,10 @@ use protocol::wire::{self, convert, v1};
 
 use super::api::Api;
 use super::error_response::ErrorResponse;
-use crate::containerizer::{ContainerApi, ContainerCallError, ContainerKind, ContainerResult};
+use calls::Verb;
+
 pub(super) use attach::CallStream;
 pub(super) use calls::ContainerCall;
-use calls::Verb;
 pub(super) use rights::ContainerClient;
 
 /// Executes a call. `input` has the further records of a streaming request.

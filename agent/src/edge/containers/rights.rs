@@ -9,12 +9,12 @@
 use access::launch::{authorize_container, requests_privileges, user_of};
 use access::messages::{EXECUTOR, MASTER};
 use access::{Action, ActionKind, Level, Subject, decide};
+use containerizer::{ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest};
 use libactor::http::{HttpRequest, StatusCode};
 use protocol::wire::v1;
 use protocol::{Carried, CarriedSecrets, ContainerId, Task};
 
 use super::calls::{ContainerCall, Verb};
-use crate::containerizer::{ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest};
 use crate::edge::access::subject;
 use crate::edge::api::Api;
 use crate::edge::error_response::ErrorResponse;

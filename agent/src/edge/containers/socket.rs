@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use containerizer::Relative;
+use containerizer::host::terminal::with_short_path;
 use libactor::http::{HttpBody, HttpResponse};
 use protocol::pod::EXECUTOR_SOCKET;
 use protocol::wire::negotiate::BodyFormat;
@@ -23,7 +25,6 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
 use super::{ContainerCall, ContainerClient, respond};
-use crate::containerizer::{Relative, with_short_path};
 use crate::edge::api::Api;
 use crate::edge::error_response::ErrorResponse;
 use crate::edge::limits::MAX_RECORD_BYTES;

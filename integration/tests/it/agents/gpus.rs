@@ -22,7 +22,7 @@ impl FakeGpus {
     /// Builds the fake library.
     pub(super) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/tests/fake_nvml.c");
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/containerizer/tests/fake_nvml.c");
         let lines = vec!["driver version=550.54.15".to_owned(), gpu(0), gpu(1)];
         let gpus = Self { directory, lines };
         let built = Command::new("cc")

@@ -1,0 +1,73 @@
+//! Settings of the containerizer.
+
+use std::ffi::OsString;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::fetcher::FetcherSettings;
+use crate::host::process_tree::LauncherKind;
+use crate::isolation::settings::IsolationSettings;
+use crate::launch::logger::settings::LoggerSettings;
+use crate::launch::zygote::Zygote;
+use crate::provisioner::settings::ProvisionerSettings;
+use crate::sandbox_gc::SandboxGcSettings;
+
+/// Settings of the [`ProcessContainerizer`].
+#[derive(Clone, Debug)]
+pub struct ProcessConfig {
+    /// `--work_dir`, absolute. Contains the sandboxes.
+    pub work_dir: PathBuf,
+    /// `--runtime_dir`, absolute. Holds state that need not survive a reboot, such as the records of running
+    /// containers.
+    pub runtime_dir: PathBuf,
+    /// Command line of the launcher: `meseta launch`, or any program that calls
+    /// [`launch_main`](crate::launch::launch_main).
+    pub launcher: Vec<OsString>,
+    /// A running launcher to share with other agents of this process. Absent to start one.
+    pub zygote: Option<Arc<Zygote>>,
+    /// `--launcher`: how the processes of containers are tracked.
+    pub kind: LauncherKind,
+    /// `--cgroups_root`: parent of the containers' cgroups, relative to the mount point of each cgroup
+    /// hierarchy.
+    pub cgroups_root: String,
+    /// `--isolation`: comma-separated isolators; `auto` enables every isolator that this host supports.
+    pub isolation: String,
+    /// `--isolation` of the previous agent process, if it was different and its containers still run.
+    pub previous_isolation: Option<String>,
+    /// Whether the agent is a short-lived one whose work directory has a path that was never used. It does not search the
+    /// processes of the host for orphans.
+    pub is_temporary: bool,
+    pub settings: IsolationSettings,
+    pub provisioner: ProvisionerSettings,
+    pub fetcher: FetcherSettings,
+    pub logger: LoggerSettings,
+    /// Read by the agent's shell, which deletes the sandboxes of terminated containers.
+    pub sandbox_gc: SandboxGcSettings,
+}
+
+impl ProcessConfig {
+    /// Returns the defaults: this program's own `launch` command, and every feature that the host supports.
+    ///
+    /// # Errors
+    /// The path of this program cannot be determined.
+    pub fn new(work_dir: impl Into<PathBuf>) -> io::Result<Self> {
+        let work_dir = work_dir.into();
+        Ok(Self {
+            runtime_dir: work_dir.join("run"),
+            work_dir,
+            launcher: vec![std::env::current_exe()?.into_os_string(), "launch".into()],
+            zygote: None,
+            kind: LauncherKind::Auto,
+            cgroups_root: "meseta".to_owned(),
+            isolation: "auto".to_owned(),
+            previous_isolation: None,
+            is_temporary: false,
+            settings: IsolationSettings::default(),
+            provisioner: ProvisionerSettings::default(),
+            fetcher: FetcherSettings::default(),
+            logger: LoggerSettings::default(),
+            sandbox_gc: SandboxGcSettings::default(),
+        })
+    }
+}

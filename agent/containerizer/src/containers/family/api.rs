@@ -1,0 +1,286 @@
+//! The calls of clients on containers. The caller checks their permissions.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use libactor::sync::lock;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use protocol::wire::v1::ContainerInfo;
+use protocol::{Carried, CommandInfo, ContainerId, ExecutorInfo, ResourceLimits, Resources};
+use tokio::sync::mpsc;
+
+use super::console::{self, InputAttachment, OutputChunk};
+use super::{
+    ContainerKind, ContainerOrigin, Relative, Relatives, Stage, delegated, descendants, directories,
+    heritage, lifecycle,
+};
+use crate::containers::control::Control;
+use crate::containers::records::ContainerRecord;
+use crate::containers::start::start;
+use crate::containers::supervise::supervise;
+use crate::containers::{Inner, run_blocking};
+use crate::plan::ContainerSpec;
+use crate::provisioner::state::STANDALONE_FRAMEWORK;
+
+/// Maximum number of running containers within one outermost container, and of standalone ones. Not in Mesos.
+const MAX_LIVE_CONTAINERS: usize = 2048;
+
+/// Launches, signals and attaches to containers. Does not keep the containerizer alive.
+#[derive(Clone)]
+pub struct ContainerApi(pub(in crate::containers) Weak<Inner>);
+
+/// A container that a client requests.
+pub struct ContainerRequest {
+    pub id: ContainerId,
+    pub kind: ContainerKind,
+    /// Whether only an operator may make this request.
+    pub is_elevated: bool,
+    /// Without a user, it runs as that of the parent.
+    pub command: CommandInfo,
+    pub info: Option<ContainerInfo>,
+    pub resources: Resources,
+    pub limits: ResourceLimits,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ContainerCallError {
+    #[error("The agent is recovering or terminating; try again later")]
+    Unavailable,
+    /// Source of the message: Mesos.
+    #[error("Container {0} cannot be found")]
+    NotFound(ContainerId),
+    #[error("Container {0} exists already")]
+    Exists(ContainerId),
+    #[error("{0}")]
+    Invalid(String),
+    /// The state of the container does not allow the call.
+    #[error("{0}")]
+    Conflict(&'static str),
+    #[error("{0}")]
+    Failed(String),
+}
+
+use ContainerCallError::{Conflict, Exists, Failed, Invalid, NotFound, Unavailable};
+
+impl ContainerApi {
+    fn inner(&self) -> Result<Arc<Inner>, ContainerCallError> {
+        self.0.upgrade().filter(|inner| inner.family.recovered.load(Ordering::Acquire)).ok_or(Unavailable)
+    }
+
+    pub fn find(&self, id: &ContainerId) -> Result<Arc<Relative>, ContainerCallError> {
+        self.inner()?.family.find(id).ok_or_else(|| NotFound(id.clone()))
+    }
+
+    /// Returns all containers, parents before their children.
+    pub fn list(&self) -> Vec<Arc<Relative>> {
+        self.inner()
+            .map(|inner| lock(&inner.family.relatives).values().cloned().collect())
+            .unwrap_or_default()
+    }
+
+    /// Returns the container whose default executor is this process.
+    pub fn default_executor(&self, pid: i32) -> Option<Arc<Relative>> {
+        let inner = self.inner().ok()?;
+        let with_first_process = |first| {
+            let id = lock(&inner.family.default_executors).get(&first).cloned()?;
+            inner.family.find(&id)
+        };
+        let below_init = || with_first_process(linux::procfs::Stat::read(pid)?.parent);
+        let container = with_first_process(pid).or_else(below_init)?;
+        (heritage::command_process(&*container.record()?) == Some(pid)).then_some(container)
+    }
+
+    /// Launches a container, and waits until its command runs. For a session, returns its output: it ends when the
+    /// receiver or this future is dropped. Other launches continue then.
+    pub async fn launch(
+        &self,
+        request: ContainerRequest,
+    ) -> Result<Option<mpsc::Receiver<OutputChunk>>, ContainerCallError> {
+        let inner = self.inner()?;
+        let parent = request.id.parent().map(|parent| self.find(&parent)).transpose()?;
+        let mut neighbor = None;
+        if let Some(parent) = &parent {
+            neighbor = Some(heritage::check_parent(&inner, &*running(parent).await?, &request)?);
+        }
+        let terminal = request.info.as_ref().and_then(|info| info.tty_info).map(Into::into);
+        let (relative, spec) = describe(&inner, request, parent.as_deref())?;
+        let is_session = relative.origin.kind == ContainerKind::Session;
+        let ports = is_session.then(|| console::open_session(&relative, terminal, neighbor)).transpose();
+        let ports =
+            ports.map_err(|error| Failed(format!("Failed to create the streams of the session: {error}")))?;
+        let control = {
+            let mut all = lock(&inner.family.relatives);
+            admit(&all, &relative, parent.as_deref())?;
+            all.insert(relative.id.clone(), relative.clone());
+            inner.register(&relative.id)
+        };
+        let output = ports.map(|ports| console::serve_session(relative.clone(), ports, control.clone()));
+        tokio::spawn(run(inner, relative.clone(), spec, control));
+        match relative.started().await {
+            Stage::NotStarted(_) if parent.is_some_and(|parent| parent.pid().is_none()) => {
+                Err(NotFound(relative.id.clone()))
+            }
+            Stage::NotStarted(error) => Err(Failed(format!("Failed to launch container: {error}"))),
+            _ => Ok(output),
+        }
+    }
+
+    /// Sends a signal to the process group of a container's command. SIGKILL, which is the default, ends all its
+    /// processes, and so does any signal while it starts.
+    pub fn signal(&self, relative: &Relative, signal: Option<i32>) -> Result<(), ContainerCallError> {
+        if relative.origin.kind == ContainerKind::Executor {
+            return Err(Invalid("The container belongs to an executor: kill its tasks instead".into()));
+        }
+        let signal = signal.map_or(Ok(Signal::SIGKILL), Signal::try_from);
+        let signal = signal.map_err(|_| Invalid("Expecting 'signal' to be between 1 and 31".into()))?;
+        let gone = || NotFound(relative.id.clone());
+        let control = self.inner()?.control(&relative.id).ok_or_else(gone)?;
+        match relative.record().filter(|_| signal != Signal::SIGKILL) {
+            Some(record) => {
+                let group = heritage::command_process(&record).ok_or_else(gone)?;
+                killpg(Pid::from_raw(group), signal).map_err(|_| gone())?;
+            }
+            None => control.kill(),
+        }
+        Ok(())
+    }
+
+    /// Removes the result and the sandbox of a container that has ended.
+    pub async fn remove(&self, relative: Arc<Relative>) -> Result<(), ContainerCallError> {
+        if !relative.has_ended() || relative.origin.kind == ContainerKind::Executor {
+            // Source: Mesos.
+            return Err(Failed("Nested container has not terminated yet".into()));
+        }
+        let inner = self.inner()?;
+        let removed = run_blocking(move || {
+            directories::remove(&relative).map(|()| lifecycle::forget(&inner, &relative))
+        });
+        removed.await.map_err(|error| Failed(format!("Failed to remove the sandbox: {error}")))
+    }
+
+    /// Returns the output of a container from now on, or `None` if it writes directly to the files in its sandbox.
+    pub async fn attach_output(
+        &self,
+        relative: Arc<Relative>,
+    ) -> Result<Option<mpsc::Receiver<OutputChunk>>, ContainerCallError> {
+        let record = running(&relative).await?;
+        if relative.origin.kind == ContainerKind::Session {
+            return console::watch_session(&relative).map(Some);
+        }
+        let link = lifecycle::terminal_link(&*self.inner()?, &record);
+        link.map(|link| console::watch_terminal(relative, link)).transpose()
+    }
+
+    /// Closes the input of a session, if that still exists.
+    pub async fn close_input(&self, id: &ContainerId) {
+        if let Ok(session) = self.find(id) {
+            session.console.close_input().await;
+        }
+    }
+
+    /// Returns the input of a container, which one client at a time can have.
+    pub async fn attach_input<'a>(
+        &self,
+        relative: &'a Relative,
+    ) -> Result<InputAttachment<'a>, ContainerCallError> {
+        let record = running(relative).await?;
+        if relative.origin.kind == ContainerKind::Session {
+            return console::attach_input(relative, None).await;
+        }
+        let link = lifecycle::terminal_link(&*self.inner()?, &record);
+        let link =
+            link.ok_or(Conflict("The container has no input: launch it with 'tty_info', or use a session"))?;
+        console::attach_input(relative, Some(&link)).await
+    }
+}
+
+/// Waits until a container has started, and returns its record.
+async fn running(relative: &Relative) -> Result<Arc<ContainerRecord>, ContainerCallError> {
+    match relative.started().await {
+        Stage::Running(record) => Ok(record),
+        _ => Err(NotFound(relative.id.clone())),
+    }
+}
+
+/// Describes a requested container like that of a custom executor.
+fn describe(
+    inner: &Inner,
+    request: ContainerRequest,
+    parent: Option<&Relative>,
+) -> Result<(Arc<Relative>, ContainerSpec), ContainerCallError> {
+    let ContainerRequest { id, kind, is_elevated, mut command, info, resources, limits } = request;
+    let variables = command.variables().map_err(|_| {
+        Invalid("Only masters resolve references to secrets: pass the value of the secret instead".into())
+    })?;
+    let variables = variables.into_iter().chain([("MESOS_CONTAINER_ID", id.as_str())]);
+    let environment = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    command.remove_secret_values();
+    let work_dir = &inner.config.work_dir;
+    let sandbox = directories::path(parent.map_or(work_dir, |parent| &parent.sandbox), &id, kind);
+    let executor = parent.and_then(|parent| parent.origin.executor.clone());
+    let is_elevated = is_elevated || parent.is_some_and(|parent| parent.origin.is_elevated);
+    let user = command.user.clone().or_else(|| parent?.origin.user.clone());
+    let spec = ContainerSpec {
+        container_id: id.clone(),
+        framework_id: executor
+            .as_ref()
+            .map_or(STANDALONE_FRAMEWORK.into(), |(framework_id, _)| framework_id.clone()),
+        executor: ExecutorInfo::new(id.as_str(), command),
+        command_executor: false,
+        sandbox: sandbox.strip_prefix(work_dir).unwrap_or(&sandbox).to_owned(),
+        user: user.clone(),
+        environment,
+        resources: resources.clone(),
+        limits,
+        container: info.as_ref().and_then(Carried::new),
+    };
+    Ok((Relative::new(id, ContainerOrigin { kind, executor, user, is_elevated }, sandbox, resources), spec))
+}
+
+/// Checks that there is room for a new container.
+fn admit(all: &Relatives, new: &Relative, parent: Option<&Relative>) -> Result<(), ContainerCallError> {
+    if all.contains_key(&new.id) {
+        return Err(Exists(new.id.clone()));
+    }
+    let live = match parent {
+        Some(_) => descendants(all, &new.id.root()).filter(|one| !one.has_ended()).count(),
+        None => all
+            .values()
+            .filter(|one| one.origin.kind == ContainerKind::Standalone && !one.has_ended())
+            .count(),
+    };
+    if live >= MAX_LIVE_CONTAINERS {
+        return Err(Invalid(format!("The limit of {MAX_LIVE_CONTAINERS} containers is reached: end some")));
+    }
+    let Some(parent) = parent else { return Ok(()) };
+    if parent.pid().is_none() {
+        return Err(NotFound(parent.id.clone()));
+    }
+    let is_limited = new.origin.kind == ContainerKind::Limited;
+    let needed = new.resources().filtered(|one| is_limited || one.volume().is_some());
+    let available = parent.resources() - delegated(all, &parent.id);
+    if !available.contains(&needed) {
+        return Err(Invalid(format!(
+            "The container requests {needed}, but its parent has only {available} left"
+        )));
+    }
+    Ok(())
+}
+
+async fn run(inner: Arc<Inner>, relative: Arc<Relative>, spec: ContainerSpec, control: Arc<Control>) {
+    let container_id = relative.id.clone();
+    let info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
+    lifecycle::share_isolation(&inner, &container_id, relative.origin.kind, &info);
+    match start(&inner, spec, &control).await {
+        Ok((process, _)) => {
+            inner.family.set_running(&process.record);
+            supervise(inner, container_id, process, control).await;
+        }
+        Err(error) => {
+            tracing::info!(%container_id, %error, "container launch failed");
+            inner.unregister(&container_id);
+            lifecycle::not_started(&inner, &container_id, error.to_string());
+        }
+    }
+}

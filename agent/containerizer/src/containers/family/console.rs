@@ -1,0 +1,264 @@
+//! Input and output of sessions and terminals. Data moves only as fast as its receivers read.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use libactor::sync::lock;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use protocol::wire::v1::agent::process_io::data::Type as StreamName;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::mpsc;
+
+use super::Relative;
+use super::api::ContainerCallError::{self, Conflict, Failed, NotFound};
+use crate::containers::control::Control;
+use crate::host::syscalls;
+use crate::host::terminal::{self, TerminalSize};
+use crate::launch::switchboard::{ATTACH_INPUT, ATTACH_OUTPUT};
+
+/// Maximum size of a chunk of output, in bytes. Clients of Mesos expect records of at most 64 KiB.
+const CHUNK_BYTES: u64 = 32 << 10;
+/// Ctrl-D, by which a terminal reports the end of its input.
+const END_OF_TRANSMISSION: u8 = 4;
+
+/// A part of a container's output, or the reason why the rest is lost.
+pub type OutputChunk = io::Result<(StreamName, Bytes)>;
+
+/// The agent's ends of a container's streams.
+#[derive(Default)]
+pub(super) struct Console {
+    /// Locked by the attached client. Absent if the input is closed, or the monitor has it.
+    input: tokio::sync::Mutex<Option<Port>>,
+    /// Receivers of a session's output. Absent if it has ended.
+    clients: Mutex<Option<Vec<mpsc::Sender<OutputChunk>>>>,
+}
+
+/// A pipe, a socket or the master of a terminal.
+pub(super) struct Port {
+    file: AsyncFd<File>,
+    is_terminal: bool,
+}
+
+impl Port {
+    fn new(file: impl Into<OwnedFd>) -> io::Result<Self> {
+        let file = File::from(file.into());
+        fcntl(&file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        #[allow(
+            deprecated,
+            reason = "its successor is unsafe because of types that misreport their descriptor"
+        )]
+        Ok(Self { is_terminal: io::IsTerminal::is_terminal(&file), file: AsyncFd::new(file)? })
+    }
+
+    /// Returns the available data, or `None` at the end, which a terminal reports as an error.
+    async fn read(&self) -> Option<Bytes> {
+        loop {
+            let mut ready = self.file.readable().await.ok()?;
+            let mut data = Vec::with_capacity(CHUNK_BYTES as usize);
+            let read = self.file.get_ref().take(CHUNK_BYTES).read_to_end(&mut data);
+            if !data.is_empty() {
+                return Some(data.into());
+            }
+            // The runtime never clears a hangup, not even if the terminal is opened again.
+            if ready.ready().is_read_closed() || read.err()?.kind() != io::ErrorKind::WouldBlock {
+                return None;
+            }
+            ready.clear_ready();
+        }
+    }
+
+    async fn write(&self, mut data: &[u8]) -> io::Result<()> {
+        while !data.is_empty() {
+            let mut ready = self.file.writable().await?;
+            if ready.ready().is_write_closed() {
+                return Err(io::ErrorKind::BrokenPipe.into());
+            }
+            if let Ok(written) = ready.try_io(|file| file.get_ref().write(data)) {
+                data = &data[written?..];
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The agent's ends of a session's output. A terminal has only one.
+pub(super) struct SessionPorts {
+    stdout: Port,
+    stderr: Option<Port>,
+}
+
+/// Creates the streams of a new session. `neighbor` is a process of its parent.
+pub(super) fn open_session(
+    session: &Relative,
+    size: Option<TerminalSize>,
+    neighbor: Option<i32>,
+) -> io::Result<SessionPorts> {
+    let (streams, stdin, stdout, stderr) = match size {
+        Some(size) => {
+            let (master, device) = terminal::open(size, neighbor)?;
+            (
+                [device.try_clone()?, device.try_clone()?, device],
+                Port::new(master.try_clone()?)?,
+                Port::new(master)?,
+                None,
+            )
+        }
+        None => {
+            let (stdin, stdout, stderr) = (io::pipe()?, io::pipe()?, io::pipe()?);
+            let streams = [stdin.0.into(), stdout.1.into(), stderr.1.into()];
+            (streams, Port::new(stdin.1)?, Port::new(stdout.0)?, Some(Port::new(stderr.0)?))
+        }
+    };
+    *lock(&session.streams) = streams.into();
+    *session.console.input.try_lock().map_err(io::Error::other)? = Some(stdin);
+    Ok(SessionPorts { stdout, stderr })
+}
+
+/// Returns the output of a session for the client that has launched it. The session is killed when that client leaves.
+pub(super) fn serve_session(
+    session: Arc<Relative>,
+    ports: SessionPorts,
+    control: Arc<Control>,
+) -> mpsc::Receiver<OutputChunk> {
+    let (owner, receiver) = mpsc::channel(1);
+    *lock(&session.console.clients) = Some(vec![owner.clone()]);
+    tokio::spawn(async move {
+        let console = &session.console;
+        let stdout = console.distribute(Some(&ports.stdout), StreamName::Stdout);
+        let stderr = console.distribute(ports.stderr.as_ref(), StreamName::Stderr);
+        tokio::select! {
+            _ = async { tokio::join!(stdout, stderr, session.ended()) } => {}
+            () = owner.closed() => control.kill(),
+        }
+        drop((owner, lock(&console.clients).take()));
+        session.ended().await;
+        console.close_input().await;
+    });
+    receiver
+}
+
+impl Console {
+    pub(super) async fn close_input(&self) {
+        *self.input.lock().await = None;
+    }
+
+    async fn distribute(&self, port: Option<&Port>, name: StreamName) {
+        let Some(port) = port else { return };
+        while let Some(data) = port.read().await {
+            let clients = lock(&self.clients).clone().unwrap_or_default();
+            for client in clients {
+                // Fails if the client has left.
+                let _ = client.send(Ok((name, data.clone()))).await;
+            }
+        }
+    }
+}
+
+/// Returns the output of a session for a further client.
+pub(super) fn watch_session(session: &Relative) -> Result<mpsc::Receiver<OutputChunk>, ContainerCallError> {
+    let mut clients = lock(&session.console.clients);
+    let clients = clients.as_mut().ok_or_else(|| NotFound(session.id.clone()))?;
+    let (sender, receiver) = mpsc::channel(1);
+    clients.retain(|client| !client.is_closed());
+    clients.push(sender);
+    Ok(receiver)
+}
+
+/// Returns the output of the terminal that a monitor serves.
+pub(super) fn watch_terminal(
+    container: Arc<Relative>,
+    status_link: PathBuf,
+) -> Result<mpsc::Receiver<OutputChunk>, ContainerCallError> {
+    let port = connect(&status_link, ATTACH_OUTPUT).map_err(unreachable_terminal)?;
+    let (client, receiver) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let copy = async {
+            while let Some(data) = port.read().await {
+                client.send(Ok((StreamName::Stdout, data))).await?;
+            }
+            if status_link.is_symlink() || container.pid().is_none() {
+                return Ok(());
+            }
+            client.send(Err(io::Error::other("the client reads too slowly"))).await
+        };
+        tokio::select! {
+            _ = copy => {}
+            () = client.closed() => {}
+        }
+    });
+    Ok(receiver)
+}
+
+/// Connects to a monitor. Does not block as long as the socket's backlog, which takes thousands, has room.
+fn connect(status_link: &Path, request: u8) -> io::Result<Port> {
+    let mut socket = terminal::with_short_path(&status_link.with_extension("sock"), UnixStream::connect)?;
+    socket.write_all(&[request])?;
+    Port::new(socket)
+}
+
+fn unreachable_terminal(error: io::Error) -> ContainerCallError {
+    Failed(format!("Failed to connect to the terminal of the container: {error}"))
+}
+
+/// Exclusive access to the input of a container. Dropping it leaves the input open for the next client.
+pub struct InputAttachment<'a> {
+    of_session: tokio::sync::MutexGuard<'a, Option<Port>>,
+    of_monitor: Option<Port>,
+    /// Whether the last data ended within a line.
+    has_open_line: bool,
+}
+
+pub(super) async fn attach_input<'a>(
+    container: &'a Relative,
+    status_link: Option<&Path>,
+) -> Result<InputAttachment<'a>, ContainerCallError> {
+    // Source: Mesos.
+    let of_session = container
+        .console
+        .input
+        .try_lock()
+        .map_err(|_| Conflict("Multiple input connections are not allowed"))?;
+    let of_monitor = match status_link {
+        Some(link) => Some(receive_master(link).await.map_err(unreachable_terminal)?),
+        None => None,
+    };
+    Ok(InputAttachment { of_session, of_monitor, has_open_line: false })
+}
+
+async fn receive_master(status_link: &Path) -> io::Result<Port> {
+    let socket = connect(status_link, ATTACH_INPUT)?.file;
+    let (_, mut received) =
+        socket.async_io(Interest::READABLE, |socket| terminal::receive_descriptors(socket, &mut [0])).await?;
+    Port::new(received.pop().ok_or(io::ErrorKind::UnexpectedEof)?)
+}
+
+impl InputAttachment<'_> {
+    fn port(&self) -> Option<&Port> {
+        self.of_session.as_ref().or(self.of_monitor.as_ref())
+    }
+
+    /// Writes to the input, and waits while it is full. Empty data is the end of the input.
+    pub async fn write(&mut self, data: &[u8]) -> io::Result<()> {
+        // Within a line, the first of these characters only ends the line.
+        let end = &[END_OF_TRANSMISSION; 2][..1 + usize::from(self.has_open_line)];
+        self.has_open_line = !matches!(data.last(), None | Some(b'\n' | b'\r' | &END_OF_TRANSMISSION));
+        match (self.port().ok_or(io::ErrorKind::BrokenPipe)?, data) {
+            (port @ Port { is_terminal: true, .. }, []) => port.write(end).await?,
+            (_, []) => *self.of_session = None,
+            (port, data) => port.write(data).await?,
+        }
+        Ok(())
+    }
+
+    pub fn resize(&self, size: TerminalSize) -> io::Result<()> {
+        let port = self.port().filter(|port| port.is_terminal);
+        let port = port.ok_or_else(|| io::Error::other("the container has no terminal"))?;
+        syscalls::resize_terminal(port.file.as_fd(), size.rows, size.columns)
+    }
+}

@@ -1,0 +1,385 @@
+//! The steps that nesting adds to the start, end and recovery of containers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{self, Read};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use libactor::sync::lock;
+use protocol::ContainerId;
+use protocol::wire::v1::ContainerInfo;
+
+use super::{
+    ContainerKind, ContainerOrigin, ContainerResult, Relative, Stage, descendants, directories, heritage,
+};
+use crate::containers::records::ContainerRecord;
+use crate::containers::recover::tear_down_leftover;
+use crate::containers::sandbox::{self, SandboxError};
+use crate::containers::{Inner, run_blocking};
+use crate::host::process_tree::identity;
+use crate::host::syscalls::CLONE_PARENT;
+use crate::host::terminal;
+use crate::isolation::error::IsolationError;
+use crate::launch::monitor::{MonitorSpec, NEVER_STARTED};
+use crate::launch::zygote::clone_flags;
+use crate::plan::{ContainerEnd, ContainerSpec, Found, LaunchSpec, Limitation, outlives_agent};
+
+/// Directory in the runtime directory with the exit statuses and sockets of monitors.
+const MONITORS: &str = "monitors";
+/// Timeout for the reply of a new monitor, which runs within the limits of its parent container. Not in Mesos.
+const MONITOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of results of ended sessions, and of other containers. The oldest are removed. Not in Mesos.
+const MAX_RESULTS: usize = 2048;
+
+/// Creates the directory for the files of monitors.
+pub(in super::super) fn create_runtime_directory(runtime_dir: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(runtime_dir.join(MONITORS))
+}
+
+fn status_link(inner: &Inner, record: &ContainerRecord) -> PathBuf {
+    inner.config.runtime_dir.join(MONITORS).join(format!("{}-{}", record.pid, record.start_time))
+}
+
+/// Returns the status link of a container whose monitor serves a terminal.
+pub(super) fn terminal_link(inner: &Inner, record: &ContainerRecord) -> Option<PathBuf> {
+    record.heritage.as_ref()?.terminal.map(|_| status_link(inner, record))
+}
+
+fn parent_of(inner: &Inner, id: &ContainerId) -> Option<Arc<Relative>> {
+    inner.family.find(&id.parent()?)
+}
+
+/// Exempts a container from the isolators that apply to it through its parent.
+pub(super) fn share_isolation(inner: &Inner, id: &ContainerId, kind: ContainerKind, info: &ContainerInfo) {
+    let Some(parent) = id.parent() else { return };
+    let linux = info.linux_info.clone().unwrap_or_default();
+    let shared: [(bool, &[&str]); 4] = [
+        (kind == ContainerKind::Session, &[""]),
+        (kind.shares_cgroups(), &["cgroups/", "gpu/", "disk/", "network/"]),
+        (heritage::shares_ipc(info), &["namespaces/ipc"]),
+        (linux.share_pid_namespace(), &["namespaces/pid"]),
+    ];
+    inner.isolators.exempt(
+        id,
+        shared.iter().filter(|(applies, _)| *applies).flat_map(|(_, names)| *names).copied().collect(),
+    );
+    if kind.shares_cgroups() {
+        inner.tree.nest(id, &parent);
+    }
+}
+
+/// Creates the sandbox of a container of any kind, and returns its absolute path. May block.
+pub(crate) fn create_sandbox(inner: &Inner, spec: &ContainerSpec) -> Result<PathBuf, SandboxError> {
+    let id = &spec.container_id;
+    let Some(new) = inner.family.find(id).filter(|new| new.origin.kind != ContainerKind::Executor) else {
+        return sandbox::create(&inner.config.work_dir, &spec.sandbox);
+    };
+    if new.origin.kind != ContainerKind::Session {
+        let ancestors = std::iter::successors(parent_of(inner, id), |child| parent_of(inner, &child.id));
+        directories::create(&new, spec.user.as_deref(), &Vec::from_iter(ancestors))
+            .map_err(|source| SandboxError::Create { path: new.sandbox.clone(), source })?;
+    }
+    Ok(new.sandbox.clone())
+}
+
+/// Takes the resources of a container with its own cgroups away from its parent. May block.
+pub(crate) fn take_share(inner: &Inner, id: &ContainerId) -> Result<(), IsolationError> {
+    let parent = parent_of(inner, id).filter(|_| inner.family.kind(id) == ContainerKind::Limited);
+    let Some(parent) = parent else { return Ok(()) };
+    inner
+        .family
+        .with_own_share(&parent.id, &parent.resources(), |share| inner.isolators.update(&parent.id, share))
+}
+
+/// Returns the CPUs and the memory of a container with its own cgroups to its parent, once it has no processes. May block.
+pub(crate) fn return_share(inner: &Inner, id: &ContainerId) {
+    let Some(child) = inner.family.find(id).filter(|child| child.origin.kind == ContainerKind::Limited)
+    else {
+        return;
+    };
+    // GPUs stay free: the master may offer those of a task before its executor has shrunk.
+    inner.family.set_resources(id, &child.resources().filtered(|one| &*one.name == "gpus"));
+    if parent_of(inner, id).is_some_and(|parent| parent.pid().is_some())
+        && let Err(error) = take_share(inner, id)
+    {
+        tracing::warn!(container_id = %id, %error, "cannot return the resources of a container to its parent");
+    }
+}
+
+/// Lets a new monitor fork the first process of its container, if the container has a monitor. May block.
+pub(crate) fn instruct_monitor(
+    inner: &Inner,
+    record: &mut ContainerRecord,
+    launch: &LaunchSpec,
+    mut stream: &UnixStream,
+) -> io::Result<()> {
+    if !record.has_monitor() {
+        return Ok(());
+    }
+    let id = &record.container_id;
+    let neighbor = || {
+        let pid = heritage::entry_process(inner, &*parent_of(inner, id)?.record()?)?;
+        Some((pid, identity::start_time(pid)?))
+    };
+    let parent = id
+        .parent()
+        .map(|_| neighbor().ok_or_else(|| io::Error::other("its parent has ended")))
+        .transpose()?;
+    let streams =
+        inner.family.find(id).map(|new| std::mem::take(&mut *lock(&new.streams))).unwrap_or_default();
+    let size = record.heritage.as_ref().and_then(|heritage| heritage.terminal).filter(|_| streams.is_empty());
+    let spec = MonitorSpec {
+        flags: clone_flags(&launch.plan) & !CLONE_PARENT,
+        parent,
+        status_link: status_link(inner, record),
+        stops_with_agent: stops_with_agent(inner, id),
+        has_init: record.heritage.as_ref().is_some_and(|heritage| heritage.has_init),
+        terminal: size,
+    };
+    stream.set_nonblocking(false)?;
+    stream.set_read_timeout(Some(MONITOR_TIMEOUT))?;
+    terminal::send_descriptors(
+        stream,
+        &serde_json::to_vec(&spec)?,
+        &Vec::from_iter(streams.iter().map(AsRawFd::as_raw_fd)),
+    )?;
+    let mut reply = [0; 4];
+    stream.read_exact(&mut reply)?;
+    stream.set_nonblocking(true)?;
+    match (i32::from_le_bytes(reply), &mut record.heritage) {
+        (pid @ 1.., Some(heritage)) => heritage.first_process = Some(pid),
+        (error, _) => return Err(io::Error::from_raw_os_error(-error)),
+    }
+    Ok(())
+}
+
+/// Returns whether a container is nested in that of an executor which shuts down when the agent exits.
+fn stops_with_agent(inner: &Inner, id: &ContainerId) -> bool {
+    let outermost = id.parent().and_then(|_| inner.family.find(&id.root())?.record());
+    outermost.as_ref().and_then(|record| record.heritage.as_ref()).is_some_and(|heritage| {
+        heritage.origin.kind == ContainerKind::Executor && !outlives_agent(&heritage.environment)
+    })
+}
+
+/// Ends all containers within a container, and accepts no further ones.
+pub(crate) async fn end_children(inner: &Inner, id: &ContainerId) {
+    let children: Vec<_> = {
+        let all = lock(&inner.family.relatives);
+        if let Some(parent) = all.get(id).filter(|parent| parent.pid().is_some()) {
+            parent.stage.send_replace(Stage::Stopping);
+        }
+        descendants(&all, id).cloned().collect()
+    };
+    // During the recovery, no task supervises them yet. Their monitors end them.
+    if !inner.family.recovered.load(Ordering::Acquire) {
+        return;
+    }
+    children.iter().filter_map(|child| inner.control(&child.id)).for_each(|control| control.kill());
+    for child in children {
+        child.ended().await;
+        forget(inner, &child);
+    }
+}
+
+/// Removes the record and the result of a container.
+pub(super) fn forget(inner: &Inner, relative: &Relative) {
+    let mut all = lock(&inner.family.relatives);
+    // A new container may have its ID by now.
+    if all.get(&relative.id).is_some_and(|known| std::ptr::eq(&**known, relative)) {
+        inner.records.remove(&relative.id);
+        all.remove(&relative.id);
+        if relative.origin.kind != ContainerKind::Executor {
+            let mut results = lock(results_like(inner, relative));
+            // Most results are removed soon.
+            if let Some(index) = results.iter().rposition(|id| *id == relative.id) {
+                results.remove(index);
+            }
+        }
+    }
+}
+
+fn results_like<'a>(
+    inner: &'a Inner,
+    relative: &Relative,
+) -> &'a std::sync::Mutex<std::collections::VecDeque<ContainerId>> {
+    match relative.origin.kind {
+        ContainerKind::Session => &inner.family.ended_sessions,
+        _ => &inner.family.ended,
+    }
+}
+
+/// Reports a failed launch to the clients that wait for the container.
+pub(crate) fn not_started(inner: &Inner, id: &ContainerId, error: String) {
+    if let Some(relative) = inner.family.find(id) {
+        lock(&relative.streams).clear();
+        forget(inner, &relative);
+        relative.stage.send_replace(Stage::NotStarted(error));
+    }
+}
+
+/// Removes the files of a container's monitor.
+pub(crate) fn remove_monitor_files(inner: &Inner, record: &ContainerRecord) {
+    let link = record.has_monitor().then(|| status_link(inner, record));
+    let socket = terminal_link(inner, record).map(|link| link.with_extension("sock"));
+    // A killed monitor has left none, and the next start of the agent removes all others.
+    link.into_iter().chain(socket).for_each(|path| drop(fs::remove_file(path)));
+}
+
+/// Publishes the result of a container that has been torn down.
+pub(crate) fn finish(inner: &Inner, mut record: ContainerRecord, end: &ContainerEnd) {
+    let Some(relative) = inner.family.find(&record.container_id) else { return };
+    lock(&inner.family.default_executors).remove(&record.first_process());
+    let stored = record.has_monitor().then(|| fs::read_link(status_link(inner, &record)).ok()).flatten();
+    let stored = stored.as_deref().and_then(Path::to_str);
+    // The exit status of an init process is 128 + the signal that has ended its child.
+    let has_init = record.heritage.as_ref().is_some_and(|heritage| heritage.has_init);
+    let to_wait_status = |status: i32| if (129..=192).contains(&status) { status - 128 } else { status << 8 };
+    let wait_status = match stored.and_then(|text| text.parse().ok()) {
+        Some(status) if has_init => Some(to_wait_status(identity::exit_status(status))),
+        exact => exact.or(end.status.map(to_wait_status)),
+    };
+    let shared = || (wait_status != Some(0)).then(|| shared_limitation(inner, &relative)).flatten();
+    let result = match end.limitation.clone().or_else(shared) {
+        Some(Limitation { reason, message, resources }) => {
+            ContainerResult { wait_status, message: Some(message), limitation: Some((reason, resources)) }
+        }
+        None if stored == Some(NEVER_STARTED) => ContainerResult {
+            message: Some("a restart of the agent has interrupted the launch".into()),
+            ..Default::default()
+        },
+        None => ContainerResult { wait_status, message: end.message.clone(), limitation: None },
+    };
+    let is_orphan = relative.id.parent().is_some_and(|parent| inner.family.find(&parent).is_none());
+    if relative.origin.kind == ContainerKind::Executor || is_orphan || stored == Some(NEVER_STARTED) {
+        forget(inner, &relative);
+    } else {
+        record.result = Some(result.clone());
+        record.heritage.iter_mut().for_each(|heritage| heritage.environment.clear());
+        if relative.origin.kind == ContainerKind::Session {
+            inner.records.remove(&relative.id);
+        } else if let Err(error) = inner.records.write(&record) {
+            tracing::error!(container_id = %relative.id, %error, "failed to record the result of a container");
+        }
+        retain_result(inner, &relative);
+    }
+    remove_monitor_files(inner, &record);
+    relative.stage.send_replace(Stage::Ended(result));
+}
+
+/// Returns the limit that the container has exceeded whose cgroups this one shares.
+fn shared_limitation(inner: &Inner, relative: &Relative) -> Option<Limitation> {
+    let parent = parent_of(inner, &relative.id).filter(|_| relative.origin.kind.shares_cgroups())?;
+    inner.isolators.limitation(&parent.id).or_else(|| shared_limitation(inner, &parent))
+}
+
+fn retain_result(inner: &Inner, relative: &Relative) {
+    let oldest = {
+        let mut ended = lock(results_like(inner, relative));
+        ended.push_back(relative.id.clone());
+        if ended.len() > MAX_RESULTS { ended.pop_front() } else { None }
+    };
+    if let Some(oldest) = oldest.and_then(|id| inner.family.find(&id)) {
+        forget(inner, &oldest);
+    }
+}
+
+/// Restores the containers of the previous agent process, and ends its sessions and orphaned containers. Adds those
+/// that continue to `requested`. Returns all records.
+pub(crate) async fn restore(
+    inner: &Arc<Inner>,
+    requested: &mut BTreeSet<ContainerId>,
+    rebooted: bool,
+    deadline: tokio::time::Instant,
+) -> Vec<ContainerRecord> {
+    let records = inner.records.all();
+    let (mut running, mut ended) = (BTreeSet::new(), Vec::new());
+    for record in &records {
+        let id = &record.container_id;
+        let older =
+            ContainerOrigin { kind: ContainerKind::Executor, executor: None, user: None, is_elevated: false };
+        let origin = record.heritage.as_ref().map_or(older, |heritage| heritage.origin.clone());
+        let (kind, same_boot) = (origin.kind, record.boot_id == inner.records.boot_id);
+        let is_wanted = match kind {
+            ContainerKind::Executor => requested.contains(id),
+            ContainerKind::Session => false,
+            _ => id.parent().is_none_or(|parent| running.contains(&parent)),
+        };
+        let relative = Relative::new(id.clone(), origin, record.sandbox.clone(), record.resources.clone());
+        if is_wanted {
+            lock(&inner.family.relatives).insert(id.clone(), relative.clone());
+        }
+        match &record.result {
+            Some(result) if is_wanted => {
+                relative.stage.send_replace(Stage::Ended(result.clone()));
+                retain_result(inner, &relative);
+            }
+            Some(_) => inner.records.remove(id),
+            None => {
+                share_isolation(inner, id, kind, &ContainerInfo::default());
+                if is_wanted && same_boot && !rebooted && identity::is_running(record.pid, record.start_time)
+                {
+                    running.insert(id.clone());
+                } else if kind != ContainerKind::Executor {
+                    ended.push((record, same_boot, is_wanted));
+                }
+            }
+        }
+    }
+    for (record, same_boot, is_wanted) in ended.into_iter().rev() {
+        let end = tear_down_leftover(
+            inner,
+            &record.container_id,
+            same_boot.then(|| record.clone()),
+            is_wanted,
+            deadline,
+        )
+        .await;
+        finish(inner, record.clone(), &end);
+    }
+    requested.extend(running);
+    records
+}
+
+/// Accepts calls from now on. Removes the containers from `found` that the agent machine does not know.
+pub(crate) async fn recovered(
+    inner: &Arc<Inner>,
+    records: Vec<ContainerRecord>,
+    found: &mut BTreeMap<ContainerId, Found>,
+) {
+    let (mut in_use, mut ended) = (BTreeSet::new(), Vec::new());
+    for record in records {
+        let id = record.container_id.clone();
+        let is_executor = inner.family.kind(&id) == ContainerKind::Executor;
+        if record.result.is_none() && !matches!(found.get(&id), Some(Found::Running(_))) {
+            ended.push(id.clone());
+        }
+        match found.get(&id) {
+            Some(Found::Ended(end)) => finish(inner, record, end),
+            Some(Found::Running(_)) => {
+                inner.family.set_running(&record);
+                in_use.insert(status_link(inner, &record));
+            }
+            None => {}
+        }
+        if !is_executor {
+            found.remove(&id);
+        }
+    }
+    let directory = inner.config.runtime_dir.join(MONITORS);
+    let of_thread = inner.clone();
+    let removed = run_blocking(move || {
+        ended.iter().for_each(|id| return_share(&of_thread, id));
+        let files = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
+        files.filter(|path| !in_use.contains(&path.with_extension(""))).try_for_each(fs::remove_file)
+    });
+    if let Err(error) = removed.await {
+        tracing::warn!(%error, "cannot remove the files of terminated containers from --runtime_dir");
+    }
+    inner.family.recovered.store(true, Ordering::Release);
+}

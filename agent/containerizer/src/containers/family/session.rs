@@ -1,0 +1,106 @@
+//! The user, privileges and variables of a session, which are those of its parent.
+
+use std::fs;
+use std::path::Path;
+
+use linux::procfs::{Environment, Stat};
+
+use super::heritage::{Heritage, PRIVATE_VARIABLES, RootKind};
+use crate::host::context::During;
+use crate::plan::{Capabilities, ContainerSpec, LaunchSpec, SeccompProfile, UserIds};
+use crate::provisioner::image::users;
+
+/// Number of `CAP_MKNOD` in `linux/capability.h`.
+const MKNOD: u8 = 27;
+
+/// Completes the launch of a session in a parent, which has this process. Returns the root of the session.
+pub(super) fn plan(
+    parent: &Heritage,
+    pid: i32,
+    spec: &ContainerSpec,
+    launch: &mut LaunchSpec,
+) -> Result<RootKind, String> {
+    launch.plan = parent.plan.clone();
+    launch.environment = [parent.environment.clone(), secret_values(pid, &parent.secrets)].concat();
+    let root = match &parent.root {
+        RootKind::Docker => imitate(pid, launch)
+            .ok_or("the Docker container has ended, or has a user namespace: use 'docker exec'")?,
+        other => other.clone(),
+    };
+    launch.environment.extend(spec.environment.iter().cloned());
+    let RootKind::Image { working_dir, first_id } = &root else {
+        launch.session_directory = Some(launch.sandbox.clone());
+        return Ok(root);
+    };
+    (launch.session_directory, launch.user) = (Some(working_dir.clone()), None);
+    let confinement = &mut launch.plan.confinement;
+    // The recorded path ends with the agent's process.
+    confinement.user_namespace = (*first_id != 0).then(|| format!("/proc/{pid}/ns/user").into());
+    let is_confined_by_user =
+        *first_id == 0 && parent.origin.user.as_ref().is_some_and(|user| user != "root");
+    match &spec.executor.command.user {
+        None => {}
+        // The image must not choose who it is on the host.
+        Some(_) if is_confined_by_user && spec.user == parent.origin.user => {}
+        Some(name) if is_confined_by_user && name != "root" => {
+            return Err(
+                "without a user namespace, a session in an image runs as the task's user or as root".into()
+            );
+        }
+        Some(name) => confinement.user = Some(find_user(pid, name)?),
+    }
+    Ok(root)
+}
+
+fn find_user(pid: i32, name: &str) -> Result<UserIds, String> {
+    let root = format!("/proc/{pid}/root");
+    let read = |path| {
+        users::read_file(Path::new(&root), &[String::new()], path)
+            .during("cannot read the users of the image")
+    };
+    let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?);
+    users::within_range(name, found).map(|(user, _)| user)
+}
+
+/// Reads secret variables from a command, or from the task of an executor, because the agent stores no secrets.
+fn secret_values(pid: i32, names: &[String]) -> Vec<(String, String)> {
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let processes = [pid].into_iter().chain(linux::procfs::children(pid).first().copied());
+    let environments: Vec<_> =
+        processes.filter_map(Stat::read).map(|stat| Environment::read(&stat)).collect();
+    let read = |name: &String| {
+        let value = environments.iter().find_map(|environment| environment.value(name))?;
+        Some((name.clone(), String::from_utf8_lossy(value).into_owned()))
+    };
+    names.iter().filter_map(read).collect()
+}
+
+/// Gives a session at most the privileges of the first process of a Docker container. It stays in the executor's cgroups,
+/// which may not restrict devices, so it cannot create any.
+fn imitate(pid: i32, launch: &mut LaunchSpec) -> Option<RootKind> {
+    let path = |name| format!("/proc/{pid}/{name}");
+    if fs::read_link(path("ns/user")).ok() != fs::read_link("/proc/self/ns/user").ok() {
+        return None;
+    }
+    let read = |name| fs::read(path(name)).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let (status, variables) = (read("status")?, read("environ")?);
+    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+    let numbers =
+        |name| field(name).unwrap_or_default().split_whitespace().filter_map(|word| word.parse().ok());
+    let mask = u64::from_str_radix(field("CapBnd:")?, 16).ok()?;
+    let bounding = (0..64).filter(|number| mask >> number & 1 == 1 && *number != MKNOD).collect();
+    let plan = &mut launch.plan;
+    (plan.capabilities, plan.no_new_privileges) = (Some(Capabilities { effective: None, bounding }), true);
+    plan.confinement.seccomp = Some(SeccompProfile::Default);
+    plan.confinement.user = Some(UserIds {
+        uid: numbers("Uid:").next()?,
+        gid: numbers("Gid:").next()?,
+        groups: numbers("Groups:").collect(),
+    });
+    let variables = variables.split('\0').filter_map(|entry| entry.split_once('='));
+    let public = variables.filter(|(name, _)| !PRIVATE_VARIABLES.contains(name));
+    launch.environment.extend(public.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    Some(RootKind::Image { working_dir: fs::read_link(path("cwd")).ok()?, first_id: 0 })
+}

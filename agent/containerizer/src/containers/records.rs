@@ -1,0 +1,343 @@
+//! Records of running containers, from which a restarted agent recovers them: one file in the runtime
+//! directory, to which a line is appended when a container starts, changes or is removed. One file per
+//! container would be created and deleted with every task, which is slow on file systems such as ext4 at a
+//! thousand tasks a minute.
+//!
+//! The file is never synced, because its content is meaningless after a reboot.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use nix::fcntl::{FallocateFlags, fallocate};
+use protocol::{ContainerId, Resources};
+use serde::{Deserialize, Serialize};
+
+use super::family::ContainerResult;
+use super::family::heritage::Heritage;
+use super::main_process::ProcessId;
+use crate::host::process_tree::identity;
+use crate::isolation::isolators::States;
+use crate::provisioner::image::store::StoredImage;
+
+const FILE_NAME: &str = "containers";
+/// Number of obsolete lines that the file may hold before it is rewritten. Not in Mesos.
+const MAX_STALE_LINES: usize = 1024;
+/// Space reserved for further lines, so that a few containers can be recorded while the disk is full. Not in Mesos.
+const RESERVED_BYTES: i64 = 16 << 10;
+
+/// Record of one container, written before the first instruction of its executor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ContainerRecord {
+    pub(super) container_id: ContainerId,
+    /// `/proc/sys/kernel/random/boot_id` at the time of the launch.
+    pub(super) boot_id: String,
+    /// Process ID of the main process.
+    pub(super) pid: i32,
+    /// Start time of the main process, which with `pid` identifies it: see
+    /// [`identity`](crate::host::process_tree::identity).
+    #[serde(rename = "began")]
+    pub(super) start_time: u64,
+    /// The process that stores the output. Absent for sessions, and if an older version of the agent has launched the container.
+    #[serde(default)]
+    pub(super) logger: Option<ProcessId>,
+    /// Absolute path of the sandbox.
+    pub(super) sandbox: PathBuf,
+    /// Latest resources of the container.
+    pub(super) resources: Resources,
+    /// State that the isolators returned when they prepared the container.
+    pub(super) states: States,
+    /// Images whose layers it has mounted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) images: Vec<StoredImage>,
+    /// Absent if an older version of the agent has launched the container.
+    #[serde(default)]
+    pub(super) heritage: Option<Heritage>,
+    /// Set when a nested or standalone container has ended. Its record stays for the clients that wait for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) result: Option<ContainerResult>,
+}
+
+/// A line of the file.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Line<'a> {
+    Container(Cow<'a, ContainerRecord>),
+    #[serde(rename = "gone")]
+    Removed(ContainerId),
+}
+
+/// The records of all containers, in memory and on disk.
+#[derive(Debug)]
+pub(super) struct ContainerRecords {
+    log: Mutex<Log>,
+    /// `/proc/sys/kernel/random/boot_id` of the current boot.
+    pub(super) boot_id: String,
+}
+
+#[derive(Debug)]
+struct Log {
+    path: PathBuf,
+    /// Open for appending.
+    file: File,
+    /// Length of all complete lines, in bytes.
+    length: u64,
+    /// Number of lines, including obsolete ones.
+    lines: usize,
+    /// The current line of each container. Records are written often and read seldom.
+    records: BTreeMap<ContainerId, Vec<u8>>,
+}
+
+impl ContainerRecords {
+    /// Reads the records of the previous agent process, if there are any.
+    ///
+    /// # Errors
+    /// The file cannot be read or written.
+    pub(super) fn open(runtime_dir: &Path) -> io::Result<Self> {
+        fs::create_dir_all(runtime_dir)?;
+        let log = Log::open(runtime_dir.join(FILE_NAME))?;
+        Ok(Self { log: Mutex::new(log), boot_id: boot_id() })
+    }
+
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stores a record, in place of an earlier one of the same container.
+    ///
+    /// # Errors
+    /// The file cannot be written; the previous record, if any, remains.
+    pub(super) fn write(&self, record: &ContainerRecord) -> io::Result<()> {
+        let line = encode(&Line::Container(Cow::Borrowed(record)))?;
+        let mut log = self.log();
+        log.append(&line)?;
+        log.records.insert(record.container_id.clone(), line);
+        Ok(())
+    }
+
+    /// Deletes the record of a container that has terminated. If the file cannot be written, the next agent
+    /// process finds out by itself that the container has terminated.
+    pub(super) fn remove(&self, container_id: &ContainerId) {
+        let mut log = self.log();
+        if log.records.remove(container_id).is_none() {
+            return;
+        }
+        let stale = log.lines - log.records.len().min(log.lines);
+        let written = match stale > MAX_STALE_LINES.max(log.records.len()) {
+            true => log.rewrite(),
+            false => encode(&Line::Removed(container_id.clone())).and_then(|line| log.append(&line)),
+        };
+        if let Err(error) = written {
+            tracing::warn!(%container_id, path = %log.path.display(), %error, "failed to record the removal of a container");
+        }
+    }
+
+    /// Returns the records of all containers.
+    pub(super) fn all(&self) -> Vec<ContainerRecord> {
+        let log = self.log();
+        parse(&log.path, &text_of(&log.records)).into_values().collect()
+    }
+}
+
+impl Log {
+    fn open(path: PathBuf) -> io::Result<Self> {
+        let text = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => read?,
+        };
+        let mut records = BTreeMap::new();
+        for (container_id, record) in parse(&path, &text) {
+            records.insert(container_id, encode(&Line::Container(Cow::Owned(record)))?);
+        }
+        let (file, length) = replace_file(&path, &records)?;
+        Ok(Self { path, file, length, lines: records.len(), records })
+    }
+
+    /// Appends a line. If only part of it can be written, that part is truncated.
+    fn append(&mut self, line: &[u8]) -> io::Result<()> {
+        if let Err(error) = self.file.write_all(line) {
+            self.file.set_len(self.length)?;
+            return Err(error);
+        }
+        self.length += line.len() as u64;
+        self.lines += 1;
+        // Not all file systems can do this, and the line is written in any case.
+        let _ = fallocate(
+            &self.file,
+            FallocateFlags::FALLOC_FL_KEEP_SIZE,
+            self.length.cast_signed(),
+            RESERVED_BYTES,
+        );
+        Ok(())
+    }
+
+    fn rewrite(&mut self) -> io::Result<()> {
+        (self.file, self.length) = replace_file(&self.path, &self.records)?;
+        self.lines = self.records.len();
+        Ok(())
+    }
+}
+
+/// Returns the records in a runtime directory without changing it. Empty if there are none.
+pub(super) fn read(runtime_dir: &Path) -> BTreeMap<ContainerId, ContainerRecord> {
+    let path = runtime_dir.join(FILE_NAME);
+    fs::read(&path).map(|text| parse(&path, &text)).unwrap_or_default()
+}
+
+/// Returns whether a container that is recorded in a runtime directory is running.
+pub fn has_running_containers(runtime_dir: &Path) -> bool {
+    let boot_id = boot_id();
+    let is_running = |record: &ContainerRecord| {
+        record.boot_id == boot_id && identity::is_running(record.pid, record.start_time)
+    };
+    read(runtime_dir).values().any(is_running)
+}
+
+fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+}
+
+fn parse(path: &Path, text: &[u8]) -> BTreeMap<ContainerId, ContainerRecord> {
+    let mut records = BTreeMap::new();
+    for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+        match serde_json::from_slice(line) {
+            Ok(Line::Container(record)) => {
+                drop(records.insert(record.container_id.clone(), record.into_owned()))
+            }
+            Ok(Line::Removed(container_id)) => drop(records.remove(&container_id)),
+            Err(error) => {
+                tracing::error!(path = %path.display(), %error, "skipping a damaged container record");
+            }
+        }
+    }
+    records
+}
+
+/// Writes a new file and renames it over the old one, so that there is a complete file at every moment.
+fn replace_file(path: &Path, records: &BTreeMap<ContainerId, Vec<u8>>) -> io::Result<(File, u64)> {
+    let new = path.with_extension("new");
+    match fs::remove_file(&new) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let mut file = File::options().append(true).create_new(true).mode(0o600).open(&new)?;
+    let text = text_of(records);
+    file.write_all(&text)?;
+    fs::rename(&new, path)?;
+    Ok((file, text.len() as u64))
+}
+
+fn text_of(records: &BTreeMap<ContainerId, Vec<u8>>) -> Vec<u8> {
+    Vec::from_iter(records.values().map(Vec::as_slice)).concat()
+}
+
+fn encode(line: &Line<'_>) -> io::Result<Vec<u8>> {
+    let mut text = serde_json::to_vec(line)?;
+    text.push(b'\n');
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(id: &str) -> ContainerRecord {
+        ContainerRecord {
+            container_id: id.into(),
+            boot_id: "b".into(),
+            pid: 7,
+            start_time: 8,
+            sandbox: "/s\n".into(),
+            resources: "cpus:1;ports:[1-2]".parse().unwrap(),
+            states: States::from([("cgroups/cpu".into(), serde_json::json!({"a": 1}))]),
+            images: Vec::new(),
+            logger: None,
+            heritage: None,
+            result: None,
+        }
+    }
+
+    #[test]
+    fn record_of_a_version_without_pods_is_read() {
+        let mut older = serde_json::to_value(record("a")).unwrap();
+        let fields = ["container_id", "boot_id", "pid", "began", "sandbox", "resources", "states"];
+        older.as_object_mut().unwrap().retain(|name, _| fields.contains(&name.as_str()));
+        assert_eq!(serde_json::from_str::<ContainerRecord>(&older.to_string()).unwrap(), record("a"));
+    }
+
+    #[test]
+    fn records_survive_a_restart() {
+        let runtime_dir = tempfile::tempdir().unwrap();
+        let records = ContainerRecords::open(runtime_dir.path()).unwrap();
+        records.write(&record("a")).unwrap();
+        records.write(&record("a.b")).unwrap();
+        let newer = ContainerRecord { resources: "cpus:2".parse().unwrap(), ..record("a") };
+        records.write(&newer).unwrap();
+        let reopened = ContainerRecords::open(runtime_dir.path()).unwrap();
+        assert_eq!(reopened.all(), [newer.clone(), record("a.b")]);
+        reopened.remove(&"a.b".into());
+        reopened.remove(&"a.b".into());
+        assert_eq!(reopened.all(), std::slice::from_ref(&newer));
+        assert_eq!(ContainerRecords::open(runtime_dir.path()).unwrap().all(), [newer]);
+    }
+
+    #[test]
+    fn incomplete_and_damaged_lines_are_skipped() {
+        let runtime_dir = tempfile::tempdir().unwrap();
+        let path = runtime_dir.path().join(FILE_NAME);
+        let records = ContainerRecords::open(runtime_dir.path()).unwrap();
+        records.write(&record("a")).unwrap();
+        records.write(&record("b")).unwrap();
+        let intact = fs::read(&path).unwrap();
+        for damaged in
+            [&intact[..intact.len() - 9], &[&intact[..], b"{\n\xff\xfe\n{\"container\":{"].concat()]
+        {
+            fs::write(&path, damaged).unwrap();
+            fs::write(runtime_dir.path().join("containers.new"), "{").unwrap();
+            let records = ContainerRecords::open(runtime_dir.path()).unwrap();
+            assert_eq!(records.all()[0], record("a"));
+            // The next line must not be appended to an incomplete one.
+            records.write(&record("c")).unwrap();
+            let reopened = ContainerRecords::open(runtime_dir.path()).unwrap();
+            assert!(reopened.all().contains(&record("c")));
+        }
+    }
+
+    #[test]
+    fn obsolete_lines_are_compacted() {
+        let runtime_dir = tempfile::tempdir().unwrap();
+        let records = ContainerRecords::open(runtime_dir.path()).unwrap();
+        records.write(&record("stays")).unwrap();
+        for number in 0..3 * MAX_STALE_LINES {
+            let id = format!("c{number}");
+            records.write(&record(&id)).unwrap();
+            records.remove(&id.as_str().into());
+        }
+        let size = fs::metadata(runtime_dir.path().join(FILE_NAME)).unwrap().len();
+        let max = (MAX_STALE_LINES as u64 + 2)
+            * encode(&Line::Container(Cow::Owned(record("c1234")))).unwrap().len() as u64;
+        assert!(size <= max, "{size} of {max}");
+        assert_eq!(ContainerRecords::open(runtime_dir.path()).unwrap().all(), [record("stays")]);
+    }
+
+    #[test]
+    fn full_disk_rejects_a_record_and_preserves_the_others() {
+        let runtime_dir = tempfile::tempdir().unwrap();
+        let records = ContainerRecords::open(runtime_dir.path()).unwrap();
+        records.write(&record("a")).unwrap();
+        records.log().file = File::options().append(true).open("/dev/full").unwrap();
+        let error = records.write(&record("b")).unwrap_err();
+        assert!(matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::InvalidInput), "{error}");
+        assert_eq!(records.all(), [record("a")]);
+        records.remove(&"a".into());
+        assert_eq!(
+            ContainerRecords::open(runtime_dir.path()).unwrap().all(),
+            [record("a")],
+            "the removal could not be written"
+        );
+    }
+}

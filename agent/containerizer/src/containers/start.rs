@@ -1,0 +1,377 @@
+//! Starts a container: creates the sandbox, fetches URIs, prepares the isolators, and forks the executor.
+
+use std::io;
+use std::os::unix::net::UnixStream as StdStream;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use libactor::pipe;
+use protocol::{ContainerId, Resources};
+use serde::Serialize;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+
+use super::control::Control;
+use super::family::{ContainerKind, heritage, lifecycle};
+use super::logger_process::{self, ForkedLogger};
+use super::main_process::MainProcess;
+use super::provision::provision;
+use super::records::ContainerRecord;
+use super::sandbox::{self, SandboxError};
+use super::supervise::kill;
+use super::teardown::tear_down;
+use super::{Inner, full_disk, run_blocking};
+use crate::fetcher::{FetchError, FetchRequest};
+use crate::host::process_tree::{identity, session};
+use crate::host::{crash_points, os, sandbox_mounts};
+use crate::isolation::error::IsolationError;
+use crate::isolation::isolator::NewContainer;
+use crate::isolation::isolators::States;
+use crate::isolation::{disk, requirements};
+use crate::launch::child::COMMAND_EXECUTOR_READY;
+use crate::launch::output::OutputPipes;
+use crate::launch::server::ProcessKind;
+use crate::launch::zygote::ZygoteError;
+use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchSpec};
+use crate::provisioner::admit::Provision;
+
+/// Maximum length of an error message from the launcher, in bytes.
+const MAX_MESSAGE_BYTES: u64 = 16 << 10;
+
+/// Reason why a container does not start.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StartError {
+    #[error(transparent)]
+    Sandbox(#[from] SandboxError),
+    #[error("cannot create the container's cgroup: {0}")]
+    Cgroup(io::Error),
+    #[error(transparent)]
+    Isolation(#[from] IsolationError),
+    #[error("cannot encode the launch specification: {0}")]
+    Encode(#[from] serde_json::Error),
+    #[error(transparent)]
+    Zygote(#[from] ZygoteError),
+    #[error("cannot communicate with the launcher: {0}")]
+    Socket(io::Error),
+    #[error("cannot create the pipes for the container's output: {0}")]
+    Pipes(io::Error),
+    #[error("cannot monitor the container's main process: {0}")]
+    Monitor(io::Error),
+    #[error("cannot fork the container's first process: {0}")]
+    FirstProcess(io::Error),
+    #[error("cannot record the container in --runtime_dir: {0}")]
+    Record(io::Error),
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error("{0}")]
+    Provision(String),
+    /// The launcher's own message.
+    #[error("{0}")]
+    Launcher(String),
+    #[error("killed while it was being launched")]
+    Killed,
+}
+
+/// Starts the executor and waits until it runs. Also returns the socket through which the agent communicates
+/// with it, if it is a command executor. On an error nothing is left of the container.
+pub(super) async fn start(
+    inner: &Arc<Inner>,
+    spec: ContainerSpec,
+    control: &Control,
+) -> Result<(MainProcess, Option<StdStream>), StartError> {
+    let container_id = spec.container_id.clone();
+    let mut process = None;
+    let error = match try_start(inner, spec, control, &mut process).await {
+        Ok(pipe) => return Ok((process.expect("a started container has a main process"), pipe)),
+        Err(error) => error,
+    };
+    let main = process.as_ref().map(MainProcess::pid);
+    if let Some(process) = &mut process {
+        let _ = kill(inner, &container_id, process).await;
+        lifecycle::remove_monitor_files(inner, &process.record);
+    }
+    tear_down(inner, &container_id, main).await;
+    Err(error)
+}
+
+/// Sets `process` as soon as the main process exists, also if a later step fails.
+async fn try_start(
+    inner: &Arc<Inner>,
+    spec: ContainerSpec,
+    control: &Control,
+    process: &mut Option<MainProcess>,
+) -> Result<Option<StdStream>, StartError> {
+    if full_disk::is_low(inner) {
+        let inner = inner.clone();
+        run_blocking(move || full_disk::remove_sandboxes(&inner)).await;
+    }
+    let (spec, provision) = Box::pin(provision(inner, spec, control)).await?;
+    let queue = if spec.container_id.parent().is_some() { &inner.starting_nested } else { &inner.starting };
+    let permit = queue.acquire().await.expect("the semaphore is never closed");
+    let ForkedContainer { record, registered, launch_spec, stream, logger } = {
+        let inner = inner.clone();
+        run_blocking(move || fork(&inner, spec, provision)).await?
+    };
+    drop(permit);
+    let pid = record.pid;
+    match MainProcess::open(record) {
+        Ok(opened) => *process = Some(opened),
+        Err(error) => {
+            // It has not started anything yet.
+            os::kill(pid);
+            run_blocking(move || {
+                os::reap_exiting(pid);
+                logger_process::discard(logger);
+            })
+            .await;
+            session::remove_awaited(pid);
+            return Err(StartError::Monitor(error));
+        }
+    }
+    registered?;
+    let instruct = async {
+        // The logger prepares the sandbox for the main process.
+        if let Some(logger) = logger {
+            Instructed::send(logger.socket, &logger.spec).await?.ready().await?;
+        }
+        let main = Instructed::send(stream, &launch_spec).await?;
+        crash_points::reached("executing");
+        main.ready().await
+    };
+    tokio::select! {
+        outcome = instruct => outcome,
+        () = control.must_kill() => Err(StartError::Killed),
+    }
+}
+
+/// Fetches the URIs of the command into the sandbox. This may take long, so it happens without a permit to
+/// start and delays no other launch.
+pub(super) async fn fetch(
+    inner: &Arc<Inner>,
+    spec: &ContainerSpec,
+    control: &Control,
+) -> Result<(), StartError> {
+    let uris = &spec.executor.command.uris;
+    if uris.is_empty() {
+        return Ok(());
+    }
+    let sandbox = {
+        let (inner, spec) = (inner.clone(), spec.clone());
+        run_blocking(move || lifecycle::create_sandbox(&inner, &spec)).await?
+    };
+    let enforced = inner.config.settings.disk.enforce;
+    let disk_limit = enforced.then(|| disk::limit(&spec.resources)).flatten();
+    let framework_id = &spec.framework_id;
+    let request =
+        FetchRequest { framework_id, uris, sandbox: &sandbox, user: spec.user.as_deref(), disk_limit };
+    tokio::select! {
+        fetched = inner.fetcher.fetch(request) => Ok(fetched?),
+        () = control.must_kill() => Err(StartError::Killed),
+    }
+}
+
+/// A container whose main process exists and waits for its launch specification.
+struct ForkedContainer {
+    record: ContainerRecord,
+    /// Whether the container has been recorded and its isolators have accepted the process.
+    registered: Result<(), StartError>,
+    /// Encoded [`LaunchSpec`], with its length first.
+    launch_spec: Vec<u8>,
+    /// Socket to the main process.
+    stream: StdStream,
+    /// Absent for a session.
+    logger: Option<ForkedLogger>,
+}
+
+/// Creates the sandbox and the cgroups, prepares the isolators, and forks the main process. May block.
+fn fork(
+    inner: &Inner,
+    mut spec: ContainerSpec,
+    mut provision: Option<Provision>,
+) -> Result<ForkedContainer, StartError> {
+    // The launches that were ahead in the queue may have used up the space.
+    full_disk::remove_sandboxes(inner);
+    if let Some(provision) = provision.as_mut().filter(|provision| provision.is_local) {
+        inner.provisioner.provide(provision, &mut spec).map_err(StartError::Provision)?;
+    }
+    let sandbox = lifecycle::create_sandbox(inner, &spec)?;
+    crash_points::reached("sandbox-created");
+    let cgroup = inner.tree.prepare(&spec.container_id).map_err(StartError::Cgroup)?;
+    let container = NewContainer { spec: &spec, sandbox: &sandbox };
+    requirements::check(&container, &inner.isolators)?;
+    lifecycle::take_share(inner, &spec.container_id)?;
+    let (plan, states) = inner.isolators.prepare(&container)?;
+    crash_points::reached("prepared");
+    let mut environment = vec![("PATH".to_string(), DEFAULT_PATH.to_string())];
+    let path = sandbox.to_string_lossy().into_owned();
+    environment.push(("MESOS_DIRECTORY".to_string(), path.clone()));
+    environment.push(("MESOS_SANDBOX".to_string(), path.clone()));
+    // Programs such as git, and `~` in shells, need a home directory that the task's user can write to.
+    environment.push(("HOME".to_string(), path));
+    environment.extend(spec.environment.iter().cloned());
+    environment.extend(plan.environment.iter().cloned());
+    let is_default = spec.executor.is_default();
+    let mut launch = LaunchSpec {
+        sandbox,
+        user: spec.user.clone(),
+        command: (!spec.command_executor && !is_default).then(|| spec.executor.command.command.clone()),
+        environment,
+        plan,
+        pipe: Some(pipe::VERSION),
+        adopts_orphans: cgroup.is_none(),
+        session_directory: None,
+        first_id: 0,
+        agent_directory: is_default.then(|| inner.config.work_dir.clone()),
+    };
+    heritage::share_cgroups(inner, &spec, &mut launch.plan);
+    if let Some(provision) = provision {
+        inner.provisioner.finish(provision, &mut launch).map_err(StartError::Provision)?;
+    }
+    let heritage = heritage::inherit(inner, &spec, &mut launch).map_err(StartError::Provision)?;
+    // Added last: the variables of the framework or of a parent container may contain another container's mark.
+    launch.environment.push(inner.owner.mark(&spec.container_id));
+    record_mounts(inner, &launch);
+    protect_sandbox(inner, &spec.container_id, &launch)?;
+    let launch_spec = encode(&launch)?;
+    let ForkedProcesses { pid, stream, logger } =
+        fork_processes(inner, &spec, &launch, heritage.main_process_kind(), cgroup.as_deref())?;
+    crash_points::reached("forked");
+    let mut record = record(inner, spec.container_id, pid, launch.sandbox.clone(), spec.resources, states);
+    record.heritage = Some(heritage);
+    record.logger = logger.as_ref().map(|logger| logger.id);
+    let registered = lifecycle::instruct_monitor(inner, &mut record, &launch, &stream)
+        .map_err(StartError::FirstProcess)
+        .and_then(|()| register(inner, &record));
+    Ok(ForkedContainer { record, registered, launch_spec, stream, logger })
+}
+
+/// The processes of a new container, which wait for their specifications.
+struct ForkedProcesses {
+    /// ID of the main process.
+    pid: i32,
+    /// Socket to the main process.
+    stream: StdStream,
+    logger: Option<ForkedLogger>,
+}
+
+/// Forks the logger and the main process, and connects them by pipes. After an error, neither exists. May block.
+fn fork_processes(
+    inner: &Inner,
+    spec: &ContainerSpec,
+    launch: &LaunchSpec,
+    kind: ProcessKind,
+    cgroup: Option<&Path>,
+) -> Result<ForkedProcesses, StartError> {
+    let (stream, remote) = StdStream::pair().map_err(StartError::Socket)?;
+    stream.set_nonblocking(true).map_err(StartError::Socket)?;
+    let mut logger = None;
+    if kind != ProcessKind::Session {
+        let pipes = OutputPipes::create(&launch.plan).map_err(StartError::Pipes)?;
+        pipes.writing.send(&stream).map_err(StartError::Socket)?;
+        logger = Some(logger_process::fork(inner, spec, launch, pipes.reading, cgroup)?);
+    }
+    match inner.zygote.fork(&launch.plan, kind, cgroup, &remote) {
+        Ok(pid) => Ok(ForkedProcesses { pid, stream, logger }),
+        Err(error) => {
+            logger_process::discard(logger);
+            Err(error.into())
+        }
+    }
+}
+
+/// Closes the sandbox of an executor in a user namespace. A nested one is protected by its parent's.
+fn protect_sandbox(inner: &Inner, id: &ContainerId, launch: &LaunchSpec) -> Result<(), SandboxError> {
+    if launch.first_id == 0 || inner.family.kind(id) != ContainerKind::Executor {
+        return Ok(());
+    }
+    sandbox::close(&launch.sandbox)
+        .map_err(|source| SandboxError::Create { path: launch.sandbox.clone(), source })
+}
+
+/// Lets clients read the volumes in a sandbox. The container also works without that.
+fn record_mounts(inner: &Inner, LaunchSpec { sandbox, plan, .. }: &LaunchSpec) {
+    let inside = if plan.root.is_some() { &inner.config.provisioner.sandbox_directory } else { sandbox };
+    if let Err(error) = sandbox_mounts::record(sandbox, inside, &plan.mounts) {
+        tracing::warn!(sandbox = %sandbox.display(), %error, "cannot record the volumes of a sandbox: they will appear empty");
+    }
+}
+
+/// Records the container and informs its isolators, before the first instruction of its executor.
+fn register(inner: &Inner, record: &ContainerRecord) -> Result<(), StartError> {
+    inner.records.write(record).map_err(StartError::Record)?;
+    crash_points::reached("recorded");
+    Ok(inner.isolators.started(&record.container_id, record.first_process() as u32)?)
+}
+
+/// Encodes the specification as the launcher expects it: a length of four bytes, then JSON.
+pub(super) fn encode(spec: &impl Serialize) -> Result<Vec<u8>, StartError> {
+    let mut bytes = vec![0; 4];
+    serde_json::to_writer(&mut bytes, spec)?;
+    let length = (bytes.len() - 4) as u32;
+    bytes[..4].copy_from_slice(&length.to_le_bytes());
+    Ok(bytes)
+}
+
+fn record(
+    inner: &Inner,
+    container_id: ContainerId,
+    pid: i32,
+    sandbox: PathBuf,
+    resources: Resources,
+    states: States,
+) -> ContainerRecord {
+    // The process exists even if it has exited: it is a child that has not been reaped.
+    let start_time = identity::start_time(pid).unwrap_or_default();
+    let boot_id = inner.records.boot_id.clone();
+    ContainerRecord {
+        images: inner.provisioner.images(&container_id),
+        container_id,
+        boot_id,
+        pid,
+        start_time,
+        sandbox,
+        resources,
+        states,
+        logger: None,
+        heritage: None,
+        result: None,
+    }
+}
+
+/// A new process that has received its specification.
+struct Instructed {
+    stream: UnixStream,
+    /// A process that fails early does not read all of it. Its reply has the reason.
+    sent: io::Result<()>,
+}
+
+impl Instructed {
+    async fn send(stream: StdStream, spec: &[u8]) -> Result<Self, StartError> {
+        let mut stream = UnixStream::from_std(stream).map_err(StartError::Socket)?;
+        let sent = stream.write_all(spec).await;
+        Ok(Self { stream, sent })
+    }
+
+    /// Waits until the process has become the logger or the executor. A command executor keeps the socket.
+    async fn ready(self) -> Result<Option<StdStream>, StartError> {
+        let Self { mut stream, sent } = self;
+        let mut first = [0];
+        match stream.read(&mut first).await.map_err(StartError::Socket)? {
+            0 => sent.map(|()| None).map_err(StartError::Socket),
+            1 if first[0] == COMMAND_EXECUTOR_READY => {
+                stream.into_std().map(Some).map_err(StartError::Socket)
+            }
+            read => Err(read_error(stream, &first[..read]).await),
+        }
+    }
+}
+
+/// Reads the rest of the launcher's error message.
+async fn read_error(stream: UnixStream, beginning: &[u8]) -> StartError {
+    let mut message = beginning.to_vec();
+    match stream.take(MAX_MESSAGE_BYTES).read_to_end(&mut message).await {
+        Ok(_) if message.is_empty() => StartError::Socket(io::ErrorKind::UnexpectedEof.into()),
+        Ok(_) => StartError::Launcher(String::from_utf8_lossy(&message).into_owned()),
+        Err(error) => StartError::Socket(error),
+    }
+}

@@ -1,0 +1,104 @@
+//! User accounts of this host.
+
+use std::ffi::CString;
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use nix::unistd::{self, Gid, Uid, User};
+
+use super::nofollow;
+use crate::plan::UserIds;
+
+/// Why the agent cannot run something as a user.
+#[derive(Debug, thiserror::Error)]
+pub enum AccountError {
+    #[error("cannot look up the user '{user}': {source}")]
+    Lookup { user: String, source: io::Error },
+    #[error("there is no user '{user}' on this agent")]
+    Unknown { user: String },
+    #[error("cannot switch to the user '{user}': {source}")]
+    Switch { user: String, source: io::Error },
+}
+
+/// A user of this host other than the one that runs this process.
+pub struct Account {
+    name: String,
+    uid: Uid,
+    gid: Gid,
+    /// All groups of the user, looked up together with it: later the container may have mounted its own `/etc/group`.
+    groups: Vec<Gid>,
+}
+
+impl Account {
+    /// Looks up a user by name. Returns `None` if this process already runs as that user.
+    pub fn find(name: &str) -> Result<Option<Self>, AccountError> {
+        let owned_name = || name.to_owned();
+        let user = User::from_name(name)
+            .map_err(|error| AccountError::Lookup { user: owned_name(), source: error.into() })?
+            .ok_or_else(|| AccountError::Unknown { user: owned_name() })?;
+        if unistd::geteuid() == user.uid {
+            return Ok(None);
+        }
+        let lookup = |source: io::Error| AccountError::Lookup { user: owned_name(), source };
+        let c_name = CString::new(name).map_err(|source| lookup(source.into()))?;
+        let groups = unistd::getgrouplist(&c_name, user.gid).map_err(|source| lookup(source.into()))?;
+        Ok(Some(Self { name: owned_name(), uid: user.uid, gid: user.gid, groups }))
+    }
+
+    /// Describes a user of an image, with `offset` added to all IDs.
+    pub(crate) fn from_numbers(user: &UserIds, offset: u32) -> Self {
+        let groups = user.groups.iter().map(|group| (group + offset).into()).collect();
+        Self {
+            name: user.uid.to_string(),
+            uid: (user.uid + offset).into(),
+            gid: (user.gid + offset).into(),
+            groups,
+        }
+    }
+
+    pub(crate) fn numbers(&self) -> UserIds {
+        UserIds {
+            uid: self.uid.into(),
+            gid: self.gid.into(),
+            groups: self.groups.iter().map(|group| group.as_raw()).collect(),
+        }
+    }
+
+    /// Returns the ids of the user and of its primary group.
+    pub fn ids(&self) -> (Uid, Gid) {
+        (self.uid, self.gid)
+    }
+
+    /// Makes the user the owner of a file.
+    pub(crate) fn chown(&self, file: &File) -> io::Result<()> {
+        Ok(unistd::fchown(file, Some(self.uid), Some(self.gid))?)
+    }
+
+    /// Makes the user the owner of a directory. Fails if the path is a symbolic link.
+    pub(crate) fn chown_directory(&self, path: &Path) -> io::Result<()> {
+        self.chown(&nofollow::open_real_directory(path)?)
+    }
+
+    /// Calls a function with the user's access to files. The process must be root and have no other threads.
+    pub(crate) fn with_access<T>(&self, function: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let (groups, gid) = (unistd::getgroups()?, unistd::getegid());
+        let switched = unistd::setgroups(&self.groups)
+            .and_then(|()| unistd::setegid(self.gid))
+            .and_then(|()| unistd::seteuid(self.uid));
+        let result = switched.map_err(io::Error::from).and_then(|()| function());
+        // In this order, because only root can change groups.
+        unistd::seteuid(Uid::from_raw(0))?;
+        unistd::setegid(gid)?;
+        unistd::setgroups(&groups)?;
+        result
+    }
+
+    /// Switches this process to the user and all of its groups. This cannot be undone.
+    pub(crate) fn switch_to(&self) -> Result<(), AccountError> {
+        let error = |source: io::Error| AccountError::Switch { user: self.name.clone(), source };
+        unistd::setgroups(&self.groups).map_err(|source| error(source.into()))?;
+        unistd::setgid(self.gid).map_err(|source| error(source.into()))?;
+        unistd::setuid(self.uid).map_err(|source| error(source.into()))
+    }
+}

@@ -1,0 +1,246 @@
+//! Blocking HTTP clients: for registries, and for daemons with a Unix socket.
+
+use std::io::{self, Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
+use nix::unistd::setfsuid;
+use serde_json::Value;
+use ureq::tls::TlsConfig;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
+};
+
+use super::namespace::NOBODY;
+use super::retry::Trouble;
+use crate::fetcher::process::download::trusted_certificates;
+
+/// Maximum size of a document that is read into memory, in bytes. Source: twice the limit of registries for manifests.
+pub(crate) const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
+/// Maximum length of an error message of a server, in characters.
+const MAX_ERROR_CHARS: usize = 500;
+
+/// A response with any status.
+pub(crate) struct Reply(http::Response<ureq::Body>);
+
+impl Reply {
+    pub(crate) fn status(&self) -> u16 {
+        self.0.status().as_u16()
+    }
+
+    /// Returns the challenge for a login. A server may send a line for each scheme, of which `Bearer` is preferred.
+    pub(crate) fn challenge(&self) -> Option<&str> {
+        let lines = self.0.headers().get_all("www-authenticate");
+        let is_bearer =
+            |line: &str| line.get(..7).is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer "));
+        lines.into_iter().filter_map(|line| line.to_str().ok()).min_by_key(|line| !is_bearer(line))
+    }
+
+    /// Returns whether no redirect has led away from a server.
+    pub(crate) fn is_from(&self, origin: &str) -> bool {
+        ureq::ResponseExt::get_uri(&self.0).to_string().starts_with(&format!("{origin}/"))
+    }
+
+    pub(crate) fn into_reader(self) -> impl Read + Send + 'static {
+        self.0.into_body().into_reader()
+    }
+
+    /// Returns the body as JSON, or null if it is empty.
+    pub(crate) fn json(self) -> io::Result<Value> {
+        let bytes = read_document(self.into_reader())?;
+        Ok(if bytes.is_empty() { Value::Null } else { serde_json::from_slice(&bytes)? })
+    }
+
+    /// Turns the response of an overloaded or failing server into a passing error.
+    pub(crate) fn unless_busy(self) -> io::Result<Self> {
+        match Trouble::of_response(self.0.status(), self.0.headers()) {
+            Some(trouble) => self.success().map_err(|error| trouble.error(error)),
+            None => Ok(self),
+        }
+    }
+
+    /// Turns a failure into an error with the message of a registry, Docker or a volume plugin.
+    pub(crate) fn success(self) -> io::Result<Self> {
+        let status = self.0.status();
+        let kind = match status.as_u16() {
+            200..300 => return Ok(self),
+            404 => io::ErrorKind::NotFound,
+            401 | 403 => io::ErrorKind::PermissionDenied,
+            _ => io::ErrorKind::Other,
+        };
+        let body = self.json().unwrap_or_default();
+        let message = [&body["message"], &body["errors"][0]["message"], &body["Err"]]
+            .into_iter()
+            .find_map(Value::as_str);
+        let message: String =
+            message.unwrap_or("the request has failed").chars().take(MAX_ERROR_CHARS).collect();
+        Err(io::Error::new(kind, format!("{message} ({status})")))
+    }
+}
+
+/// Reads at most [`MAX_DOCUMENT_BYTES`]; more is an error.
+pub(crate) fn read_document(reader: impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    match reader.take(MAX_DOCUMENT_BYTES + 1).read_to_end(&mut bytes)? as u64 {
+        ..=MAX_DOCUMENT_BYTES => Ok(bytes),
+        _ => Err(io::Error::other(format!("the document is larger than {MAX_DOCUMENT_BYTES} bytes"))),
+    }
+}
+
+/// Escapes a value for the query of a URL.
+pub(crate) fn escape(value: &str) -> String {
+    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    value.bytes().map(escape).collect()
+}
+
+/// Client for servers that a framework names.
+pub(crate) struct WebClient(ureq::Agent);
+
+impl WebClient {
+    /// Creates a client that uses the proxies of the agent's environment, unless it is `direct`.
+    pub(crate) fn new(stall_timeout: Duration, direct: bool) -> io::Result<Self> {
+        let roots = trusted_certificates().map_err(io::Error::other)?;
+        let config = ureq::Agent::config_builder()
+            .http_status_as_error(false)
+            .max_idle_connections(0)
+            .user_agent(concat!("meseta/", env!("CARGO_PKG_VERSION")))
+            .proxy(ureq::Proxy::try_from_env().filter(|_| !direct))
+            .timeout_resolve(Some(stall_timeout))
+            .timeout_connect(Some(stall_timeout))
+            .timeout_recv_response(Some(stall_timeout))
+            .timeout_per_read(Some(stall_timeout))
+            .tls_config(TlsConfig::builder().root_certs(roots).build());
+        Ok(Self(ureq::Agent::new_with_config(config.build())))
+    }
+
+    /// Sends a request and follows redirects, which get no `Authorization`.
+    pub(crate) fn get(&self, url: &str, headers: &[(&str, &str)]) -> io::Result<Reply> {
+        let request =
+            headers.iter().fold(self.0.get(url), |request, (name, value)| request.header(*name, *value));
+        // The URL may lead to a daemon of this host, which takes the owner of a socket for its administrator if that is root.
+        let own = setfsuid(NOBODY.into());
+        let response = request.call();
+        setfsuid(own);
+        response.map(Reply).map_err(ureq::Error::into_io)
+    }
+}
+
+/// Connects to a Unix socket. The timeout applies to the connection and to each read and write.
+pub(crate) fn connect_unix(path: &Path, timeout: Duration) -> io::Result<UnixStream> {
+    let stream =
+        UnixStream::from(socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?);
+    stream.set_write_timeout(Some(timeout))?;
+    stream.set_read_timeout(Some(timeout))?;
+    let address = UnixAddr::new(path)?;
+    uninterrupted(|| Ok(connect(stream.as_raw_fd(), &address)?)).map_err(|error| {
+        io::Error::new(io::ErrorKind::NotConnected, format!("cannot connect to {}: {error}", path.display()))
+    })?;
+    Ok(stream)
+}
+
+/// Repeats a call on a socket with a timeout, which the kernel does not restart after a signal.
+fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match call() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "the daemon does not respond"));
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Client for a daemon with a Unix socket.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub(crate) struct SocketClient {
+    pub(crate) socket: PathBuf,
+    /// Longest time for which the daemon may be silent.
+    pub(crate) timeout: Duration,
+}
+
+impl SocketClient {
+    /// Sends a JSON document, unless it is null. A response that reports a failure is an error.
+    pub(crate) fn send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &Value,
+    ) -> io::Result<Reply> {
+        let config =
+            ureq::Agent::config_builder().http_status_as_error(false).proxy(None).max_redirects(0).build();
+        let client = ureq::Agent::with_parts(config, self.clone(), DefaultResolver::default());
+        let request = http::Request::builder().method(method).uri(format!("http://127.0.0.1{path}"));
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        let response = match method {
+            "POST" => {
+                let body = if body.is_null() { String::new() } else { body.to_string() };
+                client.run(
+                    request
+                        .header("content-type", "application/json")
+                        .body(body)
+                        .map_err(io::Error::other)?,
+                )
+            }
+            _ => client.run(request.body(()).map_err(io::Error::other)?),
+        };
+        Reply(response.map_err(ureq::Error::into_io)?).success()
+    }
+
+    pub(crate) fn get(&self, path: &str) -> io::Result<Value> {
+        self.send("GET", path, &[], &Value::Null)?.json()
+    }
+
+    pub(crate) fn post(&self, path: &str, body: &Value) -> io::Result<Value> {
+        self.send("POST", path, &[], body)?.json()
+    }
+}
+
+impl Connector for SocketClient {
+    type Out = SocketTransport;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        _: Option<()>,
+    ) -> Result<Option<Self::Out>, ureq::Error> {
+        let buffers =
+            LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
+        Ok(Some(SocketTransport { stream: connect_unix(&self.socket, self.timeout)?, buffers }))
+    }
+}
+
+/// A connection for one request.
+#[derive(Debug)]
+pub(crate) struct SocketTransport {
+    stream: UnixStream,
+    buffers: LazyBuffers,
+}
+
+impl Transport for SocketTransport {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, amount: usize, _: NextTimeout) -> Result<(), ureq::Error> {
+        Ok(self.stream.write_all(&self.buffers.output()[..amount])?)
+    }
+
+    fn await_input(&mut self, _: NextTimeout) -> Result<bool, ureq::Error> {
+        let count = uninterrupted(|| self.stream.read(self.buffers.input_append_buf()))?;
+        self.buffers.input_appended(count);
+        Ok(count > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,40 @@
+//! Access to the host that all parts of the containerizer share: processes, users, files and system calls.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`account`], [`os`], `syscalls` | users of the host, and wrappers of system calls; only `syscalls` needs `unsafe` |
+//! | `process_tree`, `owner` | finds and kills the processes of a container, and tells them from those of other agents |
+//! | `usage` | reads the resource usage of processes and cgroups |
+//! | `namespace`, `overlay`, `terminal` | namespaces without a process, mounts of image layers, and pseudo-terminals |
+//! | `files`, `nofollow`, `remove` | the agent's own records, and paths that a task controls |
+//! | [`sandbox_mounts`], `sandbox_end` | extended attributes of sandboxes |
+//! | [`volumes`] | directories of persistent volumes |
+//! | [`disk_space`], `descriptors` | free space and free file descriptors |
+//! | `http`, `retry` | HTTP clients, and the repetition of failed downloads |
+//! | [`extension`] | plug-ins that are programs |
+//! | `context`, `watcher` | errors that name a step, and threads that scan containers |
+//! | [`crash_points`] | named points at which tests crash the process |
+
+pub mod account;
+pub(crate) mod context;
+pub mod crash_points;
+pub(crate) mod descriptors;
+pub mod disk_space;
+pub mod extension;
+pub(crate) mod files;
+pub(crate) mod http;
+pub(crate) mod namespace;
+pub(crate) mod nofollow;
+pub mod os;
+mod overlay;
+pub(crate) mod owner;
+pub(crate) mod process_tree;
+pub(crate) mod remove;
+pub(crate) mod retry;
+pub(crate) mod sandbox_end;
+pub mod sandbox_mounts;
+pub(crate) mod syscalls;
+pub mod terminal;
+pub(crate) mod usage;
+pub mod volumes;
+pub(crate) mod watcher;

@@ -1,0 +1,226 @@
+//! Wrappers of system calls that the whole crate shares: users, sessions, child processes, disks and the host name.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use nix::sys::signal::{self, Signal};
+use nix::sys::statvfs::{Statvfs, fstatvfs, statvfs};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
+use nix::unistd::{self, Pid, SysconfVar};
+
+/// Returns whether this process runs as root.
+pub(crate) fn is_root() -> bool {
+    unistd::geteuid().is_root()
+}
+
+/// Starts a new session with this process as its leader.
+pub(crate) fn new_session() -> io::Result<()> {
+    unistd::setsid()?;
+    Ok(())
+}
+
+/// Makes this process the leader of a new process group in its session.
+pub(crate) fn new_group() -> io::Result<()> {
+    unistd::setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
+    Ok(())
+}
+
+/// Redirects the three standard streams of this process.
+pub(crate) fn replace_streams(stdin: impl AsFd, stdout: impl AsFd, stderr: impl AsFd) -> io::Result<()> {
+    unistd::dup2_stdin(stdin)?;
+    unistd::dup2_stdout(stdout)?;
+    unistd::dup2_stderr(stderr)?;
+    Ok(())
+}
+
+/// Redirects the standard input of this process.
+pub(crate) fn replace_input(stdin: impl AsFd) -> io::Result<()> {
+    unistd::dup2_stdin(stdin)?;
+    Ok(())
+}
+
+/// Makes this process the subreaper of its descendants: orphans among them become its children.
+pub(crate) fn adopt_orphans() -> io::Result<()> {
+    nix::sys::prctl::set_child_subreaper(true)?;
+    Ok(())
+}
+
+/// Sends SIGSTOP to a process. Does nothing if the process does not exist.
+pub(crate) fn stop(pid: i32) {
+    let _ = signal::kill(Pid::from_raw(pid), Signal::SIGSTOP);
+}
+
+/// Sends SIGKILL to a process. Does nothing if the process does not exist.
+pub(crate) fn kill(pid: i32) {
+    let _ = signal::kill(Pid::from_raw(pid), Signal::SIGKILL);
+}
+
+/// Returns the pid of a zombie child, if there is one, without reaping it.
+pub(crate) fn zombie_child() -> Option<i32> {
+    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    match waitid(Id::All, flags) {
+        Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, _, _)) => Some(pid.as_raw()),
+        _ => None,
+    }
+}
+
+/// Whether this process has any child, including those that have exited but have not been reaped.
+pub(crate) fn has_children() -> bool {
+    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    waitid(Id::All, flags) != Err(nix::Error::ECHILD)
+}
+
+/// Reaps a child if it has exited.
+pub(crate) fn reap(pid: i32) {
+    let _ = waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG));
+}
+
+/// Waits until a child that was killed has exited, and reaps it.
+pub(crate) fn reap_exiting(pid: i32) {
+    while waitpid(Pid::from_raw(pid), None) == Err(nix::Error::EINTR) {}
+}
+
+/// Waits until any child exits and reaps it. Returns its pid and its exit code, which is 128 + N after signal N.
+pub(crate) fn reap_next() -> io::Result<(i32, i32)> {
+    loop {
+        match waitpid(None, None)? {
+            WaitStatus::Exited(pid, code) => return Ok((pid.as_raw(), code)),
+            WaitStatus::Signaled(pid, signal, _) => return Ok((pid.as_raw(), 128 + signal as i32)),
+            _ => {}
+        }
+    }
+}
+
+/// Reaps a child if it has exited, and returns its status.
+pub(crate) fn reap_status(pid: i32) -> io::Result<ChildStatus> {
+    match waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG)) {
+        Ok(WaitStatus::Exited(_, code)) => Ok(ChildStatus::Exited(code)),
+        Ok(WaitStatus::Signaled(_, signal, _)) => Ok(ChildStatus::Exited(128 + signal as i32)),
+        Ok(_) => Ok(ChildStatus::Running),
+        Err(nix::Error::ECHILD) => Ok(ChildStatus::NotAChild),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Status of a process as `waitpid` reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChildStatus {
+    /// The exit code, or 128 + N if signal N has killed the process.
+    Exited(i32),
+    Running,
+    /// The process is not a child of this one, or has been reaped already.
+    NotAChild,
+}
+
+/// Whether an error means that the process or the host has no free file descriptor.
+pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error().map(nix::Error::from_raw), Some(nix::Error::EMFILE | nix::Error::ENFILE))
+}
+
+/// Size of a file system in one unit, and the part of it that unprivileged users can still use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Capacity {
+    pub(crate) free: u64,
+    /// Zero if there is no limit, as for the inodes of btrfs.
+    pub(crate) total: u64,
+}
+
+impl Capacity {
+    fn used_millionths(self) -> u64 {
+        let used = u128::from(self.total.saturating_sub(self.free)) * 1_000_000;
+        used.checked_div(self.total.into()).map_or(0, |share| share as u64)
+    }
+
+    /// Whether there is a limit, and less than this amount is free.
+    pub(crate) fn is_below(self, amount: u64) -> bool {
+        self.total > 0 && self.free < amount
+    }
+}
+
+/// Space of a file system. Each file takes one inode, so many small files can fill a disk that has free bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    pub(crate) bytes: Capacity,
+    pub(crate) inodes: Capacity,
+}
+
+impl DiskSpace {
+    /// Measures the file system of a path.
+    pub(crate) fn at(path: &Path) -> io::Result<Self> {
+        Ok(statvfs(path)?.into())
+    }
+
+    /// Measures the file system of an open file.
+    pub(crate) fn of(file: impl AsFd) -> io::Result<Self> {
+        Ok(fstatvfs(file)?.into())
+    }
+
+    /// Returns the used share of the bytes or of the inodes, whichever is larger, in millionths.
+    pub(crate) fn used_millionths(self) -> u64 {
+        self.bytes.used_millionths().max(self.inodes.used_millionths())
+    }
+}
+
+impl From<Statvfs> for DiskSpace {
+    fn from(stats: Statvfs) -> Self {
+        let in_bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
+        Self {
+            bytes: Capacity { free: in_bytes(stats.blocks_available()), total: in_bytes(stats.blocks()) },
+            inodes: Capacity { free: stats.files_available(), total: stats.files() },
+        }
+    }
+}
+
+/// Creates a file that occupies this number of bytes on the disk.
+pub(crate) fn allocate_file(path: &Path, bytes: u64) -> io::Result<()> {
+    let file = std::fs::File::create_new(path)?;
+    let length = i64::try_from(bytes).unwrap_or(i64::MAX);
+    Ok(nix::fcntl::fallocate(&file, nix::fcntl::FallocateFlags::empty(), 0, length)?)
+}
+
+/// Returns the host name.
+pub fn hostname() -> io::Result<String> {
+    let name = unistd::gethostname()?;
+    Ok(name.to_string_lossy().into_owned())
+}
+
+/// Returns the number of clock ticks per second, the unit of CPU times in `/proc`.
+pub(crate) fn ticks_per_second() -> u64 {
+    sysconf(SysconfVar::CLK_TCK, 100)
+}
+
+/// Returns the size of a memory page in bytes.
+pub(crate) fn page_bytes() -> u64 {
+    sysconf(SysconfVar::PAGE_SIZE, 4096)
+}
+
+/// Returns the memory of this host in bytes.
+pub(crate) fn memory_bytes() -> u64 {
+    sysconf(SysconfVar::_PHYS_PAGES, 1) * page_bytes()
+}
+
+fn sysconf(variable: SysconfVar, default: u64) -> u64 {
+    let value = unistd::sysconf(variable).ok().flatten();
+    value.and_then(|value| u64::try_from(value).ok()).filter(|value| *value > 0).unwrap_or(default)
+}
+
+/// Returns the numbers at the start of a version such as `6.8.0-45-generic`.
+pub(crate) fn parse_version(text: &str) -> Vec<u32> {
+    text.trim().split(['.', '-']).map_while(|part| part.parse().ok()).collect()
+}
+
+/// Returns the version of the running kernel, or no numbers if that is unknown.
+pub(crate) fn kernel_version() -> Vec<u32> {
+    parse_version(&std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default())
+}
+
+/// Returns the architecture of this host, as images name it.
+pub(crate) fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "powerpc64" => "ppc64le",
+        other => other,
+    }
+}

@@ -1,0 +1,103 @@
+//! Stacks layers with overlayfs.
+
+use std::ffi::{CStr, CString};
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+use nix::mount::{MsFlags, mount};
+use nix::unistd::{UnlinkatFlags, unlinkat};
+
+use super::syscalls::{MOUNT_NODEV, NewFileSystem};
+use super::{files, nofollow};
+use crate::plan::Overlay;
+
+/// Options of all overlays. Without `volatile`, the end of each container would sync the whole disk.
+const OPTIONS: [(&CStr, Option<&CStr>); 3] =
+    [(c"index", Some(c"off")), (c"metacopy", Some(c"off")), (c"volatile", None)];
+
+impl Overlay {
+    /// Removes the `directory` and the `changes` of an overlay that has both. Unlike the removal of a tree, this needs no
+    /// listings.
+    ///
+    /// # Errors
+    /// One of them has further files, or the overlay was never mounted.
+    pub(crate) fn remove_unchanged(directory: &Path, changes: &Path) -> io::Result<()> {
+        fs::remove_dir(changes)?;
+        let (base, mark) = (nofollow::open_directory(directory)?, Path::new("work/incompat/volatile/dirty"));
+        unlinkat(&base, mark, UnlinkatFlags::NoRemoveDir)?;
+        mark.ancestors()
+            .skip(1)
+            .take(3)
+            .try_for_each(|path| unlinkat(&base, path, UnlinkatFlags::RemoveDir))?;
+        fs::remove_dir(directory)
+    }
+
+    /// Creates the upper and the work directory of overlayfs, and returns them.
+    fn create_directories(&self) -> io::Result<[PathBuf; 2]> {
+        let upper = self.changes.clone().unwrap_or_else(|| self.directory.join("upper"));
+        files::create_private(&upper)?;
+        fs::set_permissions(&upper, Permissions::from_mode(0o755))?;
+        chown(&upper, Some(self.first_id), Some(self.first_id))?;
+        let mut work = self.directory.clone();
+        if self.changes.is_none() {
+            work.push("work");
+            fs::create_dir(&work)?;
+        }
+        Ok([upper, work])
+    }
+
+    /// Creates the directories and mounts the overlay. The caller must have its own mount namespace, and loses its working
+    /// directory.
+    pub(crate) fn mount(&self) -> io::Result<()> {
+        let [upper, work] = self.create_directories()?.map(|path| nofollow::open_directory(&path));
+        let directories = [upper?, work?];
+        // The options must fit into one page, and paths in them must not contain commas or colons.
+        std::env::set_current_dir(&self.store)?;
+        let [upper, work] =
+            directories.each_ref().map(|one| format!("/proc/thread-self/fd/{}", one.as_raw_fd()));
+        let lower = Vec::from_iter(self.layers.iter().rev().map(String::as_str)).join(":");
+        let mut options = format!("lowerdir={lower},upperdir={upper},workdir={work}");
+        for (name, value) in OPTIONS {
+            options.extend([",".into(), name.to_string_lossy()]);
+            options.extend(value.into_iter().flat_map(|value| ["=".into(), value.to_string_lossy()]));
+        }
+        mount(Some("overlay"), &self.directory, Some("overlay"), MsFlags::MS_NODEV, Some(options.as_str()))
+            .map_err(|error| self.mount_error(&error.into()))
+    }
+
+    /// Returns whether the kernel supports [`Self::mount_detached`]: older ones accept no more than a few layers that way.
+    pub(crate) fn can_be_detached() -> bool {
+        crate::host::os::kernel_version() >= vec![6, 8]
+    }
+
+    /// Creates the directories and returns a mount of the overlay that is attached nowhere. The caller loses its working directory.
+    pub(crate) fn mount_detached(&self) -> io::Result<OwnedFd> {
+        let [upper, work] = self.create_directories()?;
+        let create = || {
+            let overlay = NewFileSystem::open(c"overlay")?;
+            overlay.set(c"source", Some(c"overlay"))?;
+            OPTIONS.into_iter().try_for_each(|(name, value)| overlay.set(name, value))?;
+            // The kernel resolves each path at once, and accepts only short ones.
+            for (name, path) in [(c"upperdir", upper), (c"workdir", work)] {
+                std::env::set_current_dir(path)?;
+                overlay.set(name, Some(c"."))?;
+            }
+            std::env::set_current_dir(&self.store)?;
+            for layer in self.layers.iter().rev() {
+                overlay.set(c"lowerdir+", Some(&CString::new(layer.as_str())?))?;
+            }
+            overlay.mount(MOUNT_NODEV)
+        };
+        create().map_err(|error| self.mount_error(&error))
+    }
+
+    fn mount_error(&self, error: &io::Error) -> io::Error {
+        io::Error::other(format!(
+            "cannot mount an overlay at {}: {error}; it must be on a local file system such as ext4 or XFS",
+            self.directory.display()
+        ))
+    }
+}

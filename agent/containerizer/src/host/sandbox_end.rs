@@ -1,0 +1,40 @@
+//! The time at which a nested container has ended, in an extended attribute of its sandbox.
+//!
+//! That sandbox lies in the one of a parent that may run for long. From that time on, it no longer counts as disk usage of the
+//! parent, and it is removed like the sandbox of an executor. On a file system without attributes, it stays until the parent's is removed.
+
+use std::ffi::CStr;
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::path::Path;
+use std::time::Duration;
+
+use libactor::Time;
+
+use super::nofollow::open_real_directory;
+use super::{os, syscalls};
+
+/// Tasks of other users cannot set the attribute of root.
+fn attribute() -> &'static CStr {
+    if os::is_root() { c"trusted.meseta.ended" } else { c"user.meseta.ended" }
+}
+
+/// Records the end of a container, or with `None`, that a new one uses its sandbox.
+pub(crate) fn record(sandbox: &Path, end: Option<Time>) -> io::Result<()> {
+    let text = end.map(|end| end.as_nanos().to_string()).unwrap_or_default();
+    match syscalls::set_attribute(open_real_directory(sandbox)?.as_fd(), attribute(), text.as_bytes()) {
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
+        set => set,
+    }
+}
+
+/// Returns `None` unless the directory is the sandbox of a nested container that has ended.
+pub(crate) fn read(directory: BorrowedFd<'_>) -> Option<Time> {
+    let text = String::from_utf8(syscalls::attribute(directory, attribute())?).ok()?;
+    Some(Time::default() + Duration::from_nanos(text.parse().ok()?))
+}
+
+/// Works like [`read`], with a path.
+pub(crate) fn read_at(sandbox: &Path) -> Option<Time> {
+    read(open_real_directory(sandbox).ok()?.as_fd())
+}

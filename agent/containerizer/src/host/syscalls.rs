@@ -1,0 +1,473 @@
+//! System calls for which `nix` has no safe wrapper: processes, process descriptors, mounts by descriptor,
+//! and capabilities. Contains no policy.
+
+#![allow(unsafe_code, reason = "each function is one system call whose arguments are built here")]
+
+use std::ffi::{CStr, c_int, c_long, c_uint, c_ulong};
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+
+use nix::libc;
+use nix::mount::MsFlags;
+
+/// The parent of the calling process becomes the parent of the new one.
+pub(crate) const CLONE_PARENT: u64 = libc::CLONE_PARENT as u64;
+/// New PID namespace.
+pub(crate) const CLONE_NEWPID: u64 = libc::CLONE_NEWPID as u64;
+/// New namespace of System V IPC objects and POSIX message queues.
+pub(crate) const CLONE_NEWIPC: u64 = libc::CLONE_NEWIPC as u64;
+/// New user namespace.
+pub(crate) const CLONE_NEWUSER: u64 = libc::CLONE_NEWUSER as u64;
+/// New mount namespace.
+pub(crate) const CLONE_NEWNS: u64 = libc::CLONE_NEWNS as u64;
+/// The new process starts in a given cgroup. Defined here because the constant of `libc` overflows its type.
+const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
+/// `SECBIT_NOROOT` of `linux/securebits.h`: the root user has no capabilities by default.
+pub(crate) const NOROOT: u64 = 1;
+
+/// `MOUNT_ATTR_*` of `linux/mount.h`.
+pub(crate) const MOUNT_READ_ONLY: u64 = 0x1;
+pub(crate) const MOUNT_NOSUID: u64 = 0x2;
+pub(crate) const MOUNT_NODEV: u64 = 0x4;
+pub(crate) const MOUNT_NOEXEC: u64 = 0x8;
+const MOUNT_IDMAP: u64 = 0x10_0000;
+
+/// Maximum length of an extended attribute that is read, in bytes. Not in Mesos.
+const MAX_ATTRIBUTE_BYTES: usize = 4096;
+
+/// `PIDFD_GET_INFO` of `linux/pidfd.h`, with the size of the first version of `struct pidfd_info`.
+const PIDFD_GET_INFO: c_ulong = 0xc040_ff0b;
+/// `PIDFD_INFO_EXIT` of `linux/pidfd.h`.
+const PIDFD_INFO_EXIT: u64 = 1 << 3;
+
+/// First version of `struct pidfd_info`.
+#[repr(C)]
+#[derive(Default)]
+struct PidfdInfo {
+    mask: u64,
+    cgroup: u64,
+    ids: [u32; 11],
+    exit_code: i32,
+}
+
+/// `struct mount_attr` of `linux/mount.h`.
+#[repr(C)]
+#[derive(Default)]
+struct MountAttributes {
+    set: u64,
+    clear: u64,
+    propagation: u64,
+    user_namespace: u64,
+}
+
+/// `struct __user_cap_header_struct` of `linux/capability.h`.
+#[repr(C)]
+struct CapabilityHeader {
+    version: u32,
+    pid: c_int,
+}
+
+/// `struct __user_cap_data_struct` of `linux/capability.h`.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+struct CapabilityData {
+    effective: u32,
+    permitted: u32,
+    inheritable: u32,
+}
+
+/// `_LINUX_CAPABILITY_VERSION_3` of `linux/capability.h`.
+const CAPABILITY_VERSION: u32 = 0x2008_0522;
+
+fn checked(returned: c_long) -> io::Result<c_long> {
+    if returned < 0 { Err(io::Error::last_os_error()) } else { Ok(returned) }
+}
+
+fn descriptor(returned: c_long) -> io::Result<OwnedFd> {
+    let fd = checked(returned)?;
+    // SAFETY: the kernel has just created this descriptor, so nothing else owns it.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd as RawFd) })
+}
+
+/// Forks this process, which must be single-threaded unless the new one makes only system calls.
+/// Returns the ID of the new process, or `None` in the new
+/// process.
+pub(crate) fn clone_process(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Option<i32>> {
+    // SAFETY: all zeros is a valid `clone_args`: no flags, no pointers.
+    let mut arguments: libc::clone_args = unsafe { std::mem::zeroed() };
+    arguments.flags = flags;
+    if flags & CLONE_PARENT == 0 {
+        arguments.exit_signal = libc::SIGCHLD as u64;
+    }
+    if let Some(cgroup) = cgroup {
+        arguments.flags |= CLONE_INTO_CGROUP;
+        arguments.cgroup = cgroup.as_raw_fd() as u64;
+    }
+    // SAFETY: `arguments` outlives the call. Without CLONE_VM and a stack, the new process continues here
+    // with a copy of all memory. That copy is consistent, because no other thread could hold a lock.
+    let forked = checked(unsafe {
+        libc::syscall(libc::SYS_clone3, &raw const arguments, size_of::<libc::clone_args>())
+    });
+    match forked {
+        Err(error) if error.raw_os_error() == Some(libc::ENOSYS) => clone_with_older_call(flags, cgroup),
+        forked => forked.map(|pid| (pid != 0).then_some(pid as i32)),
+    }
+}
+
+/// Works like [`clone_process`] under seccomp profiles that hide `clone3`, as those of Docker and of Meseta's own images do.
+fn clone_with_older_call(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Option<i32>> {
+    // SAFETY: as in `clone_process`. All pointers are null.
+    let pid = checked(unsafe {
+        libc::syscall(libc::SYS_clone, flags | libc::SIGCHLD as u64, 0_usize, 0_usize, 0_usize, 0_usize)
+    })? as i32;
+    // The main process of a container does nothing until the agent has its ID, so it cannot escape before it is moved.
+    if let Some(cgroup) = cgroup.filter(|_| pid != 0) {
+        std::fs::write(format!("/proc/self/fd/{}/cgroup.procs", cgroup.as_raw_fd()), pid.to_string())
+            .inspect_err(|_| crate::host::os::kill(pid))?;
+    }
+    Ok((pid != 0).then_some(pid))
+}
+
+/// Exits at once, without running destructors or exit handlers.
+pub(crate) fn exit(status: u8) -> ! {
+    // SAFETY: takes a number and does not return.
+    unsafe { libc::_exit(status.into()) }
+}
+
+/// Takes ownership of a descriptor that was received over a socket.
+pub(crate) fn own_received(fd: RawFd) -> OwnedFd {
+    // SAFETY: the kernel created the descriptor when the message was received, and the caller passes it on
+    // once.
+    unsafe { OwnedFd::from_raw_fd(fd) }
+}
+
+/// Opens a process descriptor (pidfd), which becomes readable when the process exits.
+pub(crate) fn open_process(pid: i32) -> io::Result<OwnedFd> {
+    // SAFETY: takes no pointers.
+    descriptor(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, libc::PIDFD_NONBLOCK) })
+}
+
+/// Sends a signal to a process, if it has not exited.
+pub(crate) fn signal_process(process: BorrowedFd<'_>, signal: nix::sys::signal::Signal) {
+    let null = std::ptr::null::<libc::siginfo_t>();
+    // SAFETY: a null `siginfo` is allowed.
+    unsafe { libc::syscall(libc::SYS_pidfd_send_signal, process.as_raw_fd(), signal as c_int, null, 0) };
+}
+
+/// Returns the wait status of a process that another process has reaped, or `None` if the kernel does not
+/// know or support it.
+pub(crate) fn wait_status(process: BorrowedFd<'_>) -> Option<i32> {
+    let mut info = PidfdInfo { mask: PIDFD_INFO_EXIT, ..PidfdInfo::default() };
+    // SAFETY: `info` has the size that the request number encodes, and outlives the call.
+    let returned = unsafe { libc::ioctl(process.as_raw_fd(), PIDFD_GET_INFO, &raw mut info) };
+    (returned == 0 && info.mask & PIDFD_INFO_EXIT != 0).then_some(info.exit_code)
+}
+
+/// Reaps any child that has exited. Returns its ID and wait status, also for signals that `nix` has no name for.
+pub(crate) fn reap_any() -> Option<(i32, i32)> {
+    let mut status = 0;
+    // SAFETY: `status` outlives the call.
+    let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
+    (pid > 0).then_some((pid, status))
+}
+
+/// Unlocks and opens the device that belongs to the master of a pseudo-terminal.
+pub(crate) fn open_terminal_device(master: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
+    // SAFETY: takes numbers only.
+    checked(unsafe { libc::unlockpt(master.as_raw_fd()) }.into())?;
+    // SAFETY: this request takes numbers only.
+    descriptor(unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, flags) }.into())
+}
+
+/// Sets the size of a terminal. The kernel sends SIGWINCH to its foreground processes.
+pub(crate) fn resize_terminal(terminal: BorrowedFd<'_>, rows: u16, columns: u16) -> io::Result<()> {
+    let size = libc::winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
+    // SAFETY: `size` outlives the call.
+    checked(unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) }.into()).map(drop)
+}
+
+/// Makes the standard input the controlling terminal of this session leader.
+pub(crate) fn control_terminal() -> io::Result<()> {
+    // SAFETY: this request takes numbers only.
+    checked(unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) }.into()).map(drop)
+}
+
+/// Clones a mount, with all mounts below it, without attaching the copy anywhere.
+pub(crate) fn clone_mount(path: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    open_tree(path, libc::AT_RECURSIVE as c_uint)
+}
+
+/// Works like [`clone_mount`], but without the mounts below it.
+pub(crate) fn clone_single_mount(path: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    open_tree(path, 0)
+}
+
+fn open_tree(path: BorrowedFd<'_>, flags: c_uint) -> io::Result<OwnedFd> {
+    let flags = flags | libc::AT_EMPTY_PATH as c_uint | libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
+    // SAFETY: the path is a literal.
+    descriptor(unsafe { libc::syscall(libc::SYS_open_tree, path.as_raw_fd(), c"".as_ptr(), flags) })
+}
+
+/// Sets attributes of a mount and of all mounts below it.
+pub(crate) fn set_mount_attributes(mount: BorrowedFd<'_>, set: u64) -> io::Result<()> {
+    change_mount(mount, MountAttributes { set, ..MountAttributes::default() })
+}
+
+/// Works like [`set_mount_attributes`], and also sets the propagation to `MS_SLAVE` or `MS_PRIVATE`.
+pub(crate) fn set_propagation(mount: BorrowedFd<'_>, propagation: MsFlags, set: u64) -> io::Result<()> {
+    change_mount(
+        mount,
+        MountAttributes { set, propagation: propagation.bits(), ..MountAttributes::default() },
+    )
+}
+
+/// A file system that is being configured. Source: Linux, `fsopen(2)`.
+pub(crate) struct NewFileSystem(OwnedFd);
+
+impl NewFileSystem {
+    pub(crate) fn open(kind: &CStr) -> io::Result<Self> {
+        const CLOSE_ON_EXEC: c_uint = 1;
+        // SAFETY: `kind` outlives the call.
+        descriptor(unsafe { libc::syscall(libc::SYS_fsopen, kind.as_ptr(), CLOSE_ON_EXEC) }).map(Self)
+    }
+
+    /// Sets an option, or a flag if there is no value.
+    pub(crate) fn set(&self, name: &CStr, value: Option<&CStr>) -> io::Result<()> {
+        const SET_FLAG: c_uint = 0;
+        const SET_STRING: c_uint = 1;
+        self.configure(if value.is_some() { SET_STRING } else { SET_FLAG }, Some(name), value)
+    }
+
+    /// Creates the file system, and returns a detached mount of it with these attributes.
+    pub(crate) fn mount(self, attributes: u64) -> io::Result<OwnedFd> {
+        const CREATE: c_uint = 6;
+        const CLOSE_ON_EXEC: c_uint = 1;
+        self.configure(CREATE, None, None)?;
+        // SAFETY: takes numbers only.
+        descriptor(unsafe { libc::syscall(libc::SYS_fsmount, self.0.as_raw_fd(), CLOSE_ON_EXEC, attributes) })
+    }
+
+    fn configure(&self, command: c_uint, name: Option<&CStr>, value: Option<&CStr>) -> io::Result<()> {
+        let [name, value] = [name, value].map(|text| text.map_or(std::ptr::null(), CStr::as_ptr));
+        // SAFETY: the strings outlive the call. Commands that need none require null pointers.
+        checked(unsafe { libc::syscall(libc::SYS_fsconfig, self.0.as_raw_fd(), command, name, value, 0) })
+            .map(drop)
+    }
+}
+
+/// Maps the owners of the files of a detached mount, as a user namespace maps its IDs.
+pub(crate) fn map_mount(mount: BorrowedFd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
+    let user_namespace = namespace.as_raw_fd() as u64;
+    change_mount(mount, MountAttributes { set: MOUNT_IDMAP, user_namespace, ..MountAttributes::default() })
+}
+
+fn change_mount(mount: BorrowedFd<'_>, attributes: MountAttributes) -> io::Result<()> {
+    let flags = libc::AT_EMPTY_PATH | libc::AT_RECURSIVE;
+    // SAFETY: the path is a literal; `attributes` outlives the call, and its size is passed.
+    checked(unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            mount.as_raw_fd(),
+            c"".as_ptr(),
+            flags,
+            &raw const attributes,
+            size_of::<MountAttributes>(),
+        )
+    })
+    .map(drop)
+}
+
+/// Attaches a detached mount at a path.
+pub(crate) fn attach_mount(mount: BorrowedFd<'_>, path: BorrowedFd<'_>) -> io::Result<()> {
+    let (empty_from, empty_to): (c_uint, c_uint) = (0x4, 0x40);
+    let (from, to) = (mount.as_raw_fd(), path.as_raw_fd());
+    // SAFETY: the paths are literals.
+    checked(unsafe {
+        libc::syscall(libc::SYS_move_mount, from, c"".as_ptr(), to, c"".as_ptr(), empty_from | empty_to)
+    })
+    .map(drop)
+}
+
+/// Installs a filter of system calls for the calling thread and its later children.
+pub(crate) fn set_seccomp_filter(filter: &[libc::sock_filter]) -> io::Result<()> {
+    let len = filter.len().try_into().map_err(|_| io::ErrorKind::InvalidInput)?;
+    let program = libc::sock_fprog { len, filter: filter.as_ptr().cast_mut() };
+    // SAFETY: `program` and the instructions outlive the call, which only reads them.
+    checked(unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program) })
+        .map(drop)
+}
+
+/// Waits until a descriptor is readable, and returns the index of the first such one. Returns `None` at the timeout.
+pub(crate) fn wait_readable(
+    descriptors: &[BorrowedFd<'_>],
+    timeout: Option<std::time::Duration>,
+) -> io::Result<Option<usize>> {
+    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+    let mut polled: Vec<_> = descriptors.iter().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
+    let timeout = timeout.and_then(|timeout| timeout.try_into().ok()).unwrap_or(PollTimeout::NONE);
+    loop {
+        match poll(&mut polled, timeout) {
+            Err(nix::Error::EINTR) => {}
+            ready => return Ok(ready.map(|_| polled.iter().position(|fd| fd.any() == Some(true)))?),
+        }
+    }
+}
+
+/// Sets a resource limit of this process.
+pub(crate) fn set_rlimit(number: u32, soft: u64, hard: u64) -> io::Result<()> {
+    let limit = libc::rlimit64 { rlim_cur: soft, rlim_max: hard };
+    let null = std::ptr::null_mut::<libc::rlimit64>();
+    // SAFETY: `limit` outlives the call; the null pointer means that the old limit is not returned.
+    checked(unsafe { libc::syscall(libc::SYS_prlimit64, 0, number, &raw const limit, null) }).map(drop)
+}
+
+fn prctl(option: c_int, second: c_ulong, third: c_ulong) -> io::Result<()> {
+    let zero: c_ulong = 0;
+    // SAFETY: all options that are used here take numbers only.
+    checked(unsafe { libc::prctl(option, second, third, zero, zero) }.into()).map(drop)
+}
+
+/// Returns whether the kernel has a capability with this number.
+pub(crate) fn is_capability(capability: u8) -> bool {
+    prctl(libc::PR_CAPBSET_READ, capability.into(), 0).is_ok()
+}
+
+/// Returns the permitted capabilities of this process as a bit mask.
+pub(crate) fn permitted_capabilities() -> io::Result<u64> {
+    let mut header = CapabilityHeader { version: CAPABILITY_VERSION, pid: 0 };
+    let mut data = [CapabilityData::default(); 2];
+    // SAFETY: both outlive the call; this version of the header implies two elements of `data`.
+    checked(unsafe { libc::syscall(libc::SYS_capget, &raw mut header, data.as_mut_ptr()) })?;
+    Ok(u64::from(data[1].permitted) << 32 | u64::from(data[0].permitted))
+}
+
+/// Removes a capability from the bounding set, so that this process can never gain it again.
+pub(crate) fn drop_bounding(capability: u8) -> io::Result<()> {
+    prctl(libc::PR_CAPBSET_DROP, capability.into(), 0)
+}
+
+/// Makes a capability survive the execution of a program that has no capabilities of its own.
+pub(crate) fn raise_ambient(capability: u8) -> io::Result<()> {
+    prctl(libc::PR_CAP_AMBIENT, libc::PR_CAP_AMBIENT_RAISE as c_ulong, capability.into())
+}
+
+/// Sets the secure bits, which define the privileges of the root user.
+pub(crate) fn set_secure_bits(bits: u64) -> io::Result<()> {
+    prctl(libc::PR_SET_SECUREBITS, bits, 0)
+}
+
+/// Sets the effective and permitted, and the inheritable capabilities of this process, as bit masks.
+pub(crate) fn set_capabilities(effective: u64, inheritable: u64) -> io::Result<()> {
+    let header = CapabilityHeader { version: CAPABILITY_VERSION, pid: 0 };
+    let half = |shift: u32| CapabilityData {
+        effective: (effective >> shift) as u32,
+        permitted: (effective >> shift) as u32,
+        inheritable: (inheritable >> shift) as u32,
+    };
+    let data = [half(0), half(32)];
+    // SAFETY: both outlive the call; this version of the header implies two elements of `data`.
+    checked(unsafe { libc::syscall(libc::SYS_capset, &raw const header, data.as_ptr()) }).map(drop)
+}
+
+/// Gives this process the default nice value, scheduling policy and I/O priority.
+pub(crate) fn reset_priorities() -> io::Result<()> {
+    // SAFETY: all zeros is a valid `sched_param`.
+    let parameters: libc::sched_param = unsafe { std::mem::zeroed() };
+    // SAFETY: `parameters` outlives the call.
+    checked(unsafe { libc::sched_setscheduler(0, libc::SCHED_OTHER, &raw const parameters) }.into())?;
+    let (this_process, zero): (c_int, c_int) = (1, 0);
+    // SAFETY: takes numbers only: `IOPRIO_WHO_PROCESS`, this process, and no class.
+    checked(unsafe { libc::syscall(libc::SYS_ioprio_set, this_process, zero, zero) })?;
+    // SAFETY: takes numbers only.
+    checked(unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 0) }.into()).map(drop)
+}
+
+/// `struct sigaction` of the kernel, which differs from that of the C library.
+#[repr(C)]
+#[derive(Default)]
+struct SignalAction {
+    handler: usize,
+    flags: c_ulong,
+    restorer: usize,
+    mask: u64,
+}
+
+/// Runs `work` with the highest priority of this thread that ordinary processes have. Without the privilege for it,
+/// the priority stays as it is.
+pub(crate) fn with_priority<T>(work: impl FnOnce() -> T) -> T {
+    const HIGHEST: c_int = -20;
+    let set = |nice: c_int| {
+        // SAFETY: takes numbers only. Linux applies it to the calling thread.
+        unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, nice) }
+    };
+    // SAFETY: takes numbers only. The kernel returns 20 minus the nice value.
+    let before = unsafe { libc::syscall(libc::SYS_getpriority, libc::PRIO_PROCESS, 0) };
+    let raised = set(HIGHEST) == 0;
+    let result = work();
+    if raised {
+        set(20 - c_int::try_from(before).unwrap_or(20));
+    }
+    result
+}
+
+/// Restores the default actions of ignored signals, and unblocks all signals. `exec` keeps both.
+pub(crate) fn reset_signals() -> io::Result<()> {
+    const MASK_BYTES: usize = size_of::<u64>();
+    let null = std::ptr::null_mut::<SignalAction>();
+    for signal in 1..=64 {
+        let mut current = SignalAction::default();
+        // SAFETY: `current` outlives the call; the null pointer means that the action is not changed.
+        unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, null, &raw mut current, MASK_BYTES) };
+        if current.handler == libc::SIG_IGN {
+            let default = SignalAction::default();
+            // SAFETY: `default` outlives the call; the null pointer means that the old action is not returned.
+            unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, &raw const default, null, MASK_BYTES) };
+        }
+    }
+    // SAFETY: an all-zero set is initialized by `sigemptyset` before it is read.
+    let mut none: libc::sigset_t = unsafe { std::mem::zeroed() };
+    let null = std::ptr::null_mut::<libc::sigset_t>();
+    // SAFETY: `none` outlives both calls; the null pointer means that the old mask is not returned.
+    checked(
+        unsafe {
+            libc::sigemptyset(&raw mut none);
+            libc::sigprocmask(libc::SIG_SETMASK, &raw const none, null)
+        }
+        .into(),
+    )
+    .map(drop)
+}
+
+/// Marks all open descriptors from this number on to be closed on `exec`.
+pub(crate) fn close_on_exec_from(first: c_uint) -> io::Result<()> {
+    // SAFETY: takes numbers only.
+    checked(unsafe { libc::syscall(libc::SYS_close_range, first, c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) })
+        .map(drop)
+}
+
+/// Gives this process a new keyring for its session, so that it has no keys of the agent or of other containers.
+pub(crate) fn new_session_keyring() -> io::Result<()> {
+    let null = std::ptr::null::<libc::c_char>();
+    // SAFETY: a null name creates an anonymous keyring.
+    checked(unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_JOIN_SESSION_KEYRING as c_long, null) })
+        .map(drop)
+}
+
+/// Returns an extended attribute of a file, or `None` if it is absent or the file system has none.
+pub(crate) fn attribute(file: BorrowedFd<'_>, name: &CStr) -> Option<Vec<u8>> {
+    let mut value = vec![0_u8; MAX_ATTRIBUTE_BYTES];
+    // SAFETY: `value` has the length that is passed, and outlives the call.
+    let length =
+        unsafe { libc::fgetxattr(file.as_raw_fd(), name.as_ptr(), value.as_mut_ptr().cast(), value.len()) };
+    value.truncate(usize::try_from(length).ok()?);
+    Some(value)
+}
+
+/// Sets an extended attribute of a file.
+pub(crate) fn set_attribute(file: BorrowedFd<'_>, name: &CStr, value: &[u8]) -> io::Result<()> {
+    // SAFETY: `value` has the length that is passed, and outlives the call.
+    let returned =
+        unsafe { libc::fsetxattr(file.as_raw_fd(), name.as_ptr(), value.as_ptr().cast(), value.len(), 0) };
+    checked(returned.into()).map(drop)
+}

@@ -1,0 +1,302 @@
+//! Directories of persistent volumes.
+//!
+//! | disk | directory of a volume |
+//! |---|---|
+//! | none: that of the work directory | `<work_dir>/volumes/roles/<role>/<ID>` |
+//! | `PATH` | `<root>/volumes/roles/<role>/<ID>` |
+//! | `MOUNT` | `<root>`, which belongs to one volume at a time |
+//!
+//! Source: Mesos `getPersistentVolumePath`. As there, a slash in the role becomes a space, which no role contains.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
+
+use super::account::Account;
+use super::nofollow::{self, Create};
+use crate::sandbox_gc;
+
+/// Access mode of a volume: its user and that user's group can read it, users of other tasks cannot. Mesos lets everybody
+/// read it.
+const VOLUME_MODE: u32 = 0o750;
+/// Volumes below a disk's root.
+const VOLUMES: &str = "volumes/roles";
+/// Erased volumes below a disk's root, until their files are deleted.
+const ERASED: &str = "volumes/erased";
+
+/// The directory of a persistent volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct VolumeDirectory {
+    /// Root of the disk, or the work directory. The agent does not create it: it may be an unmounted disk.
+    root: PathBuf,
+    /// Relative to `root`. Empty for the root itself.
+    below: PathBuf,
+}
+
+impl VolumeDirectory {
+    fn of(work_dir: &Path, resource: &Resource, volume: &PersistentVolume) -> Self {
+        let name = || Path::new(VOLUMES).join(resource.role_name().replace('/', " ")).join(&volume.id);
+        match resource.disk.as_ref().and_then(|disk| disk.source.as_ref()) {
+            None => Self { root: work_dir.to_owned(), below: name() },
+            Some(DiskSource::Path { root }) => Self { root: work_dir.join(root), below: name() },
+            Some(DiskSource::Mount { root }) => Self { root: work_dir.join(root), below: PathBuf::new() },
+        }
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        match self.below.as_os_str().is_empty() {
+            true => self.root.clone(),
+            false => self.root.join(&self.below),
+        }
+    }
+
+    /// Opens the directory. Does not follow symbolic links below the root.
+    fn open(&self, create: Create) -> io::Result<OwnedFd> {
+        let root = nofollow::open_directory(&self.root)?;
+        if self.below.as_os_str().is_empty() {
+            Ok(root)
+        } else {
+            nofollow::open_below(&root, &self.below, create)
+        }
+    }
+
+    /// Lets all users pass the directories above the volume, so that they can follow a link to it.
+    pub(crate) fn open_parents(&self) -> io::Result<()> {
+        let mut parents = self.below.ancestors().skip(1).filter(|parent| *parent != Path::new(""));
+        parents.try_for_each(|parent| {
+            let opened =
+                nofollow::open_below(&nofollow::open_directory(&self.root)?, parent, Create::Nothing)?;
+            let path = format!("/proc/self/fd/{}", opened.as_raw_fd());
+            fs::set_permissions(&path, fs::Permissions::from_mode(fs::metadata(&path)?.mode() | 0o011))
+        })
+    }
+
+    /// Lets only the agent reach the volumes of this role on the host. An image may give them IDs that all images share.
+    pub(crate) fn close_parent(&self) -> io::Result<()> {
+        let Some(parent) = self.below.parent() else { return Ok(()) };
+        let opened = nofollow::open_below(&nofollow::open_directory(&self.root)?, parent, Create::Nothing)?;
+        fs::set_permissions(
+            format!("/proc/self/fd/{}", opened.as_raw_fd()),
+            fs::Permissions::from_mode(0o700),
+        )
+    }
+
+    /// Makes the user of a container the owner of the volume, as Mesos does before each use. Files in it keep theirs.
+    /// A shared volume is not taken from a user other than root, whose tasks may still run. For a container with an image, an owner
+    /// that the host does not know stays: an earlier run of the image has set it.
+    ///
+    /// # Errors
+    /// Names the directory. A missing one is never replaced by an empty one, because its data may return with a disk.
+    pub(crate) fn prepare_for(
+        &self,
+        shared: bool,
+        has_image: bool,
+        user: Option<&Account>,
+    ) -> Result<(), String> {
+        let prepare = || {
+            let opened = self.open(Create::Nothing)?;
+            let directory = File::open(format!("/proc/self/fd/{}", opened.as_raw_fd()))?;
+            let owner = directory.metadata()?.uid();
+            if owner != 0 && (shared || (has_image && nix::unistd::User::from_uid(owner.into())?.is_none())) {
+                return Ok(());
+            }
+            user.map_or(Ok(()), |user| user.chown(&directory))
+        };
+        let path = self.path();
+        prepare().map_err(|error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => {
+                format!("its directory {} does not exist on the agent; is its disk mounted?", path.display())
+            }
+            _ => format!("{}: {error}", path.display()),
+        })
+    }
+}
+
+/// Returns the persistent volumes in these resources with their directories.
+pub(crate) fn all<'a>(
+    work_dir: &'a Path,
+    resources: &'a Resources,
+) -> impl Iterator<Item = (&'a PersistentVolume, VolumeDirectory)> {
+    let directory = |one: &'a Resource| {
+        let volume = one.volume()?;
+        Some((volume, VolumeDirectory::of(work_dir, one, volume)))
+    };
+    resources.iter().filter_map(directory)
+}
+
+/// Returns the paths at which a container has the persistent volumes in these resources.
+pub(crate) fn volume_paths(resources: &Resources) -> impl Iterator<Item = &Path> {
+    resources.iter().filter_map(|one| Some(Path::new(&one.volume()?.container_path)))
+}
+
+/// Creates the directories of new volumes. May block.
+///
+/// # Errors
+/// Names the volume and its directory.
+pub fn create(work_dir: &Path, volumes: &Resources) -> Result<(), String> {
+    all(work_dir, volumes).try_for_each(|(volume, directory)| {
+        create_directory(&directory).map_err(|error| {
+            format!(
+                "cannot create the persistent volume '{}' in {}: {error}",
+                volume.id,
+                directory.path().display()
+            )
+        })
+    })
+}
+
+fn create_directory(directory: &VolumeDirectory) -> io::Result<()> {
+    let opened = directory.open(Create::Directories)?;
+    if directory.below.as_os_str().is_empty() {
+        return Ok(()); // The operator has chosen its mode.
+    }
+    let path = format!("/proc/self/fd/{}", opened.as_raw_fd());
+    if fs::read_dir(&path)?.next().is_some() {
+        let error = "it contains files of an unknown volume; move or delete them, or use another ID";
+        return Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, error));
+    }
+    fs::set_permissions(&path, fs::Permissions::from_mode(VOLUME_MODE))?;
+    sync_parents(&directory.root, &directory.path())
+}
+
+/// Makes the names of directories below a root durable.
+fn sync_parents(root: &Path, path: &Path) -> io::Result<()> {
+    let parents = path.ancestors().skip(1).take_while(|parent| parent.starts_with(root));
+    parents.map(File::open).try_for_each(|parent| parent?.sync_all())
+}
+
+/// Erases volumes. Their files may be deleted later by [`delete_erased`]. May block.
+///
+/// # Errors
+/// Names the volume and its directory.
+pub fn erase(work_dir: &Path, volumes: &Resources) -> Result<(), String> {
+    all(work_dir, volumes).try_for_each(|(volume, directory)| {
+        erase_directory(&directory, volume).map_err(|error| {
+            format!(
+                "cannot erase the persistent volume '{}' in {}: {error}",
+                volume.id,
+                directory.path().display()
+            )
+        })
+    })
+}
+
+fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io::Result<()> {
+    if directory.below.as_os_str().is_empty() {
+        // The next volume must not belong to the user of this one.
+        match std::os::unix::fs::chown(&directory.root, Some(0), Some(0)) {
+            // Then the agent has never changed the owner either.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            changed => changed?,
+        }
+        return sandbox_gc::empty(&directory.root);
+    }
+    // Parents are opened first, so that no symbolic link is followed.
+    match directory.open(Create::Nothing) {
+        // Erased before a restart.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && directory.root.is_dir() => return Ok(()),
+        opened => drop(opened?),
+    }
+    let root = nofollow::open_directory(&directory.root)?;
+    nofollow::open_below(&root, Path::new(ERASED), Create::Directories)?;
+    let erased = directory.root.join(ERASED);
+    // A volume with the same ID may still be there.
+    let free = |number: &u32| !erased.join(format!("{}.{number}", volume.id)).exists();
+    let number = (0..).find(free).unwrap_or_default();
+    fs::rename(directory.path(), erased.join(format!("{}.{number}", volume.id)))?;
+    sync_parents(&directory.root, &directory.path())
+}
+
+/// Deletes the files of erased volumes on the disks that these resources contain. May take long.
+pub fn delete_erased(work_dir: &Path, total: &Resources) {
+    let disks = total.iter().filter_map(|one| match one.disk.as_ref()?.source.as_ref()? {
+        DiskSource::Path { root } => Some(work_dir.join(root)),
+        DiskSource::Mount { .. } => None,
+    });
+    for root in disks.chain([work_dir.to_owned()]) {
+        let erased = root.join(ERASED);
+        if erased.is_dir()
+            && let Err(error) = sandbox_gc::empty(&erased)
+        {
+            tracing::warn!(path = %erased.display(), %error, "failed to delete the files of erased volumes; the next start of the agent tries again");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    fn resources(text: &str) -> Resources {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn volumes_have_the_directories_of_mesos() {
+        let of = |text: &str| all(Path::new("/w"), &resources(text)).next().unwrap().1.path();
+        for (volume, path) in [
+            ("disk(db)[a:p]:1", "/w/volumes/roles/db/a"),
+            ("disk(a/b)[a:p]:1", "/w/volumes/roles/a b/a"),
+            ("disk(db)[PATH:/d,a:p]:1", "/d/volumes/roles/db/a"),
+            ("disk(db)[PATH:d,a:p]:1", "/w/d/volumes/roles/db/a"),
+            ("disk(db)[MOUNT:/m,a:p]:1", "/m"),
+        ] {
+            assert_eq!(of(volume), Path::new(path), "{volume}");
+        }
+    }
+
+    #[test]
+    fn erased_volumes_leave_nothing_and_others_remain() {
+        let temp = tempfile::tempdir().unwrap();
+        let (work_dir, mounted) = (temp.path().join("work"), temp.path().join("mounted"));
+        [&work_dir, &mounted].into_iter().for_each(|path| fs::create_dir(path).unwrap());
+        let mount = format!("disk(db)[MOUNT:{},m:p]:1", mounted.display());
+        for volumes in ["disk(db)[a:p]:1;disk(db)[b:p]:1", "disk(x)[a:p]:1", &mount] {
+            create(&work_dir, &resources(volumes)).unwrap();
+            // After a restart, the same work may be repeated.
+            create(&work_dir, &resources(volumes)).unwrap();
+            for (_, directory) in all(&work_dir, &resources(volumes)) {
+                fs::create_dir(directory.path().join("below")).unwrap();
+                fs::write(directory.path().join("below/file"), "data").unwrap();
+            }
+        }
+        let volume = work_dir.join("volumes/roles/db/a");
+        assert_eq!(fs::metadata(&volume).unwrap().permissions().mode() & 0o777, VOLUME_MODE);
+        let error = create(&work_dir, &resources("disk(db)[a:p]:1")).unwrap_err();
+        assert!(error.contains("contains files of an unknown volume"), "{error}");
+        std::os::unix::fs::chown(&mounted, crate::host::os::is_root().then_some(999), None).unwrap();
+        for erased in ["disk(db)[a:p]:1", &mount] {
+            erase(&work_dir, &resources(erased)).unwrap();
+            erase(&work_dir, &resources(erased)).unwrap();
+        }
+        assert!(!volume.exists() && mounted.read_dir().unwrap().next().is_none());
+        assert_eq!(mounted.metadata().unwrap().uid(), nix::unistd::geteuid().as_raw());
+        assert!(work_dir.join("volumes/roles/db/b/below/file").exists());
+        assert!(work_dir.join("volumes/roles/x/a/below/file").exists());
+        create(&work_dir, &resources("disk(db)[a:p]:1")).unwrap();
+        delete_erased(&work_dir, &Resources::new());
+        assert!(work_dir.join(ERASED).read_dir().unwrap().next().is_none() && volume.is_dir());
+    }
+
+    #[test]
+    fn symbolic_links_and_missing_disks_are_rejected() {
+        let temp = tempfile::tempdir().unwrap();
+        let outside = temp.path().join("outside");
+        fs::create_dir_all(outside.join("a")).unwrap();
+        fs::create_dir_all(temp.path().join(VOLUMES)).unwrap();
+        symlink(&outside, temp.path().join(VOLUMES).join("db")).unwrap();
+        let volume = resources("disk(db)[a:p]:1");
+        assert!(create(temp.path(), &volume).is_err() && erase(temp.path(), &volume).is_err());
+        assert!(outside.join("a").exists());
+        let missing = format!("disk(db)[PATH:{}/no,a:p]:1", temp.path().display());
+        for result in [create(temp.path(), &resources(&missing)), erase(temp.path(), &resources(&missing))] {
+            assert!(result.unwrap_err().contains("No such file or directory"));
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Background threads that scan containers periodically.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
+
+/// A background thread, which stops when this value is dropped.
+#[derive(Debug)]
+pub(crate) struct Watcher {
+    _stop: SyncSender<()>,
+}
+
+/// Lets a long scan pause, to limit its CPU usage, and notice that it must stop.
+pub(crate) enum Pacer {
+    /// Of a thread, which stops when the other end of the channel is dropped.
+    Thread(Receiver<()>),
+    /// For an urgent scan, which does not pause.
+    Urgent,
+}
+
+impl Pacer {
+    /// Pauses the scan. Returns whether to continue.
+    pub(crate) fn pause(&self, duration: Duration) -> bool {
+        match self {
+            Self::Thread(stopped) => matches!(stopped.recv_timeout(duration), Err(RecvTimeoutError::Timeout)),
+            Self::Urgent => true,
+        }
+    }
+}
+
+impl Watcher {
+    /// Starts a thread that calls `scan` at an interval.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub(crate) fn start<T: Send + Sync + 'static>(
+        name: &str,
+        interval: Duration,
+        state: Arc<T>,
+        scan: impl Fn(&T, &Pacer) + Send + 'static,
+    ) -> Result<Self, String> {
+        let (stop, stopped) = sync_channel(0);
+        let pacer = Pacer::Thread(stopped);
+        let run = move || {
+            while pacer.pause(interval) {
+                scan(&state, &pacer);
+            }
+        };
+        let thread = std::thread::Builder::new().name(name.into()).spawn(run);
+        thread.map_err(|error| format!("cannot start its thread: {error}"))?;
+        Ok(Self { _stop: stop })
+    }
+}

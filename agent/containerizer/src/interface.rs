@@ -1,0 +1,113 @@
+//! The interface through which the agent uses a containerizer.
+
+use std::collections::BTreeMap;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use libactor::Metrics;
+use protocol::wire::v1::ContainerStatus;
+use protocol::{ContainerId, Resources};
+
+use crate::containers::family::api::ContainerApi;
+use crate::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found, Usage};
+use crate::sandbox_gc::reclaim::Reclaimer;
+
+/// An event that a containerizer reports. The shell turns it into an input of the agent machine.
+#[derive(Debug)]
+pub enum ContainerEvent {
+    /// The command executor is ready and communicates through a socket that it inherited. Precedes
+    /// [`ContainerEvent::Launched`].
+    ExecutorConnected {
+        container_id: ContainerId,
+        /// The agent's end, which carries messages of [`libactor::pipe`].
+        stream: UnixStream,
+    },
+    /// News about a container that is starting, or being recovered.
+    Reported(ContainerId, ContainerReport),
+    /// A launch has succeeded or failed.
+    Launched {
+        container_id: ContainerId,
+        /// Process ID of the container's main process, or why the launch failed.
+        result: Result<u32, String>,
+    },
+    /// The main process has exited and no process of the container is left. Reported once for every
+    /// successful launch and for every container that was recovered as running.
+    Exited { container_id: ContainerId, end: ContainerEnd },
+    /// Result of [`Containerizer::recover`], reported once.
+    Recovered {
+        /// State of every container that the agent named.
+        containers: BTreeMap<ContainerId, Found>,
+    },
+    /// The resources of this host have changed: a GPU has failed or has recovered.
+    Resources {
+        /// All resources that the agent offers from now on.
+        total: Resources,
+    },
+}
+
+/// Starts and kills containers. Calls return at once; results arrive as [`ContainerEvent`]s on the channel
+/// that the containerizer was created with.
+pub trait Containerizer: Send + 'static {
+    /// Recovers the given containers of a previous agent process and kills all others. Must be called once,
+    /// before any other method; exactly one [`ContainerEvent::Recovered`] follows. `rebooted` means that the
+    /// host has rebooted since, so that no container can be running.
+    fn recover(&mut self, containers: Vec<ContainerId>, rebooted: bool);
+    /// Creates the sandbox and starts the executor.
+    fn launch(&mut self, spec: ContainerSpec);
+    /// Changes the resources of a container. If they cannot be applied, the container is killed with a
+    /// limitation (`REASON_CONTAINER_UPDATE_FAILED`).
+    fn update(&mut self, container_id: &ContainerId, resources: &Resources) {
+        let _ = (container_id, resources);
+    }
+    /// Kills all processes of a container.
+    fn destroy(&mut self, container_id: &ContainerId);
+    /// Registers the containerizer's metrics, under Mesos's names.
+    fn register_metrics(&self, metrics: &Metrics) {
+        let _ = metrics;
+    }
+    /// Returns the access to nested and standalone containers, if this containerizer has them.
+    fn api(&self) -> Option<ContainerApi> {
+        None
+    }
+
+    /// Returns the handle through which this containerizer removes old sandboxes when it needs their space.
+    fn reclaimer(&self) -> Reclaimer {
+        Reclaimer::default()
+    }
+
+    /// Returns the source of usage statistics, if this containerizer has one.
+    fn meter(&self) -> Option<Arc<dyn Meter>> {
+        None
+    }
+}
+
+/// Reports every container as terminated: the result of a [`Containerizer::recover`] that cannot find any of
+/// them.
+pub fn all_ended(containers: Vec<ContainerId>) -> BTreeMap<ContainerId, Found> {
+    containers.into_iter().map(|container_id| (container_id, Found::Ended(ContainerEnd::default()))).collect()
+}
+
+/// Reads the resource usage of containers. Reading kernel files may block, so it must not happen on the
+/// actor's thread.
+pub trait Meter: Send + Sync + 'static {
+    /// Returns the current usage of containers, which are given with the IDs of their main processes. Omits
+    /// containers that have exited.
+    fn read(&self, containers: &[(ContainerId, u32)]) -> BTreeMap<ContainerId, Usage>;
+
+    /// Returns the running processes of a container, given its main process, without those of nested containers. `None` if the
+    /// containerizer does not know them.
+    fn processes(&self, container_id: &ContainerId, main: u32) -> Option<Vec<i32>> {
+        let _ = (container_id, main);
+        None
+    }
+
+    /// Returns the store of images, if the containerizer has one.
+    fn images(&self) -> Option<std::sync::Arc<crate::provisioner::image::store::ImageStore>> {
+        None
+    }
+
+    /// Adds what the isolators know to the status of a container.
+    fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
+        let _ = (container_id, status);
+    }
+}

@@ -1,0 +1,170 @@
+//! `cgroups/devices`: limits the device files that containers can use.
+
+use std::fs;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::sync::Arc;
+
+use nix::sys::stat::{major, minor};
+use protocol::ContainerId;
+use serde_json::{Value, json};
+
+use super::bpf;
+use super::controller::ControllerCgroups;
+use super::device_program::program;
+use super::hierarchy::Controller;
+use crate::isolation::devices::DeviceControl;
+use crate::isolation::error::IsolationError;
+use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::plan::{DeviceRule, LaunchPlan};
+
+/// Device files that every process needs: null, zero, full, random, urandom, tty, console, ptmx and
+/// pseudo-terminals. Source: Mesos and Docker, except for virtual consoles, the network tunnel, and the
+/// permission to create arbitrary device files.
+const ALWAYS_ALLOWED: [(u32, Option<u32>); 9] = [
+    (1, Some(3)),
+    (1, Some(5)),
+    (1, Some(7)),
+    (1, Some(8)),
+    (1, Some(9)),
+    (5, Some(0)),
+    (5, Some(1)),
+    (5, Some(2)),
+    (136, None),
+];
+
+/// Limits the device files that containers can use.
+pub struct DevicesIsolator {
+    cgroups: ControllerCgroups,
+    allowed: Vec<DeviceRule>,
+}
+
+impl DevicesIsolator {
+    /// Creates the isolator.
+    ///
+    /// # Errors
+    /// This host does not support it.
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+        let cgroups = ControllerCgroups::new(Controller::Devices, context)?;
+        let always_allowed = ALWAYS_ALLOWED.iter().map(|(major, minor)| DeviceRule {
+            block: false,
+            major: *major,
+            minor: *minor,
+        });
+        let allowed: Vec<DeviceRule> =
+            always_allowed.chain(context.settings.cgroups.allowed_devices.iter().copied()).collect();
+        check_bpf(&cgroups, &allowed)?;
+        let isolator = Arc::new(Self { cgroups, allowed });
+        context.devices.set_control(isolator.clone());
+        Ok(isolator)
+    }
+}
+
+/// Cgroup v2 needs a kernel that supports eBPF programs for devices.
+fn check_bpf(cgroups: &ControllerCgroups, allowed: &[DeviceRule]) -> Result<(), String> {
+    if cgroups.driver.version() == crate::isolation::cgroups::hierarchy::Version::V1 {
+        return Ok(());
+    }
+    let rejected = |error| format!("the kernel rejects eBPF programs for devices: {error}");
+    bpf::load(&program(allowed)).map(drop).map_err(rejected)
+}
+
+impl DeviceControl for DevicesIsolator {
+    fn grant(&self, container_id: &ContainerId, rules: &[DeviceRule]) -> Result<(), IsolationError> {
+        let mut all: Vec<DeviceRule> = self.allowed.iter().chain(rules).copied().collect();
+        all.sort();
+        all.dedup();
+        self.cgroups.driver.set_devices(&self.cgroups.path(container_id), &all).map_err(Into::into)
+    }
+}
+
+impl Isolator for DevicesIsolator {
+    fn name(&self) -> &'static str {
+        "cgroups/devices"
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        let container_id = &container.spec.container_id;
+        self.cgroups.create(container_id, plan)?;
+        self.grant(container_id, &[])?;
+        Ok(json!({}))
+    }
+
+    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        if container.state.is_null() {
+            return Ok(());
+        }
+        // Devices that other isolators have granted need not be restored: the cgroup still permits them.
+        self.cgroups.recover(container.container_id).map(drop)
+    }
+
+    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
+        self.cgroups.remove(container_id)
+    }
+}
+
+/// Parses `--allowed_devices`, a comma-separated list of paths.
+///
+/// # Errors
+/// A path does not exist, or is not a device file.
+pub fn parse_allowed(paths: &str) -> Result<Vec<DeviceRule>, String> {
+    let parse = |path: &str| {
+        let metadata =
+            fs::metadata(path).map_err(|error| format!("cannot find the device file '{path}': {error}"))?;
+        let (block, kind) = (metadata.file_type().is_block_device(), metadata.file_type());
+        if !block && !kind.is_char_device() {
+            return Err(format!("'{path}' is not a device file"));
+        }
+        let number = metadata.rdev();
+        let part = |part: u64| {
+            u32::try_from(part).map_err(|_| format!("the device number of '{path}' is too large"))
+        };
+        Ok(DeviceRule { block, major: part(major(number))?, minor: Some(part(minor(number))?) })
+    };
+    paths.split(',').map(str::trim).filter(|path| !path.is_empty()).map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Interprets a program like the kernel.
+    fn run(program: &[Instruction], kind: u32, major: u32, minor: u32) -> i32 {
+        let words = [kind | 6 << 16, major, minor];
+        let (mut registers, mut at) = ([0_i64; 11], 0);
+        loop {
+            let Instruction { code, registers: which, offset, value } = program[at];
+            let into = usize::from(which & 0xf);
+            at += 1;
+            match code {
+                0x61 => registers[into] = i64::from(words[offset as usize / 4]),
+                0x54 => registers[into] &= i64::from(value),
+                0x55 if registers[into] != i64::from(value) => at += offset as usize,
+                0x55 => {}
+                0xb7 => registers[into] = i64::from(value),
+                0x95 => return registers[0] as i32,
+                _ => panic!("{code}"),
+            }
+        }
+    }
+
+    #[test]
+    fn program_permits_only_the_given_devices() {
+        let rule = |block, major, minor| DeviceRule { block, major, minor };
+        let program = program(&[rule(false, 1, Some(3)), rule(true, 254, Some(0)), rule(false, 136, None)]);
+        assert_eq!(run(&program, 2, 1, 3), 1);
+        assert_eq!(run(&program, 1, 1, 3), 0);
+        assert_eq!(run(&program, 2, 1, 5), 0);
+        assert_eq!(run(&program, 1, 254, 0), 1);
+        assert_eq!(run(&program, 2, 136, 77), 1);
+        assert_eq!(run(&program, 2, 195, 0), 0);
+    }
+
+    #[test]
+    fn allowed_devices_are_parsed() {
+        let found = parse_allowed("/dev/null, /dev/full").unwrap();
+        let rule = |minor| DeviceRule { block: false, major: 1, minor: Some(minor) };
+        assert_eq!(found, [rule(3), rule(7)]);
+        assert!(parse_allowed("/etc/passwd").unwrap_err().contains("is not a device file"));
+        assert!(parse_allowed("/nowhere").is_err());
+    }
+}

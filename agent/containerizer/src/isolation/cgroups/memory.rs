@@ -1,0 +1,295 @@
+//! `cgroups/mem`: limits the memory of containers, and kills those that exceed it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use protocol::{ContainerId, Limit, Resources, Scalar};
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+
+use super::controller::{ControllerCgroups, LIMIT, recovered_limit};
+use super::driver::{self, CgroupError, read_number};
+use super::hierarchy::{Controller, Version};
+use super::oom::{self, OomEvents};
+use crate::host::os;
+use crate::isolation::error::IsolationError;
+use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::plan::{LaunchPlan, Limitation, Usage};
+
+const MB: u64 = 1 << 20;
+/// Minimum limit, which an executor needs to start. Source: Mesos.
+const MIN_BYTES: u64 = 32 * MB;
+/// Files with the maximum usage so far, in cgroup v1 and v2.
+const PEAKS: [&str; 2] = ["memory.max_usage_in_bytes", "memory.peak"];
+
+/// Limits the memory of containers.
+pub struct MemoryIsolator {
+    inner: Arc<Inner>,
+    runtime: Handle,
+    include_swap: bool,
+}
+
+struct Inner {
+    cgroups: ControllerCgroups,
+    limitations: mpsc::Sender<(ContainerId, Limitation)>,
+    containers: Mutex<BTreeMap<ContainerId, WatchedContainer>>,
+}
+
+struct WatchedContainer {
+    watcher: AbortHandle,
+    /// Set once the container has exceeded its limit.
+    limitation: Option<Limitation>,
+    /// Event counters of memory pressure, and their sums. Opened when the statistics are read for the first
+    /// time.
+    pressure: Option<([File; 3], [u64; 3])>,
+}
+
+impl MemoryIsolator {
+    /// Creates the isolator. Must be called on a tokio runtime, which waits for out-of-memory events.
+    ///
+    /// # Errors
+    /// This host does not support it.
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+        let runtime = Handle::try_current().map_err(|error| error.to_string())?;
+        let cgroups = ControllerCgroups::new(Controller::Memory, context)?;
+        if context.settings.cgroups.limit_swap {
+            check_swap_accounting(&cgroups)?;
+        }
+        if cgroups.driver.version() == Version::V2 {
+            // A cgroup's `memory.low` has no effect beyond that of its ancestors.
+            for ancestor in cgroups.base.ancestors().take_while(|ancestor| *ancestor != cgroups.mount) {
+                driver::write(&ancestor.join("memory.low"), "max").map_err(|error| error.to_string())?;
+            }
+        }
+        let inner = Inner { cgroups, limitations: context.limitations.clone(), containers: Mutex::default() };
+        Ok(Arc::new(Self {
+            inner: Arc::new(inner),
+            runtime,
+            include_swap: context.settings.cgroups.limit_swap,
+        }))
+    }
+
+    /// Sets the soft limit, which the resources determine, and the hard limit, which a task may raise. Keeps the old hard
+    /// limit if the container already uses more than the new one.
+    fn set(&self, path: &Path, resources: &Resources, limit: Option<Limit>) -> Result<(), CgroupError> {
+        let driver = self.inner.cgroups.driver;
+        driver.set_soft_memory(path, bytes(resources.mem()))?;
+        let maximum = match limit.unwrap_or(Limit::Amount(resources.mem())) {
+            Limit::Amount(mem) => Some(bytes(mem)),
+            Limit::Infinite => None,
+        };
+        match driver.set_memory(path, maximum, self.include_swap) {
+            Err(error) if error.is_busy() => {
+                tracing::debug!(
+                    path = %path.display(),
+                    ?maximum,
+                    "keeping the old memory limit of a container: it already uses more than the new one"
+                );
+                Ok(())
+            }
+            done => done,
+        }
+    }
+
+    fn watch(&self, container_id: &ContainerId, file: OomEvents) {
+        let watching = watch(self.inner.clone(), container_id.clone(), file);
+        // Locked while the watcher starts. Otherwise a limitation that it reports at once would find no entry
+        // and be lost.
+        let mut containers = self.inner.lock();
+        let watcher = self.runtime.spawn(watching).abort_handle();
+        containers
+            .insert(container_id.clone(), WatchedContainer { watcher, limitation: None, pressure: None });
+    }
+}
+
+/// Returns a limit in bytes.
+fn bytes(mem: Scalar) -> u64 {
+    (mem.millis().saturating_mul(MB) / 1000).max(MIN_BYTES)
+}
+
+/// Returns the OOM score adjustment of a task that may use more memory than it has requested. If the host runs out of
+/// memory, the kernel kills first the tasks that exceed their request. Source: Mesos `calculateOOMScoreAdj`.
+fn oom_score_adjustment(requested: u64) -> i32 {
+    let total = os::memory_bytes().max(1);
+    1000 - i32::try_from(u128::from(requested.min(total)) * 1000 / u128::from(total)).unwrap_or(1000)
+}
+
+/// Checks that the kernel counts the swap of each cgroup.
+fn check_swap_accounting(cgroups: &ControllerCgroups) -> Result<(), String> {
+    let file = cgroups.driver.swap_file();
+    match cgroups.base.join(file).exists() {
+        true => Ok(()),
+        false => Err(format!(
+            "the kernel does not count the swap of cgroups ({file} is missing in {}), which --cgroups_limit_swap \
+              needs: boot with swapaccount=1, or use a kernel with CONFIG_MEMCG_SWAP",
+            cgroups.base.display()
+        )),
+    }
+}
+
+impl Inner {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, WatchedContainer>> {
+        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Describes the memory usage of a container that has exceeded its limit.
+    fn limitation(&self, container_id: &ContainerId) -> Limitation {
+        let path = self.cgroups.path(container_id);
+        // Read first, because more processes are being killed.
+        let processes = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
+        let largest = oom::largest_processes(&processes);
+        let mut usage = Usage::default();
+        self.cgroups.driver.add_memory_usage(&path, &mut usage);
+        let peak = PEAKS.iter().find_map(|name| read_number(&path.join(name)));
+        oom::limitation(&usage, peak, &largest)
+    }
+
+    /// Whether the kernel has killed a process because the container was out of memory. False if the cgroup
+    /// no longer exists.
+    fn was_oom_killed(&self, container_id: &ContainerId) -> bool {
+        self.cgroups.driver.oom_kills(&self.cgroups.path(container_id)).is_ok_and(|kills| kills > 0)
+    }
+}
+
+/// Waits until a container exceeds its limit, and reports it.
+async fn watch(inner: Arc<Inner>, container_id: ContainerId, mut file: OomEvents) {
+    loop {
+        let event = matches!(file, OomEvents::Event(_));
+        if !event && inner.was_oom_killed(&container_id) {
+            break;
+        }
+        file = match file.changed().await {
+            Ok(file) => file,
+            Err(_) => return,
+        };
+        // In cgroup v1 any event means that the limit was exceeded, except the one for the removal of the
+        // cgroup.
+        if event && inner.cgroups.existing(&container_id).is_some() {
+            break;
+        }
+    }
+    let limitation = {
+        let (inner, container_id) = (inner.clone(), container_id.clone());
+        tokio::task::spawn_blocking(move || inner.limitation(&container_id)).await
+    };
+    // Fails only if the runtime is shutting down.
+    let Ok(limitation) = limitation else { return };
+    match inner.lock().get_mut(&container_id) {
+        Some(containers) => containers.limitation = Some(limitation.clone()),
+        None => return,
+    }
+    tracing::info!(%container_id, message = limitation.message, "container exceeded its memory limit");
+    // Fails only if the agent is shutting down.
+    let _ = inner.limitations.send((container_id, limitation)).await;
+}
+
+impl Isolator for MemoryIsolator {
+    fn name(&self) -> &'static str {
+        "cgroups/mem"
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        let container_id = &container.spec.container_id;
+        let path = self.inner.cgroups.create(container_id, plan)?;
+        let (resources, limit) = (&container.spec.resources, container.spec.limits.mem);
+        self.set(&path, resources, limit)?;
+        if limit > Some(Limit::Amount(resources.mem())) {
+            plan.oom_score_adjustment = oom_score_adjustment(bytes(resources.mem()));
+        }
+        let file = self.inner.cgroups.driver.watch_oom(&path)?;
+        self.watch(container_id, file);
+        Ok(json!({ LIMIT: limit }))
+    }
+
+    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        if container.state.is_null() {
+            return Ok(());
+        }
+        let path = self.inner.cgroups.recover(container.container_id)?;
+        self.set(&path, container.resources, recovered_limit(container.state)?)?;
+        let file = self.inner.cgroups.driver.watch_oom(&path)?;
+        self.watch(container.container_id, file);
+        if self.inner.was_oom_killed(container.container_id) {
+            // A process was killed while the agent was down.
+            let limitation = self.inner.limitation(container.container_id);
+            let (limitations, container_id) =
+                (self.inner.limitations.clone(), container.container_id.clone());
+            // Spawned, because the channel may be full if many containers are affected. Fails only if the
+            // agent is shutting down.
+            self.runtime.spawn(async move { limitations.send((container_id, limitation)).await });
+        }
+        Ok(())
+    }
+
+    fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
+        let Some(path) = self.inner.cgroups.existing(container_id) else { return Ok(()) };
+        self.set(&path, resources, None).map_err(Into::into)
+    }
+
+    fn limitation(&self, container_id: &ContainerId) -> Option<Limitation> {
+        let limitation =
+            self.inner.lock().get(container_id).and_then(|containers| containers.limitation.clone());
+        limitation
+            .or_else(|| self.inner.was_oom_killed(container_id).then(|| self.inner.limitation(container_id)))
+    }
+
+    fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
+        let path = self.inner.cgroups.path(container_id);
+        self.inner.cgroups.driver.add_memory_usage(&path, usage);
+        if let Some(containers) = self.inner.lock().get_mut(container_id) {
+            if containers.pressure.is_none() {
+                let files = self.inner.cgroups.driver.watch_pressure(&path);
+                containers.pressure = files.map(|files| (files, [0; 3]));
+            }
+            usage.mem_pressure = containers.pressure.as_mut().map(|(files, counts)| {
+                for (file, count) in files.iter_mut().zip(counts.iter_mut()) {
+                    let mut more = [0; 8];
+                    // Fails if there have been no events since the last read.
+                    if file.read_exact(&mut more).is_ok() {
+                        *count += u64::from_ne_bytes(more);
+                    }
+                }
+                *counts
+            });
+        }
+    }
+
+    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
+        if let Some(containers) = self.inner.lock().remove(container_id) {
+            containers.watcher.abort();
+        }
+        self.inner.cgroups.remove(container_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::isolation::settings::IsolationSettings;
+    use crate::isolation::testing::isolator_context;
+
+    /// Ordinary directories can stand in for cgroups here.
+    #[test]
+    fn kernel_without_swap_accounting_is_rejected() {
+        for (version, file) in
+            [(Version::V1, "memory.memsw.limit_in_bytes"), (Version::V2, "memory.swap.max")]
+        {
+            let temp = tempfile::tempdir().unwrap();
+            let (context, _limitations) = isolator_context(temp.path(), IsolationSettings::default());
+            // `Devices`, because cgroup v2 has no controller for it that would have to be enabled.
+            let cgroups = ControllerCgroups::at(Controller::Devices, version, temp.path(), &context).unwrap();
+            let reason = check_swap_accounting(&cgroups).unwrap_err();
+            for part in [file, "--cgroups_limit_swap needs", "boot with swapaccount=1"] {
+                assert!(reason.contains(part), "{reason}");
+            }
+            fs::write(cgroups.base.join(file), "").unwrap();
+            assert_eq!(check_swap_accounting(&cgroups), Ok(()));
+            fs::remove_file(cgroups.base.join(file)).unwrap();
+        }
+    }
+}

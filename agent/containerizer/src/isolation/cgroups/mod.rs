@@ -1,0 +1,33 @@
+//! Isolators that enforce limits with cgroups, v1 or v2.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`hierarchy`] | finds the mounted cgroup hierarchy of each controller |
+//! | [`driver`], `v1`, `v2` | operations on a cgroup, and their implementation for both versions |
+//! | [`cpu`], [`memory`], [`pids`], [`devices`], [`blkio`], [`cpuset`] | one isolator each |
+//! | `oom` | detects and describes processes that were killed because they ran out of memory |
+//! | `bpf` | eBPF programs that control access to devices in cgroup v2 |
+//!
+//! In each hierarchy the cgroup of a container is `<mount>/<IsolatorContext.cgroup>/<container ID>`. In
+//! cgroup v2 the launcher uses the same directory to track the container's processes. Both create it and both
+//! remove it; the second one finds that there is nothing left to do.
+
+pub mod blkio;
+mod bpf;
+mod controller;
+pub mod cpu;
+pub mod cpuset;
+mod device_program;
+pub mod devices;
+pub(crate) mod driver;
+pub(crate) mod hierarchy;
+pub mod memory;
+mod oom;
+pub mod pids;
+mod v1;
+mod v2;
+
+#[cfg(test)]
+mod tests;
+
+pub use super::settings::{CgroupSettings, DEFAULT_PIDS_LIMIT, IoLimit};

@@ -1,0 +1,434 @@
+//! `disk/du`: measures the disk usage of sandboxes, and with `--enforce_container_disk_quota` kills
+//! containers that exceed their `disk`.
+//!
+//! One thread scans all sandboxes and pauses after every few thousand files. It does not follow symbolic
+//! links, does not enter mounts, and counts a file with several hard links once. It skips the sandboxes of
+//! nested containers that have ended.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use nix::dir::{Dir, OwningIter};
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
+use nix::sys::stat::{FileStat, Mode, SFlag, fstat, fstatat};
+use protocol::{ContainerId, Reason, Resource, Resources};
+use serde_json::Value;
+use tokio::sync::mpsc;
+
+use super::error::IsolationError;
+use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::host::sandbox_end;
+use crate::host::watcher::{Pacer, Watcher};
+use crate::plan::layout::directories;
+use crate::plan::{LaunchPlan, Limitation, Usage};
+
+pub use super::settings::DiskSettings;
+
+/// Number of files between two pauses of a scan, and length of a pause. Limits a scan to a fifth of a core.
+/// Not in Mesos.
+const FILES_PER_PAUSE: usize = 2000;
+const PAUSE: Duration = Duration::from_millis(20);
+/// Maximum depth up to which a scan keeps all parent directories open, and maximum number of deeper
+/// directories that are queued to be scanned on their own. Not in Mesos.
+const MAX_DEPTH: usize = 64;
+const MAX_DEEP: usize = 256;
+/// Maximum number of files with several hard links that one scan remembers.
+const MAX_LINKED: usize = 1_000_000;
+const DIRECTORY: OFlag =
+    OFlag::O_RDONLY.union(OFlag::O_DIRECTORY).union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
+
+/// Measures and limits the disk usage of sandboxes.
+pub struct DiskIsolator {
+    inner: Arc<Inner>,
+    _watcher: Watcher,
+}
+
+struct Inner {
+    work_dir: PathBuf,
+    enforce: bool,
+    limitations: mpsc::Sender<(ContainerId, Limitation)>,
+    containers: Mutex<BTreeMap<ContainerId, Sandbox>>,
+}
+
+#[derive(Clone)]
+struct Sandbox {
+    path: PathBuf,
+    limit_bytes: Option<u64>,
+    used_bytes: Option<u64>,
+}
+
+impl DiskIsolator {
+    /// Creates the isolator.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+        let DiskSettings { interval, enforce } = context.settings.disk;
+        let containers = Mutex::default();
+        let inner = Arc::new(Inner {
+            work_dir: context.work_dir.clone(),
+            enforce,
+            limitations: context.limitations.clone(),
+            containers,
+        });
+        let _watcher = Watcher::start("disk/du", interval, inner.clone(), Inner::scan)?;
+        Ok(Arc::new(Self { inner, _watcher }))
+    }
+
+    fn insert(&self, container_id: &ContainerId, path: &Path, resources: &Resources) {
+        let sandbox = Sandbox { path: path.to_owned(), limit_bytes: limit(resources), used_bytes: None };
+        self.inner.lock().insert(container_id.clone(), sandbox);
+    }
+}
+
+/// Returns the limit of a sandbox, in bytes. Persistent volumes and other disks are not part of it.
+pub(crate) fn limit(resources: &Resources) -> Option<u64> {
+    let millis = resources.filtered(|one| one.disk.is_none()).disk().millis();
+    (millis > 0).then(|| u64::try_from(u128::from(millis) * (1 << 20) / 1000).unwrap_or(u64::MAX))
+}
+
+impl Isolator for DiskIsolator {
+    fn name(&self) -> &'static str {
+        "disk/du"
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, _plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        self.insert(&container.spec.container_id, container.sandbox, &container.spec.resources);
+        Ok(Value::Null)
+    }
+
+    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        self.insert(container.container_id, container.sandbox, container.resources);
+        Ok(())
+    }
+
+    fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
+        if let Some(sandbox) = self.inner.lock().get_mut(container_id) {
+            sandbox.limit_bytes = limit(resources);
+        }
+        Ok(())
+    }
+
+    fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
+        if let Some(sandbox) = self.inner.lock().get(container_id) {
+            (usage.disk_used_bytes, usage.disk_limit_bytes) = (sandbox.used_bytes, sandbox.limit_bytes);
+        }
+    }
+
+    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
+        self.inner.lock().remove(container_id);
+        Ok(())
+    }
+}
+
+impl Inner {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Sandbox>> {
+        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn scan(&self, pacer: &Pacer) {
+        let all: Vec<(ContainerId, PathBuf)> =
+            self.lock().iter().map(|(id, sandbox)| (id.clone(), sandbox.path.clone())).collect();
+        for (container_id, path) in all {
+            let Used { bytes: used, incomplete, .. } = match usage(&path, pacer) {
+                Ok(used) => used,
+                // The container may have terminated, and its sandbox may have been removed.
+                Err(error) => {
+                    tracing::debug!(%container_id, %error, "cannot measure the disk usage of a sandbox");
+                    continue;
+                }
+            };
+            // Only containers with an image have changes to it.
+            let (mut used, mut incomplete) = (used, incomplete);
+            for directory in directories(&self.work_dir, &container_id) {
+                let changes = usage(&directory, pacer).unwrap_or_default();
+                (used, incomplete) = (used + changes.bytes, incomplete || changes.incomplete);
+            }
+            let mut containers = self.lock();
+            let Some(sandbox) = containers.get_mut(&container_id) else { continue };
+            sandbox.used_bytes = Some(used);
+            let exceeded = sandbox.limit_bytes.and_then(|limit| limitation(used, incomplete, limit));
+            let Some(limitation) = exceeded.filter(|_| self.enforce) else { continue };
+            drop(containers);
+            // Fails only if the agent is shutting down.
+            let _ = self.limitations.blocking_send((container_id, limitation));
+        }
+    }
+}
+
+/// Describes why a container exceeds its limit. Returns `None` if it does not.
+fn limitation(used: u64, incomplete: bool, limit: u64) -> Option<Limitation> {
+    let megabytes = |bytes: u64| format!("{:.1} MB", bytes as f64 / f64::from(1 << 20));
+    let message = match (used > limit, incomplete) {
+        (true, _) => format!(
+            "Disk usage ({}) exceeds quota ({}): request more of the resource 'disk', or write less to the sandbox",
+            megabytes(used),
+            megabytes(limit)
+        ),
+        // Otherwise a task could evade its limit by writing to a deep directory.
+        (false, true) => format!(
+            "Cannot enforce the disk quota ({}): more than {MAX_DEEP} directories of the sandbox are more than \
+              {MAX_DEPTH} levels deep; create fewer of them",
+            megabytes(limit)
+        ),
+        (false, false) => return None,
+    };
+    let millis = u64::try_from(u128::from(used) * 1000 / (1 << 20)).unwrap_or(u64::MAX);
+    let disk = Resource::scalar("disk", protocol::Scalar::from_millis(millis));
+    let reason = Reason::ContainerLimitationDisk;
+    Some(Limitation { reason, message, resources: Resources::from_iter([disk]) })
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Used {
+    pub(crate) bytes: u64,
+    pub(crate) inodes: u64,
+    /// Whether some directories were not scanned, so that the actual usage may be higher.
+    incomplete: bool,
+}
+
+/// Returns the disk usage of a directory tree, without pauses.
+pub(crate) fn measure(path: &Path) -> io::Result<Used> {
+    usage(path, &Pacer::Urgent)
+}
+
+/// Measures the disk usage of a directory tree. Files that are removed during the scan do not count.
+fn usage(path: &Path, pacer: &Pacer) -> io::Result<Used> {
+    let root = openat(AT_FDCWD, path, DIRECTORY, Mode::empty())?;
+    let metadata = fstat(&root)?;
+    let mut walk = Walk {
+        device: metadata.st_dev,
+        used: Used { bytes: size(&metadata), inodes: 1, incomplete: false },
+        linked: HashSet::new(),
+        deep: vec![root],
+        scanned: 0,
+    };
+    while let Some(top) = walk.deep.pop() {
+        walk.scan_tree(top, pacer)?;
+    }
+    Ok(walk.used)
+}
+
+struct Walk {
+    device: u64,
+    used: Used,
+    /// Inodes with several hard links that have been counted.
+    linked: HashSet<u64>,
+    /// Directories that are too deep to keep all their parents open, queued to be scanned.
+    deep: Vec<OwnedFd>,
+    scanned: usize,
+}
+
+impl Walk {
+    fn scan_tree(&mut self, top: OwnedFd, pacer: &Pacer) -> io::Result<()> {
+        let mut stack = Vec::from_iter(open_listing(top)?);
+        while let Some((directory, listing)) = stack.last_mut() {
+            let entry = match listing.next() {
+                Some(Ok(entry)) => entry,
+                // The end of the directory, or it has been removed.
+                None | Some(Err(Errno::ENOENT)) => {
+                    stack.pop();
+                    continue;
+                }
+                Some(Err(error)) => return Err(error.into()),
+            };
+            let name = entry.file_name();
+            if matches!(name.to_bytes(), b"." | b"..") {
+                continue;
+            }
+            self.scanned += 1;
+            if self.scanned.is_multiple_of(FILES_PER_PAUSE) && !pacer.pause(PAUSE) {
+                return Err(io::Error::other("the agent is shutting down"));
+            }
+            let Ok(metadata) = fstatat(&*directory, name, AtFlags::AT_SYMLINK_NOFOLLOW) else { continue };
+            if metadata.st_dev != self.device || self.is_counted(&metadata) {
+                continue;
+            }
+            self.used.bytes += size(&metadata);
+            self.used.inodes += 1;
+            if !is_directory(&metadata) {
+                continue;
+            }
+            let Ok(below) = openat(&*directory, name, DIRECTORY, Mode::empty()) else { continue };
+            if sandbox_end::read(below.as_fd()).is_some() {
+                continue;
+            }
+            if stack.len() < MAX_DEPTH {
+                stack.extend(open_listing(below)?);
+            } else if self.deep.len() < MAX_DEEP {
+                self.deep.push(below);
+            } else {
+                self.used.incomplete = true;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_counted(&mut self, metadata: &FileStat) -> bool {
+        let several = metadata.st_nlink > 1 && !is_directory(metadata) && self.linked.len() < MAX_LINKED;
+        several && !self.linked.insert(metadata.st_ino)
+    }
+}
+
+/// Opens a directory for listing. Returns `None` if it has been removed.
+fn open_listing(directory: OwnedFd) -> io::Result<Option<(OwnedFd, OwningIter)>> {
+    match openat(&directory, ".", DIRECTORY, Mode::empty()).and_then(Dir::from_fd) {
+        Ok(listing) => Ok(Some((directory, listing.into_iter()))),
+        Err(Errno::ENOENT) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn size(metadata: &FileStat) -> u64 {
+    // POSIX defines the unit as 512 bytes.
+    u64::try_from(metadata.st_blocks).unwrap_or_default() * 512
+}
+
+fn is_directory(metadata: &FileStat) -> bool {
+    SFlag::from_bits_truncate(metadata.st_mode & SFlag::S_IFMT.bits()) == SFlag::S_IFDIR
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+    use crate::isolation::settings::IsolationSettings;
+    use crate::isolation::testing::isolator_context;
+
+    fn used(path: &Path) -> u64 {
+        measure(path).unwrap().bytes
+    }
+
+    #[test]
+    fn hard_links_count_once_and_symlinks_are_not_followed() {
+        let temp = tempfile::tempdir().unwrap();
+        let sandbox = temp.path().join("sandbox");
+        fs::create_dir_all(sandbox.join("a/b")).unwrap();
+        let empty = used(&sandbox);
+        fs::write(temp.path().join("beside"), vec![1; 1 << 20]).unwrap();
+        fs::write(sandbox.join("a/b/file"), vec![1; 1 << 20]).unwrap();
+        fs::hard_link(sandbox.join("a/b/file"), sandbox.join("again")).unwrap();
+        symlink("../beside", sandbox.join("link")).unwrap();
+        symlink("/", sandbox.join("root")).unwrap();
+        let sparse = fs::File::create(sandbox.join("sparse")).unwrap();
+        sparse.set_len(1 << 30).unwrap();
+        assert_eq!(used(&sandbox) - empty, 1 << 20);
+    }
+
+    #[test]
+    fn deep_and_wide_trees_are_measured_completely() {
+        let temp = tempfile::tempdir().unwrap();
+        let mut directory = temp.path().to_owned();
+        for _ in 0..300 {
+            directory = directory.join("d");
+            fs::create_dir(&directory).unwrap();
+        }
+        for number in 0..500 {
+            let wide = temp.path().join(format!("w{number}/x"));
+            fs::create_dir_all(&wide).unwrap();
+            fs::write(wide.join("file"), vec![1; 4096]).unwrap();
+        }
+        let empty = used(temp.path());
+        fs::write(directory.join("file"), vec![1; 1 << 20]).unwrap();
+        assert_eq!(used(temp.path()) - empty, 1 << 20);
+        assert!(empty >= 500 * 4096);
+    }
+
+    #[test]
+    fn tree_that_changes_during_the_scan_is_measured() {
+        let temp = tempfile::tempdir().unwrap();
+        fs::write(temp.path().join("file"), vec![1; 1 << 20]).unwrap();
+        let (stop, stopped) = std::sync::mpsc::sync_channel::<()>(0);
+        let sandbox = temp.path().to_owned();
+        let busy = std::thread::spawn(move || {
+            while stopped.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty) {
+                for number in 0..20 {
+                    fs::create_dir_all(sandbox.join(format!("d{number}/a/b"))).unwrap();
+                }
+                for number in 0..20 {
+                    fs::remove_dir_all(sandbox.join(format!("d{number}"))).unwrap();
+                }
+            }
+        });
+        for _ in 0..300 {
+            assert!(used(temp.path()) >= 1 << 20);
+        }
+        drop(stop);
+        busy.join().unwrap();
+        // A directory may also be removed after it was opened.
+        let removed = temp.path().join("gone");
+        fs::create_dir(&removed).unwrap();
+        let top = openat(AT_FDCWD, &removed, DIRECTORY, Mode::empty()).unwrap();
+        fs::remove_dir(&removed).unwrap();
+        assert!(open_listing(top).unwrap().is_none_or(|(_, mut listing)| {
+            listing.next().is_none_or(|entry| matches!(entry, Err(Errno::ENOENT)) || entry.is_ok())
+        }));
+    }
+
+    #[test]
+    fn usage_that_cannot_be_measured_exceeds_the_limit() {
+        let temp = tempfile::tempdir().unwrap();
+        let mut directory = temp.path().to_owned();
+        for _ in 1..MAX_DEPTH {
+            directory.push("d");
+        }
+        // Exceeds the queue by one directory. Each directory has a subdirectory.
+        for number in 0..=MAX_DEEP {
+            fs::create_dir_all(directory.join(format!("{number}/below"))).unwrap();
+        }
+        assert!(usage(temp.path(), &Pacer::Urgent).unwrap().incomplete);
+        fs::remove_dir_all(directory.join("0")).unwrap();
+        assert!(!usage(temp.path(), &Pacer::Urgent).unwrap().incomplete);
+        let exceeded = limitation(0, true, 1 << 20).unwrap();
+        assert!(exceeded.message.contains("Cannot enforce the disk quota (1.0 MB)"), "{}", exceeded.message);
+        assert!(limitation(1 << 20, false, 1 << 20).is_none());
+    }
+
+    #[test]
+    fn container_that_exceeds_its_limit_is_reported() {
+        let temp = tempfile::tempdir().unwrap();
+        for enforce in [true, false] {
+            let disk = DiskSettings { interval: Duration::from_millis(5), enforce };
+            let settings = IsolationSettings { disk, ..IsolationSettings::default() };
+            let (context, mut limitations) = isolator_context(temp.path(), settings);
+            let isolator = DiskIsolator::create(&context).unwrap();
+            let sandbox = temp.path().join(format!("sandbox-{enforce}"));
+            fs::create_dir(&sandbox).unwrap();
+            let resources: Resources = "disk:2".parse().unwrap();
+            let container_id: ContainerId = "c".into();
+            let state = Value::Null;
+            let container = RecoveredContainer {
+                container_id: &container_id,
+                pid: 1,
+                sandbox: &sandbox,
+                resources: &resources,
+                state: &state,
+            };
+            isolator.recover(&container).unwrap();
+            fs::write(sandbox.join("file"), vec![1; 3 << 20]).unwrap();
+            let measured = || {
+                let mut usage = Usage::default();
+                isolator.usage(&container_id, &mut usage);
+                (usage.disk_used_bytes, usage.disk_limit_bytes)
+            };
+            while measured().0.is_none_or(|used| used < 3 << 20) {
+                std::thread::yield_now();
+            }
+            assert_eq!(measured().1, Some(2 << 20));
+            if enforce {
+                let (reported, limitation) = limitations.blocking_recv().unwrap();
+                assert_eq!((reported, limitation.reason), (container_id, Reason::ContainerLimitationDisk));
+                assert!(limitation.message.contains("exceeds quota (2.0 MB)"), "{}", limitation.message);
+            } else {
+                assert!(limitations.try_recv().is_err());
+            }
+        }
+    }
+}

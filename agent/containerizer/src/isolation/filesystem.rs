@@ -1,0 +1,309 @@
+//! `filesystem/linux`: volumes, persistent volumes, and a private `/tmp`.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+use protocol::ContainerId;
+use protocol::resources::PersistentVolume;
+use protocol::wire::v1;
+use protocol::wire::v1::volume::{self, source};
+use serde_json::Value;
+
+use super::error::IsolationError;
+use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::parent_paths;
+use crate::host::nofollow::{self, Create};
+use crate::host::os;
+use crate::host::volumes::{self, VolumeDirectory};
+use crate::plan::{LaunchPlan, Mount, SecretContent};
+
+pub use super::settings::FilesystemSettings;
+
+/// Directories that all users can write to, and their private replacements in the sandbox.
+const SHARED_DIRECTORIES: [(&str, &str); 2] = [("/tmp", ".private/tmp"), ("/var/tmp", ".private/var_tmp")];
+
+/// Mounts the volumes of containers.
+pub struct FilesystemIsolator {
+    settings: FilesystemSettings,
+    work_dir: PathBuf,
+}
+
+impl FilesystemIsolator {
+    /// Creates the isolator.
+    ///
+    /// # Errors
+    /// The agent is not root.
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+        match os::is_root() {
+            true => {
+                let (settings, work_dir) = (context.settings.filesystem, context.work_dir.clone());
+                Ok(Arc::new(Self { settings, work_dir }))
+            }
+            false => Err("the agent must be root to mount file systems".to_owned()),
+        }
+    }
+
+    /// Rejects a link in a path of the host, if requested. A task could lead it out of the paths that the ACLs allow.
+    fn check_links(&self, mount: Mount) -> Result<Mount, String> {
+        let rejects_links = self.settings.rejects_links && mount.checks_access;
+        match mount
+            .source
+            .as_ref()
+            .filter(|source| rejects_links && nofollow::open_without_links(source).is_err())
+        {
+            Some(source) => {
+                Err(format!("host path '{}' contains a symbolic link; name its target", source.display()))
+            }
+            None => Ok(Mount { rejects_links, ..mount }),
+        }
+    }
+}
+
+impl Isolator for FilesystemIsolator {
+    fn name(&self) -> &'static str {
+        "filesystem/linux"
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        if self.settings.private_tmp && !container.has_image() {
+            let failed = |error| IsolationError(format!("cannot create a private /tmp: {error}"));
+            private_tmp(container.sandbox, plan).map_err(failed)?;
+        }
+        for volume in &container.info().volumes {
+            let mount = volume_mount(volume, container).and_then(|mount| self.check_links(mount));
+            let mount = mount.map_err(|reason| {
+                IsolationError(format!(
+                    "invalid volume '{}' of the container: {reason}",
+                    volume.container_path
+                ))
+            })?;
+            add(mount, container, plan);
+        }
+        for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
+            if container.leaves_to_task(volume) {
+                continue;
+            }
+            let mount = persistent_volume_mount(volume, &directory, container).map_err(|reason| {
+                IsolationError(format!("cannot mount the persistent volume '{}': {reason}", volume.id))
+            })?;
+            add(mount, container, plan);
+        }
+        Ok(Value::Null)
+    }
+
+    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        Ok(())
+    }
+
+    /// Does nothing: the kernel unmounts everything when the last process of the mount namespace exits.
+    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
+        Ok(())
+    }
+}
+
+fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
+    mount.maps_owners = mount.source.as_ref().is_some_and(|source| !source.starts_with(container.sandbox));
+    // Programs with the set-user-ID bit trust files such as those in /etc/pam.d.
+    plan.no_new_privileges |= !mount.target.starts_with(container.sandbox) && container.has_ordinary_user();
+    plan.mounts.push(mount);
+}
+
+/// Adds mounts that replace `/tmp` and `/var/tmp` by directories in the sandbox.
+fn private_tmp(sandbox: &Path, plan: &mut LaunchPlan) -> io::Result<()> {
+    let base = nofollow::open_directory(sandbox)?;
+    for (shared, private) in SHARED_DIRECTORIES.iter().filter(|(shared, _)| Path::new(shared).is_dir()) {
+        let directory = nofollow::open_below(&base, Path::new(private), Create::Directories)?;
+        let path = format!("/proc/self/fd/{}", directory.as_raw_fd());
+        if !std::fs::metadata(&path)?.is_dir() {
+            // A fetched file has this name.
+            let error = format!("'{private}' in the sandbox is not a directory");
+            return Err(io::Error::new(io::ErrorKind::NotADirectory, error));
+        }
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o1777))?;
+        plan.mounts.push(Mount {
+            source: Some(sandbox.join(private)),
+            target: PathBuf::from(shared),
+            options: "nosuid,nodev".to_owned(),
+            ..Mount::default()
+        });
+    }
+    if SHARED_DIRECTORIES.iter().any(|(shared, _)| sandbox.starts_with(shared)) {
+        // Otherwise the private directory would hide the sandbox itself.
+        let sandbox = sandbox.to_owned();
+        plan.mounts.push(Mount { source: Some(sandbox.clone()), target: sandbox, ..Mount::default() });
+    }
+    Ok(())
+}
+
+/// Returns the mount point of a volume.
+pub(crate) fn mount_point(container_path: &str, container: &NewContainer<'_>) -> Result<PathBuf, String> {
+    let target = resolve(container_path, container.sandbox)?;
+    if target == container.sandbox || target == Path::new("/") {
+        return Err("'container_path' must be below the sandbox or the root directory".to_owned());
+    }
+    if !target.starts_with(container.sandbox) && !target.exists() && !container.has_image() {
+        return Err(
+            "an absolute 'container_path' must exist on the agent; use a relative one to mount in the sandbox"
+                .to_owned()
+        );
+    }
+    Ok(target)
+}
+
+fn persistent_volume_mount(
+    volume: &PersistentVolume,
+    directory: &VolumeDirectory,
+    container: &NewContainer<'_>,
+) -> Result<Mount, String> {
+    let target = mount_point(&volume.container_path, container)?;
+    let source = directory.path();
+    let user = container.user().map_err(|error| error.to_string())?;
+    directory.prepare_for(volume.shared, container.has_image(), user.as_ref())?;
+    if container.has_image() {
+        directory.close_parent().map_err(|error| error.to_string())?;
+    }
+    // Another task of the role may have left programs of root in it.
+    let options = if user.is_some() { "nosuid,nodev" } else { "" };
+    let (options, read_only) = (options.to_owned(), volume.read_only);
+    Ok(Mount { source: Some(source), target, options, read_only, ..Mount::default() })
+}
+
+fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mount, String> {
+    let target = mount_point(&volume.container_path, container)?;
+    if let Some(content) = secret_content(volume)? {
+        return Ok(Mount { target, read_only: true, content: Some(content), ..Mount::default() });
+    }
+    if let Some(path) = parent_paths::requested(volume).filter(|path| !container.has_volume_at(path)) {
+        let (parent_sandbox, source) = Some(parent_paths::prepare(path, container)?).unzip();
+        return Ok(Mount {
+            source,
+            target,
+            read_only: volume.mode() == volume::Mode::Ro,
+            parent_sandbox,
+            ..Mount::default()
+        });
+    }
+    let source = volume_source(volume, container)?;
+    let read_only = volume.mode() == volume::Mode::Ro;
+    let checks_access = !source.starts_with(container.sandbox);
+    Ok(Mount { source: Some(source), target, read_only, checks_access, ..Mount::default() })
+}
+
+/// Returns the content of a volume with a secret, or `None` for other volumes.
+fn secret_content(volume: &v1::Volume) -> Result<Option<SecretContent>, String> {
+    let Some(source) = volume.source.as_ref().filter(|source| source.r#type() == source::Type::Secret) else {
+        return Ok(None);
+    };
+    let value = source.secret.as_ref().and_then(|secret| secret.value.as_ref());
+    let value = value.ok_or("the value of its secret is not available; launch the task again")?;
+    Ok(Some(SecretContent(value.data.to_vec())))
+}
+
+/// Returns the path to mount.
+fn volume_source(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<PathBuf, String> {
+    let Some(source) = &volume.source else {
+        return match (&volume.host_path, &volume.image) {
+            (Some(path), None) if Path::new(path).is_absolute() => host_path(path),
+            (Some(path), None) => sandbox_directory(path, container),
+            _ => Err("it has no source".to_owned()),
+        };
+    };
+    match (source.r#type(), &source.host_path, &source.sandbox_path) {
+        (source::Type::HostPath, Some(source), _) => {
+            let mode = source.mount_propagation.as_ref().map(|propagation| propagation.mode());
+            if mode == Some(v1::mount_propagation::Mode::Bidirectional) {
+                return Err(
+                    "mounts of a container are never visible to the agent; remove 'mount_propagation'"
+                        .to_owned(),
+                );
+            }
+            host_path(&source.path)
+        }
+        (source::Type::SandboxPath, _, Some(source)) => sandbox_directory(&source.path, container),
+        (source::Type::HostPath | source::Type::SandboxPath, ..) => Err("its source has no path".to_owned()),
+        (other, ..) => Err(format!("sources of type {} are not supported", other.as_str_name())),
+    }
+}
+
+fn host_path(path: &str) -> Result<PathBuf, String> {
+    let requested = Path::new(path);
+    if !requested.is_absolute() || requested.components().any(|part| part == Component::ParentDir) {
+        return Err(format!("host path '{path}' must be absolute and must not contain '..'"));
+    }
+    match requested.symlink_metadata() {
+        Ok(_) => Ok(requested.to_owned()),
+        Err(error) => Err(format!("host path '{path}': {error}")),
+    }
+}
+
+/// Returns a directory in the sandbox, which is created for the container's user if it does not exist.
+fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf, String> {
+    if Path::new(path).is_absolute() {
+        return Err(format!("sandbox path '{path}' must be relative"));
+    }
+    let absolute = resolve(path, container.sandbox)?;
+    let below = absolute.strip_prefix(container.sandbox).map_err(|error| error.to_string())?;
+    let owner = container.user().map_err(|error| error.to_string())?;
+    let create = || {
+        let base = nofollow::open_directory(container.sandbox)?;
+        match nofollow::open_below(&base, below, Create::Nothing) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            found => return found.map(drop),
+        }
+        let mut current = base;
+        for part in below.components() {
+            let part = Path::new(part.as_os_str());
+            match nofollow::open_below(&current, part, Create::Nothing) {
+                Ok(next) => current = next,
+                Err(_) => {
+                    current = nofollow::open_below(&current, part, Create::Directories)?;
+                    let directory = File::open(format!("/proc/self/fd/{}/.", current.as_raw_fd()))?;
+                    // The umask of the agent would lock out tasks of a pod that have other users.
+                    directory.set_permissions(std::fs::Permissions::from_mode(0o755))?;
+                    if let Some(owner) = &owner {
+                        owner.chown(&directory)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    };
+    create().map_err(|error: io::Error| format!("'{path}' in the sandbox: {error}"))?;
+    Ok(absolute)
+}
+
+/// Resolves a path of the container: absolute, or relative to its sandbox.
+pub(crate) fn resolve(path: &str, sandbox: &Path) -> Result<PathBuf, String> {
+    let requested = Path::new(path);
+    let plain = |part| matches!(part, Component::Normal(_) | Component::RootDir | Component::CurDir);
+    if path.is_empty() || !requested.components().all(plain) {
+        return Err(format!("'{path}' must be a path without '..'"));
+    }
+    // Collecting the components drops repeated slashes and '.'.
+    Ok(sandbox.join(requested).components().filter(|part| *part != Component::CurDir).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fetched_file_in_the_place_of_a_private_tmp_is_not_changed() {
+        let sandbox = tempfile::tempdir().unwrap();
+        let file = sandbox.path().join(".private/tmp");
+        std::fs::create_dir(sandbox.path().join(".private")).unwrap();
+        std::fs::write(&file, "").unwrap();
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
+        let error = private_tmp(sandbox.path(), &mut LaunchPlan::default()).unwrap_err();
+        assert!(error.to_string().contains("'.private/tmp' in the sandbox is not a directory"), "{error}");
+        assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o7777, 0o600);
+        std::fs::remove_file(&file).unwrap();
+        let mut plan = LaunchPlan::default();
+        private_tmp(sandbox.path(), &mut plan).unwrap();
+        assert!(plan.mounts.len() >= 2 && file.is_dir());
+    }
+}

@@ -1,0 +1,133 @@
+//! Determines the device files that a container needs for its GPUs.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use nix::sys::stat::{major, minor};
+
+use super::device::Device;
+use super::settings::GpuSettings;
+use crate::isolation::error::IsolationError;
+use crate::plan::{DeviceFile, DeviceRule};
+
+/// Major number of `/dev/nvidiaN` and `/dev/nvidiactl`. Source: the driver; registered in the kernel's
+/// `devices.txt`.
+const NVIDIA_MAJOR: u32 = 195;
+/// Minor number of `/dev/nvidiactl`. Source: the driver.
+const CONTROL_MINOR: u32 = 255;
+
+/// Returns the device files for these devices: those of the devices themselves, and the common ones of the
+/// driver. Returns nothing for a container without devices.
+pub(super) fn rules(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<DeviceRule>, IsolationError> {
+    let character = |major, minor| DeviceRule { block: false, major, minor: Some(minor) };
+    let mut rules = Vec::new();
+    if devices.is_empty() {
+        return Ok(rules);
+    }
+    rules.push(character(NVIDIA_MAJOR, CONTROL_MINOR));
+    // If the module is not loaded, it has no number, and no process can use the device file.
+    if let Some(uvm) = major_number(settings, "nvidia-uvm") {
+        rules.extend([character(uvm, 0), character(uvm, 1)]);
+    }
+    for device in devices {
+        rules.push(character(NVIDIA_MAJOR, device.minor));
+        let Some(mig) = &device.mig else { continue };
+        let Some(caps) = major_number(settings, "nvidia-caps") else {
+            return Err(IsolationError(format!(
+                "{device} cannot be used: the kernel has no nvidia-caps devices; load the driver with nvidia-modprobe"
+            )));
+        };
+        let directory = settings.proc.join(format!("driver/nvidia/capabilities/gpu{}/mig", device.minor));
+        let gpu = directory.join(format!("gi{}", mig.gpu_instance));
+        let compute = gpu.join(format!("ci{}", mig.compute_instance));
+        for path in [gpu, compute] {
+            rules.push(character(caps, capability_minor(&path.join("access"), device)?));
+        }
+    }
+    rules.sort_unstable();
+    rules.dedup();
+    Ok(rules)
+}
+
+/// Returns the same device files as [`rules`], with their paths.
+pub(super) fn named(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<DeviceFile>, IsolationError> {
+    let uvm = major_number(settings, "nvidia-uvm");
+    let file = |DeviceRule { block, major, minor }| {
+        let name = match (major, minor?) {
+            (NVIDIA_MAJOR, CONTROL_MINOR) => "nvidiactl".to_owned(),
+            (NVIDIA_MAJOR, minor) => format!("nvidia{minor}"),
+            (_, 0) if Some(major) == uvm => "nvidia-uvm".to_owned(),
+            _ if Some(major) == uvm => "nvidia-uvm-tools".to_owned(),
+            (_, minor) => format!("nvidia-caps/nvidia-cap{minor}"),
+        };
+        Some(DeviceFile { path: Path::new("/dev").join(name), block, major, minor: minor? })
+    };
+    Ok(rules(settings, devices)?.into_iter().filter_map(file).collect())
+}
+
+/// Returns the minor number of the device `/dev/nvidia-caps/nvidia-capN` that permits the use of a MIG
+/// instance.
+fn capability_minor(path: &Path, device: &Device) -> Result<u32, IsolationError> {
+    let failed =
+        |reason: String| IsolationError(format!("{device} cannot be used: {}: {reason}", path.display()));
+    let text = fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
+    let line = text.lines().find_map(|line| line.strip_prefix("DeviceFileMinor:"));
+    line.and_then(|number| number.trim().parse().ok())
+        .ok_or_else(|| failed("it has no line 'DeviceFileMinor'".to_owned()))
+}
+
+/// Returns the major number of a driver, from the kernel's list or from its device file.
+fn major_number(settings: &GpuSettings, name: &str) -> Option<u32> {
+    let listed = fs::read_to_string(settings.proc.join("devices")).unwrap_or_default();
+    let listed_number = listed.lines().take_while(|line| !line.starts_with("Block")).find_map(|line| {
+        let (major_number, own) = line.trim().split_once(' ')?;
+        (own == name).then(|| major_number.parse().ok()).flatten()
+    });
+    listed_number.or_else(|| {
+        let file =
+            fs::metadata(settings.dev.join(name)).ok().filter(|file| file.mode() & 0o170_000 == 0o020_000)?;
+        u32::try_from(major(file.rdev())).ok().filter(|_| minor(file.rdev()) == 0)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::isolation::gpu::device::MigInstance;
+
+    fn shown(settings: &GpuSettings, devices: &[Device]) -> Vec<String> {
+        rules(settings, devices).unwrap().iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn container_can_use_its_own_and_common_device_files() {
+        let temp = tempfile::tempdir().unwrap();
+        let at = |name: &str| temp.path().join(name);
+        let settings = GpuSettings { dev: at("dev"), proc: at("proc"), ..GpuSettings::default() };
+        let whole = |minor| Device { minor, ..Device::default() };
+        assert_eq!(shown(&settings, &[]), [""; 0]);
+        assert_eq!(shown(&settings, &[whole(2), whole(0)]), ["c 195:0 rwm", "c 195:2 rwm", "c 195:255 rwm"]);
+        fs::create_dir_all(at("proc/driver/nvidia/capabilities/gpu1/mig/gi7/ci0")).unwrap();
+        fs::write(
+            at("proc/devices"),
+            "Character devices:\n  1 mem\n508 nvidia-uvm\n237 nvidia-caps\n\nBlock devices:\n  7 loop\n",
+        )
+        .unwrap();
+        assert_eq!(
+            shown(&settings, &[whole(2)]),
+            ["c 195:2 rwm", "c 195:255 rwm", "c 508:0 rwm", "c 508:1 rwm"]
+        );
+        let mig = MigInstance { gpu_uuid: "GPU-1".into(), gpu_instance: 7, compute_instance: 0 };
+        let instance = Device { minor: 1, uuid: "MIG-7".into(), mig: Some(mig), ..Device::default() };
+        let error = rules(&settings, std::slice::from_ref(&instance)).unwrap_err();
+        assert!(error.0.contains("gi7/access: No such file"), "{error}");
+        let mig = at("proc/driver/nvidia/capabilities/gpu1/mig");
+        fs::write(mig.join("gi7/access"), "DeviceFileMinor: 66\nDeviceFileMode: 292\nDeviceFileModify: 1\n")
+            .unwrap();
+        fs::write(mig.join("gi7/ci0/access"), "DeviceFileMinor: 67\n").unwrap();
+        let expected =
+            ["c 195:1 rwm", "c 195:255 rwm", "c 237:66 rwm", "c 237:67 rwm", "c 508:0 rwm", "c 508:1 rwm"];
+        assert_eq!(shown(&settings, &[instance]), expected);
+    }
+}

@@ -1,0 +1,161 @@
+//! Access to the library of NVIDIA's driver (NVML). One thread calls the library; other modules exchange
+//! plain data with it.
+//!
+//! The library is loaded at run time, and any function may be missing in it. Calls can hang if the hardware
+//! does, so callers wait with a timeout.
+
+pub(super) mod events;
+pub(super) mod query;
+mod raw;
+
+use std::ffi::{OsStr, OsString};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::thread;
+use std::time::Duration;
+
+use nvml_wrapper::Nvml;
+
+use super::device::Inventory;
+use crate::plan::GpuUsage;
+
+pub use events::{Event, EventKind};
+pub use query::HealthStatus;
+
+/// Name of the library, unless a flag gives its path.
+const LIBRARY: &str = "libnvidia-ml.so.1";
+/// Timeout for the initialization of the library, which takes seconds per GPU without persistence mode. Not
+/// in Mesos.
+const INIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for a reply. Not in Mesos.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of pending queries. Each caller waits for its reply. Not in Mesos.
+const MAX_PENDING_QUERIES: usize = 64;
+
+/// Reason why the driver is not usable.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DriverError {
+    /// The library does not exist or cannot be initialized. The usual case on a host without GPUs.
+    #[error("{library}: {reason}")]
+    Unavailable { library: String, reason: String },
+    #[error(
+        "NVIDIA's driver did not respond within {} seconds; look for NVRM in the kernel's log", .0.as_secs()
+    )]
+    Timeout(Duration),
+    /// The library returned an error.
+    #[error("NVIDIA's driver: {0}")]
+    Failed(String),
+}
+
+type Query = Box<dyn FnOnce(&Nvml) + Send>;
+
+/// Handle to the driver's library, which can be cloned. The last clone shuts the library down.
+#[derive(Clone)]
+pub struct Driver {
+    queries: SyncSender<Query>,
+    library: Arc<Library>,
+}
+
+/// The loaded library. It stays loaded if it has no function to shut it down.
+struct Library(Option<Nvml>);
+
+impl Library {
+    fn nvml(&self) -> &Nvml {
+        self.0.as_ref().expect("the library is only absent during its drop")
+    }
+}
+
+impl Drop for Library {
+    fn drop(&mut self) {
+        if let Some(nvml) = self.0.take() {
+            // The wrapper would call the function without checking that it exists.
+            match nvml.lib().nvmlShutdown.is_ok() {
+                true => drop(nvml),
+                false => std::mem::forget(nvml),
+            }
+        }
+    }
+}
+
+impl std::fmt::Debug for Driver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Driver")
+    }
+}
+
+impl Driver {
+    /// Loads and initializes the library, from the given path or the system's default.
+    ///
+    /// # Errors
+    /// The library does not exist, or there is no driver.
+    pub fn open(library: Option<&Path>) -> Result<Self, DriverError> {
+        let path: OsString = library.map_or_else(|| OsStr::new(LIBRARY).to_owned(), |path| path.into());
+        let name = path.to_string_lossy().into_owned();
+        let unavailable = |reason: String| DriverError::Unavailable { library: name.clone(), reason };
+        let (reply, replies) = sync_channel(1);
+        let (queries, pending) = sync_channel::<Query>(MAX_PENDING_QUERIES);
+        let thread =
+            thread::Builder::new().name("gpu-driver".into()).spawn(move || run(&path, &reply, &pending));
+        thread.map_err(|error| unavailable(error.to_string()))?;
+        match replies.recv_timeout(INIT_TIMEOUT) {
+            Ok(Ok(library)) => Ok(Self { queries, library }),
+            Ok(Err(reason)) => Err(unavailable(reason)),
+            Err(RecvTimeoutError::Timeout) => Err(DriverError::Timeout(INIT_TIMEOUT)),
+            Err(RecvTimeoutError::Disconnected) => Err(unavailable("its thread has exited".into())),
+        }
+    }
+
+    /// Returns all GPUs.
+    ///
+    /// # Errors
+    /// The driver does not respond, or cannot count its GPUs.
+    pub fn inventory(&self) -> Result<Inventory, DriverError> {
+        self.query(query::inventory)?.map_err(|error| DriverError::Failed(error.to_string()))
+    }
+
+    /// Returns the health of these GPUs, given by their UUIDs, in the same order.
+    ///
+    /// # Errors
+    /// The driver does not respond.
+    pub fn health(&self, gpus: Vec<String>) -> Result<Vec<HealthStatus>, DriverError> {
+        self.query(move |nvml| gpus.iter().map(|uuid| query::health(nvml, uuid)).collect())
+    }
+
+    /// Returns the utilization of these devices, given by their UUIDs. Omits those that do not report it.
+    ///
+    /// # Errors
+    /// The driver does not respond.
+    pub fn usage(&self, devices: Vec<String>) -> Result<Vec<GpuUsage>, DriverError> {
+        self.query(move |nvml| devices.iter().filter_map(|uuid| query::usage(nvml, uuid)).collect())
+    }
+
+    fn query<T: Send + 'static>(
+        &self,
+        run_query: impl FnOnce(&Nvml) -> T + Send + 'static,
+    ) -> Result<T, DriverError> {
+        let (reply, replies) = sync_channel(1);
+        let run_query = Box::new(move |nvml: &Nvml| {
+            // Fails if the caller has stopped waiting.
+            let _ = reply.send(run_query(nvml));
+        });
+        self.queries.try_send(run_query).map_err(|_| DriverError::Timeout(REPLY_TIMEOUT))?;
+        replies.recv_timeout(REPLY_TIMEOUT).map_err(|_| DriverError::Timeout(REPLY_TIMEOUT))
+    }
+}
+
+fn run(path: &OsStr, reply: &SyncSender<Result<Arc<Library>, String>>, pending: &Receiver<Query>) {
+    let library = match Nvml::builder().lib_path(path).init() {
+        Ok(nvml) => Arc::new(Library(Some(nvml))),
+        Err(error) => {
+            let _ = reply.send(Err(error.to_string()));
+            return;
+        }
+    };
+    if reply.send(Ok(library.clone())).is_err() {
+        return;
+    }
+    while let Ok(run_query) = pending.recv() {
+        run_query(library.nvml());
+    }
+}

@@ -1,0 +1,207 @@
+//! Queries of NVIDIA's library. Values that it does not report are absent.
+
+use std::fs;
+
+use nvml_wrapper::enum_wrappers::device::{EccCounter, MemoryError, TemperatureSensor, TopologyLevel};
+use nvml_wrapper::error::NvmlError;
+use nvml_wrapper::{Device as GpuHandle, Nvml};
+
+use super::raw;
+use crate::isolation::gpu::device::{CommonAncestor, Device, Gpu, Inventory, MigInstance, Proximity};
+use crate::plan::GpuUsage;
+
+/// Maximum number of NVLink connections of a GPU. Source: `NVML_NVLINK_MAX_LINKS`.
+const MAX_LINKS: u32 = 18;
+/// Maximum number of GPUs to query. Hosts have up to 16. Not in Mesos.
+const MAX_GPUS: u32 = 256;
+/// Maximum number of MIG instances per GPU to query. GPUs have up to 7. Not in Mesos.
+const MAX_INSTANCES: u32 = 64;
+
+/// Health indicators of a GPU.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HealthStatus {
+    /// Why the GPU cannot be used. Absent if it responds normally.
+    pub problem: Option<String>,
+    /// Number of uncorrected memory errors since the driver was loaded, or the GPU was reset.
+    pub uncorrected_errors: Option<u64>,
+    /// Energy consumption since then.
+    pub energy_millijoules: Option<u64>,
+}
+
+pub(super) fn inventory(nvml: &Nvml) -> Result<Inventory, NvmlError> {
+    let mut all = Inventory { driver: nvml.sys_driver_version().unwrap_or_default(), ..Inventory::default() };
+    let mut handles = Vec::new();
+    for index in 0..nvml.device_count()?.min(MAX_GPUS) {
+        match nvml
+            .device_by_index(index)
+            .and_then(|device| Ok((gpu(&device, index, &mut all.failures)?, device)))
+        {
+            Ok((gpu, device)) => {
+                all.gpus.push(gpu);
+                handles.push(device);
+            }
+            Err(error) => all.failures.push(format!("GPU {index}: {error}")),
+        }
+    }
+    all.proximity = vec![vec![Proximity::default(); handles.len()]; handles.len()];
+    for (a, device) in handles.iter().enumerate() {
+        for b in 0..handles.len() {
+            // Fetched again for each pair, because the wrapper takes ownership of the handle.
+            let other = nvml.device_by_index(all.gpus[b].whole.index);
+            all.proximity[a][b].ancestor = if a == b {
+                CommonAncestor::Board
+            } else {
+                other.map_or(CommonAncestor::Unknown, |other| common_ancestor(device, other))
+            };
+        }
+        // Connections to a switch do not count for the proximity: all GPUs of the switch have the same ones.
+        for link in (0..MAX_LINKS).map(|link| device.link_wrapper_for(link)) {
+            if !link.is_active().unwrap_or_default() {
+                continue;
+            }
+            let peer = link.remote_pci_info().ok();
+            let position = peer.and_then(|peer| {
+                all.gpus.iter().position(|gpu| gpu.whole.pci_bus_id.as_ref() == Some(&peer.bus_id))
+            });
+            if let Some(b) = position {
+                all.proximity[a][b].nvlinks += 1;
+            } else {
+                all.gpus[a].switched = true;
+            }
+        }
+    }
+    Ok(all)
+}
+
+fn common_ancestor(device: &GpuHandle<'_>, other: GpuHandle<'_>) -> CommonAncestor {
+    match device.topology_common_ancestor(other) {
+        Ok(TopologyLevel::Internal) => CommonAncestor::Board,
+        Ok(TopologyLevel::Single) => CommonAncestor::Bridge,
+        Ok(TopologyLevel::Multiple) => CommonAncestor::Bridges,
+        Ok(TopologyLevel::HostBridge) => CommonAncestor::HostBridge,
+        Ok(TopologyLevel::Node) => CommonAncestor::Node,
+        Ok(TopologyLevel::System) => CommonAncestor::System,
+        Err(_) => CommonAncestor::Unknown,
+    }
+}
+
+fn gpu(device: &GpuHandle<'_>, index: u32, failures: &mut Vec<String>) -> Result<Gpu, NvmlError> {
+    let uuid = device.uuid()?;
+    // A GPU that has just fallen off the bus may still report its name, but not its memory.
+    let memory = match device.memory_info() {
+        Err(error @ (NvmlError::GpuLost | NvmlError::ResetRequired)) => return Err(error),
+        result => result.ok(),
+    };
+    let pci_bus_id = device.pci_info().ok().map(|pci| pci.bus_id);
+    let numa_node = device.numa_node_id().ok().or_else(|| numa_node(pci_bus_id.as_deref()?));
+    let whole = Device {
+        minor: device.minor_number().unwrap_or(index),
+        name: name(device),
+        memory_bytes: memory.map(|memory| memory.total),
+        ecc: device.is_ecc_enabled().ok().map(|mode| mode.currently_enabled),
+        uuid,
+        index,
+        pci_bus_id,
+        numa_node,
+        mig: None,
+    };
+    let mig_enabled = device.mig_mode().is_ok_and(|mode| mode.current == 1);
+    Ok(Gpu { instances: mig_enabled.then(|| instances(device, &whole, failures)), whole, switched: false })
+}
+
+fn name(device: &GpuHandle<'_>) -> String {
+    device.name().unwrap_or_else(|_| "unknown model".into())
+}
+
+fn instances(device: &GpuHandle<'_>, whole: &Device, failures: &mut Vec<String>) -> Vec<Device> {
+    let mut found = Vec::new();
+    for position in 0..device.mig_device_count().unwrap_or_default().min(MAX_INSTANCES) {
+        match device.mig_device_by_index(position).and_then(|part| instance(&part, whole)) {
+            Ok(instance) => found.push(instance),
+            // Positions may be unused.
+            Err(NvmlError::NotFound) => {}
+            Err(error) => failures.push(format!("MIG device {position} of GPU {}: {error}", whole.index)),
+        }
+    }
+    found
+}
+
+fn instance(part: &GpuHandle<'_>, whole: &Device) -> Result<Device, NvmlError> {
+    let mig = MigInstance {
+        gpu_uuid: whole.uuid.clone(),
+        gpu_instance: raw::gpu_instance(part)?,
+        compute_instance: raw::compute_instance(part)?,
+    };
+    Ok(Device {
+        uuid: part.uuid()?,
+        name: name(part),
+        memory_bytes: part.memory_info().ok().map(|memory| memory.total),
+        mig: Some(mig),
+        ..whole.clone()
+    })
+}
+
+/// Returns the NUMA node that the kernel reports. The library only does so on a few hosts.
+fn numa_node(pci_bus_id: &str) -> Option<u32> {
+    // The library writes the PCI domain with eight digits, the kernel with four.
+    let (domain, rest) = pci_bus_id.split_once(':')?;
+    let domain = u32::from_str_radix(domain, 16).ok()?;
+    let path = format!("/sys/bus/pci/devices/{domain:04x}:{}/numa_node", rest.to_ascii_lowercase());
+    fs::read_to_string(path).ok()?.trim().parse().ok()
+}
+
+pub(super) fn health(nvml: &Nvml, uuid: &str) -> HealthStatus {
+    let of = |device: &GpuHandle<'_>| match device.memory_info() {
+        Err(
+            error @ (NvmlError::GpuLost
+            | NvmlError::ResetRequired
+            | NvmlError::InvalidArg
+            | NvmlError::NotFound
+            | NvmlError::IrqIssue
+            | NvmlError::Unknown),
+        ) => HealthStatus { problem: Some(error.to_string()), ..HealthStatus::default() },
+        // A value that the GPU does not support is not a problem.
+        _ => HealthStatus {
+            problem: None,
+            uncorrected_errors: device.total_ecc_errors(MemoryError::Uncorrected, EccCounter::Volatile).ok(),
+            energy_millijoules: device.total_energy_consumption().ok(),
+        },
+    };
+    match find(nvml, uuid) {
+        Ok(device) => of(&device),
+        Err(error) => HealthStatus { problem: Some(error.to_string()), ..HealthStatus::default() },
+    }
+}
+
+pub(super) fn usage(nvml: &Nvml, uuid: &str) -> Option<GpuUsage> {
+    let device = find(nvml, uuid).ok()?;
+    let memory = device.memory_info().ok();
+    Some(GpuUsage {
+        uuid: uuid.to_owned(),
+        name: device.name().ok(),
+        utilization_percent: device.utilization_rates().ok().map(|rates| rates.gpu),
+        memory_used_bytes: memory.as_ref().map(|memory| memory.used),
+        memory_total_bytes: memory.as_ref().map(|memory| memory.total),
+        temperature_celsius: device.temperature(TemperatureSensor::Gpu).ok(),
+        power_milliwatts: device.power_usage().ok(),
+    })
+}
+
+/// Finds the device with this UUID, which may be a MIG instance. Handles are not cached, because a reset
+/// invalidates them.
+fn find<'nvml>(nvml: &'nvml Nvml, uuid: &str) -> Result<GpuHandle<'nvml>, NvmlError> {
+    match nvml.device_by_uuid(uuid) {
+        Err(NvmlError::FailedToLoadSymbol(_) | NvmlError::NotSupported) => {
+            let mut last = NvmlError::NotFound;
+            for index in 0..nvml.device_count()?.min(MAX_GPUS) {
+                match nvml.device_by_index(index).and_then(|device| Ok((device.uuid()?, device))) {
+                    Ok((own, device)) if own == uuid => return Ok(device),
+                    Ok(_) => {}
+                    Err(error) => last = error,
+                }
+            }
+            Err(last)
+        }
+        found => found,
+    }
+}

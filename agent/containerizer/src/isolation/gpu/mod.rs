@@ -1,0 +1,38 @@
+//! `gpu/nvidia`: gives each container exclusive GPUs, monitors their health, and offers only healthy ones.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`device`] | GPUs and MIG instances as plain data |
+//! | [`driver`] | access to the library of NVIDIA's driver (NVML) |
+//! | [`settings`], `recovery` | the GPUs of the agent, including those that went missing since its previous run |
+//! | `pool`, `selection` | owners of the devices; selection of devices that are close to each other |
+//! | `device_files` | device files that a container needs for its GPUs |
+//! | `attributes` | agent attributes that describe the devices |
+//! | `isolator` | the isolator itself |
+//! | `health`, `monitor` | detection of unhealthy GPUs, and the reaction to them |
+//!
+//! A container without GPUs cannot see any: `NVIDIA_VISIBLE_DEVICES` is `void`, `CUDA_VISIBLE_DEVICES` is
+//! empty, and `cgroups/devices` denies access to the device files. The environment of an executor lists the
+//! GPUs with which its container started, but access to the device files follows the resources of its tasks.
+//! Containers use the driver's libraries of the host, like all its files. A container with its own root file
+//! system would need them mounted (`LaunchPlan::mounts`).
+
+mod attributes;
+pub mod device;
+mod device_files;
+pub mod driver;
+mod health;
+mod injection;
+pub(super) mod isolator;
+mod monitor;
+mod pool;
+mod recovery;
+mod selection;
+pub mod settings;
+
+pub use device::{Device, Devices, Inventory};
+pub use driver::{Driver, DriverError};
+pub use settings::{GpuError, GpuSettings};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,165 @@
+//! The interface of an isolator, and the containers that it receives.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use protocol::wire::v1::{ContainerInfo, ContainerStatus};
+use protocol::{ContainerId, Resources};
+use serde_json::Value;
+use tokio::sync::mpsc;
+
+use super::devices::DeviceAccess;
+use super::error::IsolationError;
+use super::settings::IsolationSettings;
+use crate::host::account::{Account, AccountError};
+use crate::host::volumes;
+use crate::plan::{ContainerSpec, LaunchPlan, Limitation, Usage};
+
+/// A container that is about to start.
+#[derive(Clone, Copy, Debug)]
+pub struct NewContainer<'a> {
+    pub spec: &'a ContainerSpec,
+    /// Absolute path of the sandbox, which exists.
+    pub sandbox: &'a Path,
+}
+
+impl NewContainer<'_> {
+    /// Returns the framework's `ContainerInfo`, or an empty one.
+    pub fn info(&self) -> ContainerInfo {
+        self.spec.container.as_ref().map(protocol::Carried::read).unwrap_or_default()
+    }
+
+    /// Whether an image is the root file system of the container.
+    pub fn has_image(&self) -> bool {
+        protocol::container::image_name(&self.info()).is_some()
+    }
+
+    /// Returns the user of the container. Absent if that is the agent's own.
+    pub(crate) fn user(&self) -> Result<Option<Account>, AccountError> {
+        self.spec.user.as_deref().map_or(Ok(None), Account::find)
+    }
+
+    /// Returns whether a path in the sandbox lies in one of its persistent volumes.
+    pub(super) fn has_volume_at(&self, path: &str) -> bool {
+        let path = self.sandbox.join(path);
+        volumes::volume_paths(&self.spec.resources).any(|own| path.starts_with(self.sandbox.join(own)))
+    }
+
+    /// Returns whether this is the container of a default executor, and a volume among its resources belongs to a task.
+    pub(super) fn holds_for_task(&self, volume: &protocol::resources::PersistentVolume) -> bool {
+        let executor = &self.spec.executor;
+        executor.is_default() && executor.resources.iter().all(|one| one.volume() != Some(volume))
+    }
+
+    /// Returns whether only its task gets a volume that a default executor holds: an absolute path may exist only in the task's
+    /// image, and the executor may have a volume of its own at the same path.
+    pub(super) fn leaves_to_task(&self, volume: &protocol::resources::PersistentVolume) -> bool {
+        let path = Path::new(&volume.container_path);
+        let is_taken = || volumes::volume_paths(&self.spec.executor.resources).any(|own| own == path);
+        self.holds_for_task(volume) && (path.is_absolute() || is_taken())
+    }
+
+    /// Whether the container runs as another user than the agent. Such a user must not gain privileges by what the
+    /// framework requests.
+    pub fn has_ordinary_user(&self) -> bool {
+        // An unknown user is reported when the container starts.
+        !matches!(self.user(), Ok(None))
+    }
+}
+
+/// A container that a previous agent process has started.
+#[derive(Clone, Copy, Debug)]
+pub struct RecoveredContainer<'a> {
+    pub container_id: &'a ContainerId,
+    /// Process ID of the main process.
+    pub pid: u32,
+    /// Absolute path of the sandbox.
+    pub sandbox: &'a Path,
+    /// Latest resources of the container.
+    pub resources: &'a Resources,
+    /// Value that [`Isolator::prepare`] returned, or `Null` if this isolator did not prepare the container.
+    pub state: &'a Value,
+}
+
+/// Isolates containers in one respect.
+pub trait Isolator: Send + Sync + 'static {
+    /// Returns the name in `--isolation`.
+    fn name(&self) -> &'static str;
+
+    /// Prepares the launch of a container and adds steps to the launcher's plan. The returned value is stored
+    /// and passed to [`Isolator::recover`] after a restart of the agent; it need not survive a reboot.
+    ///
+    /// # Errors
+    /// The container does not start. [`Isolator::cleanup`] follows.
+    fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError>;
+
+    /// Runs when the main process exists but has not received its launch specification yet.
+    ///
+    /// # Errors
+    /// The container is killed.
+    fn started(&self, container_id: &ContainerId, pid: u32) -> Result<(), IsolationError> {
+        let _ = (container_id, pid);
+        Ok(())
+    }
+
+    /// Restores the state of a container that a previous agent process has prepared.
+    ///
+    /// # Errors
+    /// The container can no longer be isolated. It is killed.
+    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError>;
+
+    /// Changes the resources of a running container.
+    ///
+    /// # Errors
+    /// The resources cannot be provided. The container is killed.
+    fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
+        let _ = (container_id, resources);
+        Ok(())
+    }
+
+    /// Returns the limit that a container has exceeded, if that is why it has terminated.
+    fn limitation(&self, container_id: &ContainerId) -> Option<Limitation> {
+        let _ = container_id;
+        None
+    }
+
+    /// Adds the statistics that this isolator has.
+    fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
+        let _ = (container_id, usage);
+    }
+
+    /// Adds what this isolator knows to the status of a container.
+    fn status(&self, container_id: &ContainerId, status: &mut ContainerStatus) {
+        let _ = (container_id, status);
+    }
+
+    /// Removes everything that this isolator has created for a container whose processes have all exited.
+    /// Must accept containers that it does not know, has prepared only partially, or has not recovered after
+    /// a restart of the agent.
+    ///
+    /// # Errors
+    /// Something could not be removed. The error is logged and reported.
+    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError>;
+}
+
+/// Paths, settings and channels that isolators are created with.
+#[derive(Clone, Debug)]
+pub struct IsolatorContext {
+    /// `--work_dir`, as an absolute path.
+    pub work_dir: PathBuf,
+    /// `--runtime_dir`, absolute, exists. For state that need not survive a reboot.
+    pub runtime_dir: PathBuf,
+    /// Name of the agent's own cgroup, relative to the mount point of each hierarchy: `<--cgroups_root>/<hash
+    /// of the work directory>`. A container's cgroup is a child with the container's ID as its name.
+    pub cgroup: String,
+    /// The cgroup v2 directory in which the launcher creates one cgroup per container, by which it kills the
+    /// container's processes. Absent if the launcher does not use cgroups.
+    pub process_cgroups: Option<PathBuf>,
+    /// Lets isolators grant device files to containers; `cgroups/devices` enforces it.
+    pub devices: DeviceAccess,
+    pub settings: Arc<IsolationSettings>,
+    /// Receives the limits that running containers exceed. The containerizer kills them.
+    pub limitations: mpsc::Sender<(ContainerId, Limitation)>,
+    /// Receives the total resources of the host whenever they change.
+    pub total_resources: mpsc::Sender<Resources>,
+}

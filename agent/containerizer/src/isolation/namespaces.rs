@@ -1,0 +1,140 @@
+//! `namespaces/pid` and `namespaces/ipc`: hide the processes and shared memory of other containers and of the
+//! host.
+
+use std::io;
+use std::sync::Arc;
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use protocol::ContainerId;
+use protocol::wire::v1::linux_info::IpcMode;
+use serde_json::Value;
+
+use super::error::IsolationError;
+use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::host::os;
+use crate::plan::{LaunchPlan, Mount};
+
+pub use super::settings::NamespaceSettings;
+
+/// Directory of POSIX shared memory.
+const SHARED_MEMORY: &str = "/dev/shm";
+
+fn only_root<T: Isolator>(isolator: T) -> Result<Arc<dyn Isolator>, String> {
+    match os::is_root() {
+        true => Ok(Arc::new(isolator)),
+        false => Err("the agent must be root to create namespaces".to_owned()),
+    }
+}
+
+/// `namespaces/pid`: gives each container a PID namespace with its own `/proc`. Its main process has ID 1,
+/// and the kernel kills all others when it exits.
+pub struct PidNamespace(NamespaceSettings);
+
+impl PidNamespace {
+    /// Creates the isolator.
+    ///
+    /// # Errors
+    /// The agent is not root.
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+        only_root(Self(context.settings.namespaces))
+    }
+}
+
+impl Isolator for PidNamespace {
+    fn name(&self) -> &'static str {
+        "namespaces/pid"
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        let linux_info = container.info().linux_info.unwrap_or_default();
+        let shares = linux_info.share_pid_namespace == Some(true);
+        if shares && self.0.no_shared_pid {
+            return Err(IsolationError(
+                "the container requests the agent's PID namespace, which \
+                  --disallow_sharing_agent_pid_namespace forbids"
+                    .to_owned(),
+            ));
+        }
+        plan.namespaces.pid = !shares;
+        Ok(Value::Null)
+    }
+
+    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        Ok(())
+    }
+
+    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
+        Ok(())
+    }
+}
+
+/// `namespaces/ipc`: gives each container its own System V IPC objects, POSIX message queues and `/dev/shm`. The
+/// kernel removes them with the last process of the container. Without the isolator, they stay until the host
+/// reboots.
+pub struct IpcNamespace(NamespaceSettings);
+
+impl IpcNamespace {
+    /// Creates the isolator.
+    ///
+    /// # Errors
+    /// The agent is not root, or may not create namespaces, for example because it runs in a container itself.
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+        let isolator = only_root(Self(context.settings.namespaces))?;
+        // The namespaces end with the thread that creates them.
+        let thread = std::thread::Builder::new().name("ipc-probe".to_owned()).spawn(try_private_memory);
+        let tried =
+            thread.and_then(|thread| thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into())));
+        tried.map_err(|error| format!("cannot give containers their own {SHARED_MEMORY}: {error}"))?;
+        Ok(isolator)
+    }
+}
+
+/// Creates the namespaces and the mount of a container for the calling thread.
+fn try_private_memory() -> io::Result<()> {
+    let nothing = None::<&str>;
+    unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC)?;
+    mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)?;
+    Ok(mount(Some("shm"), SHARED_MEMORY, Some("tmpfs"), MsFlags::empty(), nothing)?)
+}
+
+impl Isolator for IpcNamespace {
+    fn name(&self) -> &'static str {
+        "namespaces/ipc"
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        let linux_info = container.info().linux_info.unwrap_or_default();
+        if linux_info.ipc_mode() == IpcMode::ShareParent {
+            let rejected = |reason: &str| {
+                Err(IsolationError(format!("the container requests the agent's IPC namespace: {reason}")))
+            };
+            if self.0.no_shared_ipc {
+                return rejected("--disallow_sharing_agent_ipc_namespace forbids that");
+            }
+            if linux_info.shm_size.is_some() {
+                return rejected("'shm_size' requires a container with its own /dev/shm (ipc_mode PRIVATE)");
+            }
+            return Ok(Value::Null);
+        }
+        plan.namespaces.ipc = true;
+        let size = linux_info.shm_size.map(|megabytes| u64::from(megabytes) << 20).or(self.0.shm_bytes);
+        let size = size.map(|bytes| format!(",size={bytes}")).unwrap_or_default();
+        plan.mounts.push(Mount {
+            source: Some("shm".into()),
+            target: SHARED_MEMORY.into(),
+            kind: Some("tmpfs".to_owned()),
+            options: format!("nosuid,nodev,mode=1777{size}"),
+            ..Mount::default()
+        });
+        Ok(Value::Null)
+    }
+
+    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        Ok(())
+    }
+
+    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! Volumes in the sandbox of a parent container, through which the tasks of a pod share files.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Component, Path, PathBuf};
+
+use protocol::wire::v1::Volume;
+use protocol::wire::v1::volume::source::sandbox_path;
+
+use super::isolator::NewContainer;
+use super::links::{find_link, is_single_name};
+use crate::host::nofollow::{self, Create};
+use crate::host::sandbox_mounts::CONTAINERS;
+
+/// Returns the path that a volume names in the sandbox of the parent, or `None` for other volumes.
+pub(super) fn requested(volume: &Volume) -> Option<&str> {
+    let source = volume.source.as_ref()?.sandbox_path.as_ref()?;
+    (source.r#type() == sandbox_path::Type::Parent).then_some(&source.path)
+}
+
+fn parent_sandbox<'a>(container: &NewContainer<'a>) -> Option<&'a Path> {
+    container.sandbox.ancestors().nth(2).filter(|_| container.spec.container_id.parent().is_some())
+}
+
+/// Returns the sandbox of the parent and the path in it. Creates a directory there if the path does not exist.
+pub(super) fn prepare(path: &str, container: &NewContainer<'_>) -> Result<(PathBuf, PathBuf), String> {
+    let sandbox = parent_sandbox(container)
+        .ok_or("paths in the parent's sandbox are only supported for nested containers")?;
+    let below: PathBuf = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
+    if below.as_os_str().is_empty() || below.starts_with(CONTAINERS) {
+        return Err("the path must be below the parent's sandbox, and not in 'containers'".to_owned());
+    }
+    let create = |below: &Path, mode| {
+        let base = nofollow::open_directory(sandbox)?;
+        match nofollow::open_below(&base, below, Create::Nothing) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            found => return found.map(drop),
+        }
+        let directory = nofollow::open_below(&base, below, Create::Directories)?;
+        // The tasks of a pod may have different users. The trailing dot fails if a task has put a file there.
+        fs::set_permissions(
+            format!("/proc/self/fd/{}/.", directory.as_raw_fd()),
+            Permissions::from_mode(mode),
+        )
+    };
+    // The tasks of a pod start at the same time.
+    static CREATING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let _exclusive = libactor::sync::lock(&CREATING);
+    let mut parts = below.ancestors().collect::<Vec<_>>().into_iter().rev().skip(1);
+    parts
+        .try_for_each(|part| create(part, if part == below { 0o777 } else { 0o755 }))
+        .map_err(|error| format!("'{path}' in the parent's sandbox: {error}"))?;
+    Ok((sandbox.to_owned(), sandbox.join(below)))
+}
+
+/// Whether a symbolic link can take the place of a volume, on an agent that cannot mount.
+pub(super) fn can_link(volume: &Volume) -> bool {
+    requested(volume).is_some()
+        && is_single_name(Path::new(&volume.container_path))
+        && volume.mode() == protocol::wire::v1::volume::Mode::Rw
+}
+
+/// Links the volumes of a container that nothing mounts.
+pub(super) fn link_all(container: &NewContainer<'_>) -> Result<(), String> {
+    for volume in container.info().volumes.iter().filter(|volume| can_link(volume)) {
+        let path = requested(volume).unwrap_or_default();
+        // The volumes of the parent are links too. Only the task follows them, with its own rights.
+        let source = match parent_sandbox(container).and_then(|sandbox| find_link(sandbox, Path::new(path))) {
+            // The link of the parent may lead to the volume of another task with the same path.
+            _ if container.has_volume_at(path) => container.sandbox.join(path),
+            Some(link) => link,
+            None => prepare(path, container)?.1,
+        };
+        let link = container.sandbox.join(&volume.container_path);
+        if link != source && !fs::read_link(&link).is_ok_and(|target| target == source) {
+            let linked = std::os::unix::fs::symlink(source, link);
+            linked.map_err(|error| format!("cannot link the volume '{}': {error}", volume.container_path))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! Isolators, hooks and loggers that are programs. docs/plugins.md describes their events.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use libactor::sync::lock;
+use protocol::{ContainerId, Resources};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::error::IsolationError;
+use super::isolator::{Isolator, NewContainer, RecoveredContainer};
+use crate::host::extension::{Plugin, RunningPlugin};
+use crate::plan::LaunchPlan;
+
+pub use super::settings::{PluginKind, PluginSettings};
+
+/// Time in which a logger can deliver the last output of a container.
+const LOGGER_GRACE: Duration = Duration::from_secs(10);
+
+impl PluginSettings {
+    /// Adds a program after the others.
+    ///
+    /// # Errors
+    /// See [`Plugin::find`].
+    pub fn add(&mut self, kind: PluginKind, path: &str) -> Result<(), String> {
+        self.0.push((path.to_owned().leak(), kind, Plugin::find(path)?));
+        Ok(())
+    }
+
+    pub(super) fn isolators(&self) -> impl Iterator<Item = Arc<dyn Isolator>> {
+        self.0.iter().cloned().map(|(name, kind, plugin)| -> Arc<dyn Isolator> {
+            match kind {
+                PluginKind::Logger => Arc::new(LoggerProgram { name, plugin, running: Mutex::default() }),
+                _ => Arc::new(IsolatorProgram { name, kind, plugin }),
+            }
+        })
+    }
+}
+
+/// The output of the event `prepare`.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Preparation {
+    environment: BTreeMap<String, String>,
+    state: Value,
+}
+
+fn amounts(resources: &Resources) -> Value {
+    json!({"cpus": resources.cpus().as_f64(), "mem": resources.mem().as_f64(), "all": resources.to_string()})
+}
+
+fn description(NewContainer { spec, sandbox, .. }: &NewContainer<'_>) -> Value {
+    let labels: BTreeMap<_, _> =
+        spec.executor.labels.iter().map(|label| (&label.key, &label.value)).collect();
+    json!({
+        "container_id": spec.container_id,
+        "framework_id": spec.framework_id,
+        "executor_id": spec.executor.executor_id,
+        "user": spec.user,
+        "labels": labels,
+        "sandbox": sandbox.to_string_lossy(),
+        "resources": amounts(&spec.resources),
+    })
+}
+
+struct IsolatorProgram {
+    name: &'static str,
+    kind: PluginKind,
+    plugin: Plugin,
+}
+
+impl IsolatorProgram {
+    fn judge<T: Default>(&self, result: Result<T, String>) -> Result<T, IsolationError> {
+        match result {
+            Err(error) if self.kind == PluginKind::Hook => {
+                tracing::warn!(error, "hook failed");
+                Ok(T::default())
+            }
+            result => result.map_err(IsolationError),
+        }
+    }
+
+    fn notify(&self, event: &str, input: &Value) -> Result<(), IsolationError> {
+        self.judge(self.plugin.call(event, input).map(drop))
+    }
+}
+
+impl Isolator for IsolatorProgram {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        let read =
+            |output| serde_json::from_value(output).map_err(|error| self.plugin.failure("prepare", &error));
+        let output: Option<Preparation> =
+            self.judge(self.plugin.call("prepare", &description(container)).and_then(read))?;
+        let Preparation { environment, state } = output.unwrap_or_default();
+        plan.environment.extend(environment);
+        Ok(state)
+    }
+
+    fn started(&self, container_id: &ContainerId, pid: u32) -> Result<(), IsolationError> {
+        self.notify("isolate", &json!({"container_id": container_id, "pid": pid}))
+    }
+
+    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        let RecoveredContainer { container_id, pid, state, .. } = container;
+        self.notify("recover", &json!({"container_id": container_id, "pid": pid, "state": state}))
+    }
+
+    fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
+        self.notify("update", &json!({"container_id": container_id, "resources": amounts(resources)}))
+    }
+
+    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
+        self.notify("cleanup", &json!({"container_id": container_id}))
+    }
+}
+
+/// A logger reads the files in the sandbox, so that no container ever waits for it.
+struct LoggerProgram {
+    name: &'static str,
+    plugin: Plugin,
+    running: Mutex<BTreeMap<ContainerId, RunningPlugin>>,
+}
+
+impl LoggerProgram {
+    fn start(&self, event: &str, container_id: &ContainerId, input: &Value) {
+        match self.plugin.start(event, input) {
+            Ok(running) => drop(lock(&self.running).insert(container_id.clone(), running)),
+            Err(error) => tracing::warn!(%container_id, %error, "cannot start the container logger"),
+        }
+    }
+}
+
+impl Isolator for LoggerProgram {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, _: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        let input = description(container);
+        self.start("follow", &container.spec.container_id, &input);
+        Ok(input)
+    }
+
+    fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        if !container.state.is_null() {
+            self.start("resume", container.container_id, container.state);
+        }
+        Ok(())
+    }
+
+    fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
+        let running = lock(&self.running).remove(container_id);
+        if let Some(Err(error)) = running.map(|running| running.finish(LOGGER_GRACE)) {
+            tracing::warn!(%container_id, %error, "container logger failed");
+        }
+        Ok(())
+    }
+}

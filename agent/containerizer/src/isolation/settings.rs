@@ -1,0 +1,156 @@
+//! Settings of the isolators.
+
+use std::time::Duration;
+
+use protocol::Ranges;
+
+use super::capability_set::CapabilitySet;
+use super::gpu;
+use super::isolator::Isolator;
+use crate::host::extension::Plugin;
+use crate::plan::DeviceRule;
+
+/// Settings of all isolators. The defaults are those of the flags.
+#[derive(Clone, Debug, Default)]
+pub struct IsolationSettings {
+    pub gpu: gpu::GpuSettings,
+    pub cgroups: CgroupSettings,
+    pub namespaces: NamespaceSettings,
+    pub filesystem: FilesystemSettings,
+    pub capabilities: CapabilitySettings,
+    pub plugins: PluginSettings,
+    pub disk: DiskSettings,
+    pub ports: PortsSettings,
+}
+
+/// I/O limits of a container for one block device. Absent values are unlimited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IoLimit {
+    /// Major and minor number.
+    pub device: (u32, u32),
+    pub read_bytes_per_sec: Option<u64>,
+    pub write_bytes_per_sec: Option<u64>,
+    pub reads_per_sec: Option<u64>,
+    pub writes_per_sec: Option<u64>,
+}
+
+/// Default of `--cgroups_pids_limit`: an eighth of the process IDs that the kernel has by default. Not in
+/// Mesos.
+pub const DEFAULT_PIDS_LIMIT: u64 = 4096;
+
+/// Settings of the cgroup isolators.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CgroupSettings {
+    /// `--cgroups_enable_cfs`: whether `cpus` is a hard limit (CFS quota) as well as a share.
+    pub enable_cfs: bool,
+    /// `--revocable_cpu_low_priority`: whether containers with revocable CPUs get a very small share.
+    pub revocable_low_priority: bool,
+    /// `--cgroups_limit_swap`: whether swapped-out memory counts toward the memory limit.
+    pub limit_swap: bool,
+    /// `--cgroups_pids_limit`: maximum number of processes and threads of a container.
+    pub pids_limit: Option<u64>,
+    /// `--allowed_devices`: device files that every container can use, in addition to those that every
+    /// process needs.
+    pub allowed_devices: Vec<DeviceRule>,
+    /// `--cgroups_blkio_limits`: I/O limits of every container.
+    pub io_limits: Vec<IoLimit>,
+    /// `--cgroups_cpuset_cpus`: the CPUs that containers can use, such as `2-7`. Absent for all CPUs.
+    pub cpus: Option<String>,
+    /// `--cgroups_cpuset_pin`: whether a container with a whole number of CPUs gets exclusive ones.
+    pub pin: bool,
+}
+
+impl Default for CgroupSettings {
+    fn default() -> Self {
+        Self {
+            enable_cfs: false,
+            revocable_low_priority: true,
+            limit_swap: false,
+            pids_limit: Some(DEFAULT_PIDS_LIMIT),
+            allowed_devices: Vec::new(),
+            io_limits: Vec::new(),
+            cpus: None,
+            pin: false,
+        }
+    }
+}
+
+/// Settings of [`PidNamespace`] and [`IpcNamespace`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NamespaceSettings {
+    /// `--disallow_sharing_agent_pid_namespace`: rejects containers that request the agent's PID namespace.
+    pub no_shared_pid: bool,
+    /// `--disallow_sharing_agent_ipc_namespace`: rejects containers that request the agent's IPC namespace.
+    pub no_shared_ipc: bool,
+    /// `--default_container_shm_size`, in bytes. Absent for the kernel's default.
+    pub shm_bytes: Option<u64>,
+}
+
+/// Settings of the [`FilesystemIsolator`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FilesystemSettings {
+    /// `--private_tmp`: whether each container gets its own `/tmp` and `/var/tmp`, in its sandbox.
+    pub private_tmp: bool,
+    /// `--no-follow_host_path_links`: whether a path of the host must not contain symbolic links.
+    pub rejects_links: bool,
+}
+
+/// Settings of the [`CapabilitiesIsolator`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CapabilitySettings {
+    /// `--effective_capabilities`: default for containers that request none.
+    pub effective: Option<CapabilitySet>,
+    /// `--bounding_capabilities`: maximum for all containers.
+    pub bounding: Option<CapabilitySet>,
+}
+
+/// Settings of the [`DiskIsolator`].
+#[derive(Clone, Copy, Debug)]
+pub struct DiskSettings {
+    /// `--container_disk_watch_interval`: time between two scans of all sandboxes.
+    pub interval: Duration,
+    /// `--enforce_container_disk_quota`: whether to kill containers that exceed their `disk`.
+    pub enforce: bool,
+}
+
+impl Default for DiskSettings {
+    fn default() -> Self {
+        Self { interval: Duration::from_secs(15), enforce: false }
+    }
+}
+
+/// Settings of the [`PortsIsolator`].
+#[derive(Clone, Debug)]
+pub struct PortsSettings {
+    /// `--container_ports_watch_interval`: time between two scans of all containers.
+    pub interval: Duration,
+    /// `--enforce_container_ports`: whether to kill containers that listen on other ports.
+    pub enforce: bool,
+    /// `--container_ports_isolated_range`: the only ports to check. Absent for all.
+    pub isolated: Option<Ranges>,
+    /// `--check_agent_port_range_only`: whether to check only ports that the agent offers.
+    pub offered_only: bool,
+    /// The ports that the agent offers.
+    pub offered: Ranges,
+}
+
+impl Default for PortsSettings {
+    fn default() -> Self {
+        let interval = Duration::from_secs(30);
+        Self { interval, enforce: false, isolated: None, offered_only: false, offered: Ranges::default() }
+    }
+}
+
+/// The programs that take part in the life of each container.
+#[derive(Clone, Debug, Default)]
+pub struct PluginSettings(pub(super) Vec<(&'static str, PluginKind, Plugin)>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PluginKind {
+    /// A failure ends the container.
+    Isolator,
+    /// A failure is only logged.
+    Hook,
+    /// Runs as long as the container.
+    Logger,
+}

@@ -1,0 +1,228 @@
+//! Sets up the main process of a container until it becomes the executor.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command as Process;
+
+use libactor::pipe;
+use nix::fcntl::{OFlag, ResolveFlag, openat};
+use nix::sys::stat::Mode;
+use nix::unistd::fchdir;
+use protocol::Command;
+use serde::de::DeserializeOwned;
+
+use super::confinement::{OpenConfinement, enter_network};
+use super::error::LaunchError;
+use super::init::Init;
+use super::monitor::Surroundings;
+use super::{credentials, mounts, root};
+use crate::host::account::Account;
+use crate::host::files::with_executor_socket;
+use crate::host::{nofollow, os, syscalls};
+use crate::plan::LaunchSpec;
+
+/// Maximum size of a launch specification, in bytes. Larger than the arguments and environment that the
+/// kernel accepts. Not in Mesos.
+const MAX_SPEC_BYTES: u32 = 16 << 20;
+
+/// The last step of the launch.
+pub(super) enum NextStep {
+    /// Continue as the command executor.
+    CommandExecutor {
+        environment: Vec<(String, String)>,
+        /// Whether the command executor keeps the socket to the agent.
+        pipe: bool,
+        listener: Option<UnixListener>,
+    },
+    /// Execute the command of a custom executor.
+    Execute { command: Command, environment: Vec<(String, String)> },
+}
+
+/// A container with its mounts and output streams, in a process that still has the agent's privileges.
+pub(super) struct PreparedContainer {
+    spec: LaunchSpec,
+    /// The user of the executor, if that is not the agent's own.
+    user: Option<Account>,
+    confinement: OpenConfinement,
+    listener: Option<UnixListener>,
+    /// Opened before a mount could hide it.
+    pub(super) agent_directory: Option<OwnedFd>,
+}
+
+/// Performs all steps of the launch that need the agent's privileges.
+pub(super) fn prepare(
+    stream: &mut UnixStream,
+    null: File,
+    surroundings: io::Result<Surroundings>,
+) -> Result<PreparedContainer, LaunchError> {
+    let spec: LaunchSpec = read_spec(stream)?;
+    let surroundings = surroundings.map_err(LaunchError::Parent)?;
+    let agent_directory = spec
+        .agent_directory
+        .as_deref()
+        .map(nofollow::open_directory)
+        .transpose()
+        .map_err(LaunchError::Input)?;
+    os::new_session().map_err(LaunchError::Session)?;
+    // Fails if the kernel has no keyrings, or the user too many. Then there is nothing to protect, or no more room.
+    let _ = syscalls::new_session_keyring();
+    join_cgroups(&spec.plan.cgroups)?;
+    if spec.plan.oom_score_adjustment != 0 {
+        std::fs::write("/proc/self/oom_score_adj", spec.plan.oom_score_adjustment.to_string())
+            .map_err(LaunchError::OomScore)?;
+    }
+    // Looked up now, because a mount may hide `/etc/passwd`.
+    let user = spec.user.as_deref().map(credentials::find_user).transpose()?.flatten();
+    let confinement = OpenConfinement::open(&spec.plan).map_err(LaunchError::Confinement)?;
+    let listen = |directory| with_executor_socket(directory, UnixListener::bind);
+    let listener = spec.plan.listener.as_deref().map(listen).transpose().map_err(LaunchError::Listen)?;
+    enter_network(&spec.plan).map_err(LaunchError::Confinement)?;
+    let image_user =
+        spec.plan.confinement.user.as_ref().map(|user| Account::from_numbers(user, spec.first_id));
+    let owner = image_user.as_ref().or(user.as_ref()).map(|user| user.ids().0.as_raw());
+    if surroundings.has_streams {
+        own_streams(owner).map_err(LaunchError::Streams)?;
+    }
+    if let Some(pipes) = &surroundings.pipes {
+        pipes.give_to(owner).map_err(LaunchError::Streams)?;
+        os::replace_streams(&null, &pipes.stdout, &pipes.stderr).map_err(LaunchError::Streams)?;
+    }
+    // The task chooses its mounts, so root uses the path of the sandbox only before them.
+    let at_sandbox = |source| LaunchError::Sandbox { path: spec.sandbox.clone(), source };
+    let sandbox = nofollow::open_real_directory(&spec.sandbox).map_err(at_sandbox)?;
+    if let Some(directory) = &spec.session_directory {
+        enter_parent(&surroundings, directory, &sandbox, image_user.as_ref()).map_err(LaunchError::Parent)?;
+    } else {
+        mounts::mount_all(&spec.plan, &spec.sandbox, user.as_ref(), &surroundings)?;
+        enter_sandbox(&spec.sandbox, &sandbox).map_err(at_sandbox)?;
+        root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement, &surroundings)
+            .map_err(LaunchError::Confinement)?;
+    }
+    if let Some(pipes) = &surroundings.pipes {
+        pipes.show_in_proc().map_err(LaunchError::Streams)?;
+    }
+    Ok(PreparedContainer { spec, user, confinement, listener, agent_directory })
+}
+
+pub(super) fn join_cgroups(cgroups: &[PathBuf]) -> Result<(), LaunchError> {
+    for path in cgroups {
+        let joined = std::fs::write(path.join("cgroup.procs"), "0");
+        joined.map_err(|source| LaunchError::Cgroup { path: path.clone(), source })?;
+    }
+    Ok(())
+}
+
+/// Gives the pipes or the terminal of a container to its user, whose programs open them again as `/dev/stdout`.
+fn own_streams(owner: Option<u32>) -> io::Result<()> {
+    let chown = |stream| std::os::unix::fs::fchown(stream, owner, None);
+    [io::stdin().as_fd(), io::stdout().as_fd(), io::stderr().as_fd()].into_iter().try_for_each(chown)
+}
+
+impl PreparedContainer {
+    /// Returns the init process that this container needs, if any.
+    pub(super) fn init(&self) -> Option<Init> {
+        let LaunchSpec { plan, command, adopts_orphans, .. } = &self.spec;
+        match (plan.namespaces.pid, command) {
+            (true, Some(_)) => Some(Init::Namespace),
+            // The command executor reaps orphans itself.
+            (true, None) => None,
+            (false, _) => {
+                adopts_orphans.then(|| Init::Subreaper { own_mounts: plan.needs_mount_namespace() })
+            }
+        }
+    }
+
+    /// Gives up the agent's privileges. Returns the last step of the launch.
+    pub(super) fn finish(self, stream: &mut UnixStream) -> Result<NextStep, LaunchError> {
+        let Self { spec, user, confinement, listener, .. } = self;
+        // The command executor leaves the terminal to its task.
+        if spec.command.is_some() && io::stdin().is_terminal() {
+            syscalls::control_terminal().map_err(LaunchError::Streams)?;
+        }
+        credentials::apply(&spec.plan, user, confinement)?;
+        let pipe = spec.command.is_none() && spec.pipe == Some(pipe::VERSION);
+        if pipe {
+            stream.write_all(&[COMMAND_EXECUTOR_READY]).map_err(LaunchError::Input)?;
+        }
+        Ok(match spec.command {
+            Some(command) => NextStep::Execute { command, environment: spec.environment },
+            None => {
+                NextStep::CommandExecutor { environment: valid_variables(spec.environment), pipe, listener }
+            }
+        })
+    }
+}
+
+/// Drops entries that cannot be environment variables.
+fn valid_variables(mut environment: Vec<(String, String)>) -> Vec<(String, String)> {
+    environment
+        .retain(|(name, value)| !name.is_empty() && !name.contains(['=', '\0']) && !value.contains('\0'));
+    environment
+}
+
+pub(super) fn read_spec<T: DeserializeOwned>(stream: &mut UnixStream) -> Result<T, LaunchError> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).map_err(LaunchError::Input)?;
+    let length = u32::from_le_bytes(length);
+    if length > MAX_SPEC_BYTES {
+        return Err(LaunchError::Input(io::ErrorKind::FileTooLarge.into()));
+    }
+    let mut json = vec![0; length as usize];
+    stream.read_exact(&mut json).map_err(LaunchError::Input)?;
+    Ok(serde_json::from_slice(&json)?)
+}
+
+/// Joins the mounts of a session's parent, and changes to a directory there. Its task may have replaced all of them.
+fn enter_parent(
+    surroundings: &Surroundings,
+    directory: &Path,
+    sandbox: &File,
+    image_user: Option<&Account>,
+) -> io::Result<()> {
+    let parent = surroundings.enter_mounts()?;
+    let Some(user) = image_user else { return enter_sandbox(directory, sandbox) };
+    let opened = match user.with_access(|| root::open_inside(directory, ResolveFlag::empty())) {
+        // An image may name a directory that its user cannot reach. The session gets the one that the task is in.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            openat(parent, "cwd", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?
+        }
+        opened => opened?,
+    };
+    Ok(fchdir(opened)?)
+}
+
+/// Makes a sandbox the working directory, with the volumes in it. `expected` was opened before the mounts changed.
+fn enter_sandbox(path: &Path, expected: &File) -> io::Result<()> {
+    let found = File::from(nofollow::open_directory(path)?);
+    let identity = |directory: &File| directory.metadata().map(|about| (about.dev(), about.ino()));
+    if identity(&found)? != identity(expected)? {
+        return Err(io::Error::other("a mount hides the sandbox; choose another path for it"));
+    }
+    Ok(fchdir(found)?)
+}
+
+/// Executes a command in place of this process. Returns only on failure.
+pub(super) fn execute(command: Command, environment: Vec<(String, String)>) -> LaunchError {
+    let (program, arg0, arguments) = match command {
+        Command::Shell(text) => ("/bin/sh".to_string(), "sh".to_string(), vec!["-c".to_string(), text]),
+        Command::Argv { path, arguments } => {
+            let mut arguments = arguments.into_iter();
+            let arg0 = arguments.next().unwrap_or_else(|| path.clone());
+            (path, arg0, arguments.collect())
+        }
+    };
+    let environment =
+        environment.into_iter().map(|(name, value)| (OsString::from(name), OsString::from(value)));
+    let source = Process::new(&program).arg0(arg0).args(arguments).env_clear().envs(environment).exec();
+    LaunchError::Exec { program, source }
+}
+
+/// Byte by which the main process reports that it has become the command executor and keeps the socket. An
+/// error message never starts with it.
+pub(crate) const COMMAND_EXECUTOR_READY: u8 = 0;

@@ -1,0 +1,48 @@
+//! The network, host name, user namespace and filter of system calls of a container.
+
+use std::fs::{self, File};
+
+use nix::libc::sock_filter;
+use nix::sched::{CloneFlags, setns, unshare};
+use protocol::wire::v1::capability_info::Capability;
+
+use super::seccomp;
+use crate::host::context::During;
+use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
+
+/// Joins the network of the container, and sets its host name.
+pub(super) fn enter_network(plan: &LaunchPlan) -> Result<(), String> {
+    if let Some(path) = &plan.network {
+        let namespace = File::open(path).during("cannot open the container's network")?;
+        setns(namespace, CloneFlags::CLONE_NEWNET).during("cannot join the container's network")?;
+    }
+    let Some(name) = &plan.hostname else { return Ok(()) };
+    unshare(CloneFlags::CLONE_NEWUTS)
+        .and_then(|()| nix::unistd::sethostname(name))
+        .during("cannot set the host name")
+}
+
+/// The parts of a [`Confinement`](crate::plan::Confinement) that need files of the host.
+pub(super) struct OpenConfinement {
+    pub(super) user_namespace: Option<File>,
+    pub(super) filter: Option<Vec<sock_filter>>,
+}
+
+impl OpenConfinement {
+    /// Must be called while this process has the mounts of the host.
+    pub(super) fn open(plan: &LaunchPlan) -> Result<Self, String> {
+        let has = |capability: Capability| {
+            let mut bounding = plan.capabilities.iter().flat_map(|sets| &sets.bounding);
+            bounding.any(|number| i32::from(*number) + ENUM_OFFSET == capability as i32)
+        };
+        let filter = plan.confinement.seccomp.as_ref().map(|profile| match profile {
+            SeccompProfile::Default => seccomp::default_filter(&has),
+            SeccompProfile::File(path) => seccomp::compile(&fs::read(path).during(path.display())?, &has),
+        });
+        let user_namespace = plan.confinement.user_namespace.as_ref().map(File::open).transpose();
+        Ok(Self {
+            user_namespace: user_namespace.during("cannot open the user namespace")?,
+            filter: filter.transpose().during("cannot load the seccomp profile")?,
+        })
+    }
+}

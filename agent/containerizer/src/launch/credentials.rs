@@ -1,0 +1,159 @@
+//! Applies the limits, user and capabilities of a container to its main process.
+
+use std::io;
+
+use nix::sched::{CloneFlags, setns};
+use nix::unistd;
+
+use super::confinement::OpenConfinement;
+use crate::host::account::{Account, AccountError};
+use crate::host::syscalls;
+use crate::plan::{Capabilities, LaunchPlan};
+
+/// `CAP_AUDIT_READ`, the highest capability of Linux 3.16.
+const KNOWN_CAPABILITY: u8 = 37;
+/// Highest capability that a mask of 64 bits can hold.
+const MAX_CAPABILITY: u8 = 63;
+/// Number of `CAP_SETUID` in `linux/capability.h`.
+const SETUID: u8 = 7;
+/// `RLIM_INFINITY` of `sys/resource.h`.
+const INFINITE: u64 = u64::MAX;
+
+/// Reason why a limit or credential cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CredentialsError {
+    #[error(transparent)]
+    Account(#[from] AccountError),
+    #[error(
+        "cannot run as the user '{0}', because the agent is not root: use the agent's user, or start the agent with --no-switch_user"
+    )]
+    NeedsRoot(String),
+    #[error("{0}")]
+    Limit(String),
+    #[error("cannot set the container's capabilities: {0}")]
+    Capabilities(io::Error),
+    #[error("cannot set no_new_privs for the container: {0}")]
+    NoNewPrivileges(io::Error),
+    #[error("cannot take on the user of the image: {0}")]
+    ImageUser(nix::Error),
+    #[error("cannot install the seccomp profile: {0}")]
+    Seccomp(io::Error),
+}
+
+/// Looks up the user of a container, and checks that this process can become that user. `None` is the agent's own.
+pub(super) fn find_user(name: &str) -> Result<Option<Account>, CredentialsError> {
+    let account = Account::find(name)?;
+    if account.is_some() && syscalls::permitted_capabilities().is_ok_and(|held| held & 1 << SETUID == 0) {
+        return Err(CredentialsError::NeedsRoot(name.to_owned()));
+    }
+    Ok(account)
+}
+
+/// Applies everything in the plan that needs privileges which this process then gives up.
+pub(super) fn apply(
+    plan: &LaunchPlan,
+    user: Option<Account>,
+    confinement: OpenConfinement,
+) -> Result<(), CredentialsError> {
+    for (number, soft, hard) in &plan.rlimits {
+        set_limit(*number, *soft, *hard)?;
+    }
+    if let Some(namespace) = confinement.user_namespace {
+        setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(CredentialsError::ImageUser)?;
+    }
+    let user = plan.confinement.user.as_ref().map(|user| Account::from_numbers(user, 0)).or(user);
+    match (&plan.capabilities, user) {
+        (Some(requested), user) => apply_capabilities(requested, user)?,
+        (None, Some(user)) => user.switch_to()?,
+        (None, None) => {}
+    }
+    if plan.confinement.user.is_some() {
+        // Tasks must not reach the program and the sockets of this process through /proc.
+        nix::sys::prctl::set_dumpable(false).map_err(CredentialsError::ImageUser)?;
+    }
+    if plan.no_new_privileges || confinement.filter.is_some() {
+        let set = nix::sys::prctl::set_no_new_privs();
+        set.map_err(|error| CredentialsError::NoNewPrivileges(error.into()))?;
+    }
+    confinement
+        .filter
+        .map_or(Ok(()), |filter| syscalls::set_seccomp_filter(&filter).map_err(CredentialsError::Seccomp))
+}
+
+fn set_limit(number: u32, soft: Option<u64>, hard: Option<u64>) -> Result<(), CredentialsError> {
+    let (soft, hard) = (soft.unwrap_or(INFINITE), hard.unwrap_or(INFINITE));
+    syscalls::set_rlimit(number, soft, hard).map_err(|error| {
+        let shown = |value: u64| if value == INFINITE { "infinity".to_owned() } else { value.to_string() };
+        let name = limit_name(number);
+        let reason = match error.kind() {
+            io::ErrorKind::PermissionDenied => {
+                "the agent cannot raise a hard limit because it lacks CAP_SYS_RESOURCE; request a lower limit, or raise the agent's own"
+                    .to_owned()
+            }
+            _ => error.to_string(),
+        };
+        CredentialsError::Limit(format!(
+            "cannot set {name} to {} (hard limit {}): {reason}",
+            shown(soft),
+            shown(hard)
+        ))
+    })
+}
+
+/// Returns Mesos's name of a resource limit.
+fn limit_name(number: u32) -> String {
+    const NAMES: [&str; 16] = [
+        "CPU",
+        "FSIZE",
+        "DATA",
+        "STACK",
+        "CORE",
+        "RSS",
+        "NPROC",
+        "NOFILE",
+        "MEMLOCK",
+        "AS",
+        "LOCKS",
+        "SIGPENDING",
+        "MSGQUEUE",
+        "NICE",
+        "RTPRIO",
+        "RTTIME",
+    ];
+    NAMES.get(number as usize).map_or_else(|| number.to_string(), |name| format!("RLMT_{name}"))
+}
+
+/// Sets the capabilities and changes the user in between, because shrinking the bounding set needs a
+/// privilege that the user may not have.
+fn apply_capabilities(requested: &Capabilities, user: Option<Account>) -> Result<(), CredentialsError> {
+    let failed = CredentialsError::Capabilities;
+    let last = (KNOWN_CAPABILITY..MAX_CAPABILITY).find(|one| !syscalls::is_capability(one + 1));
+    let last = last.unwrap_or(MAX_CAPABILITY);
+    let mask = |all: &[u8]| all.iter().filter(|one| **one <= last).fold(0_u64, |mask, one| mask | 1 << one);
+    for capability in (0..=last).filter(|one| !requested.bounding.contains(one)) {
+        syscalls::drop_bounding(capability).map_err(failed)?;
+    }
+    let becomes_root = user.as_ref().map_or_else(unistd::geteuid, |user| user.ids().0).is_root();
+    let bounding = mask(&requested.bounding) & syscalls::permitted_capabilities().map_err(failed)?;
+    let effective = match (&requested.effective, becomes_root) {
+        (Some(effective), _) => mask(effective),
+        (None, true) => bounding,
+        (None, false) => 0,
+    };
+    if becomes_root && effective != bounding {
+        // Otherwise every program that root executes would gain the whole bounding set.
+        syscalls::set_secure_bits(syscalls::NOROOT).map_err(failed)?;
+    }
+    if let Some(user) = user {
+        let keep = nix::sys::prctl::set_keepcaps(true);
+        keep.map_err(|error| failed(error.into()))?;
+        user.switch_to()?;
+    }
+    syscalls::set_capabilities(effective, effective).map_err(failed)?;
+    // Programs of root get the bounding set anyway.
+    let ambient = if becomes_root && effective == bounding { 0 } else { effective };
+    for capability in (0..=last).filter(|one| ambient & (1 << one) != 0) {
+        syscalls::raise_ambient(capability).map_err(failed)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,23 @@
+//! Stores the output of containers in their sandboxes, and reads it again.
+//!
+//! The processes of a container write into two pipes. Its *logger*, a process of its own
+//! ([`launch`](crate::launch)), appends what arrives to `stdout` and `stderr` in the sandbox ([`writer`]), and
+//! rotates these files. The agent only reads ([`reader`]), so the output is also stored while no agent runs.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `layout` | the files with which readers find an offset, the times and the order of both streams |
+//! | `writer` | appends to one stream, and rotates it |
+//! | `hold` | lets an attached container wait for its reader |
+//! | `reader` | answers requests for output |
+
+pub(super) mod hold;
+pub mod layout;
+pub(crate) mod process;
+pub mod reader;
+pub(crate) mod settings;
+#[cfg(test)]
+mod tests;
+pub(super) mod writer;
+
+pub use settings::LoggerSettings;

@@ -1,0 +1,37 @@
+//! Limits for the output of containers.
+
+use protocol::output::Stream;
+use serde::{Deserialize, Serialize};
+
+/// Minimum size at which a file is rotated, in bytes: the capacity of a pipe.
+pub(super) const MIN_BYTES: u64 = 64 << 10;
+
+/// Limits for the output of each container.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct LoggerSettings {
+    /// `--container_logger`: whether output files are rotated.
+    pub rotate: bool,
+    /// `--max_stdout_size`, in bytes.
+    pub max_stdout_bytes: u64,
+    /// `--max_stderr_size`, in bytes.
+    pub max_stderr_bytes: u64,
+    /// `--max_log_files`: number of rotated files to keep for each output file.
+    pub max_rotated_files: u64,
+}
+
+impl Default for LoggerSettings {
+    fn default() -> Self {
+        Self { rotate: true, max_stdout_bytes: 10 << 20, max_stderr_bytes: 10 << 20, max_rotated_files: 1 }
+    }
+}
+
+impl LoggerSettings {
+    /// Returns the maximum size of each file of a stream, in bytes.
+    pub(super) fn max_bytes(&self, stream: Stream) -> u64 {
+        let configured = match stream {
+            Stream::Stdout => self.max_stdout_bytes,
+            Stream::Stderr => self.max_stderr_bytes,
+        };
+        if self.rotate { configured.max(MIN_BYTES) } else { u64::MAX }
+    }
+}

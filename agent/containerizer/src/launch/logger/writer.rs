@@ -1,0 +1,373 @@
+//! Appends the output of a container to the files in its sandbox, and rotates them.
+//!
+//! This code runs with the rights of the task, so it can do nothing to the sandbox that the task could not do itself. The
+//! task may remove, replace, truncate or extend `stdout`; the work for each piece of output is bounded all the same.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+use nix::fcntl::{AtFlags, OFlag, openat, renameat};
+use nix::sys::stat::{Mode, mkdirat};
+use nix::unistd::{UnlinkatFlags, linkat, unlinkat};
+use protocol::UnixTime;
+use protocol::output::Stream;
+
+use super::hold::Hold;
+use super::layout::{DIRECTORY, IndexRecord, OutputFile, index_name, segment_name};
+use super::settings::LoggerSettings;
+use crate::host::account::Account;
+use crate::host::nofollow;
+
+/// Longest line that a rotation never cuts in two, in bytes, unless files are smaller than 16 such lines.
+const MAX_LINE_BYTES: u64 = 64 << 10;
+/// Output of one stream that arrives within this time shares a record, in nanoseconds.
+const TIME_RESOLUTION_NANOS: u64 = 1_000_000;
+/// Number of records that every segment may have. Beyond it, the index of a segment is limited like its file.
+const MIN_RECORDS: u64 = 1 << 16;
+
+/// The present time, by both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now {
+    pub(crate) time_of_day: UnixTime,
+    /// Time since the start of the logger.
+    pub(crate) uptime: Duration,
+}
+
+/// The output files of one container.
+pub(crate) struct OutputWriter {
+    directories: Directories,
+    streams: [StreamWriter; 2],
+    /// Absent unless the container is attached.
+    hold: Option<Hold>,
+    /// Set when the container has ended: nothing can be slowed down any more.
+    is_finishing: bool,
+    /// Sequence number of the latest record.
+    sequence: u64,
+}
+
+struct Directories {
+    sandbox: File,
+    /// [`DIRECTORY`] in the sandbox, locked.
+    output: File,
+}
+
+struct StreamWriter {
+    stream: Stream,
+    max_bytes: u64,
+    max_rotated_files: u64,
+    /// Offset of the next byte.
+    offset: u64,
+    /// Absent before the first byte, and while no segment can be created.
+    current: Option<Segment>,
+    /// Starts of the rotated segments, the oldest first.
+    rotated: VecDeque<u64>,
+}
+
+struct Segment {
+    start: u64,
+    data: File,
+    index: File,
+    /// Size of `data`, in bytes.
+    size: u64,
+    /// Number of records in `index`.
+    records: u64,
+    latest: IndexRecord,
+    ends_with_line: bool,
+}
+
+impl OutputWriter {
+    /// Creates `stdout`, `stderr` and [`DIRECTORY`] in a sandbox. Continues existing output files.
+    ///
+    /// # Errors
+    /// One of them cannot be created, or the directory exists.
+    pub(crate) fn create(sandbox: File, settings: &LoggerSettings, is_attached: bool) -> io::Result<Self> {
+        mkdirat(&sandbox, DIRECTORY, Mode::from_bits_truncate(0o755))?;
+        let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let output = File::from(openat(&sandbox, DIRECTORY, flags, Mode::empty())?);
+        // Waits only for a reader that tests the lock. If the file system has no locks, readers cannot test it either.
+        let _ = output.lock();
+        for stream in Stream::ALL {
+            ensure_file(&sandbox, stream.name())?;
+        }
+        let hold = is_attached.then(|| Hold::create(&output)).transpose()?;
+        let streams = Stream::ALL.map(|stream| StreamWriter {
+            stream,
+            max_bytes: settings.max_bytes(stream),
+            max_rotated_files: settings.max_rotated_files,
+            offset: 0,
+            current: None,
+            rotated: VecDeque::new(),
+        });
+        Ok(Self {
+            directories: Directories { sandbox, output },
+            streams,
+            hold,
+            is_finishing: false,
+            sequence: 0,
+        })
+    }
+
+    /// Gives [`DIRECTORY`] to another user, as whom this process will continue.
+    pub(crate) fn give_to(&self, user: &Account) -> io::Result<()> {
+        if let Some(hold) = &self.hold {
+            user.chown(&hold.file)?;
+        }
+        user.chown(&self.directories.output)
+    }
+
+    /// Appends bytes to a stream. Returns how many were accepted: fewer than all only while the reader of an attached
+    /// container is behind. Bytes that cannot be stored count as accepted, and readers are told that they are missing.
+    pub(crate) fn append(&mut self, stream: Stream, bytes: &[u8], now: Now) -> usize {
+        let mut accepted = 0;
+        while accepted < bytes.len() {
+            let rest = &bytes[accepted..];
+            let writer = &mut self.streams[stream.number()];
+            if writer.prepare(&self.directories).is_err() {
+                writer.offset = writer.offset.saturating_add(rest.len() as u64);
+                return bytes.len();
+            }
+            let length = writer.fitting_length(rest);
+            if length > 0 {
+                writer.write(&rest[..length], now.time_of_day, &mut self.sequence);
+                accepted += length;
+                continue;
+            }
+            let is_needed = writer
+                .end_of_next_removal()
+                .zip(self.hold.as_mut())
+                .is_some_and(|(end, hold)| hold.is_needed(stream, end, now.uptime));
+            if is_needed && !self.is_finishing {
+                break;
+            }
+            writer.rotate(&self.directories);
+            if !is_needed {
+                writer.remove_oldest(&self.directories);
+            }
+        }
+        accepted
+    }
+
+    /// Accepts all further output at once. What the reader of an attached container needs is kept beyond the limits.
+    pub(crate) fn begin_finishing(&mut self) {
+        self.is_finishing = true;
+    }
+
+    /// Records that the output is complete.
+    ///
+    /// # Errors
+    /// The file cannot be created. Readers then report that the last output may be missing.
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        for writer in &mut self.streams {
+            writer.notice_changes(&self.directories)?;
+        }
+        let end = OutputFile::End { stdout: self.streams[0].offset, stderr: self.streams[1].offset };
+        create(&self.directories.output, &end.name()).map(drop)
+    }
+}
+
+impl StreamWriter {
+    /// Makes sure that there is a current segment, and that its size is known.
+    fn prepare(&mut self, directories: &Directories) -> io::Result<()> {
+        self.notice_changes(directories)?;
+        if self.current.is_none() {
+            self.start_segment(directories, self.offset == 0)?;
+        }
+        Ok(())
+    }
+
+    /// Accounts for what the task has done to the file itself. Bytes that it has appended are a part of its output.
+    fn notice_changes(&mut self, directories: &Directories) -> io::Result<()> {
+        let Some(segment) = &mut self.current else { return Ok(()) };
+        let size = segment.data.metadata()?.len();
+        if size >= segment.size {
+            self.offset = self.offset.saturating_add(size - segment.size);
+            segment.size = size;
+            return Ok(());
+        }
+        // The records describe bytes that no longer exist.
+        remove_segment(directories, self.stream, segment.start);
+        self.current = None;
+        self.start_segment(directories, true)
+    }
+
+    /// Starts a segment at the current offset: with the file in the sandbox and its content if `continues_file` is set and
+    /// that is possible, and otherwise with a new file.
+    fn start_segment(&mut self, directories: &Directories, continues_file: bool) -> io::Result<()> {
+        let start = self.offset;
+        let opened = open_segment(directories, self.stream, start, continues_file);
+        let segment = opened.inspect_err(|_| remove_segment(directories, self.stream, start))?;
+        self.offset = start.saturating_add(segment.size);
+        self.current = Some(segment);
+        Ok(())
+    }
+
+    /// Returns how many of the bytes belong into the current segment. Zero means that it must be rotated first.
+    fn fitting_length(&self, bytes: &[u8]) -> usize {
+        let Some(segment) = &self.current else { return 0 };
+        let room_up_to = |limit: u64| limit.saturating_sub(segment.size).min(bytes.len() as u64) as usize;
+        // New lines start only below this size, so that they can end below the maximum.
+        let line_limit = self.max_bytes - MAX_LINE_BYTES.min(self.max_bytes / 16);
+        let room = if self.has_full_index() && segment.size > 0 { 0 } else { room_up_to(line_limit) };
+        if room == bytes.len() {
+            return room;
+        }
+        if let Some(last_line_end) = bytes[..room].iter().rposition(|byte| *byte == b'\n') {
+            return last_line_end + 1;
+        }
+        if segment.ends_with_line && segment.size > 0 {
+            return 0;
+        }
+        let room = room_up_to(self.max_bytes);
+        bytes[..room].iter().position(|byte| *byte == b'\n').map_or(room, |line_end| line_end + 1)
+    }
+
+    fn has_full_index(&self) -> bool {
+        let max_records = MIN_RECORDS.max(self.max_bytes / IndexRecord::BYTES);
+        self.current.as_ref().is_some_and(|segment| segment.records >= max_records)
+    }
+
+    /// Writes bytes to the current segment, and advances the offset even if that fails.
+    fn write(&mut self, bytes: &[u8], time: UnixTime, sequence: &mut u64) {
+        let offset = self.offset;
+        let has_full_index = self.has_full_index();
+        self.offset = offset.saturating_add(bytes.len() as u64);
+        let Some(segment) = &mut self.current else { return };
+        let latest = segment.latest;
+        let follows_gap = offset - latest.offset != segment.size - latest.position;
+        let is_recent = latest.time.is_some_and(|then| then.0.abs_diff(time.0) < TIME_RESOLUTION_NANOS);
+        let continues_record = has_full_index || (is_recent && latest.sequence == *sequence);
+        if follows_gap || !continues_record {
+            let record =
+                IndexRecord { offset, position: segment.size, sequence: *sequence + 1, time: Some(time) };
+            match segment.add_record(record) {
+                Ok(()) => *sequence += 1,
+                // Without the record, the bytes would get the offsets of the lost ones.
+                Err(_) if follows_gap => return,
+                Err(_) => {}
+            }
+        }
+        segment.add_bytes(bytes);
+    }
+
+    /// Returns the offset before which the next rotation removes all bytes, if it removes any.
+    fn end_of_next_removal(&self) -> Option<u64> {
+        let current = self.current.as_ref().map(|segment| segment.start);
+        let mut starts = self.rotated.iter().copied().chain(current).chain([self.offset]);
+        let removed_segments = (self.rotated.len() as u64 + 1).saturating_sub(self.max_rotated_files);
+        if removed_segments == 0 {
+            return None;
+        }
+        starts.nth(removed_segments as usize)
+    }
+
+    /// Ends the current segment, and renames `stdout` to `stdout.1`, that to `stdout.2`, and so on.
+    fn rotate(&mut self, directories: &Directories) {
+        self.rotated.extend(self.current.take().map(|segment| segment.start));
+        let name = |number: u64| match number {
+            0 => self.stream.name().to_owned(),
+            _ => format!("{}.{number}", self.stream.name()),
+        };
+        for number in (0..self.max_rotated_files.min(self.rotated.len() as u64)).rev() {
+            // Fails if the task has put something in the way. Readers of the output do not need these names.
+            let _ = renameat(&directories.sandbox, &*name(number), &directories.sandbox, &*name(number + 1));
+        }
+    }
+
+    fn remove_oldest(&mut self, directories: &Directories) {
+        while self.rotated.len() as u64 > self.max_rotated_files
+            && let Some(start) = self.rotated.pop_front()
+        {
+            remove_segment(directories, self.stream, start);
+        }
+    }
+}
+
+impl Segment {
+    fn add_record(&mut self, record: IndexRecord) -> io::Result<()> {
+        // While the disk is full, each record replaces the previous one, which has no bytes.
+        let replaces = self.records > 0 && self.latest.position == record.position;
+        let number = self.records - u64::from(replaces);
+        self.index.write_all_at(&record.encode(), number * IndexRecord::BYTES)?;
+        self.records = number + 1;
+        self.latest = record;
+        Ok(())
+    }
+
+    /// Appends as many of the bytes as the disk accepts.
+    fn add_bytes(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty()
+            && let Ok(written @ 1..) = self.data.write(bytes)
+        {
+            self.size += written as u64;
+            self.ends_with_line = bytes[written - 1] == b'\n';
+            bytes = &bytes[written..];
+        }
+    }
+}
+
+fn open_segment(
+    directories: &Directories,
+    stream: Stream,
+    start: u64,
+    continues_file: bool,
+) -> io::Result<Segment> {
+    let Directories { sandbox, output } = directories;
+    let name = segment_name(stream, start);
+    // First, because readers expect the index of each segment that they find.
+    let index = create(output, &index_name(stream, start))?;
+    let continued = || {
+        linkat(sandbox, stream.name(), output, &*name, AtFlags::empty())?;
+        let opened = nofollow::open_regular(output, &name, OFlag::O_WRONLY | OFlag::O_APPEND);
+        opened.inspect_err(|_| remove(output, &name))
+    };
+    let data = match continues_file.then(continued) {
+        Some(Ok(data)) => data,
+        Some(Err(_)) | None => {
+            let data = create_with(output, &name, OFlag::O_WRONLY | OFlag::O_APPEND)?;
+            remove(sandbox, stream.name());
+            // Fails if the task has put a directory there. Readers of the output do not need this name.
+            let _ = linkat(output, &*name, sandbox, stream.name(), AtFlags::empty());
+            data
+        }
+    };
+    let size = data.metadata()?.len();
+    let latest = IndexRecord { offset: start, ..IndexRecord::default() };
+    Ok(Segment { start, data, index, size, records: 0, latest, ends_with_line: true })
+}
+
+fn remove_segment(directories: &Directories, stream: Stream, start: u64) {
+    remove(&directories.output, &segment_name(stream, start));
+    remove(&directories.output, &index_name(stream, start));
+}
+
+/// Removes a file. That fails only if the task has removed or protected it, and the quota of the sandbox then applies.
+fn remove(directory: &File, name: &str) {
+    let _ = unlinkat(directory, name, UnlinkatFlags::NoRemoveDir);
+}
+
+/// Creates an output file, unless a regular file exists to which this user can write. The user may have had the sandbox
+/// before, and put a pipe or a link at its name.
+fn ensure_file(sandbox: &File, name: &str) -> io::Result<()> {
+    match create(sandbox, name) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        created => return created.map(drop),
+    }
+    if nofollow::open_regular(sandbox, name, OFlag::O_WRONLY).is_ok() {
+        return Ok(());
+    }
+    unlinkat(sandbox, name, UnlinkatFlags::NoRemoveDir)?;
+    create(sandbox, name).map(drop)
+}
+
+/// Creates a file that does not exist yet, for reading and writing.
+pub(super) fn create(directory: &File, name: &str) -> io::Result<File> {
+    create_with(directory, name, OFlag::O_RDWR)
+}
+
+fn create_with(directory: &File, name: &str, flags: OFlag) -> io::Result<File> {
+    let flags = flags | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
+    Ok(openat(directory, name, flags, Mode::from_bits_truncate(0o666))?.into())
+}

@@ -1,0 +1,148 @@
+//! `meseta launch`, the launcher: the process between the agent and the executors.
+//!
+//! The agent starts one launcher, with a socket as its standard input ([`zygote`] is the agent's side). The
+//! launcher is single-threaded and waits for requests: clone flags for the new process, and the descriptors
+//! of a socket and of the container's cgroup. For each it forks ([`server`]); the new process is a child of
+//! the agent, not of the launcher. The launcher exits when the agent closes the socket.
+//!
+//! The new process, the main process of its container ([`child`]), talks to the agent through the other
+//! socket:
+//!
+//! | from | message |
+//! |---|---|
+//! | agent | one byte with the pipes for the container's output ([`output`]), unless it is a session |
+//! | agent | length of the [`LaunchSpec`] (four bytes, little endian), then the specification as JSON |
+//! | main process | end of file: the executor runs; or [`COMMAND_EXECUTOR_READY`]: it runs and keeps the socket; or an error message and the end of file |
+//! | both | after [`COMMAND_EXECUTOR_READY`]: the messages of the command executor and the agent ([`libactor::pipe`]) |
+//!
+//! Until it has received its specification the process does nothing, so that the agent can record it first.
+//! If the agent exits before sending one, the process exits too.
+//!
+//! The launcher has defined values for everything that processes inherit ([`inherited`]), so that containers do
+//! not depend on how the agent was started.
+//!
+//! It then becomes a session leader, joins the container's cgroups, replaces its output streams by the pipes to its
+//! [`logger`], mounts its file systems ([`mounts`]), and takes on the task's user, limits
+//! and capabilities ([`credentials`]). Finally it executes the custom executor's command, or continues as the
+//! command executor without another `exec`. In some containers the executor is a child of this process, which
+//! stays as the init process ([`init`]). Nested containers and those with a terminal have a [`monitor`] above it.
+//!
+//! In a container with an image, it enters that ([`root`]) before it takes on the user, and ends with a user namespace
+//! and a filter of system calls ([`confinement`], [`seccomp`]).
+//!
+//! The process does not request a signal for the exit of its parent (`PR_SET_PDEATHSIG`). The kernel sends
+//! that signal when the *thread* that forked the process exits, and threads of the agent come and go.
+//! Executors detect the exit of their agent by their connection to it.
+
+mod baseline;
+pub(crate) mod child;
+mod confinement;
+mod credentials;
+mod error;
+mod inherited;
+pub(crate) mod init;
+pub mod logger;
+pub(crate) mod monitor;
+mod mounts;
+pub(crate) mod output;
+mod root;
+pub(crate) mod seccomp;
+mod secret_file;
+pub(crate) mod server;
+pub(crate) mod switchboard;
+pub(crate) mod zygote;
+
+use std::io::Write;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::process::ExitCode;
+
+use crate::host::syscalls;
+use child::NextStep;
+use error::LaunchError;
+use monitor::{FailureFlag, Surroundings};
+use output::PipeEnds;
+use server::{ProcessKind, Served};
+
+pub use baseline::baseline;
+pub use zygote::Zygote;
+
+/// Arguments of the command executor that [`launch_main`] runs.
+#[derive(Debug)]
+pub struct CommandExecutorArgs {
+    /// Complete environment of the executor. The environment of the process itself is empty.
+    pub environment: Vec<(String, String)>,
+    /// Socket to the agent, for messages of [`libactor::pipe::VERSION`]. Absent if the agent does not support
+    /// that version.
+    pub pipe: Option<UnixStream>,
+    /// Socket to which a restarted agent connects, if the executor may be unable to connect to the agent.
+    pub listener: Option<UnixListener>,
+    /// The directory with the agent's socket. If it is set, the default executor must run instead.
+    pub agent_directory: Option<OwnedFd>,
+}
+
+/// Body of the launcher's `main`. Serves the agent at the other end of the standard input until the agent
+/// exits.
+///
+/// It also returns, or exits, in every process that it forks. In that of a command executor it exits with the
+/// status that `command_executor` returns.
+pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> ExitCode {
+    let Ok(Served::Forked { stream, null, mounts, kind }) = server::serve() else {
+        return ExitCode::SUCCESS;
+    };
+    let pipes = match kind {
+        ProcessKind::Logger => {
+            drop((null, mounts));
+            logger::main(stream)
+        }
+        ProcessKind::Session => None,
+        ProcessKind::Main | ProcessKind::Monitor => match PipeEnds::receive(&stream) {
+            Ok(pipes) => Some(pipes),
+            Err(error) => return fail(stream, &FailureFlag::default(), LaunchError::Streams(error)),
+        },
+    };
+    let (mut stream, surroundings, failure) = if kind == ProcessKind::Main {
+        (stream, Ok(Surroundings::with_pipes(pipes)), FailureFlag::default())
+    } else {
+        monitor::fork(stream, pipes)
+    };
+    let mut container = match child::prepare(&mut stream, null, surroundings) {
+        Ok(container) => container,
+        Err(error) => return fail(stream, &failure, error),
+    };
+    if let Some(init) = container.init() {
+        match init.fork() {
+            Ok(Some(executor)) => {
+                drop((stream, container, failure));
+                return init.run(executor, &mounts);
+            }
+            Ok(None) => {}
+            Err(error) => return fail(stream, &failure, LaunchError::Fork(error)),
+        }
+    }
+    // The executor must not find the mounts of the agent.
+    drop(mounts);
+    let agent_directory = container.agent_directory.take();
+    let error = match container.finish(&mut stream) {
+        Ok(NextStep::CommandExecutor { environment, pipe, listener }) => {
+            drop(failure);
+            let pipe = pipe.then_some(stream);
+            let status =
+                command_executor(CommandExecutorArgs { environment, pipe, listener, agent_directory });
+            // Skips destructors, none of which is needed: a thousand of these processes may exit at once.
+            syscalls::exit(status);
+        }
+        // The socket closes on `exec`, which tells the agent that the executor runs.
+        Ok(NextStep::Execute { command, environment }) => child::execute(command, environment),
+        Err(error) => error,
+    };
+    fail(stream, &failure, error)
+}
+
+/// Reports to the agent why the executor does not start.
+fn fail(mut stream: UnixStream, failure: &FailureFlag, error: LaunchError) -> ExitCode {
+    failure.set();
+    // Fails only if the agent has exited.
+    let _ = write!(stream, "{error}");
+    ExitCode::FAILURE
+}

@@ -1,0 +1,273 @@
+//! The monitor: the main process of a nested or standalone container, or of one with a terminal.
+//!
+//! It forks the container's *first process*, which is then launched like the main process of any other container. The
+//! monitor keeps the agent's privileges and namespaces, and does the work that must continue while the agent is down:
+//!
+//! - it stores the exit status of the first process, and kills what that leaves behind;
+//! - it ends the container when the parent container ends, on SIGTERM, and a session also when the agent exits;
+//! - it sends SIGTERM to the command if the agent exits and the executor shuts down, because that can only kill through the agent;
+//! - it serves the container's terminal ([`Switchboard`]), and continues the command of a session that stops in its terminal.
+//!
+//! The agent sends a [`MonitorSpec`] as JSON, with the three standard streams of a session. The reply is the ID of the
+//! first process, or a negative error number, in four bytes.
+
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::symlink;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{readlink, readlinkat};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sched::{CloneFlags, setns};
+use nix::sys::eventfd::{EfdFlags, EventFd};
+use nix::sys::signal::{SigSet, Signal, killpg};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
+
+use super::init;
+use super::output::PipeEnds;
+use super::switchboard::Switchboard;
+use crate::host::process_tree::identity;
+use crate::host::terminal::{self, TerminalSize};
+use crate::host::{nofollow, os, syscalls};
+
+/// Stored instead of an exit status if the launch has failed, also because the agent has exited.
+pub(crate) const NEVER_STARTED: &str = "never-started";
+/// Maximum size of a [`MonitorSpec`], in bytes: room for its two paths.
+const MAX_SPEC_BYTES: usize = 12 << 10;
+/// Number of `CAP_SYS_ADMIN` in `linux/capability.h`.
+const SYS_ADMIN: u8 = 21;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MonitorSpec {
+    /// `CLONE_*` flags of the first process.
+    pub(crate) flags: u64,
+    /// ID and start time of a process of the parent container.
+    pub(crate) parent: Option<(i32, u64)>,
+    /// Becomes a symbolic link whose text is the wait status. With the extension `sock`, the switchboard's socket.
+    pub(crate) status_link: PathBuf,
+    /// Whether the command gets SIGTERM when the agent exits.
+    #[serde(default)]
+    pub(crate) stops_with_agent: bool,
+    /// Whether the command is a child of the first process.
+    #[serde(default)]
+    pub(crate) has_init: bool,
+    /// Size of a terminal to create.
+    pub(crate) terminal: Option<TerminalSize>,
+}
+
+/// The state that a monitor leaves to the first process of its container.
+#[derive(Debug, Default)]
+pub(super) struct Surroundings {
+    /// Process descriptor of a process of the parent container.
+    parent: Option<OwnedFd>,
+    /// ID of that process.
+    parent_pid: i32,
+    /// Whether the standard streams are set already.
+    pub(super) has_streams: bool,
+    /// The pipes to the logger, unless the standard streams are set already.
+    pub(super) pipes: Option<PipeEnds>,
+}
+
+impl Surroundings {
+    /// Returns the surroundings of a container without a monitor.
+    pub(super) fn with_pipes(pipes: Option<PipeEnds>) -> Self {
+        Self { pipes, ..Self::default() }
+    }
+
+    /// Joins the mounts of the parent container. Returns the directory of its process in `/proc`.
+    pub(super) fn enter_mounts(&self) -> io::Result<OwnedFd> {
+        let parent = nofollow::open_directory(Path::new(&format!("/proc/{}", self.parent_pid)))?;
+        let host_users = readlink("/proc/self/ns/user").ok();
+        self.join(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)?;
+        // In a user namespace of its own, the parent may have replaced the files that `su` trusts.
+        if readlinkat(&parent, "ns/user").ok() != host_users {
+            nix::sys::prctl::set_no_new_privs()?;
+        }
+        Ok(parent)
+    }
+
+    /// Joins namespaces of the parent container, if there is one.
+    pub(super) fn join(&self, namespaces: CloneFlags) -> io::Result<()> {
+        match self.parent.as_ref().map(|parent| setns(parent, namespaces)) {
+            // Such an agent cannot have created any.
+            Some(Err(nix::Error::EPERM)) if syscalls::permitted_capabilities()? & 1 << SYS_ADMIN == 0 => {
+                Ok(())
+            }
+            joined => Ok(joined.unwrap_or(Ok(()))?),
+        }
+    }
+}
+
+struct Monitor {
+    spec: MonitorSpec,
+    surroundings: Surroundings,
+    /// Process descriptor of the agent, if the container is a session.
+    agent: Option<OwnedFd>,
+    /// The same for other containers that stop with the agent, until it has exited.
+    awaited_agent: Option<OwnedFd>,
+    signals: SignalFd,
+    failure: FailureFlag,
+    switchboard: Option<Switchboard>,
+    /// Standard streams of the container, unless it writes to its logger.
+    streams: Vec<OwnedFd>,
+}
+
+/// Reports a failed launch to the monitor, because the agent may have exited before it reads the reason. Closed on `exec`.
+#[derive(Default)]
+pub(super) struct FailureFlag(Option<EventFd>);
+
+impl FailureFlag {
+    pub(super) fn set(&self) {
+        // Fails only if the counter overflows.
+        let _ = self.0.as_ref().map(|counter| counter.write(1));
+    }
+
+    fn is_set(&self) -> bool {
+        self.0.as_ref().is_some_and(|counter| counter.read().is_ok())
+    }
+}
+
+/// Makes this process a monitor. Returns only in the first process.
+pub(super) fn fork(
+    mut stream: UnixStream,
+    pipes: Option<PipeEnds>,
+) -> (UnixStream, io::Result<Surroundings>, FailureFlag) {
+    let forked = Monitor::prepare(&stream, pipes)
+        .and_then(|monitor| Ok((syscalls::clone_process(monitor.spec.flags, None)?, monitor)));
+    // Without an agent that reads the reply, the first process exits.
+    match forked {
+        Ok((None, mut monitor)) => {
+            let failure = std::mem::take(&mut monitor.failure);
+            (stream, monitor.leave(), failure)
+        }
+        Ok((Some(first), monitor)) => {
+            let _ = stream.write_all(&first.to_le_bytes());
+            drop(stream);
+            monitor.run(first)
+        }
+        Err(error) => {
+            let _ =
+                stream.write_all(&(-error.raw_os_error().unwrap_or(nix::Error::EIO as i32)).to_le_bytes());
+            syscalls::exit(1)
+        }
+    }
+}
+
+impl Monitor {
+    fn prepare(stream: &UnixStream, mut pipes: Option<PipeEnds>) -> io::Result<Self> {
+        let mut message = vec![0; MAX_SPEC_BYTES];
+        let (length, mut streams) = terminal::receive_descriptors(stream, &mut message)?;
+        let spec: MonitorSpec = serde_json::from_slice(&message[..length])?;
+        os::new_session()?;
+        os::adopt_orphans()?;
+        // The monitor must not keep the agent's log open. Its standard output is /dev/null.
+        nix::unistd::dup2_stderr(io::stdout())?;
+        SigSet::all().thread_block()?;
+        let signals = SignalFd::with_flags(&(Signal::SIGCHLD | Signal::SIGTERM), SfdFlags::SFD_NONBLOCK)?;
+        let is_session = !streams.is_empty();
+        let open_agent = || syscalls::open_process(nix::unistd::getppid().as_raw());
+        let agent = is_session.then(open_agent).transpose()?;
+        let awaited_agent = (!is_session && spec.stops_with_agent).then(open_agent).transpose()?;
+        let parent = spec.parent.map(|(pid, _)| syscalls::open_process(pid)).transpose()?;
+        if spec.parent.is_some_and(|(pid, start_time)| !identity::is_running(pid, start_time)) {
+            return Err(nix::Error::ESRCH.into());
+        }
+        let mut switchboard = None;
+        if let Some(size) = spec.terminal {
+            let log = pipes.take().ok_or(io::ErrorKind::InvalidInput)?.stdout;
+            let (master, device) = terminal::open(size, None)?;
+            streams = vec![device.try_clone()?, device.try_clone()?, device.try_clone()?];
+            switchboard =
+                Some(Switchboard::new(master, device, log, &spec.status_link.with_extension("sock"))?);
+        }
+        let surroundings = Surroundings {
+            parent,
+            parent_pid: spec.parent.unwrap_or_default().0,
+            has_streams: !streams.is_empty(),
+            pipes,
+        };
+        if spec.flags & syscalls::CLONE_NEWPID == 0 {
+            surroundings.join(CloneFlags::CLONE_NEWPID)?;
+        }
+        let failure = FailureFlag(Some(EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?));
+        Ok(Self { spec, surroundings, agent, awaited_agent, signals, failure, switchboard, streams })
+    }
+
+    /// Undoes in the first process what only the monitor needs.
+    fn leave(self) -> io::Result<Surroundings> {
+        SigSet::empty().thread_set_mask()?;
+        if let [stdin, stdout, stderr] = &self.streams[..] {
+            os::replace_streams(stdin, stdout, stderr)?;
+        }
+        let mut shared = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWUTS;
+        shared.set(CloneFlags::CLONE_NEWIPC, self.spec.flags & syscalls::CLONE_NEWIPC == 0);
+        self.surroundings.join(shared)?;
+        Ok(self.surroundings)
+    }
+
+    fn run(mut self, first: i32) -> ! {
+        let is_interactive =
+            self.agent.is_some() && self.streams.first().is_some_and(IsTerminal::is_terminal);
+        self.streams.clear();
+        self.surroundings.pipes = None;
+        let status = self.wait(first, is_interactive);
+        init::kill_remaining();
+        if let Some(switchboard) = &mut self.switchboard {
+            switchboard.drain();
+        }
+        let text = if self.failure.is_set() { NEVER_STARTED.to_owned() } else { status.to_string() };
+        // If the disk is full, a running agent still gets the exit status.
+        let _ = symlink(text, &self.spec.status_link);
+        syscalls::exit(identity::exit_status(status) as u8)
+    }
+
+    /// Returns the wait status of the first process, or that of SIGKILL if the container must end.
+    fn wait(&mut self, first: i32, is_interactive: bool) -> i32 {
+        loop {
+            let lifelines = || self.agent.iter().chain(&self.surroundings.parent).map(AsFd::as_fd);
+            let served = self.switchboard.iter().flat_map(Switchboard::descriptors);
+            let all = lifelines().chain(served).chain([self.signals.as_fd()]);
+            let all = all.chain(self.awaited_agent.as_ref().map(AsFd::as_fd));
+            let mut polled: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
+            let mut must_end =
+                poll(&mut polled, PollTimeout::NONE).is_err_and(|error| error != nix::Error::EINTR);
+            must_end |= polled[..lifelines().count()].iter().any(|one| one.any() == Some(true));
+            let must_stop = self.awaited_agent.is_some() && polled.last().and_then(PollFd::any) == Some(true);
+            while let Ok(Some(signal)) = self.signals.read_signal() {
+                must_end |= signal.ssi_signo == Signal::SIGTERM as u32;
+            }
+            if let Some((_, status)) = std::iter::from_fn(syscalls::reap_any).find(|(pid, _)| *pid == first) {
+                return status;
+            }
+            if must_end {
+                return Signal::SIGKILL as i32;
+            }
+            if is_interactive {
+                continue_if_stopped(Pid::from_raw(first));
+            }
+            if must_stop {
+                self.awaited_agent = None;
+                let command = crate::launch::init::command_of(first, self.spec.has_init);
+                // Fails if the command has just exited.
+                let _ = command.map(|group| killpg(Pid::from_raw(group), Signal::SIGTERM));
+            }
+            if let Some(switchboard) = &mut self.switchboard {
+                switchboard.serve();
+            }
+        }
+    }
+}
+
+/// Programs such as `top` stop themselves at Ctrl-Z, and no shell is there to continue them. Source: tmux.
+fn continue_if_stopped(command: Pid) {
+    let status = waitid(Id::Pid(command), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG);
+    // After the other signals, the command would stop again at once.
+    if let Ok(WaitStatus::Stopped(_, Signal::SIGSTOP | Signal::SIGTSTP)) = status {
+        // Fails if the command has just been killed.
+        let _ = killpg(command, Signal::SIGCONT);
+    }
+}

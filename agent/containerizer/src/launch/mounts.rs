@@ -1,0 +1,259 @@
+//! Mounts the file systems of a container in its own mount namespace. No mount is visible to the rest of the
+//! host.
+//!
+//! Paths in the sandbox are resolved component by component without following symbolic links: the task
+//! controls what lies there, and the mounting process may be root.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{AT_FDCWD, AtFlags};
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, setns};
+use nix::unistd::{AccessFlags, faccessat};
+
+use super::monitor::Surroundings;
+use super::secret_file;
+use crate::host::account::Account;
+use crate::host::nofollow::{self, Create};
+use crate::host::syscalls;
+use crate::plan::{LaunchPlan, Mount};
+
+/// Reason why a mount fails.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MountError {
+    #[error("cannot make the container's mounts private: {0}")]
+    Own(io::Error),
+    #[error("cannot mount /proc for the container's PID namespace: {0}")]
+    Proc(io::Error),
+    #[error("cannot mount the image of a volume: {0}")]
+    Image(io::Error),
+    #[error("cannot open the mount source '{path}': {source}")]
+    Source { path: PathBuf, source: io::Error },
+    #[error("cannot create the secret file '{path}' in memory: {source}")]
+    Secret { path: PathBuf, source: io::Error },
+    #[error("cannot mount at '{path}': {source}")]
+    Target { path: PathBuf, source: io::Error },
+}
+
+/// Directories below which symbolic links are not followed: the sandbox and earlier mounts.
+struct NoFollowBases(Vec<(PathBuf, OwnedFd)>);
+
+/// Mounts everything that the plan contains, for a container of this user.
+pub(super) fn mount_all(
+    plan: &LaunchPlan,
+    sandbox: &Path,
+    user: Option<&Account>,
+    surroundings: &Surroundings,
+) -> Result<(), MountError> {
+    if !plan.needs_mount_namespace() || plan.empty_mounts().is_some() {
+        return Ok(());
+    }
+    // Later unmounts on the host propagate into the container; nothing propagates to the host.
+    let nothing = None::<&str>;
+    mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)
+        .map_err(|error| MountError::Own(error.into()))?;
+    // An image gets its /proc later. Until then, only mapped owners need one that shows the children of this process.
+    if plan.namespaces.pid && (plan.root.is_none() || plan.mounts.iter().any(|one| one.maps_owners)) {
+        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+        mount(Some("proc"), "/proc", Some("proc"), flags, nothing)
+            .map_err(|error| MountError::Proc(error.into()))?;
+    }
+    plan.overlays.iter().try_for_each(|overlay| overlay.mount()).map_err(MountError::Image)?;
+    // The mounts in an image follow when it is entered.
+    if plan.mounts.is_empty() || plan.root.is_some() {
+        return Ok(());
+    }
+    let mut bases = NoFollowBases::of(sandbox)?;
+    // All sources are opened before a mount can hide one of them.
+    let copies = open_sources(plan, sandbox, user, user, surroundings)?;
+    for (request, copy) in plan.mounts.iter().zip(copies) {
+        let failed = |source| MountError::Target { path: request.target.clone(), source };
+        // Links and other volumes may lead from the sandbox to any directory of the host.
+        let creator = user.filter(|_| bases.find(&request.target).is_some());
+        let open = |create| as_user(creator, || bases.open(&request.target, create));
+        match copy {
+            Some(copy) => {
+                let create =
+                    if is_directory(&copy).map_err(failed)? { Create::Directories } else { Create::File };
+                let path_fd = open(create).map_err(failed)?;
+                syscalls::attach_mount(copy.as_fd(), path_fd.as_fd()).map_err(failed)?;
+                bases.0.push((request.target.clone(), copy));
+            }
+            None => open(Create::Directories)
+                .and_then(|point| mount_file_system(request, &point))
+                .map_err(failed)?,
+        }
+    }
+    Ok(())
+}
+
+/// Opens a path with the rights of a user, or else with those of the agent.
+pub(super) fn as_user(
+    user: Option<&Account>,
+    open: impl FnOnce() -> io::Result<OwnedFd>,
+) -> io::Result<OwnedFd> {
+    match user {
+        Some(user) => user.with_access(open),
+        None => open(),
+    }
+}
+
+/// Returns a detached mount for each mount of the plan that has a source. `user` needs access to the paths of the host, and
+/// `reader` gets the secrets.
+pub(super) fn open_sources(
+    plan: &LaunchPlan,
+    sandbox: &Path,
+    user: Option<&Account>,
+    reader: Option<&Account>,
+    surroundings: &Surroundings,
+) -> Result<Vec<Option<OwnedFd>>, MountError> {
+    let bases = NoFollowBases::of(sandbox)?;
+    let mut copies = Vec::with_capacity(plan.mounts.len());
+    for request in &plan.mounts {
+        copies.push(match &request.content {
+            Some(content) => {
+                let failed = |source| MountError::Secret { path: request.target.clone(), source };
+                Some(secret_file::create(&content.0, reader, sandbox).map_err(failed)?)
+            }
+            None if request.parent_sandbox.is_some() => clone_from_parent(request, user, surroundings)?,
+            None => clone_source(request, &bases, user)?,
+        });
+    }
+    Ok(copies)
+}
+
+/// Clones the source of a bind mount as the parent container sees it, with the volumes that are mounted there.
+fn clone_from_parent(
+    request: &Mount,
+    user: Option<&Account>,
+    surroundings: &Surroundings,
+) -> Result<Option<OwnedFd>, MountError> {
+    let (Some(path), Some(sandbox)) = (&request.source, &request.parent_sandbox) else { return Ok(None) };
+    let copy = || {
+        let own = File::open("/proc/self/ns/mnt")?;
+        surroundings.join(CloneFlags::CLONE_NEWNS)?;
+        // The parent can mount any directory of the host here, within a user namespace of its own.
+        let path_fd = as_user(user, || match path.strip_prefix(sandbox) {
+            // The path may be new in a volume of the parent.
+            Ok(below) => {
+                nofollow::open_below(&nofollow::open_directory(sandbox)?, below, Create::Directories)
+            }
+            Err(_) => nofollow::open_path(path),
+        })?;
+        let path_fd = open_subpath(request, path_fd, user)?;
+        let copy = syscalls::clone_mount(path_fd.as_fd())?;
+        setns(own, CloneFlags::CLONE_NEWNS)?;
+        if user.is_some() {
+            syscalls::set_mount_attributes(copy.as_fd(), syscalls::MOUNT_NOSUID)?;
+        }
+        if request.read_only {
+            syscalls::set_mount_attributes(copy.as_fd(), syscalls::MOUNT_READ_ONLY)?;
+        }
+        Ok(copy)
+    };
+    copy().map(Some).map_err(|source| MountError::Source { path: path.clone(), source })
+}
+
+/// Clones the source of a bind mount. Returns `None` for other file systems.
+fn clone_source(
+    request: &Mount,
+    bases: &NoFollowBases,
+    user: Option<&Account>,
+) -> Result<Option<OwnedFd>, MountError> {
+    let (None, Some(path)) = (&request.kind, &request.source) else { return Ok(None) };
+    let copy = || {
+        let checked = user.filter(|_| request.checks_access);
+        let open = || match request.rejects_links {
+            true => nofollow::open_without_links(path),
+            false => bases.open(path, Create::Nothing),
+        };
+        let path_fd = open_subpath(request, as_user(checked, open)?, user)?;
+        checked.iter().try_for_each(|user| user.with_access(|| check_access(&path_fd, request.read_only)))?;
+        let copy = syscalls::clone_mount(path_fd.as_fd())?;
+        let (flags, _) = options(request);
+        // The source may be a shared mount of the host, which must not receive the mounts below this one.
+        syscalls::set_propagation(copy.as_fd(), MsFlags::MS_SLAVE, attributes(flags))?;
+        Ok(copy)
+    };
+    copy().map(Some).map_err(|source| MountError::Source { path: path.clone(), source })
+}
+
+/// Opens the part of a source that is mounted. Tasks control its content.
+fn open_subpath(request: &Mount, source: OwnedFd, user: Option<&Account>) -> io::Result<OwnedFd> {
+    let Some(subpath) = &request.subpath else { return Ok(source) };
+    let create = if request.read_only { Create::Nothing } else { Create::Directories };
+    as_user(user, || nofollow::open_below(&source, subpath, create))
+}
+
+/// Checks whether the effective user can read an open path, and write to it unless the mount is read-only.
+fn check_access(path_fd: &OwnedFd, read_only: bool) -> io::Result<()> {
+    let wanted = if read_only { AccessFlags::R_OK } else { AccessFlags::R_OK | AccessFlags::W_OK };
+    let path = format!("/proc/self/fd/{}", path_fd.as_raw_fd());
+    faccessat(AT_FDCWD, path.as_str(), wanted, AtFlags::AT_EACCESS).map_err(|error| {
+        let kind = if read_only { "read it" } else { "write to it; mount it read-only" };
+        io::Error::new(io::Error::from(error).kind(), format!("the user of the container cannot {kind}"))
+    })
+}
+
+/// Mounts a file system other than a bind mount.
+fn mount_file_system(request: &Mount, path_fd: &OwnedFd) -> io::Result<()> {
+    let (flags, data) = options(request);
+    let at = format!("/proc/self/fd/{}", path_fd.as_raw_fd());
+    let name = request.source.as_deref().unwrap_or(Path::new("none"));
+    Ok(mount(Some(name), at.as_str(), request.kind.as_deref(), flags, Some(data.as_str()))?)
+}
+
+/// Splits mount options into flags and the options of the file system.
+pub(super) fn options(request: &Mount) -> (MsFlags, String) {
+    let mut flags = if request.read_only { MsFlags::MS_RDONLY } else { MsFlags::empty() };
+    let mut rest = Vec::new();
+    for option in request.options.split(',').filter(|option| !option.is_empty()) {
+        match option {
+            "ro" => flags |= MsFlags::MS_RDONLY,
+            "nosuid" => flags |= MsFlags::MS_NOSUID,
+            "nodev" => flags |= MsFlags::MS_NODEV,
+            "noexec" => flags |= MsFlags::MS_NOEXEC,
+            "rw" | "bind" | "rbind" => {}
+            other => rest.push(other),
+        }
+    }
+    (flags, rest.join(","))
+}
+
+fn attributes(flags: MsFlags) -> u64 {
+    let pairs = [
+        (MsFlags::MS_RDONLY, syscalls::MOUNT_READ_ONLY),
+        (MsFlags::MS_NOSUID, syscalls::MOUNT_NOSUID),
+        (MsFlags::MS_NODEV, syscalls::MOUNT_NODEV),
+        (MsFlags::MS_NOEXEC, syscalls::MOUNT_NOEXEC),
+    ];
+    pairs.iter().filter(|(flag, _)| flags.contains(*flag)).fold(0, |all, (_, attribute)| all | attribute)
+}
+
+impl NoFollowBases {
+    fn of(sandbox: &Path) -> Result<Self, MountError> {
+        let at_sandbox = |source| MountError::Source { path: sandbox.to_owned(), source };
+        Ok(Self(vec![(sandbox.to_owned(), nofollow::open_directory(sandbox).map_err(at_sandbox)?)]))
+    }
+
+    /// Returns the base of a path and the rest. Later mounts hide earlier ones, so the latest match counts.
+    fn find<'a>(&self, path: &'a Path) -> Option<(&OwnedFd, &'a Path)> {
+        self.0.iter().rev().find_map(|(base, fd)| Some((fd, path.strip_prefix(base).ok()?)))
+    }
+
+    /// Opens a path. Below a base no symbolic link is followed, and missing components may be created; any
+    /// other path must exist.
+    fn open(&self, path: &Path, create: Create) -> io::Result<OwnedFd> {
+        match self.find(path) {
+            Some((base, rest)) => nofollow::open_below(base, rest, create),
+            None => nofollow::open_path(path),
+        }
+    }
+}
+
+pub(super) fn is_directory(mount: &OwnedFd) -> io::Result<bool> {
+    Ok(File::from(mount.try_clone()?).metadata()?.is_dir())
+}

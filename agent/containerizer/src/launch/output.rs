@@ -1,0 +1,120 @@
+//! The two pipes into which the processes of a container write their output.
+//!
+//! Scripts and images open their output again, as `/dev/stderr` or `/proc/1/fd/2`. With a pipe that adds to the output,
+//! while it would truncate a file.
+//!
+//! Process 1 of an image is a part of Meseta, whose descriptors the kernel hides from the task. So the pipes of such a
+//! container are FIFOs in a small file system, which is mounted over `/proc/1/fd` and has nothing else.
+
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::{PermissionsExt, fchown};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+
+use nix::fcntl::{OFlag, openat};
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifoat;
+
+use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, NewFileSystem};
+use crate::host::{nofollow, terminal};
+use crate::plan::LaunchPlan;
+
+/// Access mode of the pipes. Only the container can name them, and its programs may change their user.
+const PIPE_MODE: u32 = 0o666;
+
+/// One end of both pipes of a container.
+#[derive(Debug)]
+pub(crate) struct PipeEnds {
+    pub(super) stdout: File,
+    pub(super) stderr: File,
+    /// The detached file system with the FIFOs, for the ends that are written in an image.
+    names: Option<OwnedFd>,
+}
+
+/// Both pipes of a container.
+pub(crate) struct OutputPipes {
+    /// For the logger.
+    pub(crate) reading: PipeEnds,
+    /// For the main process.
+    pub(crate) writing: PipeEnds,
+}
+
+struct Pipe {
+    reading: File,
+    writing: File,
+}
+
+impl OutputPipes {
+    /// Creates the pipes for a container with this plan.
+    pub(crate) fn create(plan: &LaunchPlan) -> io::Result<Self> {
+        let names = (plan.root.is_some() && plan.namespaces.pid).then(create_file_system).transpose()?;
+        let stdout = Pipe::create(names.as_ref(), "1")?;
+        let stderr = Pipe::create(names.as_ref(), "2")?;
+        Ok(Self {
+            reading: PipeEnds { stdout: stdout.reading, stderr: stderr.reading, names: None },
+            writing: PipeEnds { stdout: stdout.writing, stderr: stderr.writing, names },
+        })
+    }
+}
+
+fn create_file_system() -> io::Result<OwnedFd> {
+    let file_system = NewFileSystem::open(c"tmpfs")?;
+    file_system.set(c"mode", Some(c"555"))?;
+    // No room for anything but the directory and its two FIFOs, even for root.
+    file_system.set(c"nr_inodes", Some(c"3"))?;
+    file_system.set(c"size", Some(c"4k"))?;
+    file_system.mount(MOUNT_NOSUID | MOUNT_NODEV | MOUNT_NOEXEC)
+}
+
+impl Pipe {
+    /// Creates a FIFO in a directory, or a pipe without a name if there is no directory.
+    fn create(directory: Option<&OwnedFd>, name: &str) -> io::Result<Self> {
+        let pipe = match directory {
+            Some(directory) => {
+                mkfifoat(directory, name, Mode::S_IRUSR | Mode::S_IWUSR)?;
+                let open = |flags| openat(directory, name, flags | OFlag::O_CLOEXEC, Mode::empty());
+                let reading = open(OFlag::O_RDONLY | OFlag::O_NONBLOCK)?.into();
+                Self { reading, writing: open(OFlag::O_WRONLY)?.into() }
+            }
+            None => {
+                let (reading, writing) = nix::unistd::pipe2(OFlag::O_CLOEXEC)?;
+                Self { reading: reading.into(), writing: writing.into() }
+            }
+        };
+        pipe.writing.set_permissions(Permissions::from_mode(PIPE_MODE))?;
+        Ok(pipe)
+    }
+}
+
+impl PipeEnds {
+    /// Passes the ends to a process that the launcher has just forked. They must be the first message on its socket.
+    pub(crate) fn send(self, socket: &UnixStream) -> io::Result<()> {
+        let mut descriptors = vec![self.stdout.as_raw_fd(), self.stderr.as_raw_fd()];
+        descriptors.extend(self.names.as_ref().map(AsRawFd::as_raw_fd));
+        terminal::send_descriptors(socket, &[0], &descriptors)
+    }
+
+    pub(super) fn receive(socket: &UnixStream) -> io::Result<Self> {
+        let (_, descriptors) = terminal::receive_descriptors(socket, &mut [0])?;
+        let mut descriptors = descriptors.into_iter();
+        let mut next = || descriptors.next().map(File::from).ok_or(io::ErrorKind::UnexpectedEof);
+        Ok(Self { stdout: next()?, stderr: next()?, names: descriptors.next() })
+    }
+
+    /// Gives the pipes to the user of the container, because the scripts of some images change their owner again.
+    pub(super) fn give_to(&self, owner: Option<u32>) -> io::Result<()> {
+        fchown(&self.stdout, owner, None)?;
+        fchown(&self.stderr, owner, None)
+    }
+
+    /// Mounts the FIFOs at `/proc/1/fd`, if they have names. This process must be in its image, and from now on cannot
+    /// use `/proc/self/fd`.
+    pub(super) fn show_in_proc(&self) -> io::Result<()> {
+        let Some(names) = &self.names else { return Ok(()) };
+        // A volume of the task may hide /proc. Then there is no such path that a script could use.
+        let Ok(point) = nofollow::open_without_links(Path::new("/proc/1/fd")) else { return Ok(()) };
+        syscalls::attach_mount(names.as_fd(), point.as_fd())
+    }
+}

@@ -1,0 +1,416 @@
+//! Makes an image the root file system of a container.
+//!
+//! The order of the steps is the protection. Sources of mounts are opened first. Every path in the image is resolved when the
+//! mount namespace has no mount of the host any more, and before `/proc` is mounted, whose links would lead back to it.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::path::{Component, Path};
+
+use nix::NixPath;
+use nix::dir::Dir;
+use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat, openat2};
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
+use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
+use nix::unistd::{chroot, fchdir, fchownat, setfsgid, setfsuid, ttyname};
+
+use super::confinement::OpenConfinement;
+use super::monitor::Surroundings;
+use super::{inherited, mounts};
+use crate::host::account::Account;
+use crate::host::context::During;
+use crate::host::namespace::{ID_COUNT, create_user_namespace, pivot};
+use crate::host::nofollow;
+use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, MOUNT_READ_ONLY};
+use crate::plan::{CGROUPS, DeviceFile, LaunchPlan, Mount, Overlay, hierarchy};
+
+/// Files in `/proc` that reveal the host. Source: Docker.
+const MASKED_FILES: [&str; 6] = ["interrupts", "kcore", "keys", "latency_stats", "sched_debug", "timer_list"];
+/// Directories that reveal the host, relative to `/proc`. Source: Docker.
+const MASKED_DIRECTORIES: [&str; 5] =
+    ["acpi", "asound", "scsi", "/sys/firmware", "/sys/devices/virtual/powercap"];
+/// Paths in `/proc` that change the host. Source: Docker.
+const READ_ONLY: [&str; 5] = ["bus", "fs", "irq", "sys", "sysrq-trigger"];
+/// Devices in `/dev` of every container. Source: the OCI runtime specification.
+const DEVICES: [(&str, u64, u64); 6] =
+    [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
+const LINKS: [(&str, &str); 5] = [
+    ("fd", "/proc/self/fd"),
+    ("stdin", "fd/0"),
+    ("stdout", "fd/1"),
+    ("stderr", "fd/2"),
+    ("ptmx", "pts/ptmx"),
+];
+/// Fetched files in deeper directories keep their owner.
+const MAX_SANDBOX_DEPTH: u32 = 128;
+const NO_PROGRAMS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
+const ONLY_DATA: MsFlags = NO_PROGRAMS.union(MsFlags::MS_NODEV);
+
+/// The users of a container with an image.
+struct Owners<'a> {
+    /// The user of the task on the host, unless that is root.
+    task: Option<&'a Account>,
+    /// The user of the container, with the IDs that the host sees.
+    container: &'a Account,
+    user_namespace: Option<&'a File>,
+}
+
+/// Mounts everything in the image, if the plan has one, and leaves the file systems of the host.
+pub(super) fn enter(
+    plan: &LaunchPlan,
+    sandbox: &Path,
+    task: Option<&Account>,
+    confinement: &OpenConfinement,
+    surroundings: &Surroundings,
+) -> Result<(), String> {
+    let (Some(root), Some(user)) = (&plan.root, &plan.confinement.user) else { return Ok(()) };
+    let container = &Account::from_numbers(user, root.overlay.first_id);
+    let owners = &Owners { task, container, user_namespace: confinement.user_namespace.as_ref() };
+    hand_over(AT_FDCWD, sandbox, owners, MAX_SANDBOX_DEPTH)
+        .during("cannot change the owner of the sandbox")?;
+    let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container), surroundings)
+        .map_err(|error| error.to_string())?;
+    for (request, source) in plan.mounts.iter().zip(&sources) {
+        if let (Some(source), Some(namespace), true) = (source, owners.user_namespace, request.maps_owners) {
+            map_owners(request, source, namespace, root.overlay.first_id, owners)
+                .during(format_args!("cannot map the owners of '{}'", request.target.display()))?;
+        }
+    }
+    // Mount points are created with the IDs of other users, who must not have the groups of the agent.
+    nix::unistd::setgroups(&[]).during("cannot leave the groups of the agent")?;
+    let hierarchies = prepare_cgroups(plan).during("cannot show its cgroups to the container")?;
+    let terminal = clone_terminal().during("cannot mount the terminal")?;
+    change_root(&root.overlay, plan.empty_mounts())?;
+    let masks = create_devices(&plan.devices).during("cannot create /dev")?;
+    if let Some(terminal) = terminal {
+        let attach = |point: File| syscalls::attach_mount(terminal.as_fd(), point.as_fd());
+        File::create_new("/dev/console").and_then(attach).during("cannot create /dev/console")?;
+    }
+    mount_sys(plan, hierarchies).during("cannot mount /sys")?;
+    let (uid, gid) = owners.container.ids();
+    let (user, first) = ((uid.as_raw(), gid.as_raw()), (root.overlay.first_id, root.overlay.first_id));
+    let own: Option<Vec<u64>> =
+        task.map(|_| ["/", "/dev"].map(Path::new).into_iter().filter_map(device).collect());
+    for path in &root.writable {
+        let made = create(path, true, &[first], own.as_deref())
+            .and_then(|()| if root.read_only { bind(path, path) } else { Ok(()) });
+        made.during(format_args!("cannot create the volume '{}' of the image", path.display()))?;
+    }
+    for (request, source) in plan.mounts.iter().zip(sources) {
+        attach(request, source, &[first, user], own.as_deref())
+            .during(format_args!("cannot mount at '{}'", request.target.display()))?;
+    }
+    let entered = create(&root.working_dir, true, &[user, first], own.as_deref())
+        .and_then(|()| open_working_directory(&root.working_dir, container));
+    let working_dir = entered
+        .during(format_args!("cannot enter the working directory '{}'", root.working_dir.display()))?;
+    mount_proc(&masks).during("cannot mount /proc")?;
+    fchdir(working_dir).during("cannot enter the working directory")?;
+    if root.read_only {
+        make_read_only("/", MsFlags::MS_NODEV).during("cannot make the image read-only")?;
+    }
+    Ok(())
+}
+
+/// Opens a directory of the container that this process has entered. `RESOLVE_NO_XDEV` as `further` excludes the volumes.
+pub(super) fn open_inside(path: &Path, further: ResolveFlag) -> io::Result<OwnedFd> {
+    // The links in /proc lead root to the host, through sessions that are starting.
+    let how = OpenHow::new().resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS | further);
+    Ok(openat2(AT_FDCWD, path, how.flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC))?)
+}
+
+/// Opens the working directory. Root searches only the image itself, and the container's user the volumes.
+fn open_working_directory(path: &Path, user: &Account) -> io::Result<OwnedFd> {
+    let in_image = open_inside(path, ResolveFlag::RESOLVE_NO_XDEV);
+    in_image.or_else(|_| user.with_access(|| open_inside(path, ResolveFlag::empty())))
+}
+
+fn device(path: &Path) -> Option<u64> {
+    fs::metadata(path).ok().map(|about| about.dev())
+}
+
+fn open_unfollowed(directory: BorrowedFd<'_>, path: &(impl NixPath + ?Sized)) -> io::Result<File> {
+    Ok(openat(directory, path, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?.into())
+}
+
+/// Gives the files of the task's user in the sandbox to the user of the container. The former may rename them meanwhile.
+fn hand_over(
+    parent: BorrowedFd<'_>,
+    path: &(impl NixPath + ?Sized),
+    owners: &Owners<'_>,
+    depth: u32,
+) -> io::Result<()> {
+    let file = open_unfollowed(parent, path)?;
+    let (metadata, (uid, gid)) = (file.metadata()?, owners.container.ids());
+    if metadata.uid() != owners.task.map_or(0, |task| task.ids().0.as_raw()) {
+        return Ok(());
+    }
+    if metadata.is_dir() && depth > 0 {
+        for entry in Dir::openat(&file, ".", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty())? {
+            let entry = entry?;
+            if ![c".", c".."].contains(&entry.file_name()) {
+                hand_over(file.as_fd(), entry.file_name(), owners, depth - 1)?;
+            }
+        }
+    }
+    Ok(fchownat(&file, "", Some(uid), Some(gid), AtFlags::AT_EMPTY_PATH)?)
+}
+
+/// Lets the user of the container access a volume as the user of the task would. Tasks of root see the IDs of a path of the
+/// host unchanged.
+fn map_owners(
+    request: &Mount,
+    source: &OwnedFd,
+    namespace: &File,
+    first_id: u32,
+    owners: &Owners<'_>,
+) -> io::Result<()> {
+    let namespace = if request.checks_access && owners.task.is_none() {
+        namespace.try_clone()?
+    } else {
+        let map = |on_disk: u32, own: u32| {
+            let ranges = [
+                (on_disk, own, 1),
+                // The kernel denies all writes to files of unmapped owners, even if their mode allows them.
+                (0, 0, on_disk.min(first_id)),
+                (on_disk + 1, on_disk + 1, first_id.saturating_sub(on_disk + 1)),
+                (first_id, first_id, own - first_id),
+                (own + 1, own + 1, first_id + ID_COUNT - own - 1),
+            ];
+            let ranges = ranges.iter().filter(|(.., count)| *count > 0);
+            ranges.fold(String::new(), |text, (from, to, count)| text + &format!("{from} {to} {count}\n"))
+        };
+        let (task, own) = (owners.task.map_or((0.into(), 0.into()), Account::ids), owners.container.ids());
+        create_user_namespace(&map(task.0.as_raw(), own.0.as_raw()), &map(task.1.as_raw(), own.1.as_raw()))?
+    };
+    match syscalls::map_mount(source.as_fd(), namespace.as_fd()) {
+        // The file system cannot map IDs, as NFS. The container has the access of any other user then.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        mapped => mapped,
+    }
+}
+
+/// Returns a detached mount of the container's terminal, if it has one. It belongs to the host, and needs a name in the image.
+fn clone_terminal() -> io::Result<Option<OwnedFd>> {
+    if !io::IsTerminal::is_terminal(&io::stdin()) {
+        return Ok(None);
+    }
+    syscalls::clone_single_mount(nofollow::open_path(&ttyname(io::stdin())?)?.as_fd()).map(Some)
+}
+
+/// Mounts the image as the root of a mount namespace that has no other file system.
+fn change_root(overlay: &Overlay, empty_mounts: Option<&Path>) -> Result<(), String> {
+    let Some(empty_mounts) = empty_mounts else {
+        overlay.mount().during("cannot mount the image")?;
+        return pivot(&overlay.directory).during("cannot change the root directory");
+    };
+    let image = overlay.mount_detached().during("cannot mount the image")?;
+    let enter = || {
+        setns(File::open(empty_mounts)?, CloneFlags::CLONE_NEWNS)?;
+        unshare(CloneFlags::CLONE_NEWNS)?;
+        // `pivot_root` has removed the host from this namespace already. Another call would visit all threads of the host.
+        syscalls::attach_mount(image.as_fd(), nofollow::open_directory(Path::new("/"))?.as_fd())?;
+        fchdir(&image)?;
+        io::Result::Ok(chroot(".")?)
+    };
+    enter().during("cannot change the root directory")
+}
+
+fn mount_new(kind: &str, target: &str, flags: MsFlags, options: &str) -> io::Result<()> {
+    Ok(mount(Some(kind), target, Some(kind), flags, Some(options))?)
+}
+
+/// Mounts a path, with all mounts below it, at another path or on itself.
+fn bind(source: &Path, target: &Path) -> io::Result<()> {
+    let nothing = None::<&str>;
+    Ok(mount(Some(source), target, nothing, MsFlags::MS_BIND | MsFlags::MS_REC, nothing)?)
+}
+
+/// Makes a mount read-only, but not those below it. `flags` replaces its other flags.
+fn make_read_only(target: &str, flags: MsFlags) -> io::Result<()> {
+    mount_new("none", target, flags | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY, "")
+}
+
+/// Files that hide others. They are open, because volumes may be mounted at their paths.
+struct Masks {
+    null: OwnedFd,
+    empty_directory: OwnedFd,
+}
+
+/// Creates `/dev` with the standard devices and these further ones. Changes the working directory.
+fn create_devices(further: &[DeviceFile]) -> io::Result<Masks> {
+    mount_new("tmpfs", "/dev", NO_PROGRAMS, "mode=755,size=64k")?;
+    // Absolute paths would pass the overlay each time.
+    std::env::set_current_dir("/dev")?;
+    ["pts", "shm"].into_iter().try_for_each(fs::create_dir)?;
+    let empty_directory = nofollow::open_path(Path::new("pts"))?;
+    mount_new("devpts", "pts", NO_PROGRAMS, "newinstance,ptmxmode=0666,mode=0620")?;
+    LINKS.iter().try_for_each(|(link, target)| symlink(target, link))?;
+    further.iter().filter_map(|device| device.path.parent()).try_for_each(fs::create_dir_all)?;
+    let standard =
+        DEVICES.iter().map(|(path, major, minor)| (Path::new(path), false, makedev(*major, *minor)));
+    let further = further
+        .iter()
+        .map(|one| (one.path.as_path(), one.block, makedev(one.major.into(), one.minor.into())));
+    let mask = umask(Mode::empty());
+    for (path, block, number) in standard.chain(further) {
+        match mknod(
+            path,
+            if block { SFlag::S_IFBLK } else { SFlag::S_IFCHR },
+            Mode::from_bits_truncate(0o666),
+            number,
+        ) {
+            Err(nix::Error::EEXIST) => {}
+            made => made?,
+        }
+    }
+    umask(mask);
+    Ok(Masks { null: nofollow::open_path(Path::new("null"))?, empty_directory })
+}
+
+/// Makes the cgroups of v1 readable. Returns a detached mount with the empty mount points of their hierarchies, if the host has one.
+fn prepare_cgroups(plan: &LaunchPlan) -> io::Result<Option<OwnedFd>> {
+    if plan.cgroups.is_empty() {
+        return Ok(None);
+    }
+    plan.cgroups.iter().try_for_each(make_readable)?;
+    let Ok(of_host) = nofollow::open_directory(Path::new(CGROUPS)) else { return Ok(None) };
+    if fstatfs(&of_host)?.filesystem_type() != TMPFS_MAGIC {
+        return Ok(None);
+    }
+    let copy = syscalls::clone_single_mount(of_host.as_fd())?;
+    let attributes = MOUNT_READ_ONLY | MOUNT_NOSUID | MOUNT_NODEV | MOUNT_NOEXEC;
+    // A hierarchy that the host mounts later must not appear in the container.
+    syscalls::set_propagation(copy.as_fd(), MsFlags::MS_PRIVATE, attributes).map(|()| Some(copy))
+}
+
+/// Mounts `/sys` with the container's own cgroups, in which runtimes such as the JVM find their limits.
+fn mount_sys(plan: &LaunchPlan, hierarchies: Option<OwnedFd>) -> io::Result<()> {
+    unshare(CloneFlags::CLONE_NEWCGROUP)?;
+    mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
+    if let Some(hierarchies) = hierarchies {
+        return syscalls::attach_mount(
+            hierarchies.as_fd(),
+            nofollow::open_directory(Path::new(CGROUPS))?.as_fd(),
+        );
+    }
+    if !plan.cgroups.is_empty() {
+        // The hierarchies of cgroup v1 are among the mounts of the plan.
+        mount_new("tmpfs", CGROUPS, ONLY_DATA, "mode=755,size=4k")?;
+        let mut hierarchies = plan.cgroups.iter().filter_map(|cgroup| hierarchy(cgroup));
+        return hierarchies.try_for_each(fs::create_dir_all);
+    }
+    mount_new("cgroup2", CGROUPS, ONLY_DATA, "")?;
+    make_readable(CGROUPS)?;
+    make_read_only(CGROUPS, ONLY_DATA)
+}
+
+/// Undoes the agent's umask for a cgroup.
+fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
+    if !inherited::agent_hides_new_files() {
+        return Ok(());
+    }
+    match fs::metadata(&cgroup)?.mode() {
+        mode if mode & 0o055 == 0o055 => Ok(()),
+        mode => fs::set_permissions(&cgroup, fs::Permissions::from_mode(mode | 0o055)),
+    }
+}
+
+/// Mounts `/proc`, and protects parts of it and of `/sys`. Changes the working directory.
+fn mount_proc(masks: &Masks) -> io::Result<()> {
+    let ignore_missing = |result: io::Result<()>| match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    };
+    mount_new("proc", "/proc", ONLY_DATA, "")?;
+    std::env::set_current_dir("/proc")?;
+    // Bind mounts inherit the flags of their source.
+    make_read_only(".", ONLY_DATA)?;
+    READ_ONLY.map(Path::new).into_iter().try_for_each(|path| ignore_missing(bind(path, path)))?;
+    mount_new("none", ".", ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND, "")?;
+    let [null, empty] =
+        [&masks.null, &masks.empty_directory].map(|file| format!("self/fd/{}", file.as_raw_fd()));
+    let hide = |path, mask: &str| {
+        io::Result::Ok(mount(Some(mask), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
+    };
+    MASKED_FILES.into_iter().try_for_each(|path| ignore_missing(hide(path, &null)))?;
+    MASKED_DIRECTORIES.into_iter().try_for_each(|path| {
+        ignore_missing(hide(path, &empty).and_then(|()| make_read_only(path, ONLY_DATA)))
+    })
+}
+
+fn attach(
+    request: &Mount,
+    source: Option<OwnedFd>,
+    owners: &[(u32, u32)],
+    own: Option<&[u64]>,
+) -> io::Result<()> {
+    // Most mount points exist, and their paths are canonical already.
+    let is_plain = request.target.components().all(|part| part != Component::ParentDir);
+    let (point, target) = match nofollow::open_without_links(&request.target) {
+        Ok(point) if is_plain => (point, request.target.clone()),
+        _ => {
+            create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners, own)?;
+            let target = fs::canonicalize(&request.target)?;
+            (nofollow::open_path(&target)?, target)
+        }
+    };
+    if target == Path::new("/") || target.starts_with("/proc") {
+        return Err(io::Error::other("the path leads to the root directory or into /proc"));
+    }
+    match source {
+        Some(source) => syscalls::attach_mount(source.as_fd(), point.as_fd()),
+        None => {
+            let (flags, options) = mounts::options(request);
+            Ok(mount(
+                request.kind.as_deref(),
+                &target,
+                request.kind.as_deref(),
+                flags,
+                Some(options.as_str()),
+            )?)
+        }
+    }
+}
+
+/// Creates a missing path as the first of these owners that may: root cannot write to a volume with mapped IDs.
+/// For an ordinary user, root creates paths only on the `own` devices: volumes may be directories of the host.
+fn create(path: &Path, directory: bool, owners: &[(u32, u32)], own: Option<&[u64]>) -> io::Result<()> {
+    let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
+    for part in missing.into_iter().rev() {
+        let make = || {
+            if directory || part != path { fs::create_dir(part) } else { File::create_new(part).map(drop) }
+        };
+        let make_as = |(uid, gid): &(u32, u32)| {
+            let own = (setfsgid((*gid).into()), setfsuid((*uid).into()));
+            let made = make();
+            setfsuid(own.1);
+            setfsgid(own.0);
+            made.is_ok()
+        };
+        let may_use_root =
+            own.is_none_or(|own| part.parent().and_then(device).is_some_and(|one| own.contains(&one)));
+        if !owners.iter().filter(|(uid, _)| may_use_root || *uid != 0).any(make_as) {
+            if !may_use_root {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+            make()?;
+            // In a volume, a process of the host could have put another file in its place.
+            let made = open_unfollowed(AT_FDCWD, part)?;
+            if made.metadata()?.dev() == fs::metadata("/")?.dev() {
+                fchownat(
+                    &made,
+                    "",
+                    Some(owners[0].0.into()),
+                    Some(owners[0].1.into()),
+                    AtFlags::AT_EMPTY_PATH,
+                )?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,43 @@
+//! Files with secrets, which exist only in memory and only in their container.
+//!
+//! Each lies in a file system of its own, which the kernel releases with the mount namespace of the container: nothing has to be
+//! removed, and a restart of the agent changes nothing. The type is `ramfs`, because the kernel never writes it to a swap device.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
+
+use nix::fcntl::{OFlag, openat};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::stat::Mode;
+
+use crate::host::account::Account;
+use crate::host::{nofollow, syscalls};
+
+/// Creates a file that only this user can read, and nobody can write to. Returns its mount, which is attached nowhere.
+///
+/// The file system needs a mount point while the file is written: `sandbox`, which has its own content again afterwards. This process
+/// must have its own mount namespace.
+pub(super) fn create(content: &[u8], user: Option<&Account>, sandbox: &Path) -> io::Result<OwnedFd> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    mount(Some("secret"), sandbox, Some("ramfs"), flags, None::<&str>)?;
+    let file = write(content, user, sandbox);
+    umount2(sandbox, MntFlags::MNT_DETACH)?;
+    file
+}
+
+fn write(content: &[u8], user: Option<&Account>, directory: &Path) -> io::Result<OwnedFd> {
+    let directory = nofollow::open_directory(directory)?;
+    let new = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
+    let mut file = File::from(openat(&directory, "secret", new, Mode::S_IRUSR)?);
+    file.write_all(content)?;
+    if let Some(user) = user {
+        user.chown(&file)?;
+    }
+    let copy = syscalls::clone_mount(file.as_fd())?;
+    let attributes =
+        syscalls::MOUNT_READ_ONLY | syscalls::MOUNT_NOSUID | syscalls::MOUNT_NODEV | syscalls::MOUNT_NOEXEC;
+    syscalls::set_mount_attributes(copy.as_fd(), attributes)?;
+    Ok(copy)
+}

@@ -1,0 +1,130 @@
+//! The launcher's loop, which forks one process per container.
+
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, RecvMsg, recvmsg, send};
+
+use super::inherited;
+use crate::host::{os, syscalls};
+
+/// What a process becomes that the launcher forks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProcessKind {
+    /// The main process of a container without a monitor.
+    Main,
+    /// The monitor of a container that writes to a logger.
+    Monitor,
+    /// The monitor of a session, whose streams lead to the agent.
+    Session,
+    Logger,
+}
+
+impl ProcessKind {
+    /// Position of the kind among the clone flags of a request. The kernel has no flags there.
+    const SHIFT: u32 = 56;
+
+    /// Returns the bits that stand for this kind in a request. A launcher of an older version passes them to the kernel,
+    /// which rejects them.
+    pub(super) fn flags(self) -> u64 {
+        (self as u64 + 1) << Self::SHIFT
+    }
+
+    fn of_flags(flags: u64) -> Option<Self> {
+        let all = [Self::Main, Self::Monitor, Self::Session, Self::Logger];
+        all.into_iter().find(|kind| kind.flags() >> Self::SHIFT == flags >> Self::SHIFT)
+    }
+}
+
+/// How [`serve`] has returned.
+pub(super) enum Served {
+    /// In the launcher: the agent has exited.
+    AgentExited,
+    /// In a new process of a container.
+    Forked {
+        /// Socket to the agent.
+        stream: UnixStream,
+        /// `/dev/null`, open for reading and writing.
+        null: File,
+        /// Mount namespace of the agent.
+        mounts: File,
+        kind: ProcessKind,
+    },
+}
+
+/// Request to fork a process.
+struct LaunchRequest {
+    /// `CLONE_*` flags for the new process.
+    flags: u64,
+    /// Socket between the new process and the agent.
+    stream: OwnedFd,
+    /// Cgroup in which the new process starts.
+    cgroup: Option<OwnedFd>,
+}
+
+/// Serves requests until the agent exits. Also returns in each process that it forks.
+///
+/// # Errors
+/// The standard input is not a socket to an agent, or this process has several threads.
+pub(super) fn serve() -> io::Result<Served> {
+    if std::fs::read_dir("/proc/self/task")?.count() > 1 {
+        return Err(io::Error::other("a process with several threads cannot be forked"));
+    }
+    let control = io::stdin().as_fd().try_clone_to_owned()?;
+    let null = File::options().read(true).write(true).open("/dev/null")?;
+    let mounts = File::open("/proc/self/ns/mnt")?;
+    // Processes in containers must not find this socket as their standard input.
+    os::replace_input(&null)?;
+    inherited::reset();
+    // Signals that a terminal sends to the agent's process group must not reach the launcher.
+    os::new_session()?;
+    // Initializes the source of randomness once; all forked processes inherit it.
+    let _ = libactor::entropy();
+    crate::launch::seccomp::prepare();
+    while let Some(request) = receive(&control)? {
+        // An agent of an older version names no kind.
+        let kind = ProcessKind::of_flags(request.flags).ok_or(io::Error::from(nix::Error::EPROTO));
+        let cgroup = request.cgroup.as_ref().map(AsFd::as_fd);
+        let forked =
+            kind.and_then(|kind| Ok((kind, syscalls::clone_process(request.flags & !kind.flags(), cgroup)?)));
+        let reply = match forked {
+            Ok((kind, None)) => {
+                return Ok(Served::Forked { stream: request.stream.into(), null, mounts, kind });
+            }
+            Ok((_, Some(pid))) => pid,
+            Err(error) => -error.raw_os_error().unwrap_or(nix::errno::Errno::EIO as i32),
+        };
+        if send(control.as_raw_fd(), &reply.to_le_bytes(), MsgFlags::MSG_NOSIGNAL).is_err() {
+            break;
+        }
+    }
+    Ok(Served::AgentExited)
+}
+
+/// Receives the next request, or `None` if the agent has exited.
+fn receive(control: &OwnedFd) -> io::Result<Option<LaunchRequest>> {
+    let mut flags = [0; 8];
+    let mut rights = nix::cmsg_space!([i32; 2]);
+    let mut parts = [IoSliceMut::new(&mut flags)];
+    let message: RecvMsg<'_, '_, ()> =
+        recvmsg(control.as_raw_fd(), &mut parts, Some(&mut rights), MsgFlags::MSG_CMSG_CLOEXEC)?;
+    if message.bytes == 0 {
+        return Ok(None);
+    }
+    let mut descriptors = Vec::new();
+    for part in message.cmsgs()? {
+        if let ControlMessageOwned::ScmRights(received) = part {
+            descriptors.extend(received.into_iter().map(syscalls::own_received));
+        }
+    }
+    let complete = message.bytes == 8;
+    let mut descriptors = descriptors.into_iter();
+    match descriptors.next() {
+        Some(stream) if complete => {
+            Ok(Some(LaunchRequest { flags: u64::from_le_bytes(flags), stream, cgroup: descriptors.next() }))
+        }
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}

@@ -1,0 +1,92 @@
+//! Serves the terminal of a container within its monitor, so that the terminal outlives the agent.
+//!
+//! The container's logger receives all output as standard output. The agent connects to a socket and sends one byte: after
+//! [`ATTACH_OUTPUT`] it receives a copy of the output, and after [`ATTACH_INPUT`] the master of the terminal, to which it
+//! writes itself.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::time::Duration;
+
+use crate::host::terminal;
+
+pub(crate) const ATTACH_INPUT: u8 = b'i';
+pub(crate) const ATTACH_OUTPUT: u8 = b'o';
+/// Maximum size of the earlier output that the first client receives, such as a prompt, in bytes. Not in Mesos.
+const BACKLOG_BYTES: usize = 16 << 10;
+/// A client that reads nothing for this long is disconnected, because it blocks the container. Not in Mesos.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Size of a read, in bytes. Source: Linux, which passes the output of a terminal on in such pieces.
+const READ_BYTES: usize = 4096;
+/// Maximum number of reads after the container has ended: far more than a terminal buffers. Not in Mesos.
+const MAX_FINAL_READS: usize = 1024;
+
+pub(super) struct Switchboard {
+    master: File,
+    /// Prevents a hangup while the container has the terminal closed.
+    _device: OwnedFd,
+    log: File,
+    listener: UnixListener,
+    clients: Vec<UnixStream>,
+    /// The latest output, until the first client has attached.
+    backlog: Option<Vec<u8>>,
+}
+
+impl Switchboard {
+    pub(super) fn new(master: File, device: OwnedFd, log: File, socket: &Path) -> io::Result<Self> {
+        let listener = terminal::with_short_path(socket, UnixListener::bind)?;
+        listener.set_nonblocking(true)?;
+        Ok(Self { master, _device: device, log, listener, clients: Vec::new(), backlog: Some(Vec::new()) })
+    }
+
+    /// Returns the descriptors that become readable when [`serve`](Self::serve) has work.
+    pub(super) fn descriptors(&self) -> [BorrowedFd<'_>; 2] {
+        [self.master.as_fd(), self.listener.as_fd()]
+    }
+
+    pub(super) fn serve(&mut self) {
+        while let Ok((client, _)) = self.listener.accept() {
+            // The agent reports the closed connection to its client.
+            let _ = self.attach(client);
+        }
+        self.copy();
+    }
+
+    /// Copies the last output of a container that has ended.
+    pub(super) fn drain(&mut self) {
+        (0..MAX_FINAL_READS).all(|_| self.copy());
+    }
+
+    fn attach(&mut self, mut client: UnixStream) -> io::Result<()> {
+        client.set_read_timeout(Some(CLIENT_TIMEOUT))?;
+        client.set_write_timeout(Some(CLIENT_TIMEOUT))?;
+        let mut request = [0];
+        client.read_exact(&mut request)?;
+        if request == [ATTACH_INPUT] {
+            return terminal::send_descriptors(&client, &request, &[self.master.as_raw_fd()]);
+        }
+        client.write_all(&self.backlog.take().unwrap_or_default())?;
+        // An empty write fails if the other side has closed the socket.
+        self.clients.retain_mut(|earlier| earlier.write(&[]).is_ok());
+        self.clients.push(client);
+        Ok(())
+    }
+
+    /// Returns whether there was any output.
+    fn copy(&mut self) -> bool {
+        let mut buffer = [0; READ_BYTES];
+        let Ok(count @ 1..) = self.master.read(&mut buffer) else { return false };
+        let output = &buffer[..count];
+        // Fails only if the logger was killed, and the agent then ends the container.
+        let _ = self.log.write_all(output);
+        self.clients.retain_mut(|client| client.write_all(output).is_ok());
+        if let Some(backlog) = &mut self.backlog {
+            backlog.extend(output);
+            backlog.drain(..backlog.len().saturating_sub(BACKLOG_BYTES));
+        }
+        true
+    }
+}

@@ -1,0 +1,95 @@
+//! The container that the agent requests, and the reports about it.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use protocol::wire::v1::{ContainerInfo, NetworkInfo};
+use protocol::{Carried, ContainerId, ExecutorInfo, FrameworkId, Reason, ResourceLimits, Resources};
+
+/// Everything needed to start an executor.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ContainerSpec {
+    /// Id of this run.
+    pub container_id: ContainerId,
+    pub framework_id: FrameworkId,
+    /// A custom executor's command is started. For a command task, the built-in command executor is started instead.
+    pub executor: ExecutorInfo,
+    pub command_executor: bool,
+    /// The sandbox, relative to the agent's work directory:
+    /// `slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>`.
+    pub sandbox: PathBuf,
+    /// User to run as; `None`: the agent's user.
+    pub user: Option<String>,
+    /// `MESOS_*` variables followed by those of the executor's command, with secrets; the last value of a name wins.
+    pub environment: Vec<(String, String)>,
+    /// Resources of the executor and its first tasks.
+    pub resources: Resources,
+    /// Limits of the container above its resources.
+    pub limits: ResourceLimits,
+    /// Container settings from the framework: those of the command task, or of the custom executor. Volumes, rlimits,
+    /// capabilities and namespaces are taken from here. Volumes have their secrets.
+    pub container: Option<Carried<ContainerInfo>>,
+}
+
+impl fmt::Debug for ContainerSpec {
+    /// Leaves out the environment and the container, which contain secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ContainerSpec")
+            .field("container_id", &self.container_id)
+            .field("framework_id", &self.framework_id)
+            .field("executor", &self.executor)
+            .field("user", &self.user)
+            .field("resources", &self.resources)
+            .finish_non_exhaustive()
+    }
+}
+
+/// News about a container, for the statuses of its tasks.
+#[derive(Clone, Debug)]
+pub enum ContainerReport {
+    /// The launch is in this long step, such as the pull of an image.
+    Progress(String),
+    /// The container has these networks instead of that of the host.
+    Networks(Vec<NetworkInfo>),
+    /// The container, or one in it, runs this build of an image.
+    Image(protocol::container::ResolvedImage),
+}
+
+/// How a container terminated.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ContainerEnd {
+    /// Exit status of its first process, or 128 + signal. `None`: unknown, because the agent was not running at that
+    /// time.
+    pub status: Option<i32>,
+    /// Further details from the containerizer, for the operator.
+    pub message: Option<String>,
+    /// The limit that the container exceeded, if it was killed for that.
+    pub limitation: Option<Limitation>,
+}
+
+impl ContainerEnd {
+    /// Termination without a message or an exceeded limit.
+    pub fn with_status(status: i32) -> Self {
+        Self { status: Some(status), ..Self::default() }
+    }
+}
+
+/// A limit that a container exceeded. Source: Mesos `ContainerLimitation`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Limitation {
+    /// A `REASON_CONTAINER_LIMITATION...` value.
+    pub reason: Reason,
+    /// The limit and the usage, in words.
+    pub message: String,
+    /// Amounts of the resources that were exceeded.
+    pub resources: Resources,
+}
+
+/// State of a container that a restarted agent has recovered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// The process id of its first process. Its exit will be reported as usual.
+    Running(u32),
+    /// No process of it is left.
+    Ended(ContainerEnd),
+}

@@ -1,0 +1,304 @@
+//! The specification from which the launcher starts a container, with the steps that the isolators and the
+//! provisioner add to it.
+
+use std::fmt;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use nix::mount::mount;
+use protocol::Command;
+use serde::{Deserialize, Serialize};
+
+/// Directory with the mounts of cgroups, on the host and in an image.
+pub(crate) const CGROUPS: &str = "/sys/fs/cgroup";
+
+/// Returns the mount point of the hierarchy that contains a cgroup, if that is in [`CGROUPS`].
+pub(crate) fn hierarchy(cgroup: &Path) -> Option<&Path> {
+    cgroup.ancestors().find(|path| path.parent() == Some(Path::new(CGROUPS)))
+}
+
+/// Launch plan of a container, which the agent sends to the launcher as part of the launch specification.
+/// Performed in the order of the fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LaunchPlan {
+    /// Directories of the cgroups to join.
+    pub cgroups: Vec<PathBuf>,
+    /// Value for `/proc/self/oom_score_adj`: the kernel prefers to kill processes with a high one.
+    pub oom_score_adjustment: i32,
+    /// New namespaces of the container.
+    pub namespaces: Namespaces,
+    /// Directory for the socket on which a built-in executor waits for a restarted agent.
+    pub listener: Option<PathBuf>,
+    /// Network namespace to join.
+    pub network: Option<PathBuf>,
+    /// Host name, in a new UTS namespace.
+    pub hostname: Option<String>,
+    /// Images that are sources of mounts.
+    pub overlays: Vec<Overlay>,
+    /// The image to enter. The targets of all mounts are then in it, and are created if they are missing.
+    pub root: Option<RootFilesystem>,
+    /// Device files of an image, besides those of every container.
+    pub devices: Vec<DeviceFile>,
+    /// Mounts in the container's mount namespace, in order.
+    pub mounts: Vec<Mount>,
+    /// Resource limits: number of the `RLIMIT_*` constant, soft and hard limit. Absent values mean no limit.
+    pub rlimits: Vec<(u32, Option<u64>, Option<u64>)>,
+    /// Capabilities. Absent to keep those that remain after the change of user.
+    pub capabilities: Option<Capabilities>,
+    /// Whether to set `PR_SET_NO_NEW_PRIVS`.
+    pub no_new_privileges: bool,
+    pub confinement: Confinement,
+    /// Variables added to the executor's environment. They override those of the framework.
+    pub environment: Vec<(String, String)>,
+}
+
+impl LaunchPlan {
+    pub fn needs_mount_namespace(&self) -> bool {
+        self.namespaces.mount || self.namespaces.pid || !self.mounts.is_empty()
+    }
+
+    /// Replaces sources in the sandbox that lie in a volume by the source of that volume: the agent sees only its empty mount point.
+    /// The container sees its sandbox at `inside`.
+    ///
+    /// # Errors
+    /// The volume has no source.
+    pub(crate) fn resolve_sandbox_sources(&mut self, sandbox: &Path, inside: &Path) -> Result<(), String> {
+        let in_sandbox =
+            |mount: &Mount| Some(inside.join(mount.source.as_ref()?.strip_prefix(sandbox).ok()?));
+        let is_volume = |mount: &&Mount| in_sandbox(mount).is_none() && mount.target.starts_with(inside);
+        let volumes: Vec<Mount> = self.mounts.iter().filter(is_volume).cloned().collect();
+        for mount in &mut self.mounts {
+            let Some(path) = in_sandbox(mount) else { continue };
+            // Later mounts hide earlier ones.
+            let found =
+                volumes.iter().rev().find_map(|one| Some((one, path.strip_prefix(&one.target).ok()?)));
+            let Some((volume, rest)) = found else { continue };
+            if volume.kind.is_some() || volume.source.is_none() {
+                let path = volume.target.strip_prefix(inside).unwrap_or(&volume.target).display();
+                return Err(format!("'{path}' is in memory, and cannot be the source of another volume"));
+            }
+            *mount = Mount {
+                target: mount.target.clone(),
+                read_only: mount.read_only || volume.read_only,
+                subpath: (rest != Path::new("")).then(|| rest.to_owned()),
+                ..volume.clone()
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns the empty mount namespace that the container copies instead of the host's, if no step needs mounts of its own
+    /// before it enters its image. Its main process is in the host's mount namespace until then.
+    pub(crate) fn empty_mounts(&self) -> Option<&Path> {
+        let needs_own =
+            |mount: &Mount| mount.maps_owners || mount.content.is_some() || mount.parent_sandbox.is_some();
+        let namespace = self.root.as_ref()?.empty_mounts.as_deref();
+        namespace.filter(|_| self.overlays.is_empty() && !self.mounts.iter().any(needs_own))
+    }
+}
+
+/// New namespaces of a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Namespaces {
+    /// PID namespace: the main process has ID 1, and the kernel kills all others when it exits.
+    pub pid: bool,
+    /// Namespace of System V IPC objects and POSIX message queues.
+    pub ipc: bool,
+    /// Mount namespace. Implied by [`LaunchPlan::mounts`], and by `pid`, which needs its own `/proc`.
+    pub mount: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mount {
+    /// Path for a bind mount, otherwise any name. Symbolic links in the sandbox are not followed.
+    pub source: Option<PathBuf>,
+    /// Relative path of the part of the source to mount. Links are not followed, and the container's user creates missing directories.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub subpath: Option<PathBuf>,
+    /// Absolute path of the mount point. In the sandbox and below an earlier mount, symbolic links are not
+    /// followed and missing components are created, the last one as a directory or file like the source. Any
+    /// other path must exist.
+    pub target: PathBuf,
+    /// Type of the file system, such as `tmpfs`. Absent for a recursive bind mount of `source`.
+    pub kind: Option<String>,
+    /// Comma-separated options of `mount -o`.
+    pub options: String,
+    pub read_only: bool,
+    /// Whether the source is a path of the host that the framework has chosen. The container's user must have access to
+    /// it: to write, unless the mount is read-only.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub checks_access: bool,
+    /// Whether the path of the source must not contain symbolic links.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rejects_links: bool,
+    /// Whether the source has owners of the host, which must be mapped into a user namespace.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub maps_owners: bool,
+    /// Sandbox of the parent container, if the source is a path in the mounts of that container.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub parent_sandbox: Option<PathBuf>,
+    /// Content of a file in memory, which is mounted instead of a source. Only the container's user can read it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub content: Option<SecretContent>,
+}
+
+/// An image as the root directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RootFilesystem {
+    // An older launcher must reject the plan: it lacks `empty_mounts`, and would change the mounts of the host.
+    #[serde(rename = "image", alias = "overlay")]
+    pub overlay: Overlay,
+    /// A mount namespace without the mounts of the host.
+    #[serde(default)]
+    pub empty_mounts: Option<PathBuf>,
+    pub read_only: bool,
+    /// Directories that are writable in any case.
+    pub writable: Vec<PathBuf>,
+    pub working_dir: PathBuf,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceFile {
+    pub path: PathBuf,
+    /// Whether this is a block device rather than a character device.
+    pub block: bool,
+    pub major: u32,
+    pub minor: u32,
+}
+
+/// Restrictions that every process of a container must take on with its credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confinement {
+    /// User namespace to join. All other namespaces belong to that of the host.
+    pub user_namespace: Option<PathBuf>,
+    /// User in the image, which replaces that of the host.
+    pub user: Option<UserIds>,
+    /// Filter of system calls. Implies [`LaunchPlan::no_new_privileges`].
+    pub seccomp: Option<SeccompProfile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserIds {
+    pub uid: u32,
+    pub gid: u32,
+    pub groups: Vec<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SeccompProfile {
+    Default,
+    /// A profile in Docker's format.
+    File(PathBuf),
+}
+
+/// A secret that a file contains. `Debug` hides it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct SecretContent(pub Vec<u8>);
+
+impl fmt::Debug for SecretContent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretContent(..)")
+    }
+}
+
+/// Capability sets, by the numbers in `linux/capability.h`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Capabilities {
+    /// Effective, permitted, inheritable and ambient set. Absent to give root the whole bounding set, and
+    /// other users none.
+    pub effective: Option<Vec<u8>>,
+    /// Bounding set, which limits all other sets.
+    pub bounding: Vec<u8>,
+}
+
+/// `PATH` of executors, unless the framework sets it.
+pub(crate) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// Launch specification, which the agent sends to the main process of a container.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LaunchSpec {
+    /// Absolute path of an existing directory.
+    pub(crate) sandbox: PathBuf,
+    /// User to run as. Absent if that is the agent's own user.
+    pub(crate) user: Option<String>,
+    /// Command of a custom executor. Absent for the command executor.
+    pub(crate) command: Option<Command>,
+    /// Complete environment of the executor.
+    pub(crate) environment: Vec<(String, String)>,
+    /// Steps that the isolators have added.
+    pub(crate) plan: LaunchPlan,
+    /// Protocol version of the messages that the agent exchanges with a command executor over the socket.
+    /// Absent if the agent does not use the socket for that.
+    #[serde(default)]
+    pub(crate) pipe: Option<u16>,
+    /// Whether the container must adopt and kill its own orphans, because it has no cgroup by which the agent finds them.
+    #[serde(default)]
+    pub(crate) adopts_orphans: bool,
+    /// Set for a session, which runs in the mounts of its parent: its working directory there.
+    #[serde(default)]
+    pub(crate) session_directory: Option<PathBuf>,
+    /// ID on the host of user 0 of an image.
+    #[serde(default)]
+    pub(crate) first_id: u32,
+    /// Set for the default executor: the directory with the agent's socket.
+    #[serde(default)]
+    pub(crate) agent_directory: Option<PathBuf>,
+}
+
+impl LaunchSpec {
+    /// Whether the executor is the child of an init process.
+    pub(crate) fn has_init(&self) -> bool {
+        if self.plan.namespaces.pid { self.command.is_some() } else { self.adopts_orphans }
+    }
+}
+
+/// Returns whether an executor with these variables waits for the next agent process when its agent exits.
+pub(crate) fn outlives_agent(environment: &[(String, String)]) -> bool {
+    environment.iter().rfind(|(name, _)| name == "MESOS_CHECKPOINT").is_none_or(|(_, value)| value != "0")
+}
+
+/// Layers with a writable directory on top.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overlay {
+    /// Directory that contains all layers.
+    pub store: PathBuf,
+    /// Names of the layers, the lowest first; at least one.
+    pub layers: Vec<String>,
+    /// The mount point. Has the temporary files of overlayfs, and by default the changes in `upper`.
+    pub directory: PathBuf,
+    /// Directory for the changes outside `directory`, on the same mount. Overlayfs then needs one directory less.
+    #[serde(default)]
+    pub changes: Option<PathBuf>,
+    /// ID on the host of the image's user 0.
+    pub first_id: u32,
+}
+
+/// Offset of the enum's numbers from those of the kernel. Source: Mesos.
+pub(crate) const ENUM_OFFSET: i32 = 1000;
+
+/// Permission to read, write and create one or more device files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DeviceRule {
+    /// Whether this is a block device rather than a character device.
+    pub block: bool,
+    pub major: u32,
+    /// Minor number. Absent for all devices with this major number.
+    pub minor: Option<u32>,
+}
+
+impl fmt::Display for DeviceRule {
+    /// Formats the rule for `devices.allow`, such as `c 195:0 rwm`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if self.block { 'b' } else { 'c' };
+        match self.minor {
+            Some(minor) => write!(f, "{kind} {}:{minor} rwm", self.major),
+            None => write!(f, "{kind} {}:* rwm", self.major),
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Names of directories and files that several parts of the containerizer use.
+
+use std::path::{Path, PathBuf};
+
+use protocol::ContainerId;
+
+/// Returns the directory of a container, and that with the changes to its root file system. Both count as its disk usage.
+pub(crate) fn directories(work_dir: &Path, container_id: &ContainerId) -> [PathBuf; 2] {
+    [records(work_dir), work_dir.join("changes")].map(|parent| parent.join(container_id.as_str()))
+}
+
+/// Returns the directory that names everything which the containers of an agent hold outside its work directory.
+pub fn records(work_dir: &Path) -> PathBuf {
+    work_dir.join("provisioner")
+}
+
+/// Returns the checkpoint directory of an agent with this work directory.
+pub fn checkpoint_directory(work_dir: &Path) -> PathBuf {
+    work_dir.join("checkpoint")
+}
+
+/// Files of `/etc` that describe the network.
+pub(crate) const NAME_FILES: [&str; 3] = ["hosts", "hostname", "resolv.conf"];

@@ -1,0 +1,148 @@
+//! The resource usage of a container.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+/// Resource usage and limits of a container. An absent value is not counted, or not limited, for this
+/// container.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Usage {
+    /// Number of running processes.
+    pub processes: u32,
+    /// Number of threads of these processes.
+    pub threads: u32,
+    /// CPU time in user mode since the container started.
+    pub cpus_user: Duration,
+    /// CPU time in kernel mode since the container started.
+    pub cpus_system: Duration,
+    /// Hard limit of CPUs.
+    pub cpus_limit: Option<f64>,
+    /// Effect of that limit.
+    pub cpu_throttling: Option<Throttling>,
+    /// Resident memory of the processes.
+    pub mem_rss_bytes: u64,
+    /// All memory that is charged to the container.
+    pub mem_total_bytes: Option<u64>,
+    pub mem_anon_bytes: Option<u64>,
+    /// Memory of the page cache.
+    pub mem_file_bytes: Option<u64>,
+    /// Part of the page cache that is mapped into processes.
+    pub mem_mapped_file_bytes: Option<u64>,
+    pub mem_swap_bytes: Option<u64>,
+    /// Memory that cannot be reclaimed.
+    pub mem_unevictable_bytes: Option<u64>,
+    /// Hard limit of memory.
+    pub mem_limit_bytes: Option<u64>,
+    /// Memory that the kernel reclaims last if the host runs short.
+    pub mem_soft_limit_bytes: Option<u64>,
+    /// Number of times that the kernel reported low, medium and critical memory pressure.
+    pub mem_pressure: Option<[u64; 3]>,
+    pub pids: Option<Pids>,
+    pub io: Vec<DeviceIo>,
+    pub pressure: Option<Pressure>,
+    /// Disk space of the sandbox and volumes.
+    pub disk_used_bytes: Option<u64>,
+    /// Limit of that disk space.
+    pub disk_limit_bytes: Option<u64>,
+    pub gpus: Vec<GpuUsage>,
+}
+
+impl Usage {
+    /// Adds the usage of a nested container that has cgroups of its own.
+    pub(crate) fn include(&mut self, child: &Self) {
+        self.processes += child.processes;
+        self.threads += child.threads;
+        self.cpus_user += child.cpus_user;
+        self.cpus_system += child.cpus_system;
+        self.mem_rss_bytes += child.mem_rss_bytes;
+        self.cpus_limit = self.cpus_limit.zip(child.cpus_limit).map(|(own, other)| own + other);
+        for (own, other) in [
+            (&mut self.mem_total_bytes, child.mem_total_bytes),
+            (&mut self.mem_anon_bytes, child.mem_anon_bytes),
+            (&mut self.mem_file_bytes, child.mem_file_bytes),
+            (&mut self.mem_limit_bytes, child.mem_limit_bytes),
+            (&mut self.mem_soft_limit_bytes, child.mem_soft_limit_bytes),
+        ] {
+            *own = own.zip(other).and_then(|(own, other)| own.checked_add(other));
+        }
+        self.gpus.extend(child.gpus.iter().cloned());
+    }
+}
+
+/// Statistics of the CFS quota of a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Throttling {
+    /// Number of periods in which the container had runnable threads.
+    pub periods: u64,
+    /// Number of those periods in which it was throttled.
+    pub throttled: u64,
+    /// Total time it was throttled, summed over all CPUs.
+    pub time: Duration,
+}
+
+/// Processes and threads of a container, as its cgroup counts them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Pids {
+    pub current: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<u64>,
+    /// Number of forks that the limit has prevented.
+    pub refused: u64,
+}
+
+/// Traffic between a container and one block device.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DeviceIo {
+    /// Major and minor number.
+    pub device: (u32, u32),
+    pub read_bytes: u64,
+    pub written_bytes: u64,
+    pub reads: u64,
+    pub writes: u64,
+}
+
+/// Pressure stall information (PSI) of a cgroup or the host. Source: Linux
+/// `Documentation/accounting/psi.rst`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct Pressure {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpu: Option<Stall>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory: Option<Stall>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub io: Option<Stall>,
+}
+
+/// Time that tasks were stalled waiting for one resource.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct Stall {
+    /// Percentage of the last ten seconds in which at least one task was stalled.
+    pub some_avg10: f64,
+    /// Total time in which at least one task was stalled.
+    pub some_total_secs: f64,
+    /// Percentage of the last ten seconds in which all tasks were stalled at once.
+    pub full_avg10: f64,
+    /// Total time in which all tasks were stalled at once.
+    pub full_total_secs: f64,
+}
+
+/// Utilization of a device.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct GpuUsage {
+    pub uuid: String,
+    /// Model of the device.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Percentage of the last sampling period in which the device was computing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub utilization_percent: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_used_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_total_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub temperature_celsius: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub power_milliwatts: Option<u32>,
+}

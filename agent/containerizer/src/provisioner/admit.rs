@@ -1,0 +1,221 @@
+//! Decides what a container needs, and whether this agent can provide it.
+
+use std::path::PathBuf;
+
+use protocol::container::{UNPRIVILEGED_ACCOUNT, image_name};
+use protocol::wire::v1::container_info::Type;
+use protocol::wire::v1::volume::source;
+use protocol::wire::v1::{ContainerInfo, Volume};
+use protocol::{Carried, ContainerId, Ranges};
+
+use super::docker::description::{self, DockerContainer};
+use super::docker::native;
+use super::image::manifest::RuntimeDefaults;
+use super::image::store::ImageLease;
+use super::network::request::is_requested;
+use super::state::Provisioner;
+use crate::host::account::{Account, AccountError};
+use crate::host::{files, os};
+use crate::isolation::filesystem::resolve;
+use crate::plan::{ContainerSpec, LaunchPlan, SeccompProfile};
+
+/// The provisioner's part of a container that is being launched.
+pub(crate) struct Provision {
+    pub(super) container_id: ContainerId,
+    pub(super) info: ContainerInfo,
+    /// Whether the framework has requested the type DOCKER.
+    pub(super) docker_type: bool,
+    pub(super) docker: Option<DockerContainer>,
+    /// Volumes that `filesystem/linux` does not mount.
+    pub(super) volumes: Vec<Volume>,
+    /// ID on the host of the user 0 of its images.
+    pub(super) first_id: u32,
+    pub(super) defaults: RuntimeDefaults,
+    /// Steps to add to those of the isolators.
+    pub(super) plan: LaunchPlan,
+    /// The images of the volumes, and then that of the container, once they are pulled.
+    pub(super) images: Vec<ImageLease>,
+    /// Whether it needs nothing of other programs, which may hang: no Docker, no network and no volume.
+    pub(crate) is_local: bool,
+}
+
+impl Provision {
+    pub(super) fn needs_directory(&self) -> bool {
+        image_name(&self.info).is_some()
+            || is_requested(&self.info)
+            || self.info.hostname.is_some()
+            || !self.volumes.is_empty()
+    }
+}
+
+impl Provisioner {
+    /// Returns whether [`Self::admit`] can be skipped for a container.
+    pub(crate) fn ignores(&self, spec: &ContainerSpec) -> bool {
+        spec.container.is_none() && !self.settings().docker_only && !self.settings().seccomp_for_all
+    }
+
+    /// Returns whether [`Self::admit`] may look up a user, read a file or create the user namespace for a container.
+    pub(crate) fn admission_may_block(&self, spec: &ContainerSpec) -> bool {
+        let settings = self.settings();
+        let needs_namespace = settings.user_namespaces != Some(false) && self.user_namespace.get().is_none();
+        spec.user.is_some() || needs_namespace || settings.seccomp_dir.is_some() || self.daemon.is_some()
+    }
+
+    /// Checks a container, and leaves in `spec` what the fetcher and the isolators provide.
+    pub(crate) fn admit(&self, spec: &mut ContainerSpec) -> Result<Provision, String> {
+        let mut info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
+        let docker_type = info.r#type() == Type::Docker && info.docker.is_some();
+        let daemon = self.daemon.clone().filter(|_| docker_type);
+        if self.settings().docker_only && !docker_type {
+            return Err(
+                "this agent runs only containers of type DOCKER; add 'mesos' to its --containerizers".into(),
+            );
+        }
+        if docker_type && daemon.is_none() {
+            native::translate(&mut info, spec)?;
+        }
+        check_ports(&info, spec)?;
+        let mut plan = LaunchPlan::default();
+        plan.confinement.seccomp = self.seccomp_profile(&info)?;
+        let docker = daemon.map(|daemon| {
+            let limits = description::limits(&spec.resources, spec.limits, &self.config.settings.cgroups);
+            self.describe(
+                DockerContainer::new(
+                    daemon,
+                    &spec.container_id,
+                    &self.host_id(spec),
+                    self.directory(&spec.container_id),
+                    &info,
+                    limits,
+                ),
+                &mut info,
+                spec,
+            )
+        });
+        let docker = docker.transpose()?;
+        let is_own = |volume: &mut Volume| {
+            let kind = volume.source.as_ref().map(|source| source.r#type());
+            volume.image.is_some()
+                || matches!(
+                    kind,
+                    Some(source::Type::DockerVolume | source::Type::CsiVolume | source::Type::Tmpfs)
+                )
+        };
+        let volumes: Vec<_> = info.volumes.extract_if(.., is_own).collect();
+        let is_local = docker.is_none() && volumes.is_empty() && !is_requested(&info);
+        spec.container = Carried::new(&info);
+        let (container_id, defaults) = (spec.container_id.clone(), RuntimeDefaults::default());
+        let mut provision = Provision {
+            container_id,
+            info,
+            docker_type,
+            docker,
+            volumes,
+            first_id: 0,
+            defaults,
+            plan,
+            images: Vec::new(),
+            is_local,
+        };
+        if provision.needs_directory() && !os::is_root() {
+            return Err("images, networks, host names and volumes need an agent that runs as root".into());
+        }
+        if image_name(&provision.info).is_some() {
+            self.admit_image(&mut provision, spec)?;
+        }
+        Ok(provision)
+    }
+
+    fn admit_image(&self, provision: &mut Provision, spec: &mut ContainerSpec) -> Result<(), String> {
+        let shares_processes =
+            provision.info.linux_info.as_ref().is_some_and(|linux| linux.share_pid_namespace());
+        if shares_processes && self.config.settings.namespaces.no_shared_pid {
+            return Err("the container requests the agent's PID namespace, which --disallow_sharing_agent_pid_namespace forbids".into());
+        }
+        provision.plan.namespaces.pid = !shares_processes;
+        if provision.docker.is_none()
+            && let Some(namespace) = self.user_namespace()?
+        {
+            provision.plan.confinement.user_namespace = Some(namespace);
+            provision.first_id = self.settings().first_id;
+            // A user that only the image knows has no rights on the host.
+            if let Some(Err(AccountError::Unknown { .. })) = spec.user.as_deref().map(Account::find) {
+                spec.user = Some(UNPRIVILEGED_ACCOUNT.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the user, and the volumes that Docker manages.
+    fn describe(
+        &self,
+        mut container: DockerContainer,
+        info: &mut ContainerInfo,
+        spec: &ContainerSpec,
+    ) -> Result<DockerContainer, String> {
+        let user = host_user(spec.user.as_deref())?;
+        if user.is_some() {
+            description::check_ordinary_user(info)?;
+        }
+        if user.is_some() || spec.executor.command.user.as_deref() == Some("root") {
+            container.set_user(user.as_ref());
+        }
+        let driver = info.docker.as_ref().and_then(|docker| docker.volume_driver.as_deref());
+        for volume in std::mem::take(&mut info.volumes) {
+            if !container.add_volume(
+                &volume,
+                &resolve(&volume.container_path, &self.settings().sandbox_directory)?,
+                driver,
+            ) {
+                info.volumes.push(volume);
+            }
+        }
+        Ok(container)
+    }
+
+    fn seccomp_profile(&self, info: &ContainerInfo) -> Result<Option<SeccompProfile>, String> {
+        let requested = info.linux_info.as_ref().and_then(|linux| linux.seccomp.as_ref());
+        let is_default = self.settings().seccomp_for_all || image_name(info).is_some();
+        if !requested.map_or(is_default, |seccomp| !seccomp.unconfined()) {
+            return Ok(None);
+        }
+        match requested
+            .and_then(|seccomp| seccomp.profile_name.as_ref())
+            .or(self.settings().seccomp_profile.as_ref())
+        {
+            Some(name) => Ok(Some(SeccompProfile::File(self.profile_path(name)?))),
+            None => Ok(Some(SeccompProfile::Default)),
+        }
+    }
+
+    pub(super) fn profile_path(&self, name: &str) -> Result<PathBuf, String> {
+        let path = self
+            .settings()
+            .seccomp_dir
+            .as_ref()
+            .filter(|_| files::is_plain_name(name))
+            .map(|directory| directory.join(name));
+        path.filter(|path| path.is_file())
+            .ok_or_else(|| format!("the seccomp profile '{name}' is not in the agent's --seccomp_config_dir"))
+    }
+}
+
+/// Looks up the user of a task on the host. Returns `None` for root.
+pub(super) fn host_user(name: Option<&str>) -> Result<Option<Account>, String> {
+    name.map_or(Ok(None), Account::find).map_err(|error| error.to_string())
+}
+
+/// Rejects mappings of ports that belong to other tasks, or to the host.
+fn check_ports(info: &ContainerInfo, spec: &ContainerSpec) -> Result<(), String> {
+    let of_networks =
+        info.network_infos.iter().flat_map(|network| &network.port_mappings).map(|one| one.host_port);
+    let of_docker = info.docker.iter().flat_map(|docker| &docker.port_mappings).map(|one| one.host_port);
+    let is_foreign =
+        |port: &u64| !spec.resources.ranges("ports").contains(&Ranges::from_iter([(*port, *port)]));
+    // Source of the sentence: Mesos.
+    of_networks
+        .chain(of_docker)
+        .map(u64::from)
+        .find(is_foreign)
+        .map_or(Ok(()), |port| Err(format!("Port [{port}] not included in resources")))
+}

@@ -1,0 +1,199 @@
+//! The agent's client for the daemon of Docker or Podman.
+
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use protocol::ContainerId;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::host::files;
+use crate::host::http::{MAX_DOCUMENT_BYTES, SocketClient, escape};
+use crate::host::owner::Owner;
+use crate::host::process_tree::identity;
+use crate::host::retry::{RETRY_TIME, Retries, Trouble};
+use crate::provisioner::image::digest::Digest;
+use crate::provisioner::image::login::Logins;
+use crate::provisioner::image::manifest::RuntimeDefaults;
+use crate::provisioner::image::reference::{DOCKER_HUB, ImageName};
+
+/// Label with the identity of the agent that has created a container.
+pub(super) const AGENT_LABEL: &str = "meseta.agent";
+
+/// Label with the agent's ID for a container.
+pub(super) const CONTAINER_LABEL: &str = "meseta.container";
+
+/// File in which the proxy records the first process of the container.
+pub(super) const PROCESS_FILE: &str = "docker-process.json";
+
+/// A daemon may be silent for this many timeouts during a pull, while it unpacks a large layer.
+const PULL_PATIENCE: u32 = 10;
+
+/// Parts of the messages with which Docker and Podman report passing errors of a registry. Their API has no codes for these.
+const PASSING_ERRORS: [(&str, Trouble); 12] = [
+    ("toomanyrequests", Trouble::Busy(None)),
+    ("too many requests", Trouble::Busy(None)),
+    (" 429 ", Trouble::Busy(None)),
+    ("status: 50", Trouble::Busy(None)),
+    ("bad gateway", Trouble::Busy(None)),
+    ("service unavailable", Trouble::Busy(None)),
+    ("gateway time", Trouble::Busy(None)),
+    ("unexpected eof", Trouble::Interrupted),
+    ("connection reset", Trouble::Interrupted),
+    ("connection refused", Trouble::Unreachable),
+    ("i/o timeout", Trouble::Silent),
+    ("handshake timeout", Trouble::Silent),
+];
+
+/// An image that the daemon has.
+pub(crate) struct DockerImage {
+    pub(crate) defaults: RuntimeDefaults,
+    /// Digest by which its registry serves it. Absent if the daemon names none, or several.
+    pub(crate) digest: Option<Digest>,
+}
+
+/// Marks the error of a pull as passing if the registry has caused it. A daemon that hangs is not asked again.
+fn classify(error: io::Error) -> io::Error {
+    let message = error.to_string();
+    let lowercase = message.to_lowercase();
+    let passing = PASSING_ERRORS.iter().find(|(part, _)| lowercase.contains(part));
+    match passing {
+        Some((_, trouble)) if error.kind() == io::ErrorKind::Other => trouble.error(message),
+        _ => io::Error::other(message),
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct DockerSettings {
+    /// `--docker_socket`: the socket of Docker or Podman.
+    pub socket: PathBuf,
+    /// `--docker_timeout`: time for the daemon to respond.
+    pub timeout: Duration,
+    /// `--docker_kill_orphans`: whether to remove containers of this agent of which it has no record.
+    pub kill_orphans: bool,
+}
+
+/// The agent's client for the daemon. All methods may block.
+#[derive(Clone, Debug, serde::Serialize, Deserialize)]
+pub(crate) struct DockerDaemon {
+    pub(super) client: SocketClient,
+    /// Value of [`AGENT_LABEL`]: the [`Owner`].
+    pub(super) owner: String,
+}
+
+/// A container in Docker that this agent has created.
+pub(crate) struct OwnContainer {
+    pub(crate) container_id: ContainerId,
+    pub(crate) docker_id: String,
+}
+
+/// Returns the name of a container in Docker. A Mesos agent on the same host would remove names that start with `mesos-`.
+pub(crate) fn container_name(container_id: &ContainerId) -> String {
+    format!("meseta-{container_id}")
+}
+
+pub(super) fn boot_id() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+}
+
+/// Returns the first process of a running container, given the provisioner's directory for it.
+pub(crate) fn first_process(directory: &Path) -> Option<i32> {
+    let (pid, start_time, boot): (i32, u64, String) = files::read_json(&directory.join(PROCESS_FILE)).ok()?;
+    (boot == boot_id() && identity::is_running(pid, start_time)).then_some(pid)
+}
+
+impl DockerDaemon {
+    pub(crate) fn new(settings: &DockerSettings, owner: Owner) -> Self {
+        let client = SocketClient { socket: settings.socket.clone(), timeout: settings.timeout };
+        Self { client, owner: owner.to_string() }
+    }
+
+    /// Pulls an image if it is missing or `force` is set, while `report` returns true.
+    pub(crate) fn pull(
+        &self,
+        name: &str,
+        force: bool,
+        logins: &Logins,
+        report: impl Fn(String) -> bool,
+    ) -> io::Result<DockerImage> {
+        let image = ImageName::parse(name).map_err(io::Error::other)?;
+        match self.inspect(name, &image) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Ok(_) if force => {}
+            found => return found,
+        }
+        let report = |state: String| {
+            if report(state) { Ok(()) } else { Err(io::Error::other("the pull was cancelled")) }
+        };
+        let mut retries = Retries::new(RETRY_TIME);
+        while let Err(error) = self.download(&image, logins, report) {
+            retries.wait(classify(error), |message| report(format!("retrying after: {message}")))?;
+        }
+        self.inspect(name, &image)
+    }
+
+    fn inspect(&self, name: &str, image: &ImageName) -> io::Result<DockerImage> {
+        let details = self.client.get(&format!("/images/{name}/json"))?;
+        let names = details["RepoDigests"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let mut digests: Vec<Digest> = names.filter_map(|other| image.digest_in(other)).collect();
+        // With several digests, one may be that of this host's architecture, which other hosts cannot run.
+        let digest = digests.pop().filter(|_| digests.is_empty());
+        Ok(DockerImage { defaults: Option::deserialize(&details["Config"])?.unwrap_or_default(), digest })
+    }
+
+    fn download(
+        &self,
+        image: &ImageName,
+        logins: &Logins,
+        report: impl Fn(String) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let login = logins.for_docker(image.registry.as_deref().unwrap_or(DOCKER_HUB[0]))?;
+        let login = login.as_deref().map(|login| ("x-registry-auth", login));
+        let patient = SocketClient {
+            timeout: self.client.timeout.saturating_mul(PULL_PATIENCE),
+            ..self.client.clone()
+        };
+        let path = format!("/images/create?fromImage={}", escape(&image.to_string()));
+        let mut events =
+            BufReader::new(patient.send("POST", &path, login.as_slice(), &Value::Null)?.into_reader());
+        let mut line = String::new();
+        while events.by_ref().take(MAX_DOCUMENT_BYTES).read_line(&mut line)? > 0 {
+            let event: Value = serde_json::from_str(&std::mem::take(&mut line)).unwrap_or_default();
+            if let Some(error) = event["error"].as_str() {
+                return Err(io::Error::other(format!("{error:.500}")));
+            }
+            let amount =
+                event["progressDetail"]["current"].as_u64().map(|bytes| format!(", {} MB", bytes >> 20));
+            let status = event["status"].as_str().unwrap_or_default();
+            report(format!("{status:.100}{}", amount.unwrap_or_default()))?;
+        }
+        Ok(())
+    }
+
+    /// Changes the limits of a container.
+    pub(crate) fn update(&self, container_id: &ContainerId, limits: &Value) -> io::Result<()> {
+        self.client.post(&format!("/containers/{}/update", container_name(container_id)), limits).map(drop)
+    }
+
+    /// Removes a container with its anonymous volumes, if it exists. `name` is its name or its ID in Docker.
+    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+        let path = format!("/containers/{}?force=true&v=true", escape(name));
+        match self.client.send("DELETE", &path, &[], &Value::Null) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lists the containers that agents in this very work directory have created.
+    pub(crate) fn own_containers(&self) -> io::Result<Vec<OwnContainer>> {
+        let filter = json!({"label": [format!("{AGENT_LABEL}={}", self.owner)]});
+        let all =
+            self.client.get(&format!("/containers/json?all=true&filters={}", escape(&filter.to_string())))?;
+        let describe = |one: &Value| {
+            let container_id = one["Labels"][CONTAINER_LABEL].as_str()?.into();
+            Some(OwnContainer { container_id, docker_id: one["Id"].as_str()?.to_owned() })
+        };
+        Ok(all.as_array().into_iter().flatten().filter_map(describe).collect())
+    }
+}

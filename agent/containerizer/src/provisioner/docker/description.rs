@@ -1,0 +1,251 @@
+//! Describes a container to Docker. The isolators plan it like any other; their plan is translated here.
+
+use std::path::PathBuf;
+
+use protocol::container::{BRIDGE_NETWORK, is_privileged_parameter};
+use protocol::wire::v1::capability_info::Capability;
+use protocol::wire::v1::linux_info::IpcMode;
+use protocol::wire::v1::volume::{Mode, source};
+use protocol::wire::v1::{ContainerInfo, NetworkInfo, Volume};
+use protocol::{Carried, ContainerId, Limit, ResourceLimits, Resources};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::daemon::{AGENT_LABEL, CONTAINER_LABEL, DockerDaemon, container_name};
+use super::native;
+use super::parameters::{self, apply, push};
+use crate::host::account::Account;
+use crate::host::context::During;
+use crate::host::files;
+use crate::isolation::settings::CgroupSettings;
+use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
+use crate::provisioner::network::dns::{DnsDefaults, NetworkMode};
+use crate::provisioner::network::request::protocol_name;
+use crate::provisioner::plugins::driver_options;
+
+/// Smallest limit of memory, in bytes. Source: Mesos.
+const MIN_MEMORY_BYTES: u64 = 32 << 20;
+
+/// Everything that the proxy needs, except the command.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DockerContainer {
+    pub(super) daemon: DockerDaemon,
+    pub(super) name: String,
+    /// The provisioner's directory for the container.
+    pub(super) directory: PathBuf,
+    /// Body of the request that creates the container.
+    pub(super) body: Value,
+    pub(super) network: Option<Carried<NetworkInfo>>,
+}
+
+/// Returns the fields of `HostConfig` for the resources of a container. Source: Mesos.
+pub(crate) fn limits(resources: &Resources, limits: ResourceLimits, settings: &CgroupSettings) -> Value {
+    let millis = |limit, default| match limit {
+        Some(Limit::Amount(amount)) => Some(amount.millis()),
+        Some(Limit::Infinite) => None,
+        None => default,
+    };
+    let (cpus, memory) = (resources.scalar("cpus").millis(), resources.scalar("mem").millis());
+    let memory = millis(limits.mem, Some(memory))
+        .map(|millis| (millis.saturating_mul(1 << 20) / 1000).max(MIN_MEMORY_BYTES));
+    json!({
+        "CpuShares": (cpus.saturating_mul(1024) / 1000).clamp(2, 1 << 18),
+        "CpuQuota": millis(limits.cpus, settings.enable_cfs.then_some(cpus)).map(|millis| millis.saturating_mul(100).max(1000)),
+        "Memory": memory,
+        "MemorySwap": memory.map(|bytes| if settings.limit_swap { bytes } else { bytes * 2 }),
+        "PidsLimit": settings.pids_limit,
+    })
+}
+
+/// Rejects features through which an ordinary user would act with the rights of the daemon.
+pub(crate) fn check_ordinary_user(info: &ContainerInfo) -> Result<(), String> {
+    let docker = info.docker.clone().unwrap_or_default();
+    // The daemon resolves paths later than the agent could check them.
+    let is_safe = |source: &protocol::wire::v1::volume::Source| {
+        matches!(source.r#type(), source::Type::Tmpfs | source::Type::CsiVolume)
+    };
+    let feature = match docker.parameters.iter().find(|parameter| is_privileged_parameter(&parameter.key)) {
+        Some(parameter) => format!("the parameter '{}'", parameter.key),
+        None if docker.privileged() => "'privileged'".to_owned(),
+        None if !info.volumes.iter().all(|volume| volume.source.as_ref().is_some_and(is_safe)) => {
+            "volumes of the host or of the sandbox; a persistent volume can have an absolute path instead"
+                .to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(format!("only tasks of the user root can have a Docker container with {feature}"))
+}
+
+impl DockerContainer {
+    /// Starts the description with the image and the limits.
+    pub(crate) fn new(
+        daemon: DockerDaemon,
+        container_id: &ContainerId,
+        host_id: &ContainerId,
+        directory: PathBuf,
+        info: &ContainerInfo,
+        limits: Value,
+    ) -> Self {
+        let docker = info.docker.clone().unwrap_or_default();
+        let labels = json!({AGENT_LABEL: daemon.owner, CONTAINER_LABEL: container_id});
+        let mut body =
+            json!({"Image": docker.image, "Hostname": info.hostname, "Labels": labels, "HostConfig": limits});
+        body["HostConfig"]["Privileged"] = docker.privileged().into();
+        Self {
+            daemon,
+            name: container_name(host_id),
+            directory,
+            body,
+            network: Carried::new(&native::network(info)),
+        }
+    }
+
+    /// Takes over a volume that Docker manages, which is mounted at `target`. Returns false for other volumes.
+    pub(crate) fn add_volume(
+        &mut self,
+        volume: &Volume,
+        target: &std::path::Path,
+        default_driver: Option<&str>,
+    ) -> bool {
+        let managed = volume.source.as_ref().filter(|source| source.r#type() == source::Type::DockerVolume);
+        let (name, driver) = match (
+            managed.and_then(|source| source.docker_volume.as_ref()),
+            &volume.host_path,
+        ) {
+            (Some(managed), _) => (
+                &managed.name,
+                json!({"Name": managed.driver.as_deref().or(default_driver), "Options": driver_options(managed)}),
+            ),
+            (None, Some(name)) if default_driver.is_some() && !name.starts_with('/') => {
+                (name, json!({"Name": default_driver}))
+            }
+            _ => return false,
+        };
+        let mount = json!({"Type": "volume", "Source": name, "Target": target.to_string_lossy(), "ReadOnly": volume.mode() == Mode::Ro, "VolumeOptions": {"DriverConfig": driver}});
+        push(&mut self.body["HostConfig"]["Mounts"], mount);
+        true
+    }
+
+    /// Replaces the user of the image: by an ordinary user of the host, or by root.
+    pub(crate) fn set_user(&mut self, user: Option<&Account>) {
+        self.body["User"] =
+            user.map(Account::ids).map_or("0".to_owned(), |(uid, gid)| format!("{uid}:{gid}")).into();
+    }
+
+    /// Completes the description, and returns it for the proxy.
+    pub(crate) fn finish(
+        mut self,
+        info: &ContainerInfo,
+        plan: &LaunchPlan,
+        dns: &DnsDefaults,
+    ) -> Result<String, String> {
+        self.add_mounts(plan)?;
+        self.add_privileges(info, plan)?;
+        let network = native::network(info);
+        // Docker takes `container:NAME` for the network of another container.
+        if !files::is_plain_name(network.name()) {
+            return Err(format!("'{}' is not the name of a Docker network", network.name()));
+        }
+        self.body["HostConfig"]["NetworkMode"] = network.name().into();
+        for parameter in info.docker.iter().flat_map(|docker| &docker.parameters) {
+            if parameter.key == "label"
+                && [AGENT_LABEL, CONTAINER_LABEL].iter().any(|own| parameter.value.starts_with(own))
+            {
+                return Err(format!("the labels {AGENT_LABEL} and {CONTAINER_LABEL} are reserved"));
+            }
+            apply(&mut self.body, &parameter.key, &parameter.value)?;
+        }
+        self.add_network(&network, dns);
+        serde_json::to_string(&self).during("cannot describe the Docker container")
+    }
+
+    fn add_network(&mut self, network: &NetworkInfo, dns: &DnsDefaults) {
+        for mapping in &network.port_mappings {
+            let port = format!("{}/{}", mapping.container_port, protocol_name(mapping.protocol()));
+            self.body["ExposedPorts"][&port] = json!({});
+            push(
+                &mut self.body["HostConfig"]["PortBindings"][&port],
+                json!({"HostPort": mapping.host_port.to_string()}),
+            );
+        }
+        for address in network.ip_addresses.iter().filter_map(|one| one.ip_address.as_deref()) {
+            let field = if address.contains(':') { "IPv6Address" } else { "IPv4Address" };
+            self.body["NetworkingConfig"]["EndpointsConfig"][network.name()]["IPAMConfig"][field] =
+                address.into();
+        }
+        let mode = if network.name() == BRIDGE_NETWORK { NetworkMode::Bridge } else { NetworkMode::User };
+        let host = &mut self.body["HostConfig"];
+        let has_own = ["Dns", "DnsSearch", "DnsOptions"].iter().any(|field| host.get(field).is_some());
+        if let Some(resolver) =
+            dns.find(mode, network.name()).filter(|_| !has_own && !["host", "none"].contains(&network.name()))
+        {
+            (host["Dns"], host["DnsSearch"], host["DnsOptions"]) =
+                (json!(resolver.nameservers), json!(resolver.search), json!(resolver.options));
+        }
+    }
+
+    fn add_mounts(&mut self, plan: &LaunchPlan) -> Result<(), String> {
+        if !plan.overlays.is_empty() || plan.mounts.iter().any(|mount| mount.content.is_some()) {
+            return Err(
+                "Docker cannot mount secrets or images as volumes; use a container of type MESOS".into()
+            );
+        }
+        // Docker would follow the links that a task has put there.
+        if plan.mounts.iter().any(|mount| mount.subpath.is_some()) {
+            return Err("Docker cannot mount a part of another volume; mount all of it, or use a container of type MESOS".into());
+        }
+        let host = &mut self.body["HostConfig"];
+        for mount in &plan.mounts {
+            let target = mount.target.to_string_lossy();
+            match (&mount.kind, &mount.source) {
+                (None, Some(source)) => push(
+                    &mut host["Mounts"],
+                    json!({"Type": "bind", "Source": source.to_string_lossy(), "Target": target, "ReadOnly": mount.read_only}),
+                ),
+                _ if target == "/dev/shm" => {
+                    host["ShmSize"] = mount
+                        .options
+                        .split_once("size=")
+                        .and_then(|(_, size)| parameters::number(size))
+                        .into()
+                }
+                _ => {
+                    host["Tmpfs"][&*target] =
+                        format!("{},{}", if mount.read_only { "ro" } else { "exec" }, mount.options).into()
+                }
+            }
+        }
+        let mut present = plan.devices.iter().filter(|device| device.path.exists());
+        present.try_for_each(|device| apply(&mut self.body, "device", &device.path.to_string_lossy()))
+    }
+
+    fn add_privileges(&mut self, info: &ContainerInfo, plan: &LaunchPlan) -> Result<(), String> {
+        let linux = info.linux_info.clone().unwrap_or_default();
+        let switches = [
+            (linux.share_pid_namespace(), "pid", "host"),
+            (linux.ipc_mode() == IpcMode::ShareParent, "ipc", "host"),
+            (linux.seccomp.is_some_and(|seccomp| seccomp.unconfined()), "security-opt", "seccomp=unconfined"),
+            (plan.no_new_privileges, "security-opt", "no-new-privileges"),
+            (plan.capabilities.is_some(), "cap-drop", "ALL"),
+        ];
+        switches
+            .iter()
+            .filter(|(is_set, ..)| *is_set)
+            .try_for_each(|(_, key, value)| apply(&mut self.body, key, value))?;
+        let numbers =
+            plan.capabilities.iter().flat_map(|sets| sets.effective.as_ref().unwrap_or(&sets.bounding));
+        for capability in numbers.flat_map(|number| Capability::try_from(i32::from(*number) + ENUM_OFFSET)) {
+            apply(&mut self.body, "cap-add", capability.as_str_name())?;
+        }
+        if let Some(SeccompProfile::File(path)) = &plan.confinement.seccomp {
+            let profile = std::fs::read_to_string(path).during("cannot load the seccomp profile")?;
+            apply(&mut self.body, "security-opt", &format!("seccomp={profile}"))?;
+        }
+        for limit in info.rlimit_info.iter().flat_map(|limits| &limits.rlimits) {
+            let name = limit.r#type().as_str_name().trim_start_matches("RLMT_").to_lowercase();
+            let [soft, hard] = [limit.soft, limit.hard].map(|bound| bound.map_or(-1, u64::cast_signed));
+            apply(&mut self.body, "ulimit", &format!("{name}={soft}:{hard}"))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,14 @@
+//! The Docker containerizer: runs containers of type DOCKER through the API of Docker or Podman.
+//!
+//! The executor of such a container is an ordinary process of the host. In place of the task it starts a `proxy`, which
+//! creates the container from a `description`. So kills, checks, output and recovery work as for other tasks, and the agent
+//! needs the daemon only to pull images and to remove containers. Without this containerizer, `native` translates them.
+
+pub(super) mod daemon;
+pub(super) mod description;
+pub(super) mod native;
+mod parameters;
+mod proxy;
+
+pub use daemon::DockerSettings;
+pub use proxy::proxy_main;

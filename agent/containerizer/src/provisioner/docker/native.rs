@@ -1,0 +1,73 @@
+//! Translates containers of type DOCKER for agents without the Docker containerizer.
+
+use protocol::container::{self, BRIDGE_NETWORK, HOST_NETWORK, NO_NETWORK};
+use protocol::wire::v1::container_info::docker_info::Network;
+use protocol::wire::v1::container_info::{MesosInfo, Type};
+use protocol::wire::v1::network_info::PortMapping;
+use protocol::wire::v1::{ContainerInfo, Image, NetworkInfo};
+
+use super::parameters;
+use crate::plan::ContainerSpec;
+
+/// Returns the network of a container of type DOCKER, with all its port mappings.
+pub(crate) fn network(info: &ContainerInfo) -> NetworkInfo {
+    let docker = info.docker.clone().unwrap_or_default();
+    let mut network = info.network_infos.first().cloned().unwrap_or_default();
+    let name = match docker.network() {
+        Network::Host => HOST_NETWORK,
+        Network::Bridge => BRIDGE_NETWORK,
+        Network::None => NO_NETWORK,
+        Network::User => network.name(),
+    };
+    network.name = Some(name.to_owned());
+    for one in docker.port_mappings {
+        let mapping = PortMapping {
+            host_port: one.host_port,
+            container_port: one.container_port,
+            protocol: one.protocol,
+        };
+        // Marathon lists them in both places.
+        if !network.port_mappings.contains(&mapping) {
+            network.port_mappings.push(mapping);
+        }
+    }
+    network
+}
+
+/// Turns a container into one of type MESOS. Parameters may add to the environment in `spec`.
+pub(crate) fn translate(info: &mut ContainerInfo, spec: &mut ContainerSpec) -> Result<(), String> {
+    let needs_docker = |feature: &str| format!("{feature} needs 'docker' in the agent's --containerizers");
+    info.network_infos = vec![network(info)];
+    let docker = info.docker.take().unwrap_or_default();
+    if docker.privileged() || docker.volume_driver.is_some() {
+        return Err(needs_docker("a container with 'privileged' or 'volume_driver'"));
+    }
+    let image = Image { cached: Some(!docker.force_pull_image()), ..container::image(&docker.image) };
+    let mut mesos = MesosInfo { image: Some(image), ..Default::default() };
+    for parameter in docker.parameters {
+        let (key, value) = (parameter.key.as_str(), parameter.value);
+        let invalid = || format!("the Docker parameter '{key}' has an invalid value");
+        match key {
+            // Labels only describe a container to clients of Docker, and every container has an init process.
+            "label" | "init" => {}
+            "hostname" => info.hostname = Some(value),
+            "workdir" => mesos.working_dir = Some(value),
+            "user" => spec.executor.command.user = Some(value),
+            "read-only" => mesos.read_only = Some(value != "false"),
+            "env" => {
+                let (name, value) = value.split_once('=').ok_or_else(invalid)?;
+                spec.executor.command.environment.0.push((name.into(), value.into()));
+                spec.environment.insert(0, (name.into(), value.into()));
+            }
+            "shm-size" => {
+                let megabytes = parameters::number(&value).and_then(|bytes| u32::try_from(bytes >> 20).ok());
+                info.linux_info.get_or_insert_default().shm_size =
+                    Some(megabytes.ok_or_else(invalid)?.max(1));
+            }
+            _ => return Err(needs_docker(&format!("the Docker parameter '{key}'"))),
+        }
+    }
+    info.mesos = Some(mesos);
+    info.set_type(Type::Mesos);
+    Ok(())
+}

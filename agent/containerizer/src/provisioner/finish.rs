@@ -1,0 +1,188 @@
+//! Combines the provisioner's part of a container with the plan of the isolators.
+
+use std::path::Path;
+
+use protocol::Command;
+use protocol::container::{ImageCommand, ProxyRequest, TaskRuntime};
+use protocol::wire::v1::capability_info::Capability;
+use protocol::wire::v1::linux_info::IpcMode;
+use serde_json::json;
+
+use super::admit::{Provision, host_user};
+use super::docker::description::DockerContainer;
+use super::state::Provisioner;
+use crate::host::context::During;
+use crate::plan::layout::NAME_FILES;
+use crate::plan::{
+    Capabilities, DeviceFile, DeviceRule, ENUM_OFFSET, LaunchPlan, LaunchSpec, Mount, hierarchy,
+    outlives_agent,
+};
+
+/// Capabilities of root in an image. Source: Docker, without MKNOD and NET_RAW.
+const DEFAULT_CAPABILITIES: [Capability; 12] = {
+    use Capability::*;
+    [
+        AuditWrite,
+        Chown,
+        DacOverride,
+        Fowner,
+        Fsetid,
+        Kill,
+        NetBindService,
+        Setfcap,
+        Setgid,
+        Setpcap,
+        Setuid,
+        SysChroot,
+    ]
+};
+
+impl Provisioner {
+    /// Completes a launch specification that has the plan of the isolators. May block.
+    pub(crate) fn finish(&self, mut provision: Provision, launch: &mut LaunchSpec) -> Result<(), String> {
+        let own = std::mem::take(&mut provision.plan);
+        let plan = &mut launch.plan;
+        let has_image = own.root.is_some() || provision.docker.is_some();
+        // Programs with the set-user-ID bit trust the files that a volume or an image replaces.
+        let replaces_files =
+            has_image || own.mounts.iter().any(|mount| !mount.target.starts_with(&launch.sandbox));
+        plan.no_new_privileges |=
+            own.root.is_some() || (replaces_files && host_user(launch.user.as_deref())?.is_some());
+        // A volume of the framework hides a file of the agent at the same path.
+        if has_image {
+            plan.mounts.splice(..0, own.mounts);
+        } else {
+            plan.mounts.extend(own.mounts);
+        }
+        (plan.network, plan.hostname, plan.overlays) = (own.network, own.hostname, own.overlays);
+        (plan.root, plan.confinement) = (own.root, own.confinement);
+        launch.environment.extend(own.environment);
+        if has_image {
+            plan.namespaces.pid = own.namespaces.pid;
+            self.move_into_image(launch);
+        }
+        match provision.docker.take() {
+            Some(container) => self.run_in_docker(container, &provision, launch)?,
+            None if has_image => run_in_image(&provision, launch)?,
+            None => {}
+        }
+        let outlives_agent = outlives_agent(&launch.environment);
+        if launch.command.is_none() && outlives_agent && (has_image || launch.plan.network.is_some()) {
+            launch.plan.listener = Some(self.directory(&provision.container_id));
+        }
+        Ok(())
+    }
+
+    /// Mounts the sandbox in the image, with the volumes in it, and adds the devices of all containers.
+    fn move_into_image(&self, LaunchSpec { plan, sandbox, .. }: &mut LaunchSpec) {
+        plan.mounts.push(Mount {
+            source: Some(sandbox.clone()),
+            target: sandbox.clone(),
+            options: "nosuid,nodev".into(),
+            ..Mount::default()
+        });
+        for mount in &mut plan.mounts {
+            if let Ok(rest) = mount.target.strip_prefix(&sandbox) {
+                mount.target = self.settings().sandbox_directory.iter().chain(rest).collect();
+            }
+        }
+        let has_mount = |plan: &LaunchPlan, path: &Path| plan.mounts.iter().any(|mount| mount.target == path);
+        // Such a volume hides the copies in the top layer.
+        if plan.root.is_some() && has_mount(plan, Path::new("/etc")) {
+            for target in NAME_FILES.map(|name| Path::new("/etc").join(name)) {
+                if target.is_file() && !has_mount(plan, &target) {
+                    let source = Some(target.clone());
+                    plan.mounts.push(Mount { source, target, read_only: true, ..Mount::default() });
+                }
+            }
+        }
+        plan.mounts.sort_by_key(|mount| mount.target.components().count());
+        plan.devices.extend(self.config.settings.cgroups.allowed_devices.iter().filter_map(device_file));
+    }
+
+    /// Moves the plan to the Docker container, and leaves an executor that runs as root on the host.
+    fn run_in_docker(
+        &self,
+        container: DockerContainer,
+        provision: &Provision,
+        launch: &mut LaunchSpec,
+    ) -> Result<(), String> {
+        launch.plan.resolve_sandbox_sources(&launch.sandbox, &self.settings().sandbox_directory)?;
+        let container = container.finish(&provision.info, &launch.plan, &self.settings().networks.dns)?;
+        launch.plan =
+            LaunchPlan { cgroups: std::mem::take(&mut launch.plan.cgroups), ..LaunchPlan::default() };
+        if let Some(user) = host_user(launch.user.take().as_deref())? {
+            user.chown_directory(&launch.sandbox).during("cannot change the owner of the sandbox")?;
+        }
+        launch.environment.retain(|(_, value)| Path::new(value) != launch.sandbox);
+        let launcher = self.config.launcher.iter().map(|part| part.to_string_lossy().into_owned());
+        let proxy: Vec<String> = launcher.chain(["docker".to_owned()]).collect();
+        let variable = match launch.command.take() {
+            None => (TaskRuntime::VARIABLE, json!(TaskRuntime::Docker { proxy, container })),
+            Some(command) => {
+                launch.command = Some(Command::Argv { path: proxy[0].clone(), arguments: proxy });
+                let environment = std::mem::take(&mut launch.environment);
+                (
+                    ProxyRequest::VARIABLE,
+                    json!(ProxyRequest { container, joins: false, command, environment }),
+                )
+            }
+        };
+        launch.environment.push((variable.0.to_owned(), variable.1.to_string()));
+        Ok(())
+    }
+}
+
+fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), String> {
+    let plan = &mut launch.plan;
+    // Programs with the file capability NET_RAW only start if it is in the bounding set. In a user namespace it has no effect.
+    let harmless = plan.confinement.user_namespace.as_ref().map(|_| Capability::NetRaw);
+    let bounding = DEFAULT_CAPABILITIES
+        .into_iter()
+        .chain(harmless)
+        .map(|one| (one as i32 - ENUM_OFFSET) as u8)
+        .collect();
+    plan.capabilities.get_or_insert(Capabilities { effective: None, bounding });
+    if !plan.namespaces.ipc {
+        plan.namespaces.ipc =
+            provision.info.linux_info.as_ref().is_none_or(|linux| linux.ipc_mode() != IpcMode::ShareParent);
+        let (source, kind) = (Some("/dev/shm".into()), plan.namespaces.ipc.then(|| "tmpfs".into()));
+        plan.mounts.insert(
+            0,
+            Mount {
+                source,
+                target: "/dev/shm".into(),
+                kind,
+                options: "nosuid,nodev".into(),
+                ..Mount::default()
+            },
+        );
+    }
+    for (cgroup, hierarchy) in plan.cgroups.iter().filter_map(|cgroup| Some((cgroup, hierarchy(cgroup)?))) {
+        let (source, target) = (Some(cgroup.clone()), hierarchy.to_owned());
+        plan.mounts.push(Mount { source, target, read_only: true, ..Mount::default() });
+    }
+    let [entrypoint, cmd] = [&provision.defaults.entrypoint, &provision.defaults.cmd]
+        .map(|words| words.clone().unwrap_or_default());
+    let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
+    let image = ImageCommand { entrypoint, cmd, docker: provision.docker_type, stop_signal };
+    match &mut launch.command {
+        Some(command) => *command = image.resolve(command)?,
+        None => launch
+            .environment
+            .push((TaskRuntime::VARIABLE.to_owned(), json!(TaskRuntime::Image(image)).to_string())),
+    }
+    Ok(())
+}
+
+/// Finds the name that the kernel has for a device.
+fn device_file(rule: &DeviceRule) -> Option<DeviceFile> {
+    let (block, major, minor) = (rule.block, rule.major, rule.minor?);
+    let details = std::fs::read_to_string(format!(
+        "/sys/dev/{}/{major}:{minor}/uevent",
+        if block { "block" } else { "char" }
+    ))
+    .ok()?;
+    let name = details.lines().find_map(|line| line.strip_prefix("DEVNAME="))?;
+    Some(DeviceFile { path: Path::new("/dev").join(name), block, major, minor })
+}

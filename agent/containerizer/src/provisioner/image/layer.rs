@@ -1,0 +1,267 @@
+//! Unpacks a layer of an image.
+//!
+//! A thread mounts an overlay of the layers below, and makes it its root directory. The kernel then confines all names and
+//! links of the archive to the image, and records deletions in its own format.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::ffi::{CString, OsStr, OsString};
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufRead, BufReader, Read};
+use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{PermissionsExt, lchown, symlink};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::AT_FDCWD;
+use nix::sys::stat::{Mode, UtimensatFlags, umask, utimensat};
+use nix::sys::time::TimeSpec;
+use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
+use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+use tar::{Entry, EntryType};
+
+use super::archive::clean;
+use super::digest::{Digest, Hashing};
+use super::pull::Puller;
+use crate::host::namespace::{self, ID_COUNT, NOBODY};
+use crate::host::os::DiskSpace;
+use crate::host::{files, syscalls};
+use crate::plan::Overlay;
+
+const GZIP: &[u8] = &[0x1f, 0x8b];
+const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+/// Maximum size of the headers of one entry, which are read into memory, and of the padding at the end.
+const MAX_HEADER_BYTES: u64 = 4 << 20;
+/// Maximum memory for the names of a layer, in bytes: enough for more than a million files.
+const MAX_NAME_BYTES: usize = 256 << 20;
+/// Memory for a name besides its text, in bytes.
+const NAME_OVERHEAD_BYTES: usize = 64;
+
+pub(super) fn is_compressed(start: &[u8]) -> bool {
+    start.starts_with(GZIP) || start.starts_with(ZSTD)
+}
+
+/// Detects gzip and zstd by the content, because media types are often wrong.
+pub(super) fn decompress<'a>(mut reader: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+    let mut start = Vec::new();
+    reader.by_ref().take(4).read_to_end(&mut start)?;
+    let input = BufReader::with_capacity(1 << 16, io::Cursor::new(start.clone()).chain(reader));
+    Ok(match &start[..] {
+        ZSTD => Box::new(ZstdFrames { input, decoder: FrameDecoder::new() }),
+        start if start.starts_with(GZIP) => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
+        _ => Box::new(input),
+    })
+}
+
+/// Decodes consecutive frames of zstd. Layers in the format `zstd:chunked` have one for each file, and some to skip.
+struct ZstdFrames<R> {
+    input: R,
+    decoder: FrameDecoder,
+}
+
+impl<R: BufRead> Read for ZstdFrames<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.decoder.can_collect() == 0 {
+            if !self.decoder.is_finished() {
+                self.decoder
+                    .decode_blocks(&mut self.input, BlockDecodingStrategy::UptoBlocks(1))
+                    .map_err(io::Error::other)?;
+                continue;
+            }
+            if self.input.fill_buf()?.is_empty() {
+                return Ok(0);
+            }
+            match self.decoder.reset(&mut self.input) {
+                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
+                    length,
+                    ..
+                })) => {
+                    io::copy(&mut self.input.by_ref().take(length.into()), &mut io::sink())?;
+                }
+                started => started.map_err(io::Error::other)?,
+            }
+        }
+        self.decoder.read(buffer)
+    }
+}
+
+/// Fails when more than the remaining bytes are read.
+struct Rationed<'a, R>(R, &'a Cell<u64>);
+
+impl<R: Read> Read for Rationed<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(buffer)?;
+        let remaining = self.1.get().checked_sub(count as u64);
+        self.1.set(remaining.ok_or_else(|| io::Error::other("the headers of a file are too large"))?);
+        Ok(count)
+    }
+}
+
+/// Unpacks an archive into the writable directory of an overlay, and checks the digest of the uncompressed archive. Returns
+/// the size of its files in bytes.
+pub(super) fn unpack(
+    archive: impl Read + Send,
+    expected: &Digest,
+    overlay: &Overlay,
+    puller: &Puller<'_>,
+) -> io::Result<u64> {
+    namespace::on_own_thread(|| {
+        namespace::unshare_mounts()?;
+        overlay.mount()?;
+        nix::unistd::chroot(&overlay.directory)?;
+        std::env::set_current_dir("/")?;
+        umask(Mode::from_bits_truncate(0o022));
+        let remaining = Cell::new(MAX_HEADER_BYTES);
+        let mut hashing = Hashing::new(Rationed(decompress(archive)?, &remaining));
+        let mut layer = NewLayer {
+            first_id: overlay.first_id,
+            puller,
+            written: BTreeSet::new(),
+            name_bytes: 0,
+            bytes: 0,
+        };
+        // Some tools omit the padding of the last file.
+        for entry in tar::Archive::new((&mut hashing).chain(&[0; 1024][..])).entries()? {
+            let mut entry = entry?;
+            puller.progress.check()?;
+            puller.room.ensure(DiskSpace::at(Path::new("/"))?)?;
+            remaining.set(u64::MAX);
+            let path = Path::new("/").join(clean(&entry.path()?));
+            layer
+                .add(&path, &mut entry)
+                .map_err(|error| io::Error::other(format!("'{:.200}': {error}", path.to_string_lossy())))?;
+            remaining.set(MAX_HEADER_BYTES);
+        }
+        expected.verify(&hashing.finish()?)?;
+        Ok(layer.bytes)
+    })
+}
+
+struct NewLayer<'a> {
+    first_id: u32,
+    puller: &'a Puller<'a>,
+    /// Paths that this layer contains, with their parents. Whiteouts only hide those of lower layers.
+    written: BTreeSet<OsString>,
+    name_bytes: usize,
+    bytes: u64,
+}
+
+impl NewLayer<'_> {
+    fn add(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
+        let kind = entry.header().entry_type();
+        let (Some(parent), Some(name), false) =
+            (path.parent(), path.file_name(), kind.is_pax_global_extensions())
+        else {
+            return Ok(());
+        };
+        if path.as_os_str().len() >= nix::libc::PATH_MAX as usize {
+            return Err(nix::Error::ENAMETOOLONG.into());
+        }
+        self.create_parents(parent)?;
+        match name.as_bytes().strip_prefix(b".wh.") {
+            Some(b".wh..opq") => return self.hide(parent.to_owned()),
+            Some(b"" | b"." | b"..") => return Err(io::Error::other("the whiteout names no file")),
+            Some(hidden) => return self.hide(parent.join(OsStr::from_bytes(hidden))),
+            None => self.record(path)?,
+        }
+        let stays = kind.is_dir() && is_directory(path);
+        if !stays {
+            files::remove(path)?;
+        }
+        let target = entry.link_name()?.unwrap_or_default().into_owned();
+        match kind {
+            EntryType::Directory if stays => {}
+            EntryType::Directory => fs::create_dir(path)?,
+            EntryType::Symlink => symlink(target, path)?,
+            EntryType::Link => return fs::hard_link(target, path),
+            EntryType::Fifo => nix::unistd::mkfifo(path, Mode::S_IRUSR)?,
+            // Containers get their devices from the agent.
+            EntryType::Char | EntryType::Block => return Ok(()),
+            _ => self.bytes += self.puller.copy(&mut *entry, &File::create_new(path)?, |_| {})?,
+        }
+        self.set_metadata(path, entry)
+    }
+
+    fn record(&mut self, path: &Path) -> io::Result<()> {
+        self.written.insert(path.into());
+        self.name_bytes += path.as_os_str().len() + NAME_OVERHEAD_BYTES;
+        if self.name_bytes > MAX_NAME_BYTES {
+            Err(io::Error::other("the layer has too many files"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn create_parents(&mut self, parent: &Path) -> io::Result<()> {
+        let missing: Vec<&Path> =
+            parent.ancestors().take_while(|path| !self.written.contains(path.as_os_str())).collect();
+        for directory in missing.into_iter().rev() {
+            self.record(directory)?;
+            if !directory.is_dir() {
+                files::remove(directory)?;
+                fs::create_dir(directory)?;
+                lchown(directory, Some(self.first_id), Some(self.first_id))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes everything that lower layers have at or below a path.
+    fn hide(&self, path: PathBuf) -> io::Result<()> {
+        let mut pending = vec![path];
+        while let Some(path) = pending.pop() {
+            if !self.written.contains(path.as_os_str()) {
+                files::remove(&path)?;
+            } else if is_directory(&path) {
+                for entry in fs::read_dir(&path)? {
+                    pending.push(entry?.path());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn set_metadata(&self, path: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
+        let header = entry.header();
+        let kind = header.entry_type();
+        // Some tools leave the numbers empty.
+        let on_host = |id: io::Result<u64>| {
+            Some(
+                self.first_id
+                    + u32::try_from(id.unwrap_or(0)).ok().filter(|id| *id < ID_COUNT).unwrap_or(NOBODY),
+            )
+        };
+        // The owner comes first, because a change of it clears set-user-ID bits and capabilities.
+        lchown(path, on_host(header.uid()), on_host(header.gid()))?;
+        if !kind.is_symlink() {
+            fs::set_permissions(path, Permissions::from_mode(header.mode()? & 0o7777))?;
+        }
+        let time = TimeSpec::new(header.mtime().unwrap_or(0).try_into().unwrap_or(0), 0);
+        utimensat(AT_FDCWD, path, &time, &time, UtimensatFlags::NoFollowSymlink)?;
+        if !kind.is_file() && !kind.is_dir() {
+            return Ok(());
+        }
+        for extension in entry.pax_extensions()?.into_iter().flatten().flatten() {
+            // Other attributes control overlayfs and security modules.
+            let name = extension.key_bytes().strip_prefix(b"SCHILY.xattr.");
+            let Some(name) =
+                name.filter(|name| name.starts_with(b"user.") || *name == b"security.capability")
+            else {
+                continue;
+            };
+            match syscalls::set_attribute(
+                File::open(path)?.as_fd(),
+                &CString::new(name)?,
+                extension.value_bytes(),
+            ) {
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+                set => set?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_directory(path: &Path) -> bool {
+    path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir())
+}

@@ -1,0 +1,350 @@
+//! Pulls an image: finds it in its sources, and downloads and unpacks the layers that the store lacks.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use libactor::sync::lock;
+
+use super::archive::ImageArchive;
+use super::digest::Digest;
+use super::layer;
+use super::login::{self, Logins};
+use super::manifest::{self, Descriptor};
+use super::reference::{DOCKER_HUB, ImageName, is_url};
+use super::registry::{Repository, Resolution, is_loopback};
+use super::room::RoomMaker;
+use super::store::{EMPTY_LAYER, ImageLease, ImageStore, StoredImage};
+use crate::host::files;
+use crate::host::http::WebClient;
+use crate::host::os::DiskSpace;
+use crate::host::retry::{RETRY_TIME, Retries, Trouble};
+use crate::plan::Overlay;
+
+/// Maximum number of layers of an image. Source: Docker.
+const MAX_LAYERS: usize = 128;
+/// Number of layers of one image that are downloaded at once. Source: Docker.
+const PARALLEL_DOWNLOADS: usize = 3;
+
+/// Progress of a pull, shared with the launches that wait for it.
+#[derive(Debug, Default)]
+pub(crate) struct PullProgress {
+    received_bytes: AtomicU64,
+    total_bytes: AtomicU64,
+    /// Number of the layer that is being unpacked, from 1.
+    unpacking: AtomicUsize,
+    layers: AtomicUsize,
+    /// The error after which the pull waits for its next attempt.
+    trouble: Mutex<Option<String>>,
+    /// The digest to which the registry has resolved the name.
+    digest: Mutex<Option<Digest>>,
+    pub(super) cancelled: AtomicBool,
+}
+
+impl PullProgress {
+    pub(super) fn add(&self, bytes: u64) {
+        self.received_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    /// Fails if no launch waits for the pull any more.
+    pub(super) fn check(&self) -> io::Result<()> {
+        if self.cancelled.load(Relaxed) { Err(io::Error::other("the pull was cancelled")) } else { Ok(()) }
+    }
+
+    /// Waits after a failed attempt, and shows the error meanwhile. Fails if no further attempt follows.
+    pub(super) fn wait(&self, retries: &mut Retries, error: io::Error) -> io::Result<()> {
+        let waited = retries.wait(error, |message| {
+            *lock(&self.trouble) = Some(message.to_owned());
+            self.check()
+        });
+        *lock(&self.trouble) = None;
+        waited
+    }
+
+    /// Repeats an attempt after passing errors.
+    pub(super) fn retry<T>(
+        &self,
+        retry_time: Duration,
+        attempt: impl Fn() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut retries = Retries::new(retry_time);
+        loop {
+            match attempt() {
+                Err(error) => self.wait(&mut retries, error)?,
+                done => return done,
+            }
+        }
+    }
+
+    pub(crate) fn digest(&self) -> Option<Digest> {
+        lock(&self.digest).clone()
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        if let Some(error) = &*lock(&self.trouble) {
+            return format!("retrying after: {error}");
+        }
+        let (received, total) = (self.received_bytes.load(Relaxed), self.total_bytes.load(Relaxed));
+        match (self.unpacking.load(Relaxed), total) {
+            (0, 0) => format!("{} MB", received >> 20),
+            (0, _) => format!("{} of {} MB", received.min(total) >> 20, total.div_ceil(1 << 20)),
+            (layer, _) => format!("unpacking layer {layer} of {}", self.layers.load(Relaxed)),
+        }
+    }
+}
+
+/// The layers of an image in their source.
+enum LayerSource {
+    Registry(Repository, Vec<Descriptor>),
+    Archive(ImageArchive, Vec<PathBuf>),
+}
+
+pub(super) struct Puller<'a> {
+    pub(super) store: &'a Arc<ImageStore>,
+    /// Normalized name of the image.
+    pub(super) name: &'a str,
+    pub(super) logins: &'a Logins,
+    /// ID on the host of the image's user 0.
+    pub(super) first_id: u32,
+    pub(super) progress: &'a PullProgress,
+    pub(super) room: &'a RoomMaker,
+}
+
+impl Puller<'_> {
+    /// Tries the sources of the image in order. May block for a long time.
+    pub(super) fn pull(&self) -> Result<ImageLease, String> {
+        if is_url(self.name) {
+            return self.pull_url().map_err(|error| error.to_string());
+        }
+        let image = ImageName::parse(self.name)?;
+        let sources = if image.registry.is_some() {
+            image.registry.as_slice()
+        } else {
+            &self.store.settings.registries
+        };
+        let mut errors = Vec::new();
+        let mut troubled = Vec::new();
+        for (index, source) in sources.iter().enumerate() {
+            // A mirror in trouble must not delay the sources after it.
+            let retry_time = if index + 1 < sources.len() { Duration::ZERO } else { RETRY_TIME };
+            match self.pull_from(source, &image, retry_time) {
+                Ok(lease) => return Ok(lease),
+                Err(error) if !source.starts_with('/') && Trouble::of_error(&error).is_some() => {
+                    troubled.push((source, error))
+                }
+                Err(error) => errors.push(describe_failure(source, &error)),
+            }
+        }
+        for (source, error) in troubled {
+            let waited = self.progress.wait(&mut Retries::new(RETRY_TIME), error);
+            match waited.and_then(|()| self.pull_from(source, &image, RETRY_TIME)) {
+                Ok(lease) => return Ok(lease),
+                Err(error) => errors.push(describe_failure(source, &error)),
+            }
+        }
+        Err(errors.join("; "))
+    }
+
+    /// Copies into a file, makes room on the disk as needed, and reports the size of each part. Returns the number of bytes.
+    pub(super) fn copy(
+        &self,
+        mut reader: impl Read,
+        mut file: &File,
+        copied: impl Fn(u64),
+    ) -> io::Result<u64> {
+        let mut buffer = vec![0; 1 << 16];
+        let mut total = 0;
+        loop {
+            let count = match reader.read(&mut buffer) {
+                Ok(0) => return Ok(total),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                count => count?,
+            };
+            self.room.ensure(DiskSpace::of(file)?)?;
+            file.write_all(&buffer[..count])?;
+            total += count as u64;
+            copied(count as u64);
+            self.progress.check()?;
+        }
+    }
+
+    fn pull_url(&self) -> io::Result<ImageLease> {
+        let client = WebClient::new(self.store.settings.stall_timeout, is_loopback(self.name))?;
+        let receive = || {
+            self.progress.received_bytes.store(0, Relaxed);
+            ImageArchive::receive(client.get(self.name, &[])?.unless_busy()?.success()?.into_reader(), self)
+        };
+        self.load(self.progress.retry(RETRY_TIME, receive)?)
+    }
+
+    pub(super) fn load(&self, archive: ImageArchive) -> io::Result<ImageLease> {
+        let (config, layers) = archive.resolve(self.name)?;
+        self.assemble(&config, None, layers.len(), &LayerSource::Archive(archive, layers))
+    }
+
+    /// Pulls from one source. `retry_time` applies to the search for the image; its layers always get all attempts.
+    fn pull_from(&self, source: &str, image: &ImageName, retry_time: Duration) -> io::Result<ImageLease> {
+        if source.starts_with('/') {
+            return self.load(ImageArchive::find(Path::new(source), image, self)?);
+        }
+        let resolve = |name: String| {
+            let repository = Repository::new(source, name, &self.store.settings, self.logins)?;
+            repository.resolve(image, self.progress, retry_time).map(|resolved| (repository, resolved))
+        };
+        // Mirrors of Docker Hub have official images in `library`. Other default registries need no prefix, as in Mesos.
+        let is_official = image.registry.is_none() && !image.repository.contains('/');
+        let (repository, Resolution { digest, config, layers }) = match is_official
+            .then(|| resolve(format!("library/{}", image.repository)))
+        {
+            Some(Err(error))
+                if login::host(source) != DOCKER_HUB[0]
+                    && matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) =>
+            {
+                resolve(image.repository.clone())?
+            }
+            Some(resolved) => resolved?,
+            None => resolve(image.repository.clone())?,
+        };
+        self.assemble(&config, Some(digest), layers.len(), &LayerSource::Registry(repository, layers))
+    }
+
+    fn assemble(
+        &self,
+        config: &[u8],
+        digest: Option<Digest>,
+        count: usize,
+        source: &LayerSource,
+    ) -> io::Result<ImageLease> {
+        let (defaults, contents) = manifest::parse_config(config)?;
+        if contents.len() != count || count > MAX_LAYERS {
+            return Err(io::Error::other(format!(
+                "its manifest has {count} layers and its configuration {}; they must agree, and be at most {MAX_LAYERS}",
+                contents.len()
+            )));
+        }
+        // An unpacked layer depends on all layers below it, and on the owners of its files.
+        let chain = contents.iter().scan(Digest::of(self.first_id.to_string()), |below, content| {
+            *below = Digest::of(format!("{below} {content}"));
+            Some(below.short().to_owned())
+        });
+        // The query of a URL may be a signature.
+        let name = self.name.split('?').next().unwrap_or_default().to_owned();
+        lock(&self.progress.digest).clone_from(&digest);
+        let image = StoredImage { name, id: Digest::of(config), digest, layers: chain.collect(), defaults };
+        let lease = self.store.lease(image);
+        let layers = &lease.image.layers;
+        let missing = || {
+            Vec::from_iter(
+                (0..count).filter(|index| !self.store.path("layers").join(&layers[*index]).exists()),
+            )
+        };
+        let _claim = self.store.claim(missing().iter().map(|index| layers[*index].clone()).collect());
+        let missing = missing();
+        let added = self.add_layers(source, layers, &contents, &missing);
+        // The next pull continues the downloads of a cancelled one.
+        if added.is_err() && self.progress.check().is_ok() {
+            for index in missing {
+                files::remove(&self.store.path("downloads").join(&layers[index]))?;
+            }
+        }
+        added.map(|()| lease)
+    }
+
+    /// Downloads and unpacks the layers with these indices. `contents` are the digests of all uncompressed layers.
+    fn add_layers(
+        &self,
+        source: &LayerSource,
+        layers: &[String],
+        contents: &[Digest],
+        missing: &[usize],
+    ) -> io::Result<()> {
+        let download = |index: usize| self.store.path("downloads").join(&layers[index]);
+        if let LayerSource::Registry(repository, all) = source {
+            self.download(
+                repository,
+                missing.iter().map(|index| (download(*index), &all[*index])).collect(),
+            )?;
+        }
+        self.progress.layers.store(layers.len(), Relaxed);
+        for index in missing.iter().copied() {
+            self.progress.unpacking.store(index + 1, Relaxed);
+            let unpacked = match source {
+                LayerSource::Registry(..) => {
+                    self.unpack(File::open(download(index))?, &contents[index], &layers[..=index])
+                }
+                LayerSource::Archive(archive, all) => {
+                    self.unpack(archive.member(&all[index])?, &contents[index], &layers[..=index])
+                }
+            };
+            files::remove(&download(index))?;
+            unpacked
+                .map_err(|error| io::Error::other(format!("cannot unpack layer {}: {error}", index + 1)))?;
+        }
+        Ok(())
+    }
+
+    fn download(&self, repository: &Repository, layers: BTreeMap<PathBuf, &Descriptor>) -> io::Result<()> {
+        let bytes = layers.values().fold(0, |sum, layer| layer.size.saturating_add(sum));
+        let disk = DiskSpace::at(&self.store.path("downloads"))?;
+        // Such a pull would remove all unused images in vain.
+        if (1..bytes).contains(&disk.bytes.total) {
+            let message = format!(
+                "the disk of the agent is too small: it has {} MB, and the image needs more than {} MB",
+                disk.bytes.total >> 20,
+                bytes >> 20
+            );
+            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
+        }
+        self.room.ensure(disk)?;
+        self.progress.total_bytes.store(bytes, Relaxed);
+        let queue = Mutex::new(layers);
+        let queue = || queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let work = || loop {
+            let Some((path, layer)) = queue().pop_first() else { return Ok(()) };
+            repository.download(layer, &path, self).inspect_err(|_| queue().clear())?;
+        };
+        std::thread::scope(|scope| {
+            let start =
+                |_| std::thread::Builder::new().name("image-download".into()).spawn_scoped(scope, work);
+            let threads = (0..PARALLEL_DOWNLOADS).map(start).collect::<io::Result<Vec<_>>>()?;
+            threads.into_iter().try_for_each(|thread| thread.join().expect("a download must not panic"))
+        })
+    }
+
+    /// Unpacks the last of these layers. It appears in the store only if it is complete.
+    pub(super) fn unpack(
+        &self,
+        archive: impl Read + Send,
+        content: &Digest,
+        layers: &[String],
+    ) -> io::Result<()> {
+        let (name, below) = layers.split_last().expect("the layer is among the layers");
+        let overlay = Overlay {
+            changes: None,
+            store: self.store.path("layers"),
+            layers: [&[EMPTY_LAYER.to_owned()], below].concat(),
+            directory: self.store.path("staging").join(name),
+            first_id: self.first_id,
+        };
+        files::remove(&overlay.directory)?;
+        self.room.ensure(DiskSpace::at(&overlay.store)?)?;
+        let unpacked = layer::unpack(archive, content, &overlay, self).and_then(|bytes| {
+            fs::write(self.store.path("sizes").join(name), bytes.to_string())?;
+            fs::rename(overlay.directory.join("upper"), overlay.store.join(name))
+        });
+        unpacked.and(files::remove(&overlay.directory))
+    }
+}
+
+fn describe_failure(source: &str, error: &io::Error) -> String {
+    if error.kind() == io::ErrorKind::PermissionDenied {
+        format!("{source}: {error}; check the name of the image and the login")
+    } else {
+        format!("{source}: {error}")
+    }
+}

@@ -1,0 +1,174 @@
+//! Client for a repository in a registry. Source: the OCI distribution specification, and Docker's token authentication.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use super::digest::{Digest, Hashing};
+use super::login::{self, Logins};
+use super::manifest::{self, Descriptor};
+use super::pull::{PullProgress, Puller};
+use super::reference::ImageName;
+use super::settings::ImageSettings;
+use crate::host::http::{Reply, WebClient, escape, read_document};
+use crate::host::retry::{RETRY_TIME, Retries, Trouble};
+
+const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
+    application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.docker.distribution.manifest.v2+json";
+
+/// An image as its registry describes it.
+pub(super) struct Resolution {
+    /// Digest of the first document: the index if the image has one, so that it is valid for all architectures.
+    pub(super) digest: Digest,
+    pub(super) config: Vec<u8>,
+    pub(super) layers: Vec<Descriptor>,
+}
+
+pub(super) struct Repository {
+    client: WebClient,
+    /// Scheme, host and port.
+    origin: String,
+    name: String,
+    /// Header with the user name and password.
+    basic: Option<String>,
+    /// Header that answers the latest challenge.
+    authorization: Mutex<Option<String>>,
+}
+
+/// Returns whether a registry or URL is on this host.
+pub(super) fn is_loopback(url: &str) -> bool {
+    let host = login::host(url);
+    let name =
+        host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
+    name == "localhost" || name.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+impl Repository {
+    /// Prepares requests to a registry, which is a URL or a host.
+    pub(super) fn new(
+        registry: &str,
+        name: String,
+        settings: &ImageSettings,
+        logins: &Logins,
+    ) -> io::Result<Self> {
+        let client = WebClient::new(settings.stall_timeout, is_loopback(registry))?;
+        let may_be_plain =
+            is_loopback(registry) || settings.insecure_registries.iter().any(|host| host == registry);
+        let origin = if registry.contains("://") {
+            registry.trim_end_matches('/').to_owned()
+        } else if may_be_plain && client.get(&format!("https://{registry}/v2/"), &[]).is_err() {
+            format!("http://{registry}")
+        } else {
+            format!("https://{registry}")
+        };
+        Ok(Self { client, origin, name, basic: logins.basic(registry)?, authorization: Mutex::default() })
+    }
+
+    /// Reads the documents of an image. Each one is requested again after passing errors, for up to `retry_time`.
+    pub(super) fn resolve(
+        &self,
+        image: &ImageName,
+        progress: &PullProgress,
+        retry_time: Duration,
+    ) -> io::Result<Resolution> {
+        let document = |path: String| {
+            progress.retry(retry_time, || {
+                read_document(self.get(&path, ("accept", MANIFEST_TYPES))?.into_reader())
+            })
+        };
+        let first = document(format!("manifests/{}", image.version()))?;
+        let digest = Digest::of(&first);
+        image.digest.iter().try_for_each(|requested| requested.verify(&digest))?;
+        let (config_digest, layers) =
+            manifest::select(first, |digest| document(format!("manifests/{digest}")))?;
+        let config = document(format!("blobs/{config_digest}"))?;
+        config_digest.verify(&Digest::of(&config))?;
+        Ok(Resolution { digest, config, layers })
+    }
+
+    /// Sends a request, and logs in if the registry demands it. Tokens may expire during a pull.
+    fn get(&self, path: &str, header: (&str, &str)) -> io::Result<Reply> {
+        let url = format!("{}/v2/{}/{path}", self.origin, self.name);
+        let latest = || self.authorization.lock().unwrap_or_else(PoisonError::into_inner);
+        let send = || {
+            let authorization = latest().clone();
+            let authorization = authorization.as_deref().map(|value| ("authorization", value));
+            self.client.get(&url, &Vec::from_iter(authorization.into_iter().chain([header])))?.unless_busy()
+        };
+        let reply = send()?;
+        let Some(challenge) =
+            reply.challenge().filter(|_| reply.status() == 401 && reply.is_from(&self.origin))
+        else {
+            return reply.success();
+        };
+        let answer = self.answer(challenge)?;
+        *latest() = answer;
+        send()?.success()
+    }
+
+    fn answer(&self, challenge: &str) -> io::Result<Option<String>> {
+        let Some((_, parameters)) =
+            challenge.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+        else {
+            return Ok(self.basic.clone());
+        };
+        let parameter = |name: &str| {
+            let mut all = parameters.split(',').filter_map(|part| part.trim().split_once('='));
+            all.find(|(key, _)| key.eq_ignore_ascii_case(name))
+                .map_or("", |(_, value)| value.trim_matches('"'))
+        };
+        let realm = parameter("realm");
+        if self.origin.starts_with("https://") && !realm.starts_with("https://") {
+            return Err(io::Error::other("the registry demands a login without TLS"));
+        }
+        let (service, scope) =
+            (escape(parameter("service")), escape(&format!("repository:{}:pull", self.name)));
+        let url =
+            format!("{realm}{}service={service}&scope={scope}", if realm.contains('?') { '&' } else { '?' });
+        let login = self.basic.as_deref().map(|value| ("authorization", value));
+        let reply = self.client.get(&url, login.as_slice())?.unless_busy()?.success()?.json()?;
+        Ok(reply["token"].as_str().or(reply["access_token"].as_str()).map(|token| format!("Bearer {token}")))
+    }
+
+    /// Downloads a layer, or its rest if the file exists, and checks its digest.
+    pub(super) fn download(&self, layer: &Descriptor, path: &Path, puller: &Puller<'_>) -> io::Result<()> {
+        let file = File::options().append(true).create(true).open(path)?;
+        puller.progress.add(file.metadata()?.len());
+        let mut retries = Retries::new(RETRY_TIME);
+        while let Err(error) = self.resume(layer, &file, path, puller) {
+            retries.advance_to(file.metadata()?.len());
+            puller.progress.wait(&mut retries, error)?;
+        }
+        Ok(())
+    }
+
+    fn resume(&self, layer: &Descriptor, file: &File, path: &Path, puller: &Puller<'_>) -> io::Result<()> {
+        let present = || file.metadata().map(|metadata| metadata.len());
+        if present()? < layer.size {
+            let range = format!("bytes={}-", present()?);
+            let header = if present()? > 0 { ("range", range.as_str()) } else { ("accept", "*/*") };
+            let reply = self.get(&format!("blobs/{}", layer.digest), header)?;
+            if reply.status() != 206 {
+                file.set_len(0)?;
+            }
+            let rest = reply.into_reader().take(layer.size - present()?);
+            puller.copy(rest, file, |count| puller.progress.add(count))?;
+        }
+        if present()? < layer.size {
+            return Err(Trouble::Interrupted.error(format!(
+                "received {} of {} bytes",
+                present()?,
+                layer.size
+            )));
+        }
+        let actual = Hashing::new(File::open(path)?).finish()?;
+        if let Err(error) = layer.digest.verify(&actual) {
+            file.set_len(0)?;
+            return Err(Trouble::Damaged.error(error));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,128 @@
+//! The layer above the image of every container. It has the mount points, and copies of the host's files for name resolution.
+//!
+//! It hides links that an image has at these paths. Layers must not change while they are mounted, so new files of the host
+//! give a new layer. The store removes the old one when no container uses it.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use libactor::sync::lock;
+
+use super::digest::Digest;
+use super::store::{ImageLease, ImageStore, StoredImage};
+use crate::host::context::During;
+use crate::host::files;
+use crate::plan::layout::NAME_FILES;
+
+const DIRECTORIES: [&str; 7] = ["proc", "sys", "dev", "mnt", "mnt/mesos", "mnt/mesos/sandbox", "etc"];
+/// Start of the names of these layers.
+pub(super) const PREFIX: &str = "_top";
+
+/// Inode, size and time of the last change of a file. Absent if the file is missing, or is no regular file.
+type FileVersion = Option<(u64, u64, i64, i64)>;
+
+/// The inputs of a layer.
+#[derive(PartialEq, Eq)]
+struct LayerInputs {
+    first_id: u32,
+    versions: [FileVersion; NAME_FILES.len()],
+}
+
+/// Creates the layers, and protects the newest from garbage collection.
+pub(crate) struct TopLayers {
+    /// The host's `/etc`.
+    source: PathBuf,
+    newest: Mutex<Option<(LayerInputs, ImageLease)>>,
+}
+
+impl TopLayers {
+    pub(crate) fn new(source: impl Into<PathBuf>) -> Self {
+        Self { source: source.into(), newest: Mutex::default() }
+    }
+
+    /// Returns the current layer as an image of its own. Its user 0 has the ID `first_id` on the host. May block.
+    pub(crate) fn current(&self, store: &ImageStore, first_id: u32) -> io::Result<ImageLease> {
+        let versions = NAME_FILES.map(|name| {
+            let about = fs::metadata(self.source.join(name)).ok().filter(fs::Metadata::is_file)?;
+            Some((about.ino(), about.size(), about.ctime(), about.ctime_nsec()))
+        });
+        let (inputs, mut newest) = (LayerInputs { first_id, versions }, lock(&self.newest));
+        if let Some((_, lease)) = newest.as_ref().filter(|(known, _)| *known == inputs) {
+            return Ok(lease.clone());
+        }
+        let read = |(name, version): (&str, FileVersion)| {
+            let path = self.source.join(name);
+            version
+                .map_or(Ok(Vec::new()), |_| fs::read(&path))
+                .during(path.display())
+                .map_err(io::Error::other)
+        };
+        let contents = NAME_FILES.into_iter().zip(versions).map(read).collect::<io::Result<Vec<_>>>()?;
+        let digests = Vec::from_iter(contents.iter().map(|content| Digest::of(content).to_string()));
+        let id = Digest::of(format!("{first_id} {}", digests.join(" ")));
+        let name = format!("{PREFIX}{}", &id.hex()[..20]);
+        let (staged, layer) = (store.path("staging").join(&name), store.path("layers").join(&name));
+        // First, so that the layer is not collected as soon as it exists.
+        let lease = store.lease(StoredImage {
+            name: PREFIX.into(),
+            id,
+            digest: None,
+            layers: vec![name],
+            defaults: Default::default(),
+        });
+        if !layer.exists() {
+            write(&staged, &contents, first_id)?;
+            fs::rename(staged, layer)?;
+        }
+        Ok(newest.insert((inputs, lease)).1.clone())
+    }
+}
+
+fn write(layer: &Path, contents: &[Vec<u8>], owner: u32) -> io::Result<()> {
+    let finish = |path: PathBuf, mode| {
+        fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        chown(path, Some(owner), Some(owner))
+    };
+    for path in DIRECTORIES.map(|name| layer.join(name)) {
+        files::create_private(&path)?;
+        finish(path, 0o755)?;
+    }
+    for (name, content) in NAME_FILES.into_iter().zip(contents) {
+        let path = layer.join("etc").join(name);
+        fs::write(&path, content)?;
+        finish(path, 0o644)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[ignore = "system test: needs root"]
+    fn changed_host_file_gives_a_new_layer_and_the_old_one_stays_while_it_is_used() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = ImageStore::open(Default::default(), directory.path()).unwrap();
+        store.create().and_then(|()| store.finish_recovery()).unwrap();
+
+        let layers = TopLayers::new(directory.path());
+        let with_hosts = |text: &str| {
+            fs::write(directory.path().join("hosts"), text).unwrap();
+            layers.current(&store, 0).unwrap()
+        };
+        let path = |lease: &ImageLease| store.path("layers").join(&lease.image.layers[0]).join("etc/hosts");
+        let (old, new) = (with_hosts("old"), with_hosts("newer"));
+        let paths = [path(&old), path(&new)];
+        let contents = || {
+            store.prune(&[]).unwrap();
+            paths.each_ref().map(|path| fs::read_to_string(path).unwrap_or_default())
+        };
+        assert_eq!(contents(), ["old", "newer"]);
+        drop((old, new));
+        assert_eq!(contents(), ["", "newer"]);
+    }
+}

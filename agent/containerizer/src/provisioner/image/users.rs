@@ -1,0 +1,87 @@
+//! Users and groups of an image. Its files are parsed here, because the C library would load code from the image.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+
+use crate::host::http::read_document;
+use crate::host::namespace::ID_COUNT;
+use crate::host::nofollow::{self, Create};
+use crate::plan::UserIds;
+
+/// Reads a regular file from the highest layer that has the path. Returns nothing if the image has no such file.
+pub(crate) fn read_file(store: &Path, layers: &[String], path: &str) -> io::Result<String> {
+    let store = nofollow::open_directory(store)?;
+    for layer in layers.iter().rev() {
+        let found = match nofollow::open_below(&store, &Path::new(layer).join(path), Create::Nothing) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) if matches!(error.raw_os_error(), Some(nix::libc::ELOOP | nix::libc::ENOTDIR)) => {
+                break;
+            }
+            found => found?,
+        };
+        let path = format!("/proc/self/fd/{}", found.as_raw_fd());
+        if !fs::metadata(&path)?.is_file() {
+            break;
+        }
+        return Ok(String::from_utf8_lossy(&read_document(File::open(path)?)?).into_owned());
+    }
+    Ok(String::new())
+}
+
+/// Finds `USER[:GROUP]`, as names or numbers. Also returns the home directory, if the user has one.
+pub(crate) fn find(wanted: &str, passwd: &str, groups: &str) -> Option<(UserIds, Option<String>)> {
+    let (user, group) = wanted.split_once(':').map_or((wanted, None), |(user, group)| (user, Some(group)));
+    let number = |text: &str| if ["", "root"].contains(&text) { Some(0) } else { text.parse::<u32>().ok() };
+    // A number is never taken as a name, which could have the ID 0.
+    let entry = rows(passwd).find(|row| number(user).map_or(row[0] == user, |uid| row[2].parse() == Ok(uid)));
+    let uid = number(user).or_else(|| entry.as_ref()?[2].parse().ok())?;
+    let gid = match (group, &entry) {
+        (Some(group), _) => {
+            number(group).or_else(|| rows(groups).find(|row| row[0] == group)?[2].parse().ok())?
+        }
+        (None, Some(entry)) => entry[3].parse().ok()?,
+        (None, None) => 0,
+    };
+    let name = entry.as_ref().map(|entry| entry[0]).filter(|_| group.is_none());
+    let further = rows(groups).filter(|row| row[3].split(',').any(|member| Some(member) == name));
+    let groups = [gid]
+        .into_iter()
+        .chain(further.filter_map(|row| row[2].parse().ok()).filter(|id| *id != gid))
+        .collect();
+    Some((UserIds { uid, gid, groups }, entry.and_then(|entry| entry.get(5).map(|home| (*home).to_owned()))))
+}
+
+fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
+    text.lines().map(|line| line.splitn(7, ':').collect::<Vec<_>>()).filter(|row| row.len() >= 4)
+}
+
+/// Accepts the result of [`find`] if a user namespace has its IDs, and drops the groups that it lacks.
+pub(crate) fn within_range(
+    name: &str,
+    found: Option<(UserIds, Option<String>)>,
+) -> Result<(UserIds, Option<String>), String> {
+    let (mut user, home) = found.ok_or_else(|| format!("the image has no user '{name:.100}'"))?;
+    user.groups.retain(|group| *group < ID_COUNT);
+    match user.uid.max(user.gid) < ID_COUNT {
+        true => Ok((user, home)),
+        false => Err(format!("the IDs of the user '{name:.100}' must be below {ID_COUNT}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn users_of_images_are_found_by_name_and_number() {
+        let (passwd, groups) = ("broken\n7:x:0:0::/:\napp:x:5:6::/app:/bin/sh", "staff:x:9:other,app");
+        let find = |user| {
+            crate::provisioner::image::users::find(user, passwd, groups).map(|(ids, _)| (ids.uid, ids.groups))
+        };
+        assert_eq!(find(""), Some((0, vec![0])));
+        assert_eq!(find("app"), Some((5, vec![6, 9])));
+        assert_eq!(find("5:staff"), Some((5, vec![9])));
+        assert_eq!(find("7"), Some((7, vec![0])));
+        assert_eq!((find("nobody"), find("app:none")), (None, None));
+    }
+}

@@ -1,0 +1,198 @@
+//! The network namespace of one container, with its networks and its files for name resolution.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
+use protocol::container::{BRIDGE_NETWORK, NO_NETWORK};
+use protocol::wire::v1::NetworkInfo;
+use protocol::{Carried, ContainerId};
+use serde::{Deserialize, Serialize};
+
+use super::cni::{Interface, PluginChain};
+use super::dns::{self, NetworkMode, Resolver};
+use super::request::describe_address;
+use super::settings::NetworkSettings;
+use super::{bridge, links};
+use crate::host::context::During;
+use crate::host::{files, namespace};
+use crate::plan::layout::NAME_FILES;
+
+const RECORD: &str = "networks.json";
+
+/// Record of one network of a container.
+#[derive(Serialize, Deserialize)]
+struct Attachment {
+    pub(super) interface: String,
+    /// Absent for the built-in bridge.
+    pub(super) plugins: Option<PluginChain>,
+    /// The request with the assigned addresses, once the network is added.
+    status: Option<Carried<NetworkInfo>>,
+}
+
+/// The networks of one container. All methods may block.
+pub(crate) struct ContainerNetwork<'a> {
+    /// ID of the container for plugins and firewall rules, which is unique on the host.
+    pub(crate) container_id: &'a ContainerId,
+    /// The provisioner's directory for the container.
+    pub(crate) directory: &'a Path,
+}
+
+impl ContainerNetwork<'_> {
+    /// Returns the file at which the namespace is mounted.
+    pub(crate) fn namespace(&self) -> PathBuf {
+        self.directory.join("network")
+    }
+
+    fn create_namespace(&self) -> io::Result<File> {
+        File::create(self.namespace())?;
+        namespace::on_own_thread(|| {
+            unshare(CloneFlags::CLONE_NEWNET)?;
+            links::set_up("lo")?;
+            // Capabilities in a user namespace do not apply to this network.
+            fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
+            fs::write("/proc/sys/net/ipv4/ping_group_range", format!("0 {}", i32::MAX))?;
+            Ok(mount(
+                Some("/proc/thread-self/ns/net"),
+                &self.namespace(),
+                None::<&str>,
+                MsFlags::MS_BIND,
+                None::<&str>,
+            )?)
+        })?;
+        File::open(self.namespace())
+    }
+
+    /// Creates the namespace, adds the networks, and writes the [`NAME_FILES`]. [`Self::remove`] must follow, also on an error.
+    pub(crate) fn create(
+        &self,
+        settings: &NetworkSettings,
+        requests: &[NetworkInfo],
+        hostname: &str,
+    ) -> Result<(), String> {
+        let namespace = self.create_namespace().during("cannot create a network namespace")?;
+        let mut attachments = Vec::new();
+        for request in requests.iter().filter(|request| request.name() != NO_NETWORK) {
+            self.add(settings, &namespace, request, &mut attachments)
+                .during(format_args!("cannot join the network '{}'", request.name()))?;
+        }
+        let of_plugins = attachments
+            .iter()
+            .filter_map(|one| Resolver::deserialize(&one.plugins.as_ref()?.result["dns"]).ok());
+        let defaults = requests
+            .iter()
+            .filter_map(|request| settings.dns.find(NetworkMode::Cni, request.name()).cloned());
+        let resolver = of_plugins.chain(defaults).find(|resolver| !resolver.nameservers.is_empty());
+        let address = attachments
+            .iter()
+            .find_map(|one| one.status.as_ref()?.read().ip_addresses.first()?.ip_address.clone());
+        let hosts = format!(
+            "127.0.0.1 localhost\n::1 localhost\n{} {hostname}\n",
+            address.as_deref().unwrap_or("127.0.1.1")
+        );
+        self.write_name_files([
+            hosts,
+            format!("{hostname}\n"),
+            resolver.map_or_else(dns::of_host, |resolver| resolver.to_file()),
+        ])
+    }
+
+    /// Writes the [`NAME_FILES`] of a container that has a name of its own in the network of the host.
+    pub(crate) fn rename(&self, hostname: &str) -> Result<(), String> {
+        let [hosts, resolver] =
+            ["/etc/hosts", "/etc/resolv.conf"].map(|path| fs::read_to_string(path).unwrap_or_default());
+        self.write_name_files([format!("{hosts}\n127.0.1.1 {hostname}\n"), format!("{hostname}\n"), resolver])
+    }
+
+    fn write_name_files(&self, contents: [String; 3]) -> Result<(), String> {
+        NAME_FILES.iter().zip(contents).try_for_each(|(name, content)| {
+            let path = self.directory.join(name);
+            fs::write(&path, content)
+                .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
+                .during(format_args!("cannot write /etc/{name}"))
+        })
+    }
+
+    fn add(
+        &self,
+        settings: &NetworkSettings,
+        namespace: &File,
+        request: &NetworkInfo,
+        all: &mut Vec<Attachment>,
+    ) -> Result<(), String> {
+        let plugins = PluginChain::find(settings, request)?;
+        if plugins.is_none() && request.name() != BRIDGE_NETWORK {
+            return Err(
+                "this agent has no such network; use bridge, none, host, or one in --network_cni_config_dir"
+                    .into(),
+            );
+        }
+        let record = |all: &Vec<Attachment>| {
+            files::write_json(&self.directory.join(RECORD), all).during("cannot record it")
+        };
+        let (index, Self { container_id, directory }) = (all.len(), self);
+        all.push(Attachment { interface: format!("eth{index}"), plugins, status: None });
+        record(all)?;
+        let Attachment { interface: name, plugins, status } = &mut all[index];
+        let addresses = match plugins {
+            Some(plugins) => plugins
+                .add(&Interface { container_id, name, namespace: &self.namespace(), directory })
+                .map(|()| plugins.addresses())?,
+            None => vec![bridge::add(settings, container_id, namespace, name, request)?.into()],
+        };
+        *status = Carried::new(&NetworkInfo {
+            ip_addresses: addresses.iter().copied().map(describe_address).collect(),
+            ..request.clone()
+        });
+        record(all)?;
+        let mut wanted = request.ip_addresses.iter().filter_map(|one| one.ip_address().parse().ok());
+        wanted
+            .find(|address| !addresses.contains(address))
+            .map_or(Ok(()), |address| Err(format!("its plugins have not assigned {address}")))
+    }
+
+    fn attachments(&self) -> Result<Vec<Attachment>, String> {
+        Ok(files::read_optional(&self.directory.join(RECORD))
+            .during("cannot read the record of its networks")?
+            .unwrap_or_default())
+    }
+
+    /// Returns the networks with their addresses. Empty for the network of the host.
+    pub(crate) fn status(&self) -> Result<Vec<NetworkInfo>, String> {
+        let mut all: Vec<_> =
+            self.attachments()?.iter().filter_map(|one| one.status.as_ref()).map(Carried::read).collect();
+        if all.is_empty() && self.namespace().exists() {
+            all.push(NetworkInfo { name: Some(NO_NETWORK.into()), ..Default::default() });
+        }
+        Ok(all)
+    }
+
+    /// Removes the networks and the namespace, as far as they exist.
+    pub(crate) fn remove(&self) -> Result<(), String> {
+        let Self { container_id, directory } = self;
+        // After a reboot, only the mount point is left.
+        let mounted = File::open(self.namespace())
+            .ok()
+            .filter(|file| fstatfs(file).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC));
+        let namespace = &if mounted.is_some() { self.namespace() } else { PathBuf::new() };
+        let mut outcome = Ok(());
+        for Attachment { interface: name, plugins, status } in self.attachments()?.iter().rev() {
+            outcome = outcome.and(match plugins {
+                Some(plugins) => plugins.delete(&Interface { container_id, name, namespace, directory }),
+                None => {
+                    let added = status.as_ref().map(Carried::read);
+                    bridge::remove(container_id, mounted.as_ref(), name, added.as_ref())
+                        .during("cannot leave the bridge")
+                }
+            });
+        }
+        outcome?;
+        mounted.map_or(Ok(()), |_| {
+            umount2(namespace, MntFlags::MNT_DETACH).during("cannot remove the network namespace")
+        })
+    }
+}

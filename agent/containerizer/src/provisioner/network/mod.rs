@@ -1,0 +1,20 @@
+//! Networks of containers: those of CNI plugins (`cni`), and a built-in one (`bridge`, with `links`, `nftables`, `conntrack`, `netlink`).
+//!
+//! A network is recorded durably before it is added, and the record is removed after the network. So it is removed after every
+//! crash and reboot.
+
+mod bridge;
+mod cni;
+mod conntrack;
+pub(super) mod container;
+pub(super) mod dns;
+mod links;
+mod netlink;
+mod nftables;
+pub(super) mod request;
+pub(super) mod settings;
+mod subnet;
+
+pub use dns::DnsDefaults;
+pub use settings::NetworkSettings;
+pub use subnet::Subnet;

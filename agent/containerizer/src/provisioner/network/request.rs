@@ -1,0 +1,22 @@
+//! The networks of a container, as frameworks request them and receive them in a status.
+
+use std::net::IpAddr;
+
+use protocol::container::HOST_NETWORK;
+use protocol::wire::v1::ContainerInfo;
+use protocol::wire::v1::network_info::{IpAddress, Protocol};
+
+/// Returns whether a container requests a network namespace.
+pub(crate) fn is_requested(info: &ContainerInfo) -> bool {
+    info.network_infos.iter().any(|network| network.name.as_ref().is_some_and(|name| name != HOST_NETWORK))
+}
+
+/// Returns the protocol of a valid port mapping.
+pub(crate) fn protocol_name(requested: &str) -> &'static str {
+    if requested.eq_ignore_ascii_case("udp") { "udp" } else { "tcp" }
+}
+
+pub(crate) fn describe_address(address: IpAddr) -> IpAddress {
+    let protocol = if address.is_ipv4() { Protocol::IPv4 } else { Protocol::IPv6 };
+    IpAddress { protocol: Some(protocol.into()), ip_address: Some(address.to_string()) }
+}

@@ -1,0 +1,193 @@
+//! Client for the node service of CSI plugins, for volumes that exist already. Source: the CSI specification, version 1.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use prost::Message;
+use protocol::wire::v1::csi_plugin_container_info::Service;
+use protocol::wire::v1::volume::source::csi_volume::{StaticProvisioning, VolumeCapability};
+use protocol::wire::{self, v1};
+use serde::{Deserialize, Serialize};
+
+use super::grpc;
+use crate::host::context::During;
+use crate::host::files;
+use crate::provisioner::image::digest::Digest;
+
+/// Number of the capability `STAGE_UNSTAGE_VOLUME`.
+const STAGES: i32 = 1;
+
+#[derive(Message)]
+struct NodeCapabilities {
+    #[prost(message, repeated, tag = "1")]
+    capabilities: Vec<NodeCapability>,
+}
+
+#[derive(Message)]
+struct NodeCapability {
+    /// A message whose only field is the number.
+    #[prost(message, optional, tag = "1")]
+    rpc: Option<i32>,
+}
+
+/// Mesos's `VolumeCapability` has the same encoding as that of CSI.
+#[derive(Message)]
+struct StageRequest {
+    #[prost(string, tag = "1")]
+    volume_id: String,
+    #[prost(string, tag = "3")]
+    staging_path: String,
+    #[prost(message, required, tag = "4")]
+    capability: VolumeCapability,
+    #[prost(btree_map = "string, bytes", tag = "5")]
+    secrets: BTreeMap<String, Vec<u8>>,
+    #[prost(btree_map = "string, string", tag = "6")]
+    context: BTreeMap<String, String>,
+}
+
+#[derive(Message)]
+struct PublishRequest {
+    #[prost(string, tag = "1")]
+    volume_id: String,
+    #[prost(string, tag = "3")]
+    staging_path: String,
+    #[prost(string, tag = "4")]
+    target_path: String,
+    #[prost(message, required, tag = "5")]
+    capability: VolumeCapability,
+    #[prost(bool, tag = "6")]
+    read_only: bool,
+    #[prost(btree_map = "string, bytes", tag = "7")]
+    secrets: BTreeMap<String, Vec<u8>>,
+    #[prost(btree_map = "string, string", tag = "8")]
+    context: BTreeMap<String, String>,
+}
+
+/// Request of `NodeUnpublishVolume` and of `NodeUnstageVolume`.
+#[derive(Message)]
+struct UndoRequest {
+    #[prost(string, tag = "1")]
+    volume_id: String,
+    #[prost(string, tag = "2")]
+    path: String,
+}
+
+/// The use of a volume by a container.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct CsiMount {
+    socket: PathBuf,
+    volume_id: String,
+    /// Contains `staging`, and one directory for each user of the volume.
+    pub(super) directory: PathBuf,
+    user: String,
+    stages: bool,
+    /// Whether the plugin expects an existing mount point, against the specification.
+    needs_target: bool,
+}
+
+fn text(path: &Path) -> String {
+    path.to_string_lossy().into_owned()
+}
+
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+impl CsiMount {
+    /// Finds a plugin among the `CSIPluginInfo` files of a directory, and requests its capabilities.
+    pub(super) fn plan(
+        config_dir: &Path,
+        root: &Path,
+        plugin: &str,
+        volume_id: &str,
+        user: String,
+    ) -> Result<Self, String> {
+        let read =
+            |name: &String| wire::decode_object(&fs::read(config_dir.join(name)).during(name)?).during(name);
+        let names = files::names(config_dir).map_err(|error| error.to_string());
+        let all: Vec<v1::CsiPluginInfo> = names
+            .and_then(|names| names.iter().map(read).collect::<Result<_, _>>())
+            .during("cannot read --csi_plugin_config_dir")?;
+        let info = all
+            .iter()
+            .find(|info| info.r#type == plugin)
+            .ok_or_else(|| format!("the plugin '{plugin}' is not in --csi_plugin_config_dir"))?;
+        let endpoint = info.endpoints.iter().find(|endpoint| endpoint.csi_service() == Service::NodeService);
+        let endpoint =
+            endpoint.ok_or("its plugin needs an endpoint for NODE_SERVICE: agents do not start plugins")?;
+        let socket = PathBuf::from(endpoint.endpoint.trim_start_matches("unix://"));
+        let reply: NodeCapabilities = grpc::call(&socket, "csi.v1.Node/NodeGetCapabilities", &())
+            .during("the CSI plugin has failed")?;
+        let stages = reply.capabilities.iter().any(|capability| capability.rpc == Some(STAGES));
+        let directory = info
+            .target_path_root
+            .as_ref()
+            .map_or(root, Path::new)
+            .join(Digest::of(format!("{plugin} {volume_id}")).short());
+        Ok(Self {
+            socket,
+            volume_id: volume_id.to_owned(),
+            directory,
+            user,
+            stages,
+            needs_target: info.target_path_exists(),
+        })
+    }
+
+    fn call(&self, method: &str, request: &impl Message) -> io::Result<()> {
+        grpc::call(&self.socket, &format!("csi.v1.Node/{method}"), request)
+    }
+
+    /// Stages the volume, which plugins do only once, and publishes it. Returns its path.
+    pub(super) fn publish(&self, volume: &StaticProvisioning, read_only: bool) -> io::Result<PathBuf> {
+        let (staging, own) = (self.directory.join("staging"), self.directory.join(&self.user));
+        let target = own.join("mount");
+        files::create_private(if self.needs_target { &target } else { &own })?;
+        let values = |secrets: &BTreeMap<String, v1::Secret>| {
+            secrets
+                .iter()
+                .filter_map(|(name, secret)| Some((name.clone(), secret.value.as_ref()?.data.to_vec())))
+                .collect()
+        };
+        let stage = StageRequest {
+            volume_id: self.volume_id.clone(),
+            staging_path: if self.stages { text(&staging) } else { String::new() },
+            capability: volume.volume_capability.clone(),
+            secrets: values(&volume.node_stage_secrets),
+            context: volume.volume_context.clone(),
+        };
+        if self.stages {
+            files::create_private(&staging)?;
+            self.call("NodeStageVolume", &stage)?;
+        }
+        let StageRequest { volume_id, staging_path, capability, context, .. } = stage;
+        let (target_path, secrets) = (text(&target), values(&volume.node_publish_secrets));
+        self.call(
+            "NodePublishVolume",
+            &PublishRequest { volume_id, staging_path, target_path, capability, read_only, secrets, context },
+        )?;
+        Ok(target)
+    }
+
+    /// Unpublishes the volume, and unstages it after its last user.
+    pub(super) fn unpublish(&self) -> io::Result<()> {
+        let undo = |method, path: PathBuf| {
+            unless_missing(
+                self.call(method, &UndoRequest { volume_id: self.volume_id.clone(), path: text(&path) }),
+            )?;
+            unless_missing(if path.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) })
+        };
+        let own = self.directory.join(&self.user);
+        undo("NodeUnpublishVolume", own.join("mount"))?;
+        unless_missing(fs::remove_dir(own))?;
+        if files::names(&self.directory)?.iter().any(|name| name != "staging") {
+            return Ok(());
+        }
+        if self.stages {
+            undo("NodeUnstageVolume", self.directory.join("staging"))?;
+        }
+        unless_missing(fs::remove_dir(&self.directory))
+    }
+}

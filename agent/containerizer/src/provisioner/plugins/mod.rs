@@ -1,0 +1,202 @@
+//! Volumes of plugins that run on the agent's host: Docker volume plugins, and CSI node plugins (`csi`, over `grpc`).
+//!
+//! A volume is recorded durably before it is mounted, so that it is unmounted after every crash and reboot.
+
+mod csi;
+mod grpc;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+use protocol::ContainerId;
+use protocol::wire::v1::volume::source::{DockerVolume, Type};
+use protocol::wire::v1::volume::{Mode, Source};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::host::context::During;
+use crate::host::files;
+use crate::host::http::SocketClient;
+use csi::CsiMount;
+
+/// Time for one call of a plugin, which may have to attach a disk. Source: Docker and Kubernetes.
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+const RECORD: &str = "volumes.json";
+
+#[derive(Serialize, Deserialize)]
+enum PluginMount {
+    Docker {
+        socket: PathBuf,
+        /// Body of the calls `Mount` and `Unmount`.
+        request: Value,
+        /// Whether the plugin has confirmed the mount.
+        mounted: bool,
+    },
+    Csi(CsiMount),
+}
+
+/// Mounts and unmounts volumes. All methods may block.
+pub(super) struct VolumePlugins {
+    /// `--csi_plugin_config_dir`: describes the CSI plugins.
+    csi_config_dir: Option<PathBuf>,
+    /// Contains the mount points of CSI volumes. Nothing below it is ever removed recursively.
+    csi_root: PathBuf,
+    /// Directories of the CSI volumes for which calls are in progress: CSI allows one at a time.
+    busy: Mutex<BTreeSet<PathBuf>>,
+    call_ended: Condvar,
+}
+
+impl VolumePlugins {
+    pub(super) fn new(csi_config_dir: Option<PathBuf>, work_dir: &Path) -> Self {
+        Self {
+            csi_config_dir,
+            csi_root: work_dir.join("csi"),
+            busy: Mutex::default(),
+            call_ended: Condvar::new(),
+        }
+    }
+
+    fn exclusively<T>(&self, volume: &Path, work: impl FnOnce() -> T) -> T {
+        let lock = || self.busy.lock().unwrap_or_else(PoisonError::into_inner);
+        self.call_ended
+            .wait_while(lock(), |busy| busy.contains(volume))
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(volume.to_owned());
+        let result = work();
+        lock().remove(volume);
+        self.call_ended.notify_all();
+        result
+    }
+
+    /// Mounts a volume on the host, and returns its path. `directory` is the provisioner's for the container.
+    pub(super) fn mount(
+        &self,
+        container_id: &ContainerId,
+        directory: &Path,
+        source: &Source,
+        mode: Mode,
+    ) -> Result<PathBuf, String> {
+        let earlier = read_record(directory)?;
+        let user = format!("{container_id}-{}", earlier.len());
+        let record = |new: &PluginMount| {
+            files::write_json(&directory.join(RECORD), &Vec::from_iter(earlier.iter().chain([new])))
+                .during("cannot record it")
+        };
+        match (source.r#type(), &source.csi_volume, &source.docker_volume) {
+            (Type::CsiVolume, Some(volume), _) => {
+                let config_dir =
+                    self.csi_config_dir.as_ref().ok_or("the agent has no --csi_plugin_config_dir")?;
+                let details = volume.static_provisioning.as_ref().ok_or("it needs 'static_provisioning'")?;
+                let mount = CsiMount::plan(
+                    config_dir,
+                    &self.csi_root,
+                    &volume.plugin_name,
+                    &details.volume_id,
+                    user,
+                )?;
+                record(&PluginMount::Csi(mount.clone()))?;
+                self.exclusively(&mount.directory, || mount.publish(details, mode == Mode::Ro))
+                    .during("the CSI plugin has failed")
+            }
+            (Type::DockerVolume, _, Some(volume))
+                if volume.name.starts_with('/') || volume.name.split('/').any(|part| part == "..") =>
+            {
+                Err("its name must neither start with '/' nor contain '..'".into())
+            }
+            (Type::DockerVolume, _, Some(volume)) => {
+                let (socket, request) =
+                    (docker_socket(volume.driver())?, json!({"Name": volume.name, "ID": user}));
+                call_docker(&socket, "Plugin.Activate", &Value::Null).during("cannot activate its driver")?;
+                if call_docker(&socket, "VolumeDriver.Get", &json!({"Name": volume.name})).is_err() {
+                    call_docker(
+                        &socket,
+                        "VolumeDriver.Create",
+                        &json!({"Name": volume.name, "Opts": driver_options(volume)}),
+                    )
+                    .during("its driver cannot create it")?;
+                }
+                record(&PluginMount::Docker {
+                    socket: socket.clone(),
+                    request: request.clone(),
+                    mounted: false,
+                })?;
+                let reply =
+                    call_docker(&socket, "VolumeDriver.Mount", &request).during("its driver has failed")?;
+                record(&PluginMount::Docker { socket, request, mounted: true })?;
+                reply["Mountpoint"]
+                    .as_str()
+                    .map(PathBuf::from)
+                    .filter(|path| path.is_absolute())
+                    .ok_or("its driver has returned no mount point".into())
+            }
+            _ => Err("it has no source".into()),
+        }
+    }
+
+    /// Unmounts the recorded volumes of a container.
+    pub(super) fn unmount_all(&self, directory: &Path) -> Result<(), String> {
+        let mut remaining = read_record(directory)?;
+        while let Some(mount) = remaining.pop() {
+            let unmounted = match mount {
+                PluginMount::Csi(mount) => self.exclusively(&mount.directory, || mount.unpublish()),
+                PluginMount::Docker { socket, request, mounted } => {
+                    match call_docker(&socket, "VolumeDriver.Unmount", &request) {
+                        // Drivers reject the call for a volume that they have never mounted.
+                        Err(error) if !mounted && error.kind() == io::ErrorKind::Other => Ok(()),
+                        reply => reply.map(drop),
+                    }
+                }
+            };
+            unmounted
+                .and_then(|()| files::write_json(&directory.join(RECORD), &remaining))
+                .during("cannot unmount a volume")?;
+        }
+        Ok(())
+    }
+}
+
+fn read_record(directory: &Path) -> Result<Vec<PluginMount>, String> {
+    Ok(files::read_optional(&directory.join(RECORD))
+        .during("cannot read the record of its volumes")?
+        .unwrap_or_default())
+}
+
+pub(super) fn driver_options(volume: &DockerVolume) -> BTreeMap<&str, &str> {
+    let options = volume.driver_options.iter().flat_map(|options| &options.parameter);
+    options.map(|option| (option.key.as_str(), option.value.as_str())).collect()
+}
+
+/// Finds the socket of a driver. Source: Docker's plugin discovery.
+fn docker_socket(driver: &str) -> Result<PathBuf, String> {
+    if !files::is_plain_name(driver) {
+        return Err("its 'driver' must be the name of a Docker volume plugin".into());
+    }
+    let sockets = [format!("{driver}.sock"), format!("{driver}/{driver}.sock")]
+        .map(|name| Path::new("/run/docker/plugins").join(name));
+    let described = ["/etc", "/usr/lib"].into_iter().filter_map(|prefix| {
+        Some(
+            std::fs::read_to_string(format!("{prefix}/docker/plugins/{driver}.spec"))
+                .ok()?
+                .trim()
+                .strip_prefix("unix://")?
+                .into(),
+        )
+    });
+    sockets
+        .into_iter()
+        .chain(described)
+        .find(|path| path.exists())
+        .ok_or_else(|| format!("the driver '{driver}' has no socket in /run/docker/plugins"))
+}
+
+fn call_docker(socket: &Path, name: &str, body: &Value) -> io::Result<Value> {
+    let reply =
+        SocketClient { socket: socket.to_owned(), timeout: CALL_TIMEOUT }.post(&format!("/{name}"), body)?;
+    match reply["Err"].as_str() {
+        None | Some("") => Ok(reply),
+        Some(error) => Err(io::Error::other(format!("{error:.500}"))),
+    }
+}

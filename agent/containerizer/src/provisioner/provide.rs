@@ -1,0 +1,341 @@
+//! Pulls the images of a container, adds its networks, and mounts its volumes.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use protocol::ContainerId;
+use protocol::container::{ResolvedImage, has_movable_tag, image_name};
+use protocol::wire::v1::Volume;
+use protocol::wire::v1::volume::{Mode, source};
+use tokio::sync::watch;
+
+use super::admit::{Provision, host_user};
+use super::docker::daemon::{DockerDaemon, container_name};
+use super::image::digest::Digest;
+use super::image::manifest::RuntimeDefaults;
+use super::image::pull::PullProgress;
+use super::image::store::{EMPTY_LAYER, ImageLease};
+use super::image::users;
+use super::network::container::ContainerNetwork;
+use super::network::request::is_requested;
+use super::state::{DOCKER_FILE, HOST_ID_FILE, Holdings, Provisioner};
+use super::threads::on_thread;
+use crate::host::context::During;
+use crate::host::files;
+use crate::isolation::filesystem::mount_point;
+use crate::isolation::isolator::NewContainer;
+use crate::plan::layout::{NAME_FILES, directories};
+use crate::plan::{ContainerSpec, Mount, Overlay, RootFilesystem, UserIds};
+
+/// The state of the pulls of a container.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PullReport {
+    /// The progress, for users.
+    pub(crate) message: String,
+    /// The build of the container's own image, as soon as that is known.
+    pub(crate) image: Option<ResolvedImage>,
+}
+
+impl Provisioner {
+    /// Pulls the images of the volumes, and then that of the container. Cancel safe.
+    pub(crate) async fn pull(
+        &self,
+        provision: &mut Provision,
+        spec: &ContainerSpec,
+        progress: watch::Sender<PullReport>,
+    ) -> Result<(), String> {
+        let reporter = |name: &str| {
+            let (name, progress) = (name.to_owned(), progress.clone());
+            move |state: String| {
+                progress.send_modify(|report| report.message = format!("Pulling image '{name}': {state}"));
+                !progress.is_closed()
+            }
+        };
+        let root_name = image_name(&provision.info).map(str::to_owned);
+        let resolve = |name: &str, digest: Option<Digest>| {
+            if root_name.as_deref() == Some(name) && has_movable_tag(name) {
+                let image =
+                    digest.map(|digest| ResolvedImage { name: name.to_owned(), digest: digest.to_string() });
+                progress.send_modify(|report| report.image = image);
+            }
+        };
+        let mut root = provision.info.mesos.as_ref().and_then(|mesos| mesos.image.clone());
+        let login = if provision.docker_type { self.fetched_login(spec)? } else { None };
+        if let (Some(daemon), Some(docker), true) =
+            (self.daemon.clone(), provision.info.docker.clone(), provision.docker_type)
+        {
+            let logins = self.settings().images.logins.with(login.as_ref().map(String::as_bytes))?;
+            let name = docker.image.clone();
+            let report = reporter(&name);
+            let pull = move || {
+                daemon
+                    .pull(&docker.image, docker.force_pull_image(), &logins, report)
+                    .during(format_args!("Docker cannot pull the image '{}'", docker.image))
+            };
+            let image = on_thread(pull).await?;
+            resolve(&name, image.digest);
+            provision.defaults = image.defaults;
+            root = None;
+        }
+        if let (Some(login), Some(docker)) = (login, root.as_mut().and_then(|image| image.docker.as_mut())) {
+            docker.config.get_or_insert_default().value.get_or_insert_default().data = login.into();
+        }
+        let images: Vec<_> =
+            provision.volumes.iter().filter_map(|volume| volume.image.clone()).chain(root).collect();
+        for image in images {
+            if !self.settings().provides_images {
+                return Err("images need 'docker' in the agent's --image_providers".into());
+            }
+            let name = image.docker.as_ref().map_or("", |docker| &docker.name);
+            let report = reporter(name);
+            let follow = |pull: &PullProgress| {
+                report(pull.describe());
+                resolve(name, pull.digest());
+            };
+            let lease = self.store.get(&image, provision.first_id, follow).await;
+            let lease = lease.during(format_args!("cannot pull the image '{name}'"))?;
+            resolve(name, lease.image.digest.clone());
+            provision.images.push(lease);
+        }
+        Ok(())
+    }
+
+    /// Returns the Docker configuration that the fetcher has put into the sandbox. Source: Mesos.
+    fn fetched_login(&self, spec: &ContainerSpec) -> Result<Option<String>, String> {
+        for name in [".docker/config.json", ".dockercfg"]
+            .into_iter()
+            .filter(|_| !spec.executor.command.uris.is_empty())
+        {
+            let text = users::read_file(&self.config.work_dir.join(&spec.sandbox), &[String::new()], name)
+                .during(format_args!("cannot read {name}"))?;
+            if !text.is_empty() {
+                return Ok(Some(text));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Calls [`Self::provide`] on a thread of its own. Not cancel safe: the release must not overtake it.
+    pub(crate) async fn provide_on_thread(
+        self: Arc<Self>,
+        mut provision: Provision,
+        mut spec: ContainerSpec,
+    ) -> Result<(Provision, ContainerSpec), String> {
+        on_thread(move || self.provide(&mut provision, &mut spec).map(|()| (provision, spec))).await
+    }
+
+    /// Creates everything that [`Self::release`] removes. May block, and hang unless the container is local.
+    pub(crate) fn provide(&self, provision: &mut Provision, spec: &mut ContainerSpec) -> Result<(), String> {
+        if !provision.needs_directory() {
+            return Ok(());
+        }
+        let docker = self.daemon.clone().filter(|_| provision.docker.is_some());
+        let (images, is_local) = (std::mem::take(&mut provision.images), provision.is_local);
+        let held =
+            Holdings { images: images.clone(), is_local, networks: Vec::new(), docker: docker.clone() };
+        self.containers().insert(spec.container_id.clone(), held);
+        let directory = self.directory(&spec.container_id);
+        let host_id = self.host_id(spec);
+        let other_id = Some(&host_id).filter(|id| **id != spec.container_id);
+        create_directory(&directory, other_id, docker.as_ref()).during("cannot record the container")?;
+        let mut images = images.iter();
+        for volume in std::mem::take(&mut provision.volumes) {
+            let image = volume.image.as_ref().and_then(|_| images.next());
+            self.add_volume(provision, spec, &volume, image)
+                .during(format_args!("cannot provide the volume '{}'", volume.container_path))?;
+        }
+        let home = images.next().map(|image| self.add_root(provision, spec, image)).transpose()?;
+        if image_name(&provision.info).is_some() {
+            self.set_environment(spec, &provision.defaults, home);
+        }
+        if docker.is_none() {
+            return self.add_network(provision, &host_id, &directory);
+        }
+        spec.environment.push(("MESOS_CONTAINER_NAME".into(), container_name(&host_id)));
+        Ok(())
+    }
+
+    fn overlay(&self, provision: &Provision, image: &ImageLease, directory: PathBuf, top: String) -> Overlay {
+        Overlay {
+            store: self.store.path("layers"),
+            layers: image.image.layers.iter().cloned().chain([top]).collect(),
+            directory,
+            changes: None,
+            first_id: provision.first_id,
+        }
+    }
+
+    fn add_volume(
+        &self,
+        provision: &mut Provision,
+        spec: &ContainerSpec,
+        volume: &Volume,
+        image: Option<&ImageLease>,
+    ) -> Result<(), String> {
+        let sandbox = self.config.work_dir.join(&spec.sandbox);
+        let target = mount_point(&volume.container_path, &NewContainer { spec, sandbox: &sandbox })?;
+        let mut mount = Mount {
+            target,
+            read_only: volume.mode() == Mode::Ro,
+            options: "nosuid,nodev".into(),
+            ..Mount::default()
+        };
+        let source = volume.source.clone().unwrap_or_default();
+        if let Some(image) = image {
+            let overlay = self.overlay(
+                provision,
+                image,
+                self.directory(&spec.container_id).join(format!("volume-{}", provision.plan.overlays.len())),
+                EMPTY_LAYER.into(),
+            );
+            mount.source = Some(overlay.directory.clone());
+            provision.plan.overlays.push(overlay);
+        } else if source.r#type() == source::Type::Tmpfs {
+            mount.kind = Some("tmpfs".into());
+            mount
+                .options
+                .extend(source.tmpfs.and_then(|tmpfs| tmpfs.size_mb).map(|size| format!(",size={size}m")));
+        } else {
+            let path = self.plugins.mount(
+                &self.host_id(spec),
+                &self.directory(&spec.container_id),
+                &source,
+                volume.mode(),
+            )?;
+            if !path.is_dir() {
+                return Err("its plugin has provided no directory; block volumes are not supported".into());
+            }
+            (mount.source, mount.maps_owners) = (Some(path), true);
+        }
+        provision.plan.mounts.push(mount);
+        Ok(())
+    }
+
+    /// Plans the root file system and the user. Returns the home directory.
+    fn add_root(
+        &self,
+        provision: &mut Provision,
+        spec: &ContainerSpec,
+        image: &ImageLease,
+    ) -> Result<String, String> {
+        let lease =
+            self.top_layers.current(&self.store, provision.first_id).during("cannot create the top layer")?;
+        let top = lease.image.layers[0].clone();
+        self.containers().entry(spec.container_id.clone()).or_default().images.push(lease);
+        let [directory, changes] = directories(&self.config.work_dir, &spec.container_id);
+        let overlay = Overlay { changes: Some(changes), ..self.overlay(provision, image, directory, top) };
+        let (defaults, mesos) =
+            (image.image.defaults.clone(), provision.info.mesos.clone().unwrap_or_default());
+        let (user, home) = find_user(spec, &overlay, &defaults)?;
+        let sandbox = &self.settings().sandbox_directory;
+        let absolute = |path: &str| Path::new("/").join(path);
+        let named =
+            mesos.working_dir.as_deref().or(defaults.working_dir.as_deref()).filter(|path| !path.is_empty());
+        let working_dir =
+            named.or(provision.docker_type.then_some("/")).map_or_else(|| sandbox.clone(), absolute);
+        let volumes = defaults.volumes.iter().flatten().map(|(path, _)| path.as_str());
+        let writable = volumes.chain(mesos.read_only().then_some("/tmp")).map(absolute).collect();
+        provision.plan.root = Some(RootFilesystem {
+            overlay,
+            read_only: mesos.read_only(),
+            writable,
+            working_dir,
+            empty_mounts: self.empty_mounts(),
+        });
+        provision.plan.confinement.user = Some(user);
+        provision.defaults = defaults;
+        Ok(home.unwrap_or_else(|| sandbox.to_string_lossy().into_owned()))
+    }
+
+    /// Adds the variables of the image. They replace those that the agent has for programs of its host.
+    fn set_environment(&self, spec: &mut ContainerSpec, defaults: &RuntimeDefaults, home: Option<String>) {
+        let of_image = defaults.variables();
+        let of_framework = spec.executor.command.variables().unwrap_or_default();
+        spec.environment.retain(|(name, _)| {
+            name.starts_with("MESOS_")
+                || name.starts_with("LIBPROCESS_")
+                || of_framework.iter().any(|(other, _)| other == name)
+                || of_image.iter().all(|(other, _)| other != name)
+        });
+        let sandbox = ["MESOS_SANDBOX", "MESOS_DIRECTORY"]
+            .map(|name| (name.to_owned(), self.settings().sandbox_directory.to_string_lossy().into_owned()));
+        spec.environment.splice(
+            ..0,
+            home.map(|home| ("HOME".to_owned(), home)).into_iter().chain(of_image).chain(sandbox),
+        );
+    }
+
+    fn add_network(
+        &self,
+        provision: &mut Provision,
+        host_id: &ContainerId,
+        directory: &Path,
+    ) -> Result<(), String> {
+        let Provision { container_id, info, plan, .. } = provision;
+        let own = ContainerNetwork { container_id: host_id, directory };
+        plan.hostname.clone_from(&info.hostname);
+        if is_requested(info) {
+            let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
+            own.create(&self.settings().networks, &info.network_infos, hostname)?;
+            plan.network = Some(own.namespace());
+            let networks = own.status()?;
+            let address =
+                networks.iter().find_map(|network| network.ip_addresses.first()?.ip_address.clone());
+            let address = address.unwrap_or_else(|| "127.0.0.1".to_owned());
+            plan.environment.extend(
+                ["LIBPROCESS_IP", "MESOS_CONTAINER_IP"].map(|name| (name.to_owned(), address.clone())),
+            );
+            self.containers().entry(container_id.clone()).or_default().networks = networks;
+        } else if let Some(hostname) = &plan.hostname {
+            own.rename(hostname)?;
+        }
+        // Other containers have the files of the host, or copies in the top layer of their image.
+        if plan.hostname.is_none() {
+            return Ok(());
+        }
+        for (source, target) in NAME_FILES.map(|name| (directory.join(name), Path::new("/etc").join(name))) {
+            if source.exists() && (plan.root.is_some() || target.exists()) {
+                plan.mounts
+                    .insert(0, Mount { source: Some(source), target, read_only: true, ..Mount::default() });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn create_directory(
+    directory: &Path,
+    host_id: Option<&ContainerId>,
+    docker: Option<&DockerDaemon>,
+) -> std::io::Result<()> {
+    files::create_private(directory)?;
+    if let Some(host_id) = host_id {
+        files::write_json(&directory.join(HOST_ID_FILE), host_id)?;
+    }
+    docker.map_or(Ok(()), |daemon| files::write_json(&directory.join(DOCKER_FILE), daemon))
+}
+
+/// Returns the user of a container and its home directory: that of the command, or else that of the image.
+fn find_user(
+    spec: &ContainerSpec,
+    overlay: &Overlay,
+    defaults: &RuntimeDefaults,
+) -> Result<(UserIds, Option<String>), String> {
+    let on_host = host_user(spec.user.as_deref())?.map(|account| (account.numbers(), None));
+    // Without a user namespace, an image must not choose who it is on the host.
+    let of_command = spec.executor.command.user.as_deref();
+    if let (Some(user), 0) = (&on_host, overlay.first_id) {
+        if of_command.is_some() && of_command != spec.user.as_deref() {
+            return Err("without a user namespace, only tasks of root can have the Docker parameter 'user'; remove it".into());
+        }
+        return Ok(user.clone());
+    }
+    let read = |path| {
+        users::read_file(&overlay.store, &overlay.layers, path)
+            .during(format_args!("cannot read /{path} of the image"))
+    };
+    let name = of_command.or(defaults.user.as_deref()).unwrap_or_default();
+    let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?)
+        .or(on_host.filter(|_| of_command == spec.user.as_deref()));
+    users::within_range(name, found)
+}

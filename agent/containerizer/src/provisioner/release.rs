@@ -1,0 +1,165 @@
+//! Removes what a container has held: when it ends, and after a restart of the agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use protocol::ContainerId;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::docker::daemon::{DockerDaemon, OwnContainer, container_name, first_process};
+use super::image::store::StoredImage;
+use super::network::container::ContainerNetwork;
+use super::state::{DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, recorded_host_id};
+use super::threads::{FIRST_RETRY, on_thread};
+use crate::host::context::During;
+use crate::host::files::{self, executor_socket};
+use crate::host::os;
+use crate::plan::Overlay;
+use crate::plan::layout::directories;
+
+/// Time for which the end of a container waits for its release, which then continues in the background. Not in Mesos.
+const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
+/// Maximum of that pause, and the time between two searches for orphans in Docker. Not in Mesos.
+const MAX_RETRY: Duration = Duration::from_secs(30);
+
+/// The running containers with the images in their records.
+pub(crate) type RunningContainers = BTreeMap<ContainerId, Vec<StoredImage>>;
+
+impl Provisioner {
+    /// Returns whether a container has only files, whose removal needs no other program.
+    pub(crate) fn is_local(&self, container_id: &ContainerId) -> bool {
+        self.containers().get(container_id).is_some_and(|held| held.is_local)
+    }
+
+    /// Releases a local container that has not changed its image, with a few system calls. Leaves any other, and all errors,
+    /// to [`Self::release`]. May block.
+    pub(crate) fn release_unchanged(&self, container_id: &ContainerId) {
+        if !self.is_local(container_id) {
+            return;
+        }
+        let [directory, changes] = directories(&self.config.work_dir, container_id);
+        if files::remove(&directory.join(executor_socket()))
+            .and_then(|()| Overlay::remove_unchanged(&directory, &changes))
+            .is_ok()
+        {
+            self.containers().remove(container_id);
+        }
+    }
+
+    /// Releases a container that has no processes any more. Returns the reason if the release continues in the background.
+    pub(crate) async fn release(self: Arc<Self>, container_id: ContainerId) -> Option<String> {
+        self.containers().get(&container_id)?;
+        let (sender, first_attempt) = oneshot::channel();
+        let provisioner = Arc::downgrade(&self);
+        tokio::spawn(async move {
+            let (mut sender, mut pause) = (Some(sender), FIRST_RETRY);
+            while let Some(this) = provisioner.upgrade() {
+                let id = container_id.clone();
+                let Err(error) = on_thread(move || this.remove(&id)).await else { return };
+                tracing::warn!(%container_id, %error, "cannot release a container; retrying");
+                sender.take().map(|sender| sender.send(error));
+                sleep(pause).await;
+                pause = MAX_RETRY.min(pause * 2);
+            }
+        });
+        timeout(RELEASE_PATIENCE, first_attempt).await.ok()?.ok()
+    }
+
+    fn remove(&self, container_id: &ContainerId) -> Result<(), String> {
+        let [directory, changes] = &directories(&self.config.work_dir, container_id);
+        let host_id = &recorded_host_id(directory, container_id)?;
+        if let Some(daemon) = files::read_optional::<DockerDaemon>(&directory.join(DOCKER_FILE))
+            .during("cannot read its record")?
+        {
+            // The container must end even if the daemon hangs.
+            first_process(directory).into_iter().for_each(os::kill);
+            daemon.remove(&container_name(host_id)).during("cannot remove the Docker container")?;
+        }
+        ContainerNetwork { container_id: host_id, directory }
+            .remove()
+            .and(self.plugins.unmount_all(directory))?;
+        for path in [changes, directory] {
+            files::remove(path).during(format_args!("cannot remove {}", path.display()))?;
+        }
+        self.containers().remove(container_id);
+        Ok(())
+    }
+
+    /// Restores the state of the running containers, releases all others, and starts the collection of garbage.
+    pub(crate) async fn recover(self: &Arc<Self>, running: RunningContainers) {
+        let (this, kept) = (self.clone(), running.clone());
+        if let Err(error) = on_thread(move || this.restore(&kept)).await {
+            tracing::error!(%error, "cannot recover the images and networks of containers; no image will be removed");
+        }
+        let ended: Vec<_> =
+            self.containers().keys().filter(|id| !running.contains_key(id)).cloned().collect();
+        tokio::task::JoinSet::from_iter(ended.into_iter().map(|id| self.clone().release(id)))
+            .join_all()
+            .await;
+        let collect = |this: &Self| this.store.collect().during("cannot remove unused images");
+        tokio::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
+        if self.settings().docker.as_ref().is_some_and(|docker| docker.kill_orphans) {
+            tokio::spawn(repeat(Arc::downgrade(self), MAX_RETRY, Self::remove_orphans));
+        }
+    }
+
+    fn restore(&self, running: &RunningContainers) -> Result<(), String> {
+        let mut outcome = Ok(());
+        // After a power failure, a container may have only one of its directories.
+        let [own, changes] =
+            directories(&self.config.work_dir, &"".into()).map(|parent| files::names(&parent));
+        let names = own.and_then(|own| Ok(BTreeSet::from_iter(own.into_iter().chain(changes?))));
+        for name in names.during("cannot list them")? {
+            let container_id = ContainerId::from(name);
+            let held = match running.get(&container_id) {
+                Some(images) => self.read_holdings(&container_id, images),
+                None => Ok(Holdings::default()),
+            };
+            let held = held.inspect_err(|error| outcome = Err(format!("{container_id}: {error}")));
+            self.containers().insert(container_id, held.unwrap_or_default());
+        }
+        outcome.and_then(|()| self.store.finish_recovery().during("cannot remove interrupted pulls"))
+    }
+
+    fn read_holdings(&self, container_id: &ContainerId, images: &[StoredImage]) -> Result<Holdings, String> {
+        let directory = &self.directory(container_id);
+        let of_older_agent = files::read_optional(&directory.join(IMAGES_FILE)).during(IMAGES_FILE)?;
+        let images = of_older_agent.unwrap_or_else(|| images.to_vec());
+        Ok(Holdings {
+            images: images.into_iter().map(|image| self.store.lease(image)).collect(),
+            is_local: false,
+            networks: ContainerNetwork { container_id, directory }.status()?,
+            docker: files::read_optional(&directory.join(DOCKER_FILE)).during(DOCKER_FILE)?,
+        })
+    }
+
+    /// Removes Docker containers of this agent that have no directory: a slow daemon may create one after its release.
+    fn remove_orphans(&self) -> Result<(), String> {
+        let Some(daemon) = &self.daemon else { return Ok(()) };
+        for OwnContainer { container_id, docker_id } in
+            daemon.own_containers().during("cannot list the containers of Docker")?
+        {
+            if !self.directory(&container_id).exists() {
+                tracing::info!(%container_id, "removing an orphaned Docker container");
+                daemon.remove(&docker_id).during("cannot remove an orphaned Docker container")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Runs work now and at an interval, as long as the provisioner exists.
+async fn repeat(
+    provisioner: Weak<Provisioner>,
+    interval: Duration,
+    work: fn(&Provisioner) -> Result<(), String>,
+) {
+    while let Some(this) = provisioner.upgrade() {
+        if let Err(error) = on_thread(move || work(&this)).await {
+            tracing::warn!("{error}");
+        }
+        sleep(interval).await;
+    }
+}

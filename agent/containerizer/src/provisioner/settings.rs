@@ -1,0 +1,58 @@
+//! Settings for images, networks and volumes.
+
+use std::path::PathBuf;
+
+use super::docker::daemon::DockerSettings;
+use super::image::settings::ImageSettings;
+use super::network::settings::NetworkSettings;
+
+/// Default of `--sandbox_directory`. Source: Mesos.
+pub const SANDBOX_DIRECTORY: &str = "/mnt/mesos/sandbox";
+
+/// Default of `--user_namespace_first_id`: above the ranges that `useradd` and systemd assign.
+const DEFAULT_FIRST_ID: u32 = 0x7000_0000;
+
+/// Settings for images, networks and volumes. The defaults are those of the flags.
+#[derive(Clone, Debug)]
+pub struct ProvisionerSettings {
+    /// Whether `--image_providers` has `docker`.
+    pub provides_images: bool,
+    pub images: ImageSettings,
+    /// Present if `--containerizers` has `docker`.
+    pub docker: Option<DockerSettings>,
+    /// Whether `--containerizers` lacks `mesos`.
+    pub docker_only: bool,
+    pub networks: NetworkSettings,
+    pub csi_config_dir: Option<PathBuf>,
+    /// `--sandbox_directory`: path of the sandbox in an image.
+    pub sandbox_directory: PathBuf,
+    /// `--user_namespaces`. Absent to use them if the kernel has them.
+    pub user_namespaces: Option<bool>,
+    /// `--user_namespace_first_id`: ID on the host of the user 0 of images.
+    pub first_id: u32,
+    /// `--seccomp_config_dir`: contains the profiles.
+    pub seccomp_dir: Option<PathBuf>,
+    /// `--seccomp_profile_name`: replaces the built-in profile.
+    pub seccomp_profile: Option<String>,
+    /// Whether containers without an image get the default profile too.
+    pub seccomp_for_all: bool,
+}
+
+impl Default for ProvisionerSettings {
+    fn default() -> Self {
+        Self {
+            provides_images: true,
+            images: ImageSettings::default(),
+            docker: None,
+            docker_only: false,
+            networks: NetworkSettings::default(),
+            csi_config_dir: None,
+            sandbox_directory: SANDBOX_DIRECTORY.into(),
+            user_namespaces: None,
+            first_id: DEFAULT_FIRST_ID,
+            seccomp_dir: None,
+            seccomp_profile: None,
+            seccomp_for_all: false,
+        }
+    }
+}

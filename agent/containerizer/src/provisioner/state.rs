@@ -1,0 +1,243 @@
+//! The provisioner, and the resources that it holds for each container.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use protocol::wire::v1::NetworkInfo;
+use protocol::{ContainerId, Resources};
+
+use super::docker::daemon::{DockerDaemon, first_process};
+use super::image::store::{ImageLease, ImageStore, StoredImage};
+use super::image::top_layer::TopLayers;
+use super::plugins::VolumePlugins;
+use super::settings::ProvisionerSettings;
+use super::threads::on_thread;
+use super::{docker, release};
+use crate::containers::config::ProcessConfig;
+use crate::host::context::During;
+use crate::host::files::{self, with_executor_socket};
+use crate::host::namespace::{ID_COUNT, create_empty_mounts, create_user_namespace};
+use crate::host::owner::Owner;
+use crate::host::usage;
+use crate::plan::layout::directories;
+use crate::plan::{ContainerSpec, Overlay, Usage};
+
+/// File with the images of a container that an older agent has launched. Newer ones list them in the container's record.
+pub(super) const IMAGES_FILE: &str = "images.json";
+
+/// File with the daemon of a Docker container.
+pub(super) const DOCKER_FILE: &str = "docker.json";
+
+/// File with the [host ID](Provisioner::host_id) of a container, if that differs from its ID.
+pub(super) const HOST_ID_FILE: &str = "host-id.json";
+
+/// Framework ID in the specification of a standalone container, and of the containers in it.
+pub(crate) const STANDALONE_FRAMEWORK: &str = "standalone";
+
+/// A container that has a directory.
+#[derive(Default)]
+pub(super) struct Holdings {
+    pub(super) images: Vec<ImageLease>,
+    /// See [`Provision::is_local`]. Unknown, and so false, after a restart of the agent.
+    pub(super) is_local: bool,
+    pub(super) networks: Vec<NetworkInfo>,
+    pub(super) docker: Option<DockerDaemon>,
+}
+
+pub(crate) struct Provisioner {
+    pub(super) config: ProcessConfig,
+    pub(super) owner: Owner,
+    pub(crate) store: Arc<ImageStore>,
+    pub(super) daemon: Option<DockerDaemon>,
+    pub(super) plugins: VolumePlugins,
+    /// The user namespace of all images, once one has needed it. `None` if images have none.
+    pub(super) user_namespace: OnceLock<Option<File>>,
+    /// A mount namespace without the mounts of the host, once an image has needed it. `None` if the kernel is too old for it.
+    pub(super) empty_mounts: OnceLock<Option<File>>,
+    pub(super) top_layers: TopLayers,
+    pub(super) containers: Mutex<BTreeMap<ContainerId, Holdings>>,
+}
+
+/// Returns the [host ID](Provisioner::host_id) with which a container was launched. May block.
+pub(super) fn recorded_host_id(directory: &Path, container_id: &ContainerId) -> Result<ContainerId, String> {
+    let recorded = files::read_optional(&directory.join(HOST_ID_FILE)).during("cannot read its record")?;
+    Ok(recorded.unwrap_or_else(|| container_id.clone()))
+}
+
+/// Returns a path of an open file for other processes, which is valid while this process runs.
+fn path_for_launcher(file: &File) -> PathBuf {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
+}
+
+impl Provisioner {
+    pub(crate) fn new(config: &ProcessConfig, owner: Owner) -> Result<Arc<Self>, String> {
+        let (settings, work_dir) = (&config.provisioner, &config.work_dir);
+        let provisioner = Self {
+            store: Arc::new(
+                ImageStore::open(settings.images.clone(), work_dir)
+                    .during("cannot open the store of images")?,
+            ),
+            daemon: settings.docker.as_ref().map(|docker| DockerDaemon::new(docker, owner)),
+            plugins: VolumePlugins::new(settings.csi_config_dir.clone(), work_dir),
+            user_namespace: OnceLock::new(),
+            empty_mounts: OnceLock::new(),
+            top_layers: TopLayers::new("/etc"),
+            containers: Mutex::default(),
+            config: config.clone(),
+            owner,
+        };
+        if settings.user_namespaces == Some(true) {
+            provisioner.user_namespace()?;
+        }
+        if let Some(name) = &settings.seccomp_profile {
+            let profile =
+                provisioner.profile_path(name).and_then(|path| std::fs::read(&path).during(path.display()));
+            profile
+                .and_then(|json| crate::launch::seccomp::compile(&json, &|_| false))
+                .during("invalid --seccomp_profile_name")?;
+        }
+        Ok(Arc::new(provisioner))
+    }
+
+    pub(super) fn settings(&self) -> &ProvisionerSettings {
+        &self.config.provisioner
+    }
+
+    pub(super) fn containers(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Holdings>> {
+        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn directory(&self, container_id: &ContainerId) -> PathBuf {
+        let [directory, _] = directories(&self.config.work_dir, container_id);
+        directory
+    }
+
+    /// Returns the ID by which Docker, plugins and firewall rules know a container. It is unique on the host: the agent's own IDs
+    /// are random, but clients may give the same ID to standalone containers of several agents.
+    pub(super) fn host_id(&self, spec: &ContainerSpec) -> ContainerId {
+        if spec.framework_id.as_str() == STANDALONE_FRAMEWORK {
+            format!("{}-{}", spec.container_id, self.owner).into()
+        } else {
+            spec.container_id.clone()
+        }
+    }
+
+    /// Returns the images of a container, with only the fields that a restarted agent needs to protect them.
+    pub(crate) fn images(&self, container_id: &ContainerId) -> Vec<StoredImage> {
+        let containers = self.containers();
+        let leases = containers.get(container_id).into_iter().flat_map(|held| &held.images);
+        leases.map(|lease| lease.image.without_defaults()).collect()
+    }
+
+    /// Returns a path of the user namespace for images, which is valid while this process runs.
+    pub(crate) fn user_namespace(&self) -> Result<Option<PathBuf>, String> {
+        let ProvisionerSettings { user_namespaces, first_id, .. } = *self.settings();
+        if user_namespaces != Some(false) && self.user_namespace.get().is_none() {
+            let map = format!("0 {first_id} {ID_COUNT}");
+            // A passing failure, such as a lack of memory, must not turn the protection off.
+            let is_unsupported = |error: &io::Error| {
+                matches!(error.raw_os_error(), Some(nix::libc::EPERM | nix::libc::EINVAL | nix::libc::ENOSPC))
+            };
+            let namespace = match create_user_namespace(&map, &map) {
+                Err(error) if user_namespaces.is_none() && is_unsupported(&error) => {
+                    tracing::warn!(%error, "cannot create user namespaces; root in an image is root on this host");
+                    None
+                }
+                created => Some(created.during("cannot create a user namespace (--user_namespaces)")?),
+            };
+            self.user_namespace.get_or_init(|| namespace);
+        }
+        Ok(self.user_namespace.get().and_then(Option::as_ref).map(path_for_launcher))
+    }
+
+    /// Returns a path of an empty mount namespace, from which containers can start faster than from a copy of the host's. May block.
+    pub(super) fn empty_mounts(&self) -> Option<PathBuf> {
+        let create = || {
+            create_empty_mounts(&self.config.work_dir)
+                .inspect_err(|error| tracing::warn!(%error, "cannot create an empty mount namespace; images start more slowly"))
+                .ok()
+        };
+        let namespace = self.empty_mounts.get_or_init(|| Overlay::can_be_detached().then(create).flatten());
+        namespace.as_ref().map(path_for_launcher)
+    }
+
+    /// Returns the networks of a container with their addresses.
+    pub(crate) fn networks(&self, container_id: &ContainerId) -> Vec<NetworkInfo> {
+        self.containers().get(container_id).map(|held| held.networks.clone()).unwrap_or_default()
+    }
+
+    fn daemon_of(&self, container_id: &ContainerId) -> Option<DockerDaemon> {
+        self.containers().get(container_id)?.docker.clone()
+    }
+
+    /// Returns the first process of a running Docker container.
+    pub(crate) fn docker_pid(&self, container_id: &ContainerId) -> Option<i32> {
+        self.daemon_of(container_id).and_then(|_| first_process(&self.directory(container_id)))
+    }
+
+    /// Returns the processes of a Docker container, which are outside the cgroups of its executor.
+    pub(crate) fn docker_processes(&self, container_id: &ContainerId) -> Vec<i32> {
+        let mut all = Vec::from_iter(self.docker_pid(container_id));
+        let mut next = 0;
+        while let Some(pid) = all.get(next) {
+            all.extend(linux::procfs::children(*pid));
+            next += 1;
+        }
+        all
+    }
+
+    /// Replaces the usage of an executor by that of its Docker container, if it has one.
+    pub(crate) fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
+        let Some(own) = usage::of_processes(self.docker_processes(container_id)) else { return };
+        let Usage { cpus_limit, mem_limit_bytes, disk_used_bytes, disk_limit_bytes, gpus, .. } =
+            std::mem::take(usage);
+        *usage = Usage { cpus_limit, mem_limit_bytes, disk_used_bytes, disk_limit_bytes, gpus, ..own };
+    }
+
+    /// Changes the limits of a Docker container. Waits until the proxy has started the container.
+    pub(crate) async fn update(
+        &self,
+        container_id: &ContainerId,
+        resources: &Resources,
+        proxy_runs: impl Fn() -> bool,
+    ) -> Result<(), String> {
+        let Some(daemon) = self.daemon_of(container_id) else { return Ok(()) };
+        while self.docker_pid(container_id).is_none() {
+            if !proxy_runs() {
+                return Ok(());
+            }
+            tokio::time::sleep(release::FIRST_RETRY).await;
+        }
+        let limits =
+            docker::description::limits(resources, Default::default(), &self.config.settings.cgroups);
+        let directory = self.directory(container_id);
+        let container_id = container_id.clone();
+        on_thread(move || {
+            let host_id = recorded_host_id(&directory, &container_id)?;
+            daemon.update(&host_id, &limits).during("cannot update the Docker container")
+        })
+        .await
+    }
+
+    /// Connects to the executor of a recovered container, if it waits for that.
+    pub(crate) async fn reconnect(&self, container_id: &ContainerId) -> Option<UnixStream> {
+        self.containers().get(container_id)?;
+        let directory = self.directory(container_id);
+        let connect = |path: String| {
+            Path::new(&path)
+                .exists()
+                .then(|| crate::host::http::connect_unix(Path::new(&path), release::FIRST_RETRY))
+                .transpose()
+        };
+        let connected = on_thread(move || {
+            with_executor_socket(&directory, connect).during("cannot connect to an executor")
+        })
+        .await;
+        connected.inspect_err(|error| tracing::warn!(%container_id, "{error}")).ok()?
+    }
+}
