@@ -39,7 +39,7 @@ impl Volumes {
                     VolumeChangeKind::Erase => volumes::erase(&path, &changed),
                 };
                 crash_points::reached("volume-changed");
-                outcome
+                outcome.map_err(|error| error.to_string())
             });
             let outcome = work.await.unwrap_or_else(|error| Err(error.to_string()));
             // Fails only if the agent is terminating. The next process repeats the change.

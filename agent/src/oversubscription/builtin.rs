@@ -11,12 +11,27 @@ use super::{AgentUsage, QosController, ResourceEstimator};
 #[derive(Clone, Debug)]
 pub struct FixedEstimator(Resources);
 
+/// Reason why an estimator or a controller cannot work.
+#[derive(Debug, thiserror::Error)]
+pub enum OversubscriptionError {
+    #[error("{one} cannot be oversubscribed; use amounts such as cpus:4;mem:1024")]
+    Exclusive { one: Resource },
+    #[error("the estimator needs resources, such as cpus:4")]
+    NoResources,
+    #[error("the controller needs --load_threshold_5min or --load_threshold_15min")]
+    NoThreshold,
+    #[error("cannot read {path}: {error}")]
+    Read { path: PathBuf, error: std::io::Error },
+    #[error("{path} contains no load averages")]
+    NoLoad { path: PathBuf },
+}
+
 impl FixedEstimator {
     /// Creates an estimator for these resources.
     ///
     /// # Errors
     /// There are none, or one of them cannot be oversubscribed.
-    pub fn new(resources: Resources) -> Result<Self, String> {
+    pub fn new(resources: Resources) -> Result<Self, OversubscriptionError> {
         let is_exclusive = |one: &&Resource| {
             !matches!(one.value, Value::Scalar(_))
                 || &*one.name == "gpus"
@@ -24,8 +39,8 @@ impl FixedEstimator {
                 || one.is_dynamically_reserved()
         };
         match resources.iter().find(is_exclusive) {
-            Some(one) => Err(format!("{one} cannot be oversubscribed; use amounts such as cpus:4;mem:1024")),
-            None if resources.is_empty() => Err("the estimator needs resources, such as cpus:4".to_owned()),
+            Some(one) => Err(OversubscriptionError::Exclusive { one: one.clone() }),
+            None if resources.is_empty() => Err(OversubscriptionError::NoResources),
             None => Ok(Self(resources)),
         }
     }
@@ -54,9 +69,9 @@ impl LoadController {
     ///
     /// # Errors
     /// There is no threshold, or the load cannot be read.
-    pub fn new(thresholds: [Option<f64>; 2], file: PathBuf) -> Result<Self, String> {
+    pub fn new(thresholds: [Option<f64>; 2], file: PathBuf) -> Result<Self, OversubscriptionError> {
         if thresholds == [None; 2] {
-            return Err("the controller needs --load_threshold_5min or --load_threshold_15min".to_owned());
+            return Err(OversubscriptionError::NoThreshold);
         }
         let controller = Self { thresholds, file };
         controller.overload()?;
@@ -64,13 +79,13 @@ impl LoadController {
     }
 
     /// Describes the threshold that the load exceeds, if there is one.
-    fn overload(&self) -> Result<Option<String>, String> {
-        let path = self.file.display();
-        let text =
-            std::fs::read_to_string(&self.file).map_err(|error| format!("cannot read {path}: {error}"))?;
+    fn overload(&self) -> Result<Option<String>, OversubscriptionError> {
+        let path = &self.file;
+        let text = std::fs::read_to_string(&self.file)
+            .map_err(|error| OversubscriptionError::Read { path: path.clone(), error })?;
         let mut loads = text.split_whitespace().skip(1).map_while(|word| word.parse::<f64>().ok());
         for (minutes, threshold) in [5, 15].into_iter().zip(self.thresholds) {
-            let load = loads.next().ok_or_else(|| format!("{path} contains no load averages"))?;
+            let load = loads.next().ok_or_else(|| OversubscriptionError::NoLoad { path: path.clone() })?;
             if let Some(threshold) = threshold.filter(|threshold| load > *threshold) {
                 return Ok(Some(format!("the {minutes}-minute load average {load} exceeds {threshold}")));
             }
@@ -81,7 +96,7 @@ impl LoadController {
 
 impl QosController for LoadController {
     fn corrections(&mut self, usage: &AgentUsage) -> Vec<(ContainerId, String)> {
-        let overload = self.overload().inspect_err(|error| tracing::warn!(error, "cannot check the load"));
+        let overload = self.overload().inspect_err(|error| tracing::warn!(%error, "cannot check the load"));
         let Ok(Some(overload)) = overload else { return Vec::new() };
         let revocable =
             usage.allocated.iter().filter(|(_, resources)| resources.iter().any(|one| one.revocable));

@@ -16,7 +16,7 @@ use protocol::{ContainerId, Resource, Resources};
 use crate::core::Input;
 use crate::shell::AgentHandle;
 
-pub use builtin::{FixedEstimator, LoadController};
+pub use builtin::{FixedEstimator, LoadController, OversubscriptionError};
 
 /// Minimum time between two calls of an estimator or a controller. Each call copies the agent's state.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);

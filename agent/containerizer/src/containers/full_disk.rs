@@ -16,6 +16,7 @@ use protocol::{ContainerId, Reason};
 use super::Inner;
 use super::family::retention;
 use super::records::{self, ContainerRecord};
+use crate::host::context::StepError;
 use crate::host::disk_space::{self, Shortage};
 use crate::host::os::DiskSpace;
 use crate::host::owner::Owner;
@@ -46,7 +47,7 @@ impl DiskGuard {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub(super) fn start(inner: Weak<Inner>) -> Result<Watcher, String> {
+    pub(super) fn start(inner: Weak<Inner>) -> Result<Watcher, StepError> {
         let guard = Arc::new(Self { inner, full: AtomicBool::new(false), collected: Mutex::default() });
         Watcher::start("disk-space", INTERVAL, guard, |guard, _| guard.check())
     }

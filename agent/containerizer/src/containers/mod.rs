@@ -33,6 +33,7 @@ use protocol::{ContainerId, Resources};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::fetcher::Fetcher;
+use crate::host::context::StepError;
 use crate::host::owner::Owner;
 use crate::host::process_tree::{LauncherError, ProcessTree};
 use crate::host::watcher::Watcher;
@@ -80,9 +81,9 @@ pub enum ContainerizerError {
     #[error("cannot open the fetcher cache (--fetcher_cache_dir): {0}")]
     FetcherCache(io::Error),
     #[error("cannot watch the free disk space: {0}")]
-    DiskGuard(String),
-    #[error("{0}")]
-    Provisioner(String),
+    DiskGuard(StepError),
+    #[error(transparent)]
+    Provisioner(StepError),
 }
 
 /// A containerizer that runs containers as processes of this host.

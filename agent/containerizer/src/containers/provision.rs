@@ -36,13 +36,13 @@ pub(super) async fn provision(
         true => run_blocking(move || (provisioner.admit(&mut spec), spec)).await,
         false => (provisioner.admit(&mut spec), spec),
     };
-    let mut provision = admitted.map_err(StartError::Provision)?;
+    let mut provision = admitted?;
     fetch(inner, &spec, control).await?;
     let (progress, reports) = watch::channel(PullReport::default());
     tokio::select! {
         biased;
         () = control.must_kill() => return Err(StartError::Killed),
-        pulled = inner.provisioner.pull(&mut provision, &spec, progress) => pulled.map_err(StartError::Provision)?,
+        pulled = inner.provisioner.pull(&mut provision, &spec, progress) => pulled?,
         never = report_progress(inner, &spec.container_id, &reports) => match never {},
     }
     report_image(inner, &spec.container_id, &reports).await;
@@ -50,7 +50,7 @@ pub(super) async fn provision(
         return Ok((spec, Some(provision)));
     }
     let provided = inner.provisioner.clone().provide_on_thread(provision, spec).await;
-    let (provision, spec) = provided.map_err(StartError::Provision)?;
+    let (provision, spec) = provided?;
     report_networks(inner, &spec.container_id).await;
     Ok((spec, Some(provision)))
 }

@@ -12,6 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use super::control::Control;
+use super::family::error::InheritError;
 use super::family::{ContainerKind, heritage, lifecycle};
 use super::logger_process::{self, ForkedLogger};
 use super::main_process::MainProcess;
@@ -34,6 +35,7 @@ use crate::launch::server::ProcessKind;
 use crate::launch::zygote::ZygoteError;
 use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchSpec};
 use crate::provisioner::admit::Provision;
+use crate::provisioner::error::ProvisionError;
 
 /// Maximum length of an error message from the launcher, in bytes.
 const MAX_MESSAGE_BYTES: u64 = 16 << 10;
@@ -63,8 +65,11 @@ pub(super) enum StartError {
     Record(io::Error),
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    #[error("{0}")]
-    Provision(String),
+    #[error(transparent)]
+    Provision(#[from] ProvisionError),
+    #[error(transparent)]
+    Inherit(#[from] InheritError),
+
     /// The launcher's own message.
     #[error("{0}")]
     Launcher(String),
@@ -192,7 +197,7 @@ fn fork(
     // The launches that were ahead in the queue may have used up the space.
     full_disk::remove_sandboxes(inner);
     if let Some(provision) = provision.as_mut().filter(|provision| provision.is_local) {
-        inner.provisioner.provide(provision, &mut spec).map_err(StartError::Provision)?;
+        inner.provisioner.provide(provision, &mut spec)?;
     }
     let sandbox = lifecycle::create_sandbox(inner, &spec)?;
     crash_points::reached("sandbox-created");
@@ -225,9 +230,9 @@ fn fork(
     };
     heritage::share_cgroups(inner, &spec, &mut launch.plan);
     if let Some(provision) = provision {
-        inner.provisioner.finish(provision, &mut launch).map_err(StartError::Provision)?;
+        inner.provisioner.finish(provision, &mut launch)?;
     }
-    let heritage = heritage::inherit(inner, &spec, &mut launch).map_err(StartError::Provision)?;
+    let heritage = heritage::inherit(inner, &spec, &mut launch)?;
     // Added last: the variables of the framework or of a parent container may contain another container's mark.
     launch.environment.push(inner.owner.mark(&spec.container_id));
     record_mounts(inner, &launch);

@@ -14,6 +14,7 @@ use super::{Inner, run_blocking};
 use crate::host::crash_points;
 use crate::host::process_tree::identity;
 use crate::interface::ContainerEvent;
+use crate::isolation::error::IsolationError;
 use crate::plan::{ContainerEnd, ContainerSpec, Limitation};
 
 /// Time that a monitor has to end its container, before it is killed too. Not in Mesos.
@@ -170,7 +171,7 @@ async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resour
             inner.isolators.update(container_id, share)
         })
     });
-    if let Err(error) = updated.await.map_err(|error| error.0).and(in_docker) {
+    if let Err(error) = updated.await.and(in_docker.map_err(IsolationError::from)) {
         control.kill_for(Limitation {
             reason: Reason::ContainerUpdateFailed,
             message: format!("Failed to change the resources of the container to {resources}: {error}"),

@@ -25,7 +25,9 @@ pub(super) async fn tear_down(
     // Docker and plugins may use what the isolators release. Files can wait, and most need no further thread.
     let is_local = inner.provisioner.is_local(container_id);
     if !is_local {
-        problems.extend(inner.provisioner.clone().release(container_id.clone()).await);
+        problems.extend(
+            inner.provisioner.clone().release(container_id.clone()).await.map(|error| error.to_string()),
+        );
     }
     let permit = inner.stopping.clone().acquire_owned().await.expect("the semaphore is never closed");
     let (exceeded, removed, failures) = {
@@ -47,7 +49,9 @@ pub(super) async fn tear_down(
         .await
     };
     if is_local {
-        problems.extend(inner.provisioner.clone().release(container_id.clone()).await);
+        problems.extend(
+            inner.provisioner.clone().release(container_id.clone()).await.map(|error| error.to_string()),
+        );
     }
     if let Err(error) = killed.and(removed) {
         tracing::error!(%container_id, %error, "failed to kill the remaining processes of a container");

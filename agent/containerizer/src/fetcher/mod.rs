@@ -207,7 +207,8 @@ impl Fetcher {
         let mut remaining = settings.max_bytes.min(request.disk_limit.unwrap_or(u64::MAX));
         for uri in request.uris {
             let failed = |reason: String| FetchError { uri: uri::redact(&uri.value), reason };
-            let item = FetchItem::parse(uri, settings.frameworks_home.as_deref()).map_err(failed)?;
+            let item = FetchItem::parse(uri, settings.frameworks_home.as_deref())
+                .map_err(|error| failed(error.to_string()))?;
             let bytes = self.fetch_with_room(request, &item, remaining).await;
             remaining = remaining.saturating_sub(bytes.map_err(|error| failed(error.to_string()))?);
         }

@@ -16,6 +16,19 @@ const MAX_INLINE_BYTES: usize = 96 << 10;
 /// Output files of the task in the sandbox, which a fetched file must not replace.
 pub(super) const TASK_OUTPUT_FILES: [&str; 2] = ["stdout", "stderr"];
 
+/// The endings of the names of archives. The first match counts.
+const ARCHIVE_ENDINGS: [(&str, Archive); 9] = [
+    (".tar", Archive::Tar(Compression::None)),
+    (".tar.gz", Archive::Tar(Compression::Gzip)),
+    (".tgz", Archive::Tar(Compression::Gzip)),
+    (".tar.xz", Archive::Tar(Compression::Xz)),
+    (".txz", Archive::Tar(Compression::Xz)),
+    (".tar.bz2", Archive::Tar(Compression::Bzip2)),
+    (".tbz2", Archive::Tar(Compression::Bzip2)),
+    (".gz", Archive::Gzip),
+    (".zip", Archive::Zip),
+];
+
 /// Location from which to fetch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Source {
@@ -67,9 +80,32 @@ pub(super) struct FetchItem {
     pub(super) sha256: Option<String>,
 }
 
+/// Reason why a URI cannot be fetched at all.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UriError {
+    #[error("it has no file name; set output_file")]
+    NoFileName,
+    #[error("output_file '{name}' is not a path within the sandbox")]
+    OutsideSandbox { name: String },
+    #[error("'{first}' is the task's output; set another output_file")]
+    Reserved { first: String },
+    #[error("'{sum}' is not a SHA-256 checksum of 64 hexadecimal digits")]
+    Checksum { sum: String },
+    #[error("its content is longer than {MAX_INLINE_BYTES} bytes; use http or https")]
+    TooLong,
+    #[error("use file:///path for a file on the agent's host")]
+    RemoteFile,
+    #[error("scheme '{scheme}' is not supported; use http, https, file, or a path on the agent's host")]
+    Scheme { scheme: String },
+    #[error("it is a relative path, but the agent has no --frameworks_home")]
+    NoHome,
+    #[error("a relative path must be below --frameworks_home, without '..'")]
+    OutsideHome,
+}
+
 impl FetchItem {
     /// Parses a URI of a framework.
-    pub(super) fn parse(uri: &Uri, frameworks_home: Option<&Path>) -> Result<Self, String> {
+    pub(super) fn parse(uri: &Uri, frameworks_home: Option<&Path>) -> Result<Self, UriError> {
         let (value, sha256) = match uri.value.rsplit_once(SHA256_FRAGMENT) {
             Some((value, sum)) => (value, Some(parse_checksum(sum)?)),
             None => (uri.value.as_str(), None),
@@ -81,34 +117,36 @@ impl FetchItem {
             None => file_name(value)?.to_owned(),
         };
         let parts = name.split('/').filter(|part| !matches!(*part, "" | "."));
-        let first = parts.clone().next().ok_or("it has no file name; set output_file")?;
+        let first = parts.clone().next().ok_or(UriError::NoFileName)?;
         if name.starts_with('/') || parts.clone().any(|part| part == "..") || name.contains('\0') {
-            return Err(format!("output_file '{name}' is not a path within the sandbox"));
+            return Err(UriError::OutsideSandbox { name: name.to_string() });
         }
         if parts.clone().count() == 1 && TASK_OUTPUT_FILES.contains(&first) {
-            return Err(format!("'{first}' is the task's output; set another output_file"));
+            return Err(UriError::Reserved { first: first.to_string() });
         }
-        let handling = match (uri.executable, uri.extract) {
-            (true, _) => Handling::Executable,
-            (false, true) => archive(&name).map_or(Handling::Keep, Handling::Unpack),
-            (false, false) => Handling::Keep,
+        let handling = if uri.executable {
+            Handling::Executable
+        } else if uri.extract {
+            archive(&name).map_or(Handling::Keep, Handling::Unpack)
+        } else {
+            Handling::Keep
         };
         Ok(Self { source, name, handling, cache: uri.cache, sha256 })
     }
 }
 
-fn parse_checksum(sum: &str) -> Result<String, String> {
+fn parse_checksum(sum: &str) -> Result<String, UriError> {
     match sum.len() == 64 && sum.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         true => Ok(sum.to_ascii_lowercase()),
-        false => Err(format!("'{sum}' is not a SHA-256 checksum of 64 hexadecimal digits")),
+        false => Err(UriError::Checksum { sum: sum.to_string() }),
     }
 }
 
-fn parse_source(value: &str, frameworks_home: Option<&Path>) -> Result<Source, String> {
+fn parse_source(value: &str, frameworks_home: Option<&Path>) -> Result<Source, UriError> {
     if let Some(content) = value.strip_prefix(INLINE_PREFIX) {
         return match content.len() <= MAX_INLINE_BYTES {
             true => Ok(Source::Inline(content.to_owned())),
-            false => Err(format!("its content is longer than {MAX_INLINE_BYTES} bytes; use http or https")),
+            false => Err(UriError::TooLong),
         };
     }
     let scheme = value.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest));
@@ -117,51 +155,40 @@ fn parse_source(value: &str, frameworks_home: Option<&Path>) -> Result<Source, S
             let path = rest.strip_prefix("localhost").unwrap_or(rest);
             match path.starts_with('/') {
                 true => Ok(Source::File(path.into())),
-                false => Err("use file:///path for a file on the agent's host".into()),
+                false => Err(UriError::RemoteFile),
             }
         }
         Some((scheme, rest)) if scheme == "http" || scheme == "https" => {
             Ok(Source::Http(format!("{scheme}://{rest}")))
         }
-        Some((scheme, _)) => Err(format!(
-            "scheme '{scheme}' is not supported; use http, https, file, or a path on the agent's host"
-        )),
+        Some((scheme, _)) => Err(UriError::Scheme { scheme: scheme.to_string() }),
         None if value.starts_with('/') => Ok(Source::File(value.into())),
         None => {
-            let home =
-                frameworks_home.ok_or("it is a relative path, but the agent has no --frameworks_home")?;
+            let home = frameworks_home.ok_or(UriError::NoHome)?;
             match Path::new(value).components().all(|part| matches!(part, std::path::Component::Normal(_))) {
                 true => Ok(Source::File(home.join(value))),
-                false => Err("a relative path must be below --frameworks_home, without '..'".into()),
+                false => Err(UriError::OutsideHome),
             }
         }
     }
 }
 
 /// Returns the last component of the path, without the query.
-fn file_name(value: &str) -> Result<&str, String> {
+fn file_name(value: &str) -> Result<&str, UriError> {
     let path =
         value.split_once("://").map_or(value, |(_, rest)| rest.split_once('/').map_or("", |(_, path)| path));
     let path = if value.contains("://") { path.split(['?', '#']).next().unwrap_or(path) } else { path };
     let name = path.rsplit('/').next().unwrap_or(path);
     match name {
-        "" | "." | ".." => Err("it has no file name; set output_file".into()),
+        "" | "." | ".." => Err(UriError::NoFileName),
         name => Ok(name),
     }
 }
 
 pub(super) fn archive(name: &str) -> Option<Archive> {
     let name = name.to_ascii_lowercase();
-    let is = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
-    Some(match () {
-        () if is(&[".tar"]) => Archive::Tar(Compression::None),
-        () if is(&[".tar.gz", ".tgz"]) => Archive::Tar(Compression::Gzip),
-        () if is(&[".tar.xz", ".txz"]) => Archive::Tar(Compression::Xz),
-        () if is(&[".tar.bz2", ".tbz2"]) => Archive::Tar(Compression::Bzip2),
-        () if is(&[".gz"]) => Archive::Gzip,
-        () if is(&[".zip"]) => Archive::Zip,
-        () => return None,
-    })
+    let found = ARCHIVE_ENDINGS.iter().find(|(ending, _)| name.ends_with(ending));
+    found.map(|(_, archive)| *archive)
 }
 
 /// Returns the URI for messages: shortened, and without user name and password.
@@ -192,7 +219,7 @@ mod tests {
         Uri { value: value.into(), executable: false, extract: true, cache: false, output_file: None }
     }
 
-    fn parse(value: &str) -> Result<FetchItem, String> {
+    fn parse(value: &str) -> Result<FetchItem, UriError> {
         FetchItem::parse(&uri(value), Some(Path::new("/home")))
     }
 
@@ -224,10 +251,10 @@ mod tests {
             ("/a/stdout", "task's output"),
             (&format!("/a/b{sum}"), "64 hexadecimal"),
         ] {
-            let error = parse(value).unwrap_err();
+            let error = parse(value).unwrap_err().to_string();
             assert!(error.contains(part), "{value}: {error}");
         }
-        assert!(FetchItem::parse(&uri("a"), None).unwrap_err().contains("--frameworks_home"));
+        assert!(FetchItem::parse(&uri("a"), None).unwrap_err().to_string().contains("--frameworks_home"));
         for name in ["../a", "/a", "a/../../b", "./stderr", "."] {
             let uri = Uri { output_file: Some(name.into()), ..uri("/a") };
             assert!(FetchItem::parse(&uri, None).is_err(), "{name}");

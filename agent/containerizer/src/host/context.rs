@@ -1,15 +1,27 @@
-//! Error messages for frameworks, which name the step that has failed.
+//! Errors that name the step which has failed.
 
+use std::error::Error;
 use std::fmt::Display;
 
-/// Turns an error into a message.
-pub(crate) trait During<T> {
-    /// Puts a description such as "cannot open x" before the error.
-    fn during(self, step: impl Display) -> Result<T, String>;
+/// A step that has failed, such as "cannot open x", with the cause.
+#[derive(Debug, thiserror::Error)]
+#[error("{step}: {cause}")]
+pub struct StepError {
+    step: String,
+    cause: Box<dyn Error + Send + Sync>,
 }
 
-impl<T, E: Display> During<T> for Result<T, E> {
-    fn during(self, step: impl Display) -> Result<T, String> {
-        self.map_err(|error| format!("{step}: {error}"))
+/// Adds the description of a step to an error.
+pub(crate) trait During<T> {
+    /// Puts a description such as "cannot open x" before the error.
+    fn during(self, step: impl Display) -> Result<T, StepError>;
+}
+
+impl<T, E: Error + Send + Sync + 'static> During<T> for Result<T, E> {
+    fn during(self, step: impl Display) -> Result<T, StepError> {
+        self.map_err(|cause| StepError { step: step.to_string(), cause: Box::new(cause) })
     }
 }
+
+use std::error::Error;
+use std::fmt::Display;

@@ -37,20 +37,29 @@ pub struct RunningPlugin {
     exit: Receiver<io::Result<ExitStatus>>,
 }
 
+/// Reason why a plug-in cannot be used, or has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PluginError {
+    #[error("the module '{path}' is not supported. Name a program by its absolute path: see docs/plugins.md")]
+    NotAPath { path: String },
+    #[error("{path} is not an executable file")]
+    NotExecutable { path: String },
+    #[error("plug-in '{program} {event}' failed: {error}")]
+    Failed { program: PathBuf, error: io::Error, event: String },
+}
+
 impl Plugin {
     /// Checks the path of a program.
     ///
     /// # Errors
     /// The text is not the absolute path of an executable file.
-    pub fn find(path: &str) -> Result<Self, String> {
+    pub fn find(path: &str) -> Result<Self, PluginError> {
         if !path.starts_with('/') {
-            return Err(format!(
-                "the module '{path}' is not supported. Name a program by its absolute path: see docs/plugins.md"
-            ));
+            return Err(PluginError::NotAPath { path: path.to_string() });
         }
         match Path::new(path).is_file() && access(path, AccessFlags::X_OK).is_ok() {
             true => Ok(Self(path.into())),
-            false => Err(format!("{path} is not an executable file")),
+            false => Err(PluginError::NotExecutable { path: path.to_string() }),
         }
     }
 
@@ -58,14 +67,14 @@ impl Plugin {
     ///
     /// # Errors
     /// The program fails, takes too long, or prints something else than JSON.
-    pub fn call(&self, event: &str, input: &Value) -> Result<Value, String> {
+    pub fn call(&self, event: &str, input: &Value) -> Result<Value, PluginError> {
         self.start(event, input)
             .and_then(|running| running.finish(TIMEOUT))
-            .map_err(|error| self.failure(event, &error))
+            .map_err(|error| self.failure(event, error))
     }
 
-    pub(crate) fn failure(&self, event: &str, error: &dyn Display) -> String {
-        format!("plug-in '{} {event}' failed: {error}", self.0.display())
+    pub(crate) fn failure(&self, event: &str, error: io::Error) -> PluginError {
+        PluginError::Failed { program: self.0.clone(), error, event: event.to_string() }
     }
 
     pub(crate) fn start(&self, event: &str, input: &Value) -> io::Result<RunningPlugin> {

@@ -38,3 +38,5 @@ pub mod terminal;
 pub(crate) mod usage;
 pub mod volumes;
 pub(crate) mod watcher;
+
+pub use context::StepError;

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
 
 use super::account::Account;
+use super::context::{During, StepError};
 use super::nofollow::{self, Create};
 use crate::sandbox_gc;
 
@@ -35,6 +36,15 @@ pub(crate) struct VolumeDirectory {
     root: PathBuf,
     /// Relative to `root`. Empty for the root itself.
     below: PathBuf,
+}
+
+/// Reason why a container cannot use a persistent volume.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VolumeError {
+    #[error("its directory {0} does not exist on the agent; is its disk mounted?")]
+    Missing(PathBuf),
+    #[error(transparent)]
+    Step(#[from] StepError),
 }
 
 impl VolumeDirectory {
@@ -96,7 +106,7 @@ impl VolumeDirectory {
         shared: bool,
         has_image: bool,
         user: Option<&Account>,
-    ) -> Result<(), String> {
+    ) -> Result<(), VolumeError> {
         let prepare = || {
             let opened = self.open(Create::Nothing)?;
             let directory = File::open(format!("/proc/self/fd/{}", opened.as_raw_fd()))?;
@@ -107,12 +117,11 @@ impl VolumeDirectory {
             user.map_or(Ok(()), |user| user.chown(&directory))
         };
         let path = self.path();
-        prepare().map_err(|error: io::Error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                format!("its directory {} does not exist on the agent; is its disk mounted?", path.display())
-            }
-            _ => format!("{}: {error}", path.display()),
-        })
+        let prepared: io::Result<()> = prepare();
+        match prepared {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(VolumeError::Missing(path)),
+            prepared => Ok(prepared.during(path.display())?),
+        }
     }
 }
 
@@ -137,15 +146,13 @@ pub(crate) fn volume_paths(resources: &Resources) -> impl Iterator<Item = &Path>
 ///
 /// # Errors
 /// Names the volume and its directory.
-pub fn create(work_dir: &Path, volumes: &Resources) -> Result<(), String> {
+pub fn create(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
     all(work_dir, volumes).try_for_each(|(volume, directory)| {
-        create_directory(&directory).map_err(|error| {
-            format!(
-                "cannot create the persistent volume '{}' in {}: {error}",
-                volume.id,
-                directory.path().display()
-            )
-        })
+        create_directory(&directory).during(format_args!(
+            "cannot create the persistent volume '{}' in {}",
+            volume.id,
+            directory.path().display()
+        ))
     })
 }
 
@@ -173,15 +180,13 @@ fn sync_parents(root: &Path, path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Names the volume and its directory.
-pub fn erase(work_dir: &Path, volumes: &Resources) -> Result<(), String> {
+pub fn erase(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
     all(work_dir, volumes).try_for_each(|(volume, directory)| {
-        erase_directory(&directory, volume).map_err(|error| {
-            format!(
-                "cannot erase the persistent volume '{}' in {}: {error}",
-                volume.id,
-                directory.path().display()
-            )
-        })
+        erase_directory(&directory, volume).during(format_args!(
+            "cannot erase the persistent volume '{}' in {}",
+            volume.id,
+            directory.path().display()
+        ))
     })
 }
 
@@ -269,7 +274,7 @@ mod tests {
         let volume = work_dir.join("volumes/roles/db/a");
         assert_eq!(fs::metadata(&volume).unwrap().permissions().mode() & 0o777, VOLUME_MODE);
         let error = create(&work_dir, &resources("disk(db)[a:p]:1")).unwrap_err();
-        assert!(error.contains("contains files of an unknown volume"), "{error}");
+        assert!(error.to_string().contains("contains files of an unknown volume"), "{error}");
         std::os::unix::fs::chown(&mounted, crate::host::os::is_root().then_some(999), None).unwrap();
         for erased in ["disk(db)[a:p]:1", &mount] {
             erase(&work_dir, &resources(erased)).unwrap();
@@ -296,7 +301,7 @@ mod tests {
         assert!(outside.join("a").exists());
         let missing = format!("disk(db)[PATH:{}/no,a:p]:1", temp.path().display());
         for result in [create(temp.path(), &resources(&missing)), erase(temp.path(), &resources(&missing))] {
-            assert!(result.unwrap_err().contains("No such file or directory"));
+            assert!(result.unwrap_err().to_string().contains("No such file or directory"));
         }
     }
 }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
+use super::context::{During, StepError};
+
 /// A background thread, which stops when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Watcher {
@@ -38,7 +40,7 @@ impl Watcher {
         interval: Duration,
         state: Arc<T>,
         scan: impl Fn(&T, &Pacer) + Send + 'static,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StepError> {
         let (stop, stopped) = sync_channel(0);
         let pacer = Pacer::Thread(stopped);
         let run = move || {
@@ -47,7 +49,7 @@ impl Watcher {
             }
         };
         let thread = std::thread::Builder::new().name(name.into()).spawn(run);
-        thread.map_err(|error| format!("cannot start its thread: {error}"))?;
+        thread.during("cannot start its thread")?;
         Ok(Self { _stop: stop })
     }
 }

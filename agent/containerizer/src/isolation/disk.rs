@@ -20,7 +20,7 @@ use protocol::{ContainerId, Reason, Resource, Resources};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::host::sandbox_end;
 use crate::host::watcher::{Pacer, Watcher};
@@ -67,7 +67,7 @@ impl DiskIsolator {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let DiskSettings { interval, enforce } = context.settings.disk;
         let containers = Mutex::default();
         let inner = Arc::new(Inner {

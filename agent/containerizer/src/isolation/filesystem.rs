@@ -13,9 +13,10 @@ use protocol::wire::v1;
 use protocol::wire::v1::volume::{self, source};
 use serde_json::Value;
 
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError, VolumeSetupError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use super::parent_paths;
+use crate::host::context::During;
 use crate::host::nofollow::{self, Create};
 use crate::host::os;
 use crate::host::volumes::{self, VolumeDirectory};
@@ -37,27 +38,25 @@ impl FilesystemIsolator {
     ///
     /// # Errors
     /// The agent is not root.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         match os::is_root() {
             true => {
                 let (settings, work_dir) = (context.settings.filesystem, context.work_dir.clone());
                 Ok(Arc::new(Self { settings, work_dir }))
             }
-            false => Err("the agent must be root to mount file systems".to_owned()),
+            false => Err(UnsupportedError::MountsNeedRoot),
         }
     }
 
     /// Rejects a link in a path of the host, if requested. A task could lead it out of the paths that the ACLs allow.
-    fn check_links(&self, mount: Mount) -> Result<Mount, String> {
+    fn check_links(&self, mount: Mount) -> Result<Mount, VolumeSetupError> {
         let rejects_links = self.settings.rejects_links && mount.checks_access;
         match mount
             .source
             .as_ref()
             .filter(|source| rejects_links && nofollow::open_without_links(source).is_err())
         {
-            Some(source) => {
-                Err(format!("host path '{}' contains a symbolic link; name its target", source.display()))
-            }
+            Some(source) => Err(VolumeSetupError::LinkInHostPath { path: source.clone() }),
             None => Ok(Mount { rejects_links, ..mount }),
         }
     }
@@ -140,16 +139,16 @@ fn private_tmp(sandbox: &Path, plan: &mut LaunchPlan) -> io::Result<()> {
 }
 
 /// Returns the mount point of a volume.
-pub(crate) fn mount_point(container_path: &str, container: &NewContainer<'_>) -> Result<PathBuf, String> {
+pub(crate) fn mount_point(
+    container_path: &str,
+    container: &NewContainer<'_>,
+) -> Result<PathBuf, VolumeSetupError> {
     let target = resolve(container_path, container.sandbox)?;
     if target == container.sandbox || target == Path::new("/") {
-        return Err("'container_path' must be below the sandbox or the root directory".to_owned());
+        return Err(VolumeSetupError::MountAtRoot);
     }
     if !target.starts_with(container.sandbox) && !target.exists() && !container.has_image() {
-        return Err(
-            "an absolute 'container_path' must exist on the agent; use a relative one to mount in the sandbox"
-                .to_owned()
-        );
+        return Err(VolumeSetupError::MissingMountPoint);
     }
     Ok(target)
 }
@@ -158,13 +157,13 @@ fn persistent_volume_mount(
     volume: &PersistentVolume,
     directory: &VolumeDirectory,
     container: &NewContainer<'_>,
-) -> Result<Mount, String> {
+) -> Result<Mount, VolumeSetupError> {
     let target = mount_point(&volume.container_path, container)?;
     let source = directory.path();
-    let user = container.user().map_err(|error| error.to_string())?;
+    let user = container.user()?;
     directory.prepare_for(volume.shared, container.has_image(), user.as_ref())?;
     if container.has_image() {
-        directory.close_parent().map_err(|error| error.to_string())?;
+        directory.close_parent()?;
     }
     // Another task of the role may have left programs of root in it.
     let options = if user.is_some() { "nosuid,nodev" } else { "" };
@@ -172,7 +171,7 @@ fn persistent_volume_mount(
     Ok(Mount { source: Some(source), target, options, read_only, ..Mount::default() })
 }
 
-fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mount, String> {
+fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mount, VolumeSetupError> {
     let target = mount_point(&volume.container_path, container)?;
     if let Some(content) = secret_content(volume)? {
         return Ok(Mount { target, read_only: true, content: Some(content), ..Mount::default() });
@@ -194,60 +193,55 @@ fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mou
 }
 
 /// Returns the content of a volume with a secret, or `None` for other volumes.
-fn secret_content(volume: &v1::Volume) -> Result<Option<SecretContent>, String> {
+fn secret_content(volume: &v1::Volume) -> Result<Option<SecretContent>, VolumeSetupError> {
     let Some(source) = volume.source.as_ref().filter(|source| source.r#type() == source::Type::Secret) else {
         return Ok(None);
     };
     let value = source.secret.as_ref().and_then(|secret| secret.value.as_ref());
-    let value = value.ok_or("the value of its secret is not available; launch the task again")?;
+    let value = value.ok_or(VolumeSetupError::MissingSecret)?;
     Ok(Some(SecretContent(value.data.to_vec())))
 }
 
 /// Returns the path to mount.
-fn volume_source(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<PathBuf, String> {
+fn volume_source(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<PathBuf, VolumeSetupError> {
     let Some(source) = &volume.source else {
         return match (&volume.host_path, &volume.image) {
             (Some(path), None) if Path::new(path).is_absolute() => host_path(path),
             (Some(path), None) => sandbox_directory(path, container),
-            _ => Err("it has no source".to_owned()),
+            _ => Err(VolumeSetupError::NoSource),
         };
     };
     match (source.r#type(), &source.host_path, &source.sandbox_path) {
         (source::Type::HostPath, Some(source), _) => {
             let mode = source.mount_propagation.as_ref().map(|propagation| propagation.mode());
             if mode == Some(v1::mount_propagation::Mode::Bidirectional) {
-                return Err(
-                    "mounts of a container are never visible to the agent; remove 'mount_propagation'"
-                        .to_owned(),
-                );
+                return Err(VolumeSetupError::Propagation);
             }
             host_path(&source.path)
         }
         (source::Type::SandboxPath, _, Some(source)) => sandbox_directory(&source.path, container),
-        (source::Type::HostPath | source::Type::SandboxPath, ..) => Err("its source has no path".to_owned()),
-        (other, ..) => Err(format!("sources of type {} are not supported", other.as_str_name())),
+        (source::Type::HostPath | source::Type::SandboxPath, ..) => Err(VolumeSetupError::NoPath),
+        (other, ..) => Err(VolumeSetupError::SourceType { kind: other.as_str_name() }),
     }
 }
 
-fn host_path(path: &str) -> Result<PathBuf, String> {
+fn host_path(path: &str) -> Result<PathBuf, VolumeSetupError> {
     let requested = Path::new(path);
     if !requested.is_absolute() || requested.components().any(|part| part == Component::ParentDir) {
-        return Err(format!("host path '{path}' must be absolute and must not contain '..'"));
+        return Err(VolumeSetupError::RelativeHostPath { path: path.to_string() });
     }
-    match requested.symlink_metadata() {
-        Ok(_) => Ok(requested.to_owned()),
-        Err(error) => Err(format!("host path '{path}': {error}")),
-    }
+    requested.symlink_metadata().during(format_args!("host path '{path}'"))?;
+    Ok(requested.to_owned())
 }
 
 /// Returns a directory in the sandbox, which is created for the container's user if it does not exist.
-fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf, String> {
+fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf, VolumeSetupError> {
     if Path::new(path).is_absolute() {
-        return Err(format!("sandbox path '{path}' must be relative"));
+        return Err(VolumeSetupError::AbsoluteSandboxPath { path: path.to_string() });
     }
     let absolute = resolve(path, container.sandbox)?;
-    let below = absolute.strip_prefix(container.sandbox).map_err(|error| error.to_string())?;
-    let owner = container.user().map_err(|error| error.to_string())?;
+    let below = absolute.strip_prefix(container.sandbox).map_err(io::Error::other)?;
+    let owner = container.user()?;
     let create = || {
         let base = nofollow::open_directory(container.sandbox)?;
         match nofollow::open_below(&base, below, Create::Nothing) {
@@ -272,16 +266,16 @@ fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf
         }
         Ok(())
     };
-    create().map_err(|error: io::Error| format!("'{path}' in the sandbox: {error}"))?;
+    create().during(format_args!("'{path}' in the sandbox"))?;
     Ok(absolute)
 }
 
 /// Resolves a path of the container: absolute, or relative to its sandbox.
-pub(crate) fn resolve(path: &str, sandbox: &Path) -> Result<PathBuf, String> {
+pub(crate) fn resolve(path: &str, sandbox: &Path) -> Result<PathBuf, VolumeSetupError> {
     let requested = Path::new(path);
     let plain = |part| matches!(part, Component::Normal(_) | Component::RootDir | Component::CurDir);
     if path.is_empty() || !requested.components().all(plain) {
-        return Err(format!("'{path}' must be a path without '..'"));
+        return Err(VolumeSetupError::ParentInPath { path: path.to_string() });
     }
     // Collecting the components drops repeated slashes and '.'.
     Ok(sandbox.join(requested).components().filter(|part| *part != Component::CurDir).collect())

@@ -15,7 +15,7 @@ use super::cgroups::devices::DevicesIsolator;
 use super::cgroups::memory::MemoryIsolator;
 use super::cgroups::pids::PidsIsolator;
 use super::disk::DiskIsolator;
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError};
 use super::filesystem::FilesystemIsolator;
 use super::gpu;
 use super::gpu::isolator::NAME;
@@ -41,7 +41,7 @@ struct IsolatorKind {
     /// Returns the flag that needs this isolator, if it is set. `auto` then enables the isolator, or fails.
     required_by: fn(&CgroupSettings) -> Option<&'static str>,
     /// Creates the isolator, or returns why this host does not support it.
-    create: fn(&IsolatorContext) -> Result<Arc<dyn Isolator>, String>,
+    create: fn(&IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError>,
 }
 
 /// Stands for all cgroup isolators that the host supports. Source: Mesos.
@@ -82,7 +82,7 @@ const fn kind(
     name: &'static str,
     aliases: &'static [&'static str],
     automatic: fn(&IsolatorContext) -> bool,
-    create: fn(&IsolatorContext) -> Result<Arc<dyn Isolator>, String>,
+    create: fn(&IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError>,
 ) -> IsolatorKind {
     IsolatorKind { name, aliases, automatic, required_by: |_| None, create }
 }
@@ -178,16 +178,20 @@ impl Isolators {
             if !(named || in_all || (names.contains(&"auto") && automatic)) {
                 continue;
             }
-            match ((kind.create)(context), flag) {
-                (Ok(isolator), _) => isolators.enabled.push(isolator),
-                (Err(reason), _) if named => {
-                    return Err(IsolationFlagError::Unsupported { name: kind.name, reason });
+            let reason = match (kind.create)(context) {
+                Ok(isolator) => {
+                    isolators.enabled.push(isolator);
+                    continue;
                 }
-                (Err(reason), Some(flag)) => {
-                    return Err(IsolationFlagError::UnsupportedFlag { flag, name: kind.name, reason });
-                }
-                (Err(reason), None) => isolators.disabled.push((kind.name, reason)),
+                Err(error) => error.to_string(),
+            };
+            if named {
+                return Err(IsolationFlagError::Unsupported { name: kind.name, reason });
             }
+            if let Some(flag) = flag {
+                return Err(IsolationFlagError::UnsupportedFlag { flag, name: kind.name, reason });
+            }
+            isolators.disabled.push((kind.name, reason));
         }
         isolators.enabled.extend(context.settings.plugins.isolators());
         Ok(isolators)

@@ -10,8 +10,9 @@ use protocol::ContainerId;
 use protocol::resources::PersistentVolume;
 use serde_json::Value;
 
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError, VolumeSetupError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::parent_paths::{find_link, is_single_name};
 use crate::host::volumes::{self, VolumeDirectory};
 use crate::plan::LaunchPlan;
 
@@ -22,7 +23,7 @@ pub struct LinkIsolator {
 
 impl LinkIsolator {
     /// Creates the isolator. Never fails.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         Ok(Arc::new(Self { work_dir: context.work_dir.clone() }))
     }
 }
@@ -34,7 +35,8 @@ impl Isolator for LinkIsolator {
 
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         if plan.mounts.iter().all(|mount| mount.parent_sandbox.is_none()) {
-            crate::isolation::parent_paths::link_all(container).map_err(IsolationError)?;
+            crate::isolation::parent_paths::link_all(container)
+                .map_err(|error| IsolationError(error.to_string()))?;
         }
         for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
             // Mounted by `filesystem/linux`, or by its task.
@@ -67,18 +69,18 @@ fn link(
     volume: &PersistentVolume,
     directory: &VolumeDirectory,
     container: &NewContainer<'_>,
-) -> Result<(), String> {
+) -> Result<(), VolumeSetupError> {
     if volume.read_only {
-        return Err("an agent without 'filesystem/linux' cannot make it read-only".to_owned());
+        return Err(VolumeSetupError::ReadOnlyLink);
     }
     let name = Path::new(&volume.container_path);
     if !is_single_name(name) {
-        return Err("without 'filesystem/linux', 'container_path' must be a single name".to_owned());
+        return Err(VolumeSetupError::NestedLink);
     }
-    let user = container.user().map_err(|error| error.to_string())?;
+    let user = container.user()?;
     directory.prepare_for(volume.shared, false, user.as_ref())?;
     if user.is_some() {
-        directory.open_parents().map_err(|error| error.to_string())?;
+        directory.open_parents()?;
     }
     let link = container.sandbox.join(name);
     match symlink(directory.path(), &link) {
@@ -93,7 +95,7 @@ fn link(
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && container.holds_for_task(volume) => {
             Ok(())
         }
-        linked => linked.map_err(|error| error.to_string()),
+        linked => Ok(linked?),
     }
 }
 
@@ -112,14 +114,4 @@ pub(crate) fn share<'a>(
         }
     }
     Ok(())
-}
-
-/// Returns whether a path is the name of a file directly in a sandbox, as that of a link must be.
-pub(super) fn is_single_name(path: &Path) -> bool {
-    path.file_name() == Some(path.as_os_str())
-}
-
-/// Returns the absolute path of the link with this name in a sandbox, if there is one.
-pub(super) fn find_link(sandbox: &Path, name: &Path) -> Option<PathBuf> {
-    Some(sandbox.join(name)).filter(|link| is_single_name(name) && link.is_symlink())
 }

@@ -10,8 +10,9 @@ use protocol::ContainerId;
 use protocol::wire::v1::linux_info::IpcMode;
 use serde_json::Value;
 
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::host::context::During;
 use crate::host::os;
 use crate::plan::{LaunchPlan, Mount};
 
@@ -20,10 +21,10 @@ pub use super::settings::NamespaceSettings;
 /// Directory of POSIX shared memory.
 const SHARED_MEMORY: &str = "/dev/shm";
 
-fn only_root<T: Isolator>(isolator: T) -> Result<Arc<dyn Isolator>, String> {
+fn only_root<T: Isolator>(isolator: T) -> Result<Arc<dyn Isolator>, UnsupportedError> {
     match os::is_root() {
         true => Ok(Arc::new(isolator)),
-        false => Err("the agent must be root to create namespaces".to_owned()),
+        false => Err(UnsupportedError::NamespacesNeedRoot),
     }
 }
 
@@ -36,7 +37,7 @@ impl PidNamespace {
     ///
     /// # Errors
     /// The agent is not root.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         only_root(Self(context.settings.namespaces))
     }
 }
@@ -79,13 +80,13 @@ impl IpcNamespace {
     ///
     /// # Errors
     /// The agent is not root, or may not create namespaces, for example because it runs in a container itself.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let isolator = only_root(Self(context.settings.namespaces))?;
         // The namespaces end with the thread that creates them.
         let thread = std::thread::Builder::new().name("ipc-probe".to_owned()).spawn(try_private_memory);
         let tried =
             thread.and_then(|thread| thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into())));
-        tried.map_err(|error| format!("cannot give containers their own {SHARED_MEMORY}: {error}"))?;
+        tried.during(format_args!("cannot give containers their own {SHARED_MEMORY}"))?;
         Ok(isolator)
     }
 }

@@ -9,8 +9,9 @@ use std::path::{Component, Path, PathBuf};
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::source::sandbox_path;
 
+use super::error::VolumeSetupError;
 use super::isolator::NewContainer;
-use super::links::{find_link, is_single_name};
+use crate::host::context::During;
 use crate::host::nofollow::{self, Create};
 use crate::host::sandbox_mounts::CONTAINERS;
 
@@ -25,12 +26,14 @@ fn parent_sandbox<'a>(container: &NewContainer<'a>) -> Option<&'a Path> {
 }
 
 /// Returns the sandbox of the parent and the path in it. Creates a directory there if the path does not exist.
-pub(super) fn prepare(path: &str, container: &NewContainer<'_>) -> Result<(PathBuf, PathBuf), String> {
-    let sandbox = parent_sandbox(container)
-        .ok_or("paths in the parent's sandbox are only supported for nested containers")?;
+pub(super) fn prepare(
+    path: &str,
+    container: &NewContainer<'_>,
+) -> Result<(PathBuf, PathBuf), VolumeSetupError> {
+    let sandbox = parent_sandbox(container).ok_or(VolumeSetupError::NoParent)?;
     let below: PathBuf = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
     if below.as_os_str().is_empty() || below.starts_with(CONTAINERS) {
-        return Err("the path must be below the parent's sandbox, and not in 'containers'".to_owned());
+        return Err(VolumeSetupError::OutsideParent);
     }
     let create = |below: &Path, mode| {
         let base = nofollow::open_directory(sandbox)?;
@@ -51,7 +54,7 @@ pub(super) fn prepare(path: &str, container: &NewContainer<'_>) -> Result<(PathB
     let mut parts = below.ancestors().collect::<Vec<_>>().into_iter().rev().skip(1);
     parts
         .try_for_each(|part| create(part, if part == below { 0o777 } else { 0o755 }))
-        .map_err(|error| format!("'{path}' in the parent's sandbox: {error}"))?;
+        .during(format_args!("'{path}' in the parent's sandbox"))?;
     Ok((sandbox.to_owned(), sandbox.join(below)))
 }
 
@@ -63,7 +66,7 @@ pub(super) fn can_link(volume: &Volume) -> bool {
 }
 
 /// Links the volumes of a container that nothing mounts.
-pub(super) fn link_all(container: &NewContainer<'_>) -> Result<(), String> {
+pub(super) fn link_all(container: &NewContainer<'_>) -> Result<(), VolumeSetupError> {
     for volume in container.info().volumes.iter().filter(|volume| can_link(volume)) {
         let path = requested(volume).unwrap_or_default();
         // The volumes of the parent are links too. Only the task follows them, with its own rights.
@@ -76,8 +79,18 @@ pub(super) fn link_all(container: &NewContainer<'_>) -> Result<(), String> {
         let link = container.sandbox.join(&volume.container_path);
         if link != source && !fs::read_link(&link).is_ok_and(|target| target == source) {
             let linked = std::os::unix::fs::symlink(source, link);
-            linked.map_err(|error| format!("cannot link the volume '{}': {error}", volume.container_path))?;
+            linked.during(format_args!("cannot link the volume '{}'", volume.container_path))?;
         }
     }
     Ok(())
+}
+
+/// Returns whether a path is the name of a file directly in a sandbox, as that of a link must be.
+pub(super) fn is_single_name(path: &Path) -> bool {
+    path.file_name() == Some(path.as_os_str())
+}
+
+/// Returns the absolute path of the link with this name in a sandbox, if there is one.
+pub(super) fn find_link(sandbox: &Path, name: &Path) -> Option<PathBuf> {
+    Some(sandbox.join(name)).filter(|link| is_single_name(name) && link.is_symlink())
 }

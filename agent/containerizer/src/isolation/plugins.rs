@@ -1,6 +1,7 @@
 //! Isolators, hooks and loggers that are programs. docs/plugins.md describes their events.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::error::IsolationError;
 use super::isolator::{Isolator, NewContainer, RecoveredContainer};
-use crate::host::extension::{Plugin, RunningPlugin};
+use crate::host::extension::{Plugin, PluginError, RunningPlugin};
 use crate::plan::LaunchPlan;
 
 pub use super::settings::{PluginKind, PluginSettings};
@@ -24,7 +25,7 @@ impl PluginSettings {
     ///
     /// # Errors
     /// See [`Plugin::find`].
-    pub fn add(&mut self, kind: PluginKind, path: &str) -> Result<(), String> {
+    pub fn add(&mut self, kind: PluginKind, path: &str) -> Result<(), PluginError> {
         self.0.push((path.to_owned().leak(), kind, Plugin::find(path)?));
         Ok(())
     }
@@ -72,13 +73,13 @@ struct IsolatorProgram {
 }
 
 impl IsolatorProgram {
-    fn judge<T: Default>(&self, result: Result<T, String>) -> Result<T, IsolationError> {
+    fn judge<T: Default>(&self, result: Result<T, PluginError>) -> Result<T, IsolationError> {
         match result {
             Err(error) if self.kind == PluginKind::Hook => {
-                tracing::warn!(error, "hook failed");
+                tracing::warn!(%error, "hook failed");
                 Ok(T::default())
             }
-            result => result.map_err(IsolationError),
+            result => result.map_err(|error| IsolationError(error.to_string())),
         }
     }
 
@@ -93,8 +94,10 @@ impl Isolator for IsolatorProgram {
     }
 
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
-        let read =
-            |output| serde_json::from_value(output).map_err(|error| self.plugin.failure("prepare", &error));
+        let read = |output| {
+            serde_json::from_value(output)
+                .map_err(|error| self.plugin.failure("prepare", io::Error::other(error)))
+        };
         let output: Option<Preparation> =
             self.judge(self.plugin.call("prepare", &description(container)).and_then(read))?;
         let Preparation { environment, state } = output.unwrap_or_default();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::ContainerId;
 use serde_json::Value;
 
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::LaunchPlan;
 
@@ -15,12 +15,12 @@ pub struct PosixIsolator(&'static str);
 
 impl PosixIsolator {
     /// Creates `posix/cpu`. Never fails.
-    pub fn cpu(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn cpu(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         Ok(Arc::new(Self("posix/cpu")))
     }
 
     /// Creates `posix/mem`. Never fails.
-    pub fn memory(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn memory(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         Ok(Arc::new(Self("posix/mem")))
     }
 }

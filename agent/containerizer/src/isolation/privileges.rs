@@ -6,7 +6,7 @@ use protocol::ContainerId;
 use protocol::wire::v1::capability_info::Capability;
 use serde_json::Value;
 
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::{Capabilities, ENUM_OFFSET, LaunchPlan};
 
@@ -25,22 +25,16 @@ impl CapabilitiesIsolator {
     ///
     /// # Errors
     /// The agent lacks CAP_SETPCAP, or the flags contradict each other.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let settings = context.settings.capabilities.clone();
-        let agent =
-            agent_capabilities().ok_or("cannot read the agent's own capabilities in /proc/self/status")?;
+        let agent = agent_capabilities().ok_or(UnsupportedError::UnknownCapabilities)?;
         if !agent.0.contains(&Capability::Setpcap) {
-            return Err(
-                "the agent lacks CAP_SETPCAP, which is needed to limit the capabilities of containers"
-                    .to_owned(),
-            );
+            return Err(UnsupportedError::NoSetpcap);
         }
         if let (Some(effective), Some(bounding)) = (&settings.effective, &settings.bounding)
             && let Some(name) = effective.first_missing_in(bounding)
         {
-            return Err(format!(
-                "--effective_capabilities contains {name}, but --bounding_capabilities does not"
-            ));
+            return Err(UnsupportedError::UnboundedCapability { name });
         }
         Ok(Arc::new(Self { settings, agent }))
     }
@@ -127,7 +121,7 @@ pub struct NoNewPrivileges;
 
 impl NoNewPrivileges {
     /// Creates the isolator. Never fails.
-    pub fn create(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         Ok(Arc::new(Self))
     }
 }

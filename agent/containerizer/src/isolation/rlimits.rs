@@ -7,7 +7,7 @@ use protocol::ContainerId;
 use protocol::wire::v1::r_limit_info::r_limit::Type;
 use serde_json::Value;
 
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::LaunchPlan;
 
@@ -16,7 +16,7 @@ pub struct RlimitsIsolator;
 
 impl RlimitsIsolator {
     /// Creates the isolator. Never fails.
-    pub fn create(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(_context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         Ok(Arc::new(Self))
     }
 }

@@ -79,10 +79,10 @@ pub(super) fn prepare(
     }
     // Looked up now, because a mount may hide `/etc/passwd`.
     let user = spec.user.as_deref().map(credentials::find_user).transpose()?.flatten();
-    let confinement = OpenConfinement::open(&spec.plan).map_err(LaunchError::Confinement)?;
+    let confinement = OpenConfinement::open(&spec.plan)?;
     let listen = |directory| with_executor_socket(directory, UnixListener::bind);
     let listener = spec.plan.listener.as_deref().map(listen).transpose().map_err(LaunchError::Listen)?;
-    enter_network(&spec.plan).map_err(LaunchError::Confinement)?;
+    enter_network(&spec.plan)?;
     let image_user =
         spec.plan.confinement.user.as_ref().map(|user| Account::from_numbers(user, spec.first_id));
     let owner = image_user.as_ref().or(user.as_ref()).map(|user| user.ids().0.as_raw());
@@ -101,8 +101,7 @@ pub(super) fn prepare(
     } else {
         mounts::mount_all(&spec.plan, &spec.sandbox, user.as_ref(), &surroundings)?;
         enter_sandbox(&spec.sandbox, &sandbox).map_err(at_sandbox)?;
-        root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement, &surroundings)
-            .map_err(LaunchError::Confinement)?;
+        root::enter(&spec.plan, &spec.sandbox, user.as_ref(), &confinement, &surroundings)?;
     }
     if let Some(pipes) = &surroundings.pipes {
         pipes.show_in_proc().map_err(LaunchError::Streams)?;

@@ -7,11 +7,11 @@ use nix::sched::{CloneFlags, setns, unshare};
 use protocol::wire::v1::capability_info::Capability;
 
 use super::seccomp;
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
 
 /// Joins the network of the container, and sets its host name.
-pub(super) fn enter_network(plan: &LaunchPlan) -> Result<(), String> {
+pub(super) fn enter_network(plan: &LaunchPlan) -> Result<(), StepError> {
     if let Some(path) = &plan.network {
         let namespace = File::open(path).during("cannot open the container's network")?;
         setns(namespace, CloneFlags::CLONE_NEWNET).during("cannot join the container's network")?;
@@ -30,19 +30,23 @@ pub(super) struct OpenConfinement {
 
 impl OpenConfinement {
     /// Must be called while this process has the mounts of the host.
-    pub(super) fn open(plan: &LaunchPlan) -> Result<Self, String> {
+    pub(super) fn open(plan: &LaunchPlan) -> Result<Self, StepError> {
+        const LOADING: &str = "cannot load the seccomp profile";
         let has = |capability: Capability| {
             let mut bounding = plan.capabilities.iter().flat_map(|sets| &sets.bounding);
             bounding.any(|number| i32::from(*number) + ENUM_OFFSET == capability as i32)
         };
         let filter = plan.confinement.seccomp.as_ref().map(|profile| match profile {
-            SeccompProfile::Default => seccomp::default_filter(&has),
-            SeccompProfile::File(path) => seccomp::compile(&fs::read(path).during(path.display())?, &has),
+            SeccompProfile::Default => seccomp::default_filter(&has).during(LOADING),
+            SeccompProfile::File(path) => {
+                let json = fs::read(path).during(path.display()).during(LOADING)?;
+                seccomp::compile(&json, &has).during(LOADING)
+            }
         });
         let user_namespace = plan.confinement.user_namespace.as_ref().map(File::open).transpose();
         Ok(Self {
             user_namespace: user_namespace.during("cannot open the user namespace")?,
-            filter: filter.transpose().during("cannot load the seccomp profile")?,
+            filter: filter.transpose()?,
         })
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use super::{credentials, mounts};
+use crate::host::context::StepError;
 
 /// Reason why an executor does not start.
 #[derive(Debug, thiserror::Error)]
@@ -28,8 +29,8 @@ pub(super) enum LaunchError {
     Sandbox { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Credentials(#[from] credentials::CredentialsError),
-    #[error("{0}")]
-    Confinement(String),
+    #[error(transparent)]
+    Step(#[from] StepError),
     #[error("cannot create the socket for a restarted agent: {0}")]
     Listen(io::Error),
     #[error("cannot fork the executor: {0}")]

@@ -19,10 +19,11 @@ use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use nix::unistd::{chroot, fchdir, fchownat, setfsgid, setfsuid, ttyname};
 
 use super::confinement::OpenConfinement;
+use super::error::LaunchError;
 use super::monitor::Surroundings;
 use super::{inherited, mounts};
 use crate::host::account::Account;
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::host::namespace::{ID_COUNT, create_user_namespace, pivot};
 use crate::host::nofollow;
 use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, MOUNT_READ_ONLY};
@@ -66,14 +67,13 @@ pub(super) fn enter(
     task: Option<&Account>,
     confinement: &OpenConfinement,
     surroundings: &Surroundings,
-) -> Result<(), String> {
+) -> Result<(), LaunchError> {
     let (Some(root), Some(user)) = (&plan.root, &plan.confinement.user) else { return Ok(()) };
     let container = &Account::from_numbers(user, root.overlay.first_id);
     let owners = &Owners { task, container, user_namespace: confinement.user_namespace.as_ref() };
     hand_over(AT_FDCWD, sandbox, owners, MAX_SANDBOX_DEPTH)
         .during("cannot change the owner of the sandbox")?;
-    let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container), surroundings)
-        .map_err(|error| error.to_string())?;
+    let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container), surroundings)?;
     for (request, source) in plan.mounts.iter().zip(&sources) {
         if let (Some(source), Some(namespace), true) = (source, owners.user_namespace, request.maps_owners) {
             map_owners(request, source, namespace, root.overlay.first_id, owners)
@@ -203,7 +203,7 @@ fn clone_terminal() -> io::Result<Option<OwnedFd>> {
 }
 
 /// Mounts the image as the root of a mount namespace that has no other file system.
-fn change_root(overlay: &Overlay, empty_mounts: Option<&Path>) -> Result<(), String> {
+fn change_root(overlay: &Overlay, empty_mounts: Option<&Path>) -> Result<(), StepError> {
     let Some(empty_mounts) = empty_mounts else {
         overlay.mount().during("cannot mount the image")?;
         return pivot(&overlay.directory).during("cannot change the root directory");

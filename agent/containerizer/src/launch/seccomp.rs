@@ -34,7 +34,7 @@ const LAST_NATIVE: u32 = 0x3fff_ffff;
 const NEW_NAMESPACES: u32 = 0x7e02_0000;
 
 /// The default filter of containers that have none of the capabilities in [`DENIED`].
-static USUAL_FILTER: LazyLock<Result<Vec<sock_filter>, String>> =
+static USUAL_FILTER: LazyLock<Result<Vec<sock_filter>, SeccompError>> =
     LazyLock::new(|| compile_default(&|_| false));
 
 // Instructions of classic BPF. Source: `linux/bpf_common.h`.
@@ -67,18 +67,34 @@ const fn fail(error: i32) -> sock_filter {
     step(RETURN, libc::SECCOMP_RET_ERRNO | error as u32)
 }
 
+/// Reason why a filter of system calls cannot be compiled.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum SeccompError {
+    #[error("the architecture {name} is not supported")]
+    Architecture { name: &'static str },
+    #[error("unknown comparison '{name}'")]
+    Comparison { name: String },
+    #[error("the action '{name}' is not supported")]
+    Action { name: String },
+    #[error("a call has too many rules")]
+    TooManyRules,
+    /// The message of the parser.
+    #[error("{0}")]
+    Syntax(String),
+}
+
 fn number(name: &str) -> Option<u32> {
     name.parse::<Sysno>().ok().map(|call| call.id() as u32)
 }
 
 /// Rejects calls of other architectures, whose numbers differ, and those above `last`. Loads the number of the call.
-fn prologue(last: u32) -> Result<Vec<sock_filter>, String> {
+fn prologue(last: u32) -> Result<Vec<sock_filter>, SeccompError> {
     // Source: `AUDIT_ARCH_*` of `linux/audit.h`.
     let native = match architecture() {
         "amd64" => 0xc000_003e,
         "arm64" => 0xc000_00b7,
         "riscv64" => 0xc000_00f3,
-        other => return Err(format!("the architecture {other} is not supported")),
+        name => return Err(SeccompError::Architecture { name }),
     };
     Ok(vec![
         step(LOAD, ARCHITECTURE),
@@ -96,7 +112,7 @@ type Verdicts = BTreeMap<u32, Vec<sock_filter>>;
 ///
 /// The kernel runs each new filter once for every call, to cache the verdicts. So the filter is a binary search among
 /// ranges of calls with the same instructions: a list of comparisons would delay each start of a container.
-fn filter(calls: &Verdicts, default: sock_filter, last: u32) -> Result<Vec<sock_filter>, String> {
+fn filter(calls: &Verdicts, default: sock_filter, last: u32) -> Result<Vec<sock_filter>, SeccompError> {
     let default = [default];
     let mut starts = BTreeMap::from([(0, &default[..])]);
     for (call, steps) in calls {
@@ -137,7 +153,7 @@ fn search(ranges: &[(u32, &[sock_filter])], reversed: &mut Vec<sock_filter>) -> 
 }
 
 /// Returns the default filter for a container with these capabilities.
-pub(super) fn default_filter(has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, String> {
+pub(super) fn default_filter(has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, SeccompError> {
     match DENIED.iter().any(|(capability, _)| capability.is_some_and(has)) {
         true => compile_default(has),
         false => USUAL_FILTER.clone(),
@@ -149,7 +165,7 @@ pub(super) fn prepare() {
     LazyLock::force(&USUAL_FILTER);
 }
 
-fn compile_default(has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, String> {
+fn compile_default(has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, SeccompError> {
     let denied = DENIED.iter().filter(|(capability, _)| !capability.is_some_and(has));
     let denied = denied.flat_map(|(_, names)| names.split(' ')).filter_map(number);
     let mut calls: Verdicts = denied.map(|call| (call, vec![fail(libc::EPERM)])).collect();
@@ -222,7 +238,7 @@ struct ArgumentTest {
 
 impl ArgumentTest {
     /// Returns instructions that continue if the test holds, and else jump to the next rule. BPF compares 32 bits at a time.
-    fn compile(&self) -> Result<Vec<sock_filter>, String> {
+    fn compile(&self) -> Result<Vec<sock_filter>, SeccompError> {
         let offset = ARGUMENTS + 8 * u32::from(self.index);
         let (load_high, load_low) = (step(LOAD, offset + 4), step(LOAD, offset));
         let halves = |value: u64| ((value >> 32) as u32, value as u32);
@@ -263,12 +279,12 @@ impl ArgumentTest {
             "SCMP_CMP_GE" => above(IF_AT_LEAST),
             "SCMP_CMP_LT" => below(IF_AT_LEAST),
             "SCMP_CMP_LE" => below(IF_GREATER),
-            other => return Err(format!("unknown comparison '{other}'")),
+            name => return Err(SeccompError::Comparison { name: name.to_owned() }),
         })
     }
 }
 
-fn action(name: &str, error: Option<u16>) -> Result<sock_filter, String> {
+fn action(name: &str, error: Option<u16>) -> Result<sock_filter, SeccompError> {
     let value = match name {
         "SCMP_ACT_ERRNO" => return Ok(fail(error.map_or(libc::EPERM, i32::from))),
         "SCMP_ACT_ALLOW" => libc::SECCOMP_RET_ALLOW,
@@ -276,17 +292,21 @@ fn action(name: &str, error: Option<u16>) -> Result<sock_filter, String> {
         "SCMP_ACT_TRAP" => libc::SECCOMP_RET_TRAP,
         "SCMP_ACT_KILL" | "SCMP_ACT_KILL_THREAD" => libc::SECCOMP_RET_KILL_THREAD,
         "SCMP_ACT_KILL_PROCESS" => libc::SECCOMP_RET_KILL_PROCESS,
-        other => return Err(format!("the action '{other}' is not supported")),
+        name => return Err(SeccompError::Action { name: name.to_owned() }),
     };
     Ok(step(RETURN, value))
 }
 
 /// Compiles a profile for a container with these capabilities. The first matching rule applies. Names of calls that this
 /// architecture lacks are skipped, as in Docker.
-pub(crate) fn compile(json: &[u8], has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, String> {
-    let profile: DockerProfile = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+pub(crate) fn compile(
+    json: &[u8],
+    has: &dyn Fn(Capability) -> bool,
+) -> Result<Vec<sock_filter>, SeccompError> {
+    let profile: DockerProfile =
+        serde_json::from_slice(json).map_err(|error| SeccompError::Syntax(error.to_string()))?;
     let default = action(&profile.default_action, profile.default_errno_ret)?;
-    let distance = |steps: usize| u8::try_from(steps).map_err(|_| "a call has too many rules");
+    let distance = |steps: usize| u8::try_from(steps).map_err(|_| SeccompError::TooManyRules);
     let mut calls = Verdicts::new();
     for rule in profile.syscalls.iter().flatten() {
         let mut steps =

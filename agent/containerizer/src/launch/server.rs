@@ -80,7 +80,7 @@ pub(super) fn serve() -> io::Result<Served> {
     inherited::reset();
     // Signals that a terminal sends to the agent's process group must not reach the launcher.
     os::new_session()?;
-    // Initializes the source of randomness once; all forked processes inherit it.
+    // Forked processes inherit the source of randomness, so the launcher initializes it once for all of them.
     let _ = libactor::entropy();
     crate::launch::seccomp::prepare();
     while let Some(request) = receive(&control)? {

@@ -63,7 +63,11 @@ impl LaunchPlan {
     ///
     /// # Errors
     /// The volume has no source.
-    pub(crate) fn resolve_sandbox_sources(&mut self, sandbox: &Path, inside: &Path) -> Result<(), String> {
+    pub(crate) fn resolve_sandbox_sources(
+        &mut self,
+        sandbox: &Path,
+        inside: &Path,
+    ) -> Result<(), SourceInMemory> {
         let in_sandbox =
             |mount: &Mount| Some(inside.join(mount.source.as_ref()?.strip_prefix(sandbox).ok()?));
         let is_volume = |mount: &&Mount| in_sandbox(mount).is_none() && mount.target.starts_with(inside);
@@ -75,8 +79,8 @@ impl LaunchPlan {
                 volumes.iter().rev().find_map(|one| Some((one, path.strip_prefix(&one.target).ok()?)));
             let Some((volume, rest)) = found else { continue };
             if volume.kind.is_some() || volume.source.is_none() {
-                let path = volume.target.strip_prefix(inside).unwrap_or(&volume.target).display();
-                return Err(format!("'{path}' is in memory, and cannot be the source of another volume"));
+                let path = volume.target.strip_prefix(inside).unwrap_or(&volume.target);
+                return Err(SourceInMemory(path.to_owned()));
             }
             *mount = Mount {
                 target: mount.target.clone(),
@@ -97,6 +101,11 @@ impl LaunchPlan {
         namespace.filter(|_| self.overlays.is_empty() && !self.mounts.iter().any(needs_own))
     }
 }
+
+/// A volume has its source in another volume, which has no directory on the host.
+#[derive(Debug, thiserror::Error)]
+#[error("'{0}' is in memory, and cannot be the source of another volume")]
+pub(crate) struct SourceInMemory(PathBuf);
 
 /// New namespaces of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,7 +13,9 @@ pub mod layout;
 mod usage;
 
 pub use container::{ContainerEnd, ContainerReport, ContainerSpec, Found, Limitation};
-pub(crate) use launch::{CGROUPS, DEFAULT_PATH, ENUM_OFFSET, LaunchSpec, hierarchy, outlives_agent};
+pub(crate) use launch::{
+    CGROUPS, DEFAULT_PATH, ENUM_OFFSET, LaunchSpec, SourceInMemory, hierarchy, outlives_agent,
+};
 pub use launch::{
     Capabilities, Confinement, DeviceFile, DeviceRule, LaunchPlan, Mount, Namespaces, Overlay,
     RootFilesystem, SeccompProfile, SecretContent, UserIds,

@@ -10,6 +10,7 @@ use protocol::{Carried, ContainerId, Ranges};
 
 use super::docker::description::{self, DockerContainer};
 use super::docker::native;
+use super::error::ProvisionError;
 use super::image::manifest::RuntimeDefaults;
 use super::image::store::ImageLease;
 use super::network::request::is_requested;
@@ -62,14 +63,12 @@ impl Provisioner {
     }
 
     /// Checks a container, and leaves in `spec` what the fetcher and the isolators provide.
-    pub(crate) fn admit(&self, spec: &mut ContainerSpec) -> Result<Provision, String> {
+    pub(crate) fn admit(&self, spec: &mut ContainerSpec) -> Result<Provision, ProvisionError> {
         let mut info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
         let docker_type = info.r#type() == Type::Docker && info.docker.is_some();
         let daemon = self.daemon.clone().filter(|_| docker_type);
         if self.settings().docker_only && !docker_type {
-            return Err(
-                "this agent runs only containers of type DOCKER; add 'mesos' to its --containerizers".into(),
-            );
+            return Err(ProvisionError::DockerOnly);
         }
         if docker_type && daemon.is_none() {
             native::translate(&mut info, spec)?;
@@ -118,7 +117,7 @@ impl Provisioner {
             is_local,
         };
         if provision.needs_directory() && !os::is_root() {
-            return Err("images, networks, host names and volumes need an agent that runs as root".into());
+            return Err(ProvisionError::NeedsRoot);
         }
         if image_name(&provision.info).is_some() {
             self.admit_image(&mut provision, spec)?;
@@ -126,11 +125,11 @@ impl Provisioner {
         Ok(provision)
     }
 
-    fn admit_image(&self, provision: &mut Provision, spec: &mut ContainerSpec) -> Result<(), String> {
+    fn admit_image(&self, provision: &mut Provision, spec: &mut ContainerSpec) -> Result<(), ProvisionError> {
         let shares_processes =
             provision.info.linux_info.as_ref().is_some_and(|linux| linux.share_pid_namespace());
         if shares_processes && self.config.settings.namespaces.no_shared_pid {
-            return Err("the container requests the agent's PID namespace, which --disallow_sharing_agent_pid_namespace forbids".into());
+            return Err(ProvisionError::SharedPidNamespace);
         }
         provision.plan.namespaces.pid = !shares_processes;
         if provision.docker.is_none()
@@ -152,7 +151,7 @@ impl Provisioner {
         mut container: DockerContainer,
         info: &mut ContainerInfo,
         spec: &ContainerSpec,
-    ) -> Result<DockerContainer, String> {
+    ) -> Result<DockerContainer, ProvisionError> {
         let user = host_user(spec.user.as_deref())?;
         if user.is_some() {
             description::check_ordinary_user(info)?;
@@ -173,7 +172,7 @@ impl Provisioner {
         Ok(container)
     }
 
-    fn seccomp_profile(&self, info: &ContainerInfo) -> Result<Option<SeccompProfile>, String> {
+    fn seccomp_profile(&self, info: &ContainerInfo) -> Result<Option<SeccompProfile>, ProvisionError> {
         let requested = info.linux_info.as_ref().and_then(|linux| linux.seccomp.as_ref());
         let is_default = self.settings().seccomp_for_all || image_name(info).is_some();
         if !requested.map_or(is_default, |seccomp| !seccomp.unconfined()) {
@@ -188,7 +187,7 @@ impl Provisioner {
         }
     }
 
-    pub(super) fn profile_path(&self, name: &str) -> Result<PathBuf, String> {
+    pub(super) fn profile_path(&self, name: &str) -> Result<PathBuf, ProvisionError> {
         let path = self
             .settings()
             .seccomp_dir
@@ -196,17 +195,17 @@ impl Provisioner {
             .filter(|_| files::is_plain_name(name))
             .map(|directory| directory.join(name));
         path.filter(|path| path.is_file())
-            .ok_or_else(|| format!("the seccomp profile '{name}' is not in the agent's --seccomp_config_dir"))
+            .ok_or_else(|| ProvisionError::MissingProfile { name: name.to_string() })
     }
 }
 
 /// Looks up the user of a task on the host. Returns `None` for root.
-pub(super) fn host_user(name: Option<&str>) -> Result<Option<Account>, String> {
-    name.map_or(Ok(None), Account::find).map_err(|error| error.to_string())
+pub(super) fn host_user(name: Option<&str>) -> Result<Option<Account>, AccountError> {
+    name.map_or(Ok(None), Account::find)
 }
 
 /// Rejects mappings of ports that belong to other tasks, or to the host.
-fn check_ports(info: &ContainerInfo, spec: &ContainerSpec) -> Result<(), String> {
+fn check_ports(info: &ContainerInfo, spec: &ContainerSpec) -> Result<(), ProvisionError> {
     let of_networks =
         info.network_infos.iter().flat_map(|network| &network.port_mappings).map(|one| one.host_port);
     let of_docker = info.docker.iter().flat_map(|docker| &docker.port_mappings).map(|one| one.host_port);
@@ -217,5 +216,5 @@ fn check_ports(info: &ContainerInfo, spec: &ContainerSpec) -> Result<(), String>
         .chain(of_docker)
         .map(u64::from)
         .find(is_foreign)
-        .map_or(Ok(()), |port| Err(format!("Port [{port}] not included in resources")))
+        .map_or(Ok(()), |port| Err(ProvisionError::ForeignPort { port }))
 }

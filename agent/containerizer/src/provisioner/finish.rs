@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::admit::{Provision, host_user};
 use super::docker::description::DockerContainer;
+use super::error::ProvisionError;
 use super::state::Provisioner;
 use crate::host::context::During;
 use crate::plan::layout::NAME_FILES;
@@ -39,7 +40,11 @@ const DEFAULT_CAPABILITIES: [Capability; 12] = {
 
 impl Provisioner {
     /// Completes a launch specification that has the plan of the isolators. May block.
-    pub(crate) fn finish(&self, mut provision: Provision, launch: &mut LaunchSpec) -> Result<(), String> {
+    pub(crate) fn finish(
+        &self,
+        mut provision: Provision,
+        launch: &mut LaunchSpec,
+    ) -> Result<(), ProvisionError> {
         let own = std::mem::take(&mut provision.plan);
         let plan = &mut launch.plan;
         let has_image = own.root.is_some() || provision.docker.is_some();
@@ -106,7 +111,7 @@ impl Provisioner {
         container: DockerContainer,
         provision: &Provision,
         launch: &mut LaunchSpec,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProvisionError> {
         launch.plan.resolve_sandbox_sources(&launch.sandbox, &self.settings().sandbox_directory)?;
         let container = container.finish(&provision.info, &launch.plan, &self.settings().networks.dns)?;
         launch.plan =
@@ -133,7 +138,7 @@ impl Provisioner {
     }
 }
 
-fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), String> {
+fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), ProvisionError> {
     let plan = &mut launch.plan;
     // Programs with the file capability NET_RAW only start if it is in the bounding set. In a user namespace it has no effect.
     let harmless = plan.confinement.user_namespace.as_ref().map(|_| Capability::NetRaw);
@@ -167,7 +172,7 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), St
     let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
     let image = ImageCommand { entrypoint, cmd, docker: provision.docker_type, stop_signal };
     match &mut launch.command {
-        Some(command) => *command = image.resolve(command)?,
+        Some(command) => *command = image.resolve(command).map_err(ProvisionError::NoProgram)?,
         None => launch
             .environment
             .push((TaskRuntime::VARIABLE.to_owned(), json!(TaskRuntime::Image(image)).to_string())),

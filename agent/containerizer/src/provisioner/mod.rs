@@ -13,6 +13,7 @@
 
 pub(crate) mod admit;
 pub mod docker;
+pub(crate) mod error;
 mod finish;
 pub mod image;
 pub mod network;

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::admit::{Provision, host_user};
 use super::docker::daemon::{DockerDaemon, container_name};
+use super::error::ProvisionError;
 use super::image::digest::Digest;
 use super::image::manifest::RuntimeDefaults;
 use super::image::pull::PullProgress;
@@ -43,7 +44,7 @@ impl Provisioner {
         provision: &mut Provision,
         spec: &ContainerSpec,
         progress: watch::Sender<PullReport>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProvisionError> {
         let reporter = |name: &str| {
             let (name, progress) = (name.to_owned(), progress.clone());
             move |state: String| {
@@ -61,8 +62,9 @@ impl Provisioner {
         };
         let mut root = provision.info.mesos.as_ref().and_then(|mesos| mesos.image.clone());
         let login = if provision.docker_type { self.fetched_login(spec)? } else { None };
-        if let (Some(daemon), Some(docker), true) =
-            (self.daemon.clone(), provision.info.docker.clone(), provision.docker_type)
+        if provision.docker_type
+            && let Some(daemon) = self.daemon.clone()
+            && let Some(docker) = provision.info.docker.clone()
         {
             let logins = self.settings().images.logins.with(login.as_ref().map(String::as_bytes))?;
             let name = docker.image.clone();
@@ -84,7 +86,7 @@ impl Provisioner {
             provision.volumes.iter().filter_map(|volume| volume.image.clone()).chain(root).collect();
         for image in images {
             if !self.settings().provides_images {
-                return Err("images need 'docker' in the agent's --image_providers".into());
+                return Err(ProvisionError::NoImageProvider);
             }
             let name = image.docker.as_ref().map_or("", |docker| &docker.name);
             let report = reporter(name);
@@ -101,7 +103,7 @@ impl Provisioner {
     }
 
     /// Returns the Docker configuration that the fetcher has put into the sandbox. Source: Mesos.
-    fn fetched_login(&self, spec: &ContainerSpec) -> Result<Option<String>, String> {
+    fn fetched_login(&self, spec: &ContainerSpec) -> Result<Option<String>, ProvisionError> {
         for name in [".docker/config.json", ".dockercfg"]
             .into_iter()
             .filter(|_| !spec.executor.command.uris.is_empty())
@@ -120,12 +122,16 @@ impl Provisioner {
         self: Arc<Self>,
         mut provision: Provision,
         mut spec: ContainerSpec,
-    ) -> Result<(Provision, ContainerSpec), String> {
+    ) -> Result<(Provision, ContainerSpec), ProvisionError> {
         on_thread(move || self.provide(&mut provision, &mut spec).map(|()| (provision, spec))).await
     }
 
     /// Creates everything that [`Self::release`] removes. May block, and hang unless the container is local.
-    pub(crate) fn provide(&self, provision: &mut Provision, spec: &mut ContainerSpec) -> Result<(), String> {
+    pub(crate) fn provide(
+        &self,
+        provision: &mut Provision,
+        spec: &mut ContainerSpec,
+    ) -> Result<(), ProvisionError> {
         if !provision.needs_directory() {
             return Ok(());
         }
@@ -171,7 +177,7 @@ impl Provisioner {
         spec: &ContainerSpec,
         volume: &Volume,
         image: Option<&ImageLease>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProvisionError> {
         let sandbox = self.config.work_dir.join(&spec.sandbox);
         let target = mount_point(&volume.container_path, &NewContainer { spec, sandbox: &sandbox })?;
         let mut mount = Mount {
@@ -203,7 +209,7 @@ impl Provisioner {
                 volume.mode(),
             )?;
             if !path.is_dir() {
-                return Err("its plugin has provided no directory; block volumes are not supported".into());
+                return Err(ProvisionError::BlockVolume);
             }
             (mount.source, mount.maps_owners) = (Some(path), true);
         }
@@ -217,7 +223,7 @@ impl Provisioner {
         provision: &mut Provision,
         spec: &ContainerSpec,
         image: &ImageLease,
-    ) -> Result<String, String> {
+    ) -> Result<String, ProvisionError> {
         let lease =
             self.top_layers.current(&self.store, provision.first_id).during("cannot create the top layer")?;
         let top = lease.image.layers[0].clone();
@@ -270,7 +276,7 @@ impl Provisioner {
         provision: &mut Provision,
         host_id: &ContainerId,
         directory: &Path,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProvisionError> {
         let Provision { container_id, info, plan, .. } = provision;
         let own = ContainerNetwork { container_id: host_id, directory };
         plan.hostname.clone_from(&info.hostname);
@@ -320,13 +326,15 @@ fn find_user(
     spec: &ContainerSpec,
     overlay: &Overlay,
     defaults: &RuntimeDefaults,
-) -> Result<(UserIds, Option<String>), String> {
+) -> Result<(UserIds, Option<String>), ProvisionError> {
     let on_host = host_user(spec.user.as_deref())?.map(|account| (account.numbers(), None));
     // Without a user namespace, an image must not choose who it is on the host.
     let of_command = spec.executor.command.user.as_deref();
-    if let (Some(user), 0) = (&on_host, overlay.first_id) {
+    if let Some(user) = &on_host
+        && overlay.first_id == 0
+    {
         if of_command.is_some() && of_command != spec.user.as_deref() {
-            return Err("without a user namespace, only tasks of root can have the Docker parameter 'user'; remove it".into());
+            return Err(ProvisionError::UserParameter);
         }
         return Ok(user.clone());
     }
@@ -337,5 +345,5 @@ fn find_user(
     let name = of_command.or(defaults.user.as_deref()).unwrap_or_default();
     let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?)
         .or(on_host.filter(|_| of_command == spec.user.as_deref()));
-    users::within_range(name, found)
+    Ok(users::within_range(name, found)?)
 }

@@ -9,11 +9,12 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::docker::daemon::{DockerDaemon, OwnContainer, container_name, first_process};
+use super::error::ProvisionError;
 use super::image::store::StoredImage;
 use super::network::container::ContainerNetwork;
 use super::state::{DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, recorded_host_id};
 use super::threads::{FIRST_RETRY, on_thread};
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::host::files::{self, executor_socket};
 use crate::host::os;
 use crate::plan::Overlay;
@@ -49,7 +50,7 @@ impl Provisioner {
     }
 
     /// Releases a container that has no processes any more. Returns the reason if the release continues in the background.
-    pub(crate) async fn release(self: Arc<Self>, container_id: ContainerId) -> Option<String> {
+    pub(crate) async fn release(self: Arc<Self>, container_id: ContainerId) -> Option<ProvisionError> {
         self.containers().get(&container_id)?;
         let (sender, first_attempt) = oneshot::channel();
         let provisioner = Arc::downgrade(&self);
@@ -59,7 +60,10 @@ impl Provisioner {
                 let id = container_id.clone();
                 let Err(error) = on_thread(move || this.remove(&id)).await else { return };
                 tracing::warn!(%container_id, %error, "cannot release a container; retrying");
-                sender.take().map(|sender| sender.send(error));
+                if let Some(sender) = sender.take() {
+                    // Fails if the teardown has stopped waiting.
+                    let _ = sender.send(error);
+                }
                 sleep(pause).await;
                 pause = MAX_RETRY.min(pause * 2);
             }
@@ -67,19 +71,23 @@ impl Provisioner {
         timeout(RELEASE_PATIENCE, first_attempt).await.ok()?.ok()
     }
 
-    fn remove(&self, container_id: &ContainerId) -> Result<(), String> {
+    fn remove(&self, container_id: &ContainerId) -> Result<(), ProvisionError> {
         let [directory, changes] = &directories(&self.config.work_dir, container_id);
         let host_id = &recorded_host_id(directory, container_id)?;
         if let Some(daemon) = files::read_optional::<DockerDaemon>(&directory.join(DOCKER_FILE))
             .during("cannot read its record")?
         {
             // The container must end even if the daemon hangs.
-            first_process(directory).into_iter().for_each(os::kill);
+            if let Some(pid) = first_process(directory) {
+                os::kill(pid);
+            }
             daemon.remove(&container_name(host_id)).during("cannot remove the Docker container")?;
         }
-        ContainerNetwork { container_id: host_id, directory }
-            .remove()
-            .and(self.plugins.unmount_all(directory))?;
+        // A network that cannot be removed must not keep the volumes mounted.
+        let disconnected = ContainerNetwork { container_id: host_id, directory }.remove();
+        let unmounted = self.plugins.unmount_all(directory);
+        disconnected?;
+        unmounted?;
         for path in [changes, directory] {
             files::remove(path).during(format_args!("cannot remove {}", path.display()))?;
         }
@@ -105,7 +113,7 @@ impl Provisioner {
         }
     }
 
-    fn restore(&self, running: &RunningContainers) -> Result<(), String> {
+    fn restore(&self, running: &RunningContainers) -> Result<(), StepError> {
         let mut outcome = Ok(());
         // After a power failure, a container may have only one of its directories.
         let [own, changes] =
@@ -117,13 +125,20 @@ impl Provisioner {
                 Some(images) => self.read_holdings(&container_id, images),
                 None => Ok(Holdings::default()),
             };
-            let held = held.inspect_err(|error| outcome = Err(format!("{container_id}: {error}")));
-            self.containers().insert(container_id, held.unwrap_or_default());
+            let held = held.during(&container_id).unwrap_or_else(|error| {
+                outcome = Err(error);
+                Holdings::default()
+            });
+            self.containers().insert(container_id, held);
         }
         outcome.and_then(|()| self.store.finish_recovery().during("cannot remove interrupted pulls"))
     }
 
-    fn read_holdings(&self, container_id: &ContainerId, images: &[StoredImage]) -> Result<Holdings, String> {
+    fn read_holdings(
+        &self,
+        container_id: &ContainerId,
+        images: &[StoredImage],
+    ) -> Result<Holdings, StepError> {
         let directory = &self.directory(container_id);
         let of_older_agent = files::read_optional(&directory.join(IMAGES_FILE)).during(IMAGES_FILE)?;
         let images = of_older_agent.unwrap_or_else(|| images.to_vec());
@@ -136,7 +151,7 @@ impl Provisioner {
     }
 
     /// Removes Docker containers of this agent that have no directory: a slow daemon may create one after its release.
-    fn remove_orphans(&self) -> Result<(), String> {
+    fn remove_orphans(&self) -> Result<(), StepError> {
         let Some(daemon) = &self.daemon else { return Ok(()) };
         for OwnContainer { container_id, docker_id } in
             daemon.own_containers().during("cannot list the containers of Docker")?
@@ -154,7 +169,7 @@ impl Provisioner {
 async fn repeat(
     provisioner: Weak<Provisioner>,
     interval: Duration,
-    work: fn(&Provisioner) -> Result<(), String>,
+    work: fn(&Provisioner) -> Result<(), StepError>,
 ) {
     while let Some(this) = provisioner.upgrade() {
         if let Err(error) = on_thread(move || work(&this)).await {

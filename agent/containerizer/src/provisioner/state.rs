@@ -19,11 +19,12 @@ use super::settings::ProvisionerSettings;
 use super::threads::on_thread;
 use super::{docker, release};
 use crate::containers::config::ProcessConfig;
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::host::files::{self, with_executor_socket};
 use crate::host::namespace::{ID_COUNT, create_empty_mounts, create_user_namespace};
 use crate::host::owner::Owner;
 use crate::host::usage;
+use crate::launch::seccomp;
 use crate::plan::layout::directories;
 use crate::plan::{ContainerSpec, Overlay, Usage};
 
@@ -64,7 +65,10 @@ pub(crate) struct Provisioner {
 }
 
 /// Returns the [host ID](Provisioner::host_id) with which a container was launched. May block.
-pub(super) fn recorded_host_id(directory: &Path, container_id: &ContainerId) -> Result<ContainerId, String> {
+pub(super) fn recorded_host_id(
+    directory: &Path,
+    container_id: &ContainerId,
+) -> Result<ContainerId, StepError> {
     let recorded = files::read_optional(&directory.join(HOST_ID_FILE)).during("cannot read its record")?;
     Ok(recorded.unwrap_or_else(|| container_id.clone()))
 }
@@ -75,7 +79,7 @@ fn path_for_launcher(file: &File) -> PathBuf {
 }
 
 impl Provisioner {
-    pub(crate) fn new(config: &ProcessConfig, owner: Owner) -> Result<Arc<Self>, String> {
+    pub(crate) fn new(config: &ProcessConfig, owner: Owner) -> Result<Arc<Self>, StepError> {
         let (settings, work_dir) = (&config.provisioner, &config.work_dir);
         let provisioner = Self {
             store: Arc::new(
@@ -95,11 +99,10 @@ impl Provisioner {
             provisioner.user_namespace()?;
         }
         if let Some(name) = &settings.seccomp_profile {
-            let profile =
-                provisioner.profile_path(name).and_then(|path| std::fs::read(&path).during(path.display()));
-            profile
-                .and_then(|json| crate::launch::seccomp::compile(&json, &|_| false))
-                .during("invalid --seccomp_profile_name")?;
+            const INVALID: &str = "invalid --seccomp_profile_name";
+            let path = provisioner.profile_path(name).during(INVALID)?;
+            let json = std::fs::read(&path).during(path.display()).during(INVALID)?;
+            seccomp::compile(&json, &|_| false).during(INVALID)?;
         }
         Ok(Arc::new(provisioner))
     }
@@ -135,7 +138,7 @@ impl Provisioner {
     }
 
     /// Returns a path of the user namespace for images, which is valid while this process runs.
-    pub(crate) fn user_namespace(&self) -> Result<Option<PathBuf>, String> {
+    pub(crate) fn user_namespace(&self) -> Result<Option<PathBuf>, StepError> {
         let ProvisionerSettings { user_namespaces, first_id, .. } = *self.settings();
         if user_namespaces != Some(false) && self.user_namespace.get().is_none() {
             let map = format!("0 {first_id} {ID_COUNT}");
@@ -205,7 +208,7 @@ impl Provisioner {
         container_id: &ContainerId,
         resources: &Resources,
         proxy_runs: impl Fn() -> bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), StepError> {
         let Some(daemon) = self.daemon_of(container_id) else { return Ok(()) };
         while self.docker_pid(container_id).is_none() {
             if !proxy_runs() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 
 /// Maximum number of threads that wait for further work. Not in Mesos.
 const MAX_IDLE_THREADS: usize = 4;
@@ -22,9 +22,11 @@ static IDLE: Mutex<Vec<SyncSender<PendingStep>>> = Mutex::new(Vec::new());
 ///
 /// # Errors
 /// That of the work, or the reason why no thread can start.
-pub(super) async fn on_thread<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
+pub(super) async fn on_thread<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
+where
+    T: Send + 'static,
+    E: From<StepError> + Send + 'static,
+{
     let (sender, result) = oneshot::channel();
     start(Box::new(move || drop(sender.send(work())))).during("cannot start a thread")?;
     result.await.during("the thread has panicked")?

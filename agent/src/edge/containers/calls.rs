@@ -1,6 +1,7 @@
 //! Converts and validates the calls on containers.
 
 use containerizer::{ContainerKind, ContainerRequest};
+use protocol::validate::Invalid;
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::{LaunchContainer, Type, attach_container_input};
 use protocol::wire::{convert, v1};
@@ -32,18 +33,21 @@ impl ContainerCall {
     /// 400 with the reason.
     pub(in crate::edge) fn take(call: &mut Call) -> Result<Option<Self>, ErrorResponse> {
         let kind = call.r#type();
-        let invalid = |reason: String| {
+        let invalid = |Invalid(reason)| {
             ErrorResponse::bad_request(format_args!("Failed to validate agent::Call: {reason}"))
         };
         let Some((id, verb)) = parts(kind, call).transpose().map_err(invalid)? else { return Ok(None) };
         validate::api_container_id(&id).map_err(|error| {
-            invalid(format!("'{}.container_id' is invalid: {error}", kind.as_str_name().to_lowercase()))
+            invalid(Invalid(format!(
+                "'{}.container_id' is invalid: {error}",
+                kind.as_str_name().to_lowercase()
+            )))
         })?;
         Ok(Some(Self { kind, id: id.into(), verb }))
     }
 }
 
-fn parts(kind: Type, call: &mut Call) -> Option<Result<(v1::ContainerId, Verb), String>> {
+fn parts(kind: Type, call: &mut Call) -> Option<Result<(v1::ContainerId, Verb), Invalid>> {
     let nested = |container_id, command, container| {
         launch(kind, LaunchContainer { container_id, command, container, ..Default::default() })
     };
@@ -85,21 +89,22 @@ fn parts(kind: Type, call: &mut Call) -> Option<Result<(v1::ContainerId, Verb), 
     }
 }
 
-fn launch(call_type: Type, call: LaunchContainer) -> Result<(v1::ContainerId, Verb), String> {
+fn launch(call_type: Type, call: LaunchContainer) -> Result<(v1::ContainerId, Verb), Invalid> {
     let LaunchContainer { container_id, command, resources, container: info, limits } = call;
     let is_nested = container_id.parent.is_some();
-    info.iter().try_for_each(|info| validate::api_container(info, is_nested)).map_err(|error| error.0)?;
+    info.iter().try_for_each(|info| validate::api_container(info, is_nested))?;
     let linux = info.as_ref().and_then(|info| info.linux_info.as_ref());
     let kind = match call_type {
         Type::LaunchContainer if !is_nested => ContainerKind::Standalone,
-        _ if !is_nested => return Err("Expecting 'container_id.parent' to be present".into()),
+        _ if !is_nested => return Err(Invalid("Expecting 'container_id.parent' to be present".into())),
         Type::LaunchNestedContainerSession => ContainerKind::Session,
         _ if linux.is_none_or(v1::LinuxInfo::share_cgroups) => ContainerKind::Nested,
         _ => ContainerKind::Limited,
     };
-    let command = command.map_or(Ok(CommandInfo::argv("", [""; 0])), convert::command)?;
-    let resources = convert::resources(&resources).map_err(|error| format!("Invalid resources: {error}"))?;
-    let limits = ResourceLimits::from_wire(&limits, &resources)?;
+    let command = command.map_or(Ok(CommandInfo::argv("", [""; 0])), convert::command).map_err(Invalid)?;
+    let resources =
+        convert::resources(&resources).map_err(|error| Invalid(format!("Invalid resources: {error}")))?;
+    let limits = ResourceLimits::from_wire(&limits, &resources).map_err(Invalid)?;
     let request = ContainerRequest {
         id: container_id.clone().into(),
         kind,
@@ -113,12 +118,12 @@ fn launch(call_type: Type, call: LaunchContainer) -> Result<(v1::ContainerId, Ve
     Ok((container_id, Verb::Launch(request)))
 }
 
-fn check(request: &ContainerRequest) -> Result<(), String> {
+fn check(request: &ContainerRequest) -> Result<(), Invalid> {
     let ContainerRequest { kind, command, resources, limits, .. } = request;
     let info = request.info.clone().unwrap_or_default();
     let has_image = info.mesos.as_ref().is_some_and(|mesos| mesos.image.is_some());
     let checked = if has_image { validate::command_in_image(command) } else { validate::command(command) };
-    checked.and_then(|()| validate::resources(resources)).map_err(|error| error.0)?;
+    checked.and_then(|()| validate::resources(resources))?;
     let is_plain = !has_image
         && info.volumes.is_empty()
         && info.rlimit_info.is_none()
@@ -146,5 +151,5 @@ fn check(request: &ContainerRequest) -> Result<(), String> {
         }
         _ => return Ok(()),
     };
-    Err(problem.to_owned())
+    Err(Invalid(problem.to_owned()))
 }

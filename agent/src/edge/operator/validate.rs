@@ -1,6 +1,7 @@
 //! Validation of calls, with the messages of Mesos.
 
 use libactor::http::StatusCode;
+use protocol::validate::Invalid;
 use protocol::wire::negotiate::BodyFormat;
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::Type;
@@ -11,13 +12,13 @@ use super::super::error_response::ErrorResponse;
 ///
 /// # Errors
 /// The name of the missing field.
-pub(super) fn call(call: &Call) -> Result<Type, String> {
+pub(super) fn call(call: &Call) -> Result<Type, Invalid> {
     let kind = call.r#type.and_then(|number| Type::try_from(number).ok());
-    let kind = kind.ok_or("Expecting 'type' to be present")?;
+    let kind = kind.ok_or_else(|| Invalid("Expecting 'type' to be present".to_owned()))?;
     if let Some((name, present)) = required_field(kind, call)
         && !present
     {
-        return Err(format!("Expecting '{name}' to be present"));
+        return Err(Invalid(format!("Expecting '{name}' to be present")));
     }
     let nested = match kind {
         Type::LaunchNestedContainer => call.launch_nested_container.as_ref().map(|call| &call.container_id),
@@ -31,7 +32,7 @@ pub(super) fn call(call: &Call) -> Result<Type, String> {
     };
     match (nested, required_field(kind, call)) {
         (Some(id), Some((name, _))) if id.parent.is_none() => {
-            Err(format!("Expecting '{name}.container_id.parent' to be present"))
+            Err(Invalid(format!("Expecting '{name}.container_id.parent' to be present")))
         }
         _ => Ok(kind),
     }
@@ -111,7 +112,7 @@ mod tests {
 
     use super::*;
 
-    fn validate(json: &str) -> Result<Type, String> {
+    fn validate(json: &str) -> Result<Type, Invalid> {
         call(&wire::decode(Format::Json, json.as_bytes()).unwrap())
     }
 
@@ -127,7 +128,7 @@ mod tests {
                 "Expecting 'launch_nested_container.container_id.parent' to be present",
             ),
         ] {
-            assert_eq!(validate(json).unwrap_err(), error);
+            assert_eq!(validate(json).unwrap_err().0, error);
         }
         assert_eq!(validate(r#"{"type":"GET_HEALTH"}"#), Ok(Type::GetHealth));
         assert_eq!(validate(r#"{"type":"UNKNOWN"}"#), Ok(Type::Unknown));

@@ -10,9 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::api::ContainerCallError::{self, Conflict, NotFound};
 use super::api::ContainerRequest;
+use super::error::InheritError;
 use super::{ContainerKind, ContainerOrigin, session};
 use crate::containers::Inner;
 use crate::containers::records::ContainerRecord;
+use crate::host::context::During;
 use crate::host::terminal::TerminalSize;
 use crate::host::volumes::volume_paths;
 use crate::isolation::links;
@@ -164,9 +166,8 @@ pub(crate) fn inherit(
     inner: &Inner,
     spec: &ContainerSpec,
     launch: &mut LaunchSpec,
-) -> Result<Heritage, String> {
-    let gone = "the container or its parent has ended";
-    let origin = inner.family.find(&spec.container_id).ok_or(gone)?.origin.clone();
+) -> Result<Heritage, InheritError> {
+    let origin = inner.family.find(&spec.container_id).ok_or(InheritError::Ended)?.origin.clone();
     let (command, info) =
         (&spec.executor.command, spec.container.as_ref().map(|info| info.read()).unwrap_or_default());
     let mut secrets: Vec<String> = command.secrets.iter().map(|secret| secret.name.clone()).collect();
@@ -182,10 +183,16 @@ pub(crate) fn inherit(
         _ => inner.config.provisioner.sandbox_directory.clone(),
     };
     if let Some(parent) = spec.container_id.parent() {
-        let parent = inner.family.find(&parent).and_then(|parent| parent.record()).ok_or(gone)?;
-        let heritage = parent.heritage.as_ref().ok_or(gone)?;
+        let parent =
+            inner.family.find(&parent).and_then(|parent| parent.record()).ok_or(InheritError::Ended)?;
+        let heritage = parent.heritage.as_ref().ok_or(InheritError::Ended)?;
         if origin.kind == ContainerKind::Session {
-            root = session::plan(heritage, entry_process(inner, &parent).ok_or(gone)?, spec, launch)?;
+            root = session::plan(
+                heritage,
+                entry_process(inner, &parent).ok_or(InheritError::Ended)?,
+                spec,
+                launch,
+            )?;
             secrets.extend(heritage.secrets.iter().cloned());
         } else {
             restrict(&mut launch.plan, &heritage.plan);
@@ -232,7 +239,7 @@ fn inherit_volumes(
     launch: &mut LaunchSpec,
     inside: &Path,
     info: &ContainerInfo,
-) -> Result<(), String> {
+) -> Result<(), InheritError> {
     let is_shared = |path: &Path| {
         heritage.task_volumes.iter().all(|one| parent.sandbox.join(one) != parent.sandbox.join(path))
     };
@@ -243,8 +250,8 @@ fn inherit_volumes(
     }
     share_volumes(&mut launch.plan, inside, &parent.sandbox, volumes);
     let linked = volume_paths(&parent.resources).filter(|path| is_shared(path));
-    links::share(linked, &parent.sandbox, &launch.sandbox)
-        .map_err(|error| format!("cannot link the volumes of the parent: {error}"))
+    links::share(linked, &parent.sandbox, &launch.sandbox).during("cannot link the volumes of the parent")?;
+    Ok(())
 }
 
 /// Returns the paths at which a default executor has only the persistent volumes of its tasks.

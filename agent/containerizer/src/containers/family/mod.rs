@@ -22,6 +22,7 @@
 pub(crate) mod api;
 pub(crate) mod console;
 pub(crate) mod directories;
+pub(super) mod error;
 pub(super) mod heritage;
 pub(super) mod lifecycle;
 pub(super) mod retention;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use linux::procfs::{Environment, Stat};
 
+use super::error::InheritError;
 use super::heritage::{Heritage, PRIVATE_VARIABLES, RootKind};
 use crate::host::context::During;
 use crate::plan::{Capabilities, ContainerSpec, LaunchSpec, SeccompProfile, UserIds};
@@ -19,12 +20,11 @@ pub(super) fn plan(
     pid: i32,
     spec: &ContainerSpec,
     launch: &mut LaunchSpec,
-) -> Result<RootKind, String> {
+) -> Result<RootKind, InheritError> {
     launch.plan = parent.plan.clone();
     launch.environment = [parent.environment.clone(), secret_values(pid, &parent.secrets)].concat();
     let root = match &parent.root {
-        RootKind::Docker => imitate(pid, launch)
-            .ok_or("the Docker container has ended, or has a user namespace: use 'docker exec'")?,
+        RootKind::Docker => imitate(pid, launch).ok_or(InheritError::DockerEnded)?,
         other => other.clone(),
     };
     launch.environment.extend(spec.environment.iter().cloned());
@@ -43,23 +43,22 @@ pub(super) fn plan(
         // The image must not choose who it is on the host.
         Some(_) if is_confined_by_user && spec.user == parent.origin.user => {}
         Some(name) if is_confined_by_user && name != "root" => {
-            return Err(
-                "without a user namespace, a session in an image runs as the task's user or as root".into()
-            );
+            return Err(InheritError::SessionUser);
         }
         Some(name) => confinement.user = Some(find_user(pid, name)?),
     }
     Ok(root)
 }
 
-fn find_user(pid: i32, name: &str) -> Result<UserIds, String> {
+fn find_user(pid: i32, name: &str) -> Result<UserIds, InheritError> {
     let root = format!("/proc/{pid}/root");
     let read = |path| {
         users::read_file(Path::new(&root), &[String::new()], path)
             .during("cannot read the users of the image")
     };
     let found = users::find(name, &read("etc/passwd")?, &read("etc/group")?);
-    users::within_range(name, found).map(|(user, _)| user)
+    let (user, _) = users::within_range(name, found)?;
+    Ok(user)
 }
 
 /// Reads secret variables from a command, or from the task of an executor, because the agent stores no secrets.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::controller::ControllerCgroups;
 use super::hierarchy::Controller;
 use super::v1;
-use crate::isolation::error::IsolationError;
+use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::isolation::settings::IoLimit;
 use crate::plan::{LaunchPlan, Usage};
@@ -20,12 +20,25 @@ pub struct BlkioIsolator {
     limits: Vec<IoLimit>,
 }
 
+/// An error in `--cgroups_blkio_limits`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IoLimitError {
+    #[error("expected a device as MAJOR:MINOR")]
+    Device,
+    #[error("expected a limit as NAME=NUMBER")]
+    Limit,
+    #[error("'{value}' is not a number")]
+    Number { value: String },
+    #[error("unknown limit '{name}'; expected rbps, wbps, riops or wiops")]
+    UnknownLimit { name: String },
+}
+
 impl BlkioIsolator {
     /// Creates the isolator.
     ///
     /// # Errors
     /// This host does not support it, or lacks a device that `--cgroups_blkio_limits` names.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         context.settings.cgroups.io_limits.iter().try_for_each(|limit| check_device(limit.device))?;
         let cgroups = ControllerCgroups::new(Controller::Io, context)?;
         Ok(Arc::new(Self { cgroups, limits: context.settings.cgroups.io_limits.clone() }))
@@ -38,16 +51,16 @@ impl BlkioIsolator {
 }
 
 /// Checks that a block device exists and that the kernel can limit it. Otherwise no container would start.
-fn check_device((major, minor): (u32, u32)) -> Result<(), String> {
+fn check_device((major, minor): (u32, u32)) -> Result<(), UnsupportedError> {
     let sysfs = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
-    let invalid = |reason| {
-        Err(format!("--cgroups_blkio_limits names the block device {major}:{minor}, {reason} (see lsblk)"))
-    };
-    match (sysfs.exists(), sysfs.join("partition").exists()) {
-        (true, false) => Ok(()),
-        (true, true) => invalid("which is a partition: the kernel only limits whole disks"),
-        (false, _) => invalid("which does not exist on this host"),
+    let invalid = |reason| Err(UnsupportedError::BlockDevice { major, minor, reason });
+    if !sysfs.exists() {
+        return invalid("which does not exist on this host");
     }
+    if sysfs.join("partition").exists() {
+        return invalid("which is a partition: the kernel only limits whole disks");
+    }
+    Ok(())
 }
 
 impl Isolator for BlkioIsolator {
@@ -85,21 +98,20 @@ impl Isolator for BlkioIsolator {
 ///
 /// # Errors
 /// The syntax is wrong.
-pub fn parse_limits(text: &str) -> Result<Vec<IoLimit>, String> {
+pub fn parse_limits(text: &str) -> Result<Vec<IoLimit>, IoLimitError> {
     let parse = |part: &str| {
         let mut words = part.split_whitespace();
         let device = words.next().and_then(v1::parse_device);
-        let mut limit =
-            IoLimit { device: device.ok_or("expected a device as MAJOR:MINOR")?, ..IoLimit::default() };
+        let mut limit = IoLimit { device: device.ok_or(IoLimitError::Device)?, ..IoLimit::default() };
         for word in words {
-            let (name, value) = word.split_once('=').ok_or("expected a limit as NAME=NUMBER")?;
-            let value = Some(value.parse().map_err(|_| format!("'{value}' is not a number"))?);
+            let (name, value) = word.split_once('=').ok_or(IoLimitError::Limit)?;
+            let value = Some(value.parse().map_err(|_| IoLimitError::Number { value: value.to_string() })?);
             match name {
                 "rbps" => limit.read_bytes_per_sec = value,
                 "wbps" => limit.write_bytes_per_sec = value,
                 "riops" => limit.reads_per_sec = value,
                 "wiops" => limit.writes_per_sec = value,
-                _ => return Err(format!("unknown limit '{name}'; expected rbps, wbps, riops or wiops")),
+                _ => return Err(IoLimitError::UnknownLimit { name: name.to_string() }),
             }
         }
         Ok(limit)
@@ -113,7 +125,7 @@ mod tests {
 
     #[test]
     fn missing_device_is_reported_at_startup() {
-        let reason = check_device((4095, 7)).unwrap_err();
+        let reason = check_device((4095, 7)).unwrap_err().to_string();
         assert!(reason.contains("the block device 4095:7, which does not exist on this host"), "{reason}");
     }
 

@@ -10,8 +10,9 @@ use serde_json::Value;
 use super::driver::{self, CgroupError, Driver};
 use super::hierarchy::{Controller, Hierarchies, Version};
 use super::{v1, v2};
+use crate::host::context::During;
 use crate::host::owner::Owner;
-use crate::isolation::error::IsolationError;
+use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::IsolatorContext;
 use crate::plan::LaunchPlan;
 
@@ -38,19 +39,15 @@ pub(super) struct ControllerCgroups {
 }
 
 impl ControllerCgroups {
-    /// Finds the hierarchy of the controller and creates the parent of the containers' cgroups. Returns a
-    /// message if this host does not support that.
-    pub(super) fn new(controller: Controller, context: &IsolatorContext) -> Result<Self, String> {
+    /// Finds the hierarchy of the controller and creates the parent of the containers' cgroups.
+    pub(super) fn new(controller: Controller, context: &IsolatorContext) -> Result<Self, UnsupportedError> {
         let hierarchies = Hierarchies::find(context.process_cgroups.as_deref())
-            .map_err(|error| format!("cannot read the mounted cgroup hierarchies: {error}"))?;
+            .during("cannot read the mounted cgroup hierarchies")?;
         let Some(hierarchy) = hierarchies.hierarchy(controller) else {
             let name = controller.name(Version::V1);
-            return Err(format!(
-                "no cgroup hierarchy has the controller '{name}' (mounted: {})",
-                hierarchies.layout()
-            ));
+            return Err(UnsupportedError::NoController { name, mounted: hierarchies.layout().to_string() });
         };
-        Self::at(controller, hierarchy.version, &hierarchy.mount, context).map_err(|error| error.to_string())
+        Ok(Self::at(controller, hierarchy.version, &hierarchy.mount, context)?)
     }
 
     pub(super) fn at(

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::controller::{ControllerCgroups, LIMIT, recovered_limit};
 use super::driver::CpuSetting;
 use super::hierarchy::Controller;
-use crate::isolation::error::IsolationError;
+use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::{LaunchPlan, Usage};
 
@@ -31,14 +31,11 @@ impl CpuIsolator {
     ///
     /// # Errors
     /// This host does not support it.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = ControllerCgroups::new(Controller::Cpu, context)?;
         let cfs = context.settings.cgroups.enable_cfs;
         if cfs && !supports_quota(&cgroups) {
-            return Err(
-                "the kernel has no CFS bandwidth control (CONFIG_CFS_BANDWIDTH), which --cgroups_enable_cfs needs"
-                    .to_owned()
-            );
+            return Err(UnsupportedError::NoCpuQuota);
         }
         Ok(Arc::new(Self {
             cgroups,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::controller::ControllerCgroups;
 use super::driver::{self, CgroupError};
 use super::hierarchy::{Controller, Version};
-use crate::isolation::error::IsolationError;
+use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::LaunchPlan;
 
@@ -35,24 +35,22 @@ impl CpusetIsolator {
     ///
     /// # Errors
     /// This host does not support it, or `--cgroups_cpuset_cpus` is invalid.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = ControllerCgroups::new(Controller::Cpuset, context)?;
         if cgroups.driver.version() == Version::V1 {
-            inherit(&cgroups).map_err(|error| error.to_string())?;
+            inherit(&cgroups)?;
         }
         let files = ["cpuset.cpus.effective", "cpuset.effective_cpus", "cpuset.cpus"];
         let text = files.iter().find_map(|name| driver::read(&cgroups.base.join(name)).ok());
-        let available = text.as_deref().and_then(parse_cpus).ok_or("cannot read which CPUs are available")?;
+        let available = text.as_deref().and_then(parse_cpus).ok_or(UnsupportedError::UnknownCpus)?;
         let settings = &context.settings.cgroups;
         let all = match &settings.cpus {
             None => available.clone(),
             Some(text) => parse_cpus(text)
                 .filter(|cpus| !cpus.is_empty() && cpus.is_subset(&available))
-                .ok_or_else(|| {
-                    format!(
-                        "--cgroups_cpuset_cpus='{text}' is not a list of available CPUs, which are {}",
-                        format_cpus(&available)
-                    )
+                .ok_or_else(|| UnsupportedError::UnavailableCpus {
+                    available: format_cpus(&available),
+                    text: text.to_string(),
                 })?,
         };
         Ok(Arc::new(Self { cgroups, all, pin: settings.pin, assignments: Mutex::default() }))

@@ -12,8 +12,9 @@ use super::bpf;
 use super::controller::ControllerCgroups;
 use super::device_program::program;
 use super::hierarchy::Controller;
+use crate::host::context::{During, StepError};
 use crate::isolation::devices::DeviceControl;
-use crate::isolation::error::IsolationError;
+use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::{DeviceRule, LaunchPlan};
 
@@ -38,12 +39,23 @@ pub struct DevicesIsolator {
     allowed: Vec<DeviceRule>,
 }
 
+/// An error in `--allowed_devices`.
+#[derive(Debug, thiserror::Error)]
+pub enum DeviceFlagError {
+    #[error("'{path}' is not a device file")]
+    NotADevice { path: String },
+    #[error("the device number of '{path}' is too large")]
+    NumberTooLarge { path: String },
+    #[error(transparent)]
+    Step(#[from] StepError),
+}
+
 impl DevicesIsolator {
     /// Creates the isolator.
     ///
     /// # Errors
     /// This host does not support it.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = ControllerCgroups::new(Controller::Devices, context)?;
         let always_allowed = ALWAYS_ALLOWED.iter().map(|(major, minor)| DeviceRule {
             block: false,
@@ -60,12 +72,12 @@ impl DevicesIsolator {
 }
 
 /// Cgroup v2 needs a kernel that supports eBPF programs for devices.
-fn check_bpf(cgroups: &ControllerCgroups, allowed: &[DeviceRule]) -> Result<(), String> {
+fn check_bpf(cgroups: &ControllerCgroups, allowed: &[DeviceRule]) -> Result<(), UnsupportedError> {
     if cgroups.driver.version() == crate::isolation::cgroups::hierarchy::Version::V1 {
         return Ok(());
     }
-    let rejected = |error| format!("the kernel rejects eBPF programs for devices: {error}");
-    bpf::load(&program(allowed)).map(drop).map_err(rejected)
+    bpf::load(&program(allowed)).during("the kernel rejects eBPF programs for devices")?;
+    Ok(())
 }
 
 impl DeviceControl for DevicesIsolator {
@@ -106,17 +118,16 @@ impl Isolator for DevicesIsolator {
 ///
 /// # Errors
 /// A path does not exist, or is not a device file.
-pub fn parse_allowed(paths: &str) -> Result<Vec<DeviceRule>, String> {
+pub fn parse_allowed(paths: &str) -> Result<Vec<DeviceRule>, DeviceFlagError> {
     let parse = |path: &str| {
-        let metadata =
-            fs::metadata(path).map_err(|error| format!("cannot find the device file '{path}': {error}"))?;
+        let metadata = fs::metadata(path).during(format_args!("cannot find the device file '{path}'"))?;
         let (block, kind) = (metadata.file_type().is_block_device(), metadata.file_type());
         if !block && !kind.is_char_device() {
-            return Err(format!("'{path}' is not a device file"));
+            return Err(DeviceFlagError::NotADevice { path: path.to_string() });
         }
         let number = metadata.rdev();
         let part = |part: u64| {
-            u32::try_from(part).map_err(|_| format!("the device number of '{path}' is too large"))
+            u32::try_from(part).map_err(|_| DeviceFlagError::NumberTooLarge { path: path.to_string() })
         };
         Ok(DeviceRule { block, major: part(major(number))?, minor: Some(part(minor(number))?) })
     };
@@ -164,7 +175,7 @@ mod tests {
         let found = parse_allowed("/dev/null, /dev/full").unwrap();
         let rule = |minor| DeviceRule { block: false, major: 1, minor: Some(minor) };
         assert_eq!(found, [rule(3), rule(7)]);
-        assert!(parse_allowed("/etc/passwd").unwrap_err().contains("is not a device file"));
+        assert!(parse_allowed("/etc/passwd").unwrap_err().to_string().contains("is not a device file"));
         assert!(parse_allowed("/nowhere").is_err());
     }
 }

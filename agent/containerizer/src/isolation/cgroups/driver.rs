@@ -22,7 +22,7 @@ const REMOVE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Reason why an operation on a cgroup fails.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CgroupError {
+pub enum CgroupError {
     #[error("cannot create the cgroup {path}: {source}")]
     Create { path: PathBuf, source: io::Error },
     #[error("cannot write '{value}' to {path}: {source}")]

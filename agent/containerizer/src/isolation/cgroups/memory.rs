@@ -17,7 +17,7 @@ use super::driver::{self, CgroupError, read_number};
 use super::hierarchy::{Controller, Version};
 use super::oom::{self, OomEvents};
 use crate::host::os;
-use crate::isolation::error::IsolationError;
+use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::{LaunchPlan, Limitation, Usage};
 
@@ -54,8 +54,8 @@ impl MemoryIsolator {
     ///
     /// # Errors
     /// This host does not support it.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
-        let runtime = Handle::try_current().map_err(|error| error.to_string())?;
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
+        let runtime = Handle::try_current()?;
         let cgroups = ControllerCgroups::new(Controller::Memory, context)?;
         if context.settings.cgroups.limit_swap {
             check_swap_accounting(&cgroups)?;
@@ -63,7 +63,7 @@ impl MemoryIsolator {
         if cgroups.driver.version() == Version::V2 {
             // A cgroup's `memory.low` has no effect beyond that of its ancestors.
             for ancestor in cgroups.base.ancestors().take_while(|ancestor| *ancestor != cgroups.mount) {
-                driver::write(&ancestor.join("memory.low"), "max").map_err(|error| error.to_string())?;
+                driver::write(&ancestor.join("memory.low"), "max")?;
             }
         }
         let inner = Inner { cgroups, limitations: context.limitations.clone(), containers: Mutex::default() };
@@ -120,15 +120,11 @@ fn oom_score_adjustment(requested: u64) -> i32 {
 }
 
 /// Checks that the kernel counts the swap of each cgroup.
-fn check_swap_accounting(cgroups: &ControllerCgroups) -> Result<(), String> {
+fn check_swap_accounting(cgroups: &ControllerCgroups) -> Result<(), UnsupportedError> {
     let file = cgroups.driver.swap_file();
     match cgroups.base.join(file).exists() {
         true => Ok(()),
-        false => Err(format!(
-            "the kernel does not count the swap of cgroups ({file} is missing in {}), which --cgroups_limit_swap \
-              needs: boot with swapaccount=1, or use a kernel with CONFIG_MEMCG_SWAP",
-            cgroups.base.display()
-        )),
+        false => Err(UnsupportedError::NoSwapAccounting { file, cgroup: cgroups.base.clone() }),
     }
 }
 
@@ -283,12 +279,12 @@ mod tests {
             let (context, _limitations) = isolator_context(temp.path(), IsolationSettings::default());
             // `Devices`, because cgroup v2 has no controller for it that would have to be enabled.
             let cgroups = ControllerCgroups::at(Controller::Devices, version, temp.path(), &context).unwrap();
-            let reason = check_swap_accounting(&cgroups).unwrap_err();
+            let reason = check_swap_accounting(&cgroups).unwrap_err().to_string();
             for part in [file, "--cgroups_limit_swap needs", "boot with swapaccount=1"] {
                 assert!(reason.contains(part), "{reason}");
             }
             fs::write(cgroups.base.join(file), "").unwrap();
-            assert_eq!(check_swap_accounting(&cgroups), Ok(()));
+            check_swap_accounting(&cgroups).unwrap();
             fs::remove_file(cgroups.base.join(file)).unwrap();
         }
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::controller::ControllerCgroups;
 use super::hierarchy::Controller;
-use crate::isolation::error::IsolationError;
+use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::{LaunchPlan, Usage};
 
@@ -23,7 +23,7 @@ impl PidsIsolator {
     ///
     /// # Errors
     /// This host does not support it.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let cgroups = ControllerCgroups::new(Controller::Pids, context)?;
         Ok(Arc::new(Self { cgroups, limit: context.settings.cgroups.pids_limit }))
     }

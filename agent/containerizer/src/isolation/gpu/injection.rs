@@ -13,8 +13,9 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::device::Device;
 use super::device_files;
 use super::settings::GpuSettings;
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::host::files;
+use crate::isolation::error::IsolationError;
 use crate::plan::{DEFAULT_PATH, LaunchPlan, Mount};
 
 const LIBRARIES: &str = "/usr/local/nvidia/lib64";
@@ -47,9 +48,9 @@ pub(super) fn inject(
     devices: &[Device],
     environment: &[(String, String)],
     plan: &mut LaunchPlan,
-) -> Result<(), String> {
+) -> Result<(), IsolationError> {
     let host = settings.dev.parent().unwrap_or(Path::new("/"));
-    plan.devices.extend(device_files::named(settings, devices).map_err(|error| error.0)?);
+    plan.devices.extend(device_files::named(settings, devices)?);
     // Sources by their targets.
     let mut mounts = BTreeMap::<PathBuf, PathBuf>::new();
     if let Some(specification) = find_specification(host)? {
@@ -95,7 +96,7 @@ pub(super) fn inject(
         }
     }
     if mounts.is_empty() {
-        return Err("cannot find the libraries of the GPU driver; describe them with 'nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml'".into());
+        return Err(IsolationError("cannot find the libraries of the GPU driver; describe them with 'nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml'".into()));
     }
     let read_only = |(target, source)| Mount {
         source: Some(source),
@@ -120,7 +121,7 @@ fn list(value: &Yaml) -> impl Iterator<Item = &Yaml> {
 }
 
 /// Returns the specification of NVIDIA's GPUs. The parser for YAML reads JSON too.
-fn find_specification(host: &Path) -> Result<Option<Yaml>, String> {
+fn find_specification(host: &Path) -> Result<Option<Yaml>, StepError> {
     for directory in CDI_DIRECTORIES.map(|directory| host.join(directory)) {
         let names = files::names(&directory).during("cannot list the CDI specifications")?;
         for path in names

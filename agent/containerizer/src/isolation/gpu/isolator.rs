@@ -15,8 +15,9 @@ use super::device::Device;
 use super::pool::{Pool, PoolError};
 use super::settings::GpuSettings;
 use super::{device_files, injection, monitor};
+use crate::host::context::During;
 use crate::isolation::devices::DeviceAccess;
-use crate::isolation::error::IsolationError;
+use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::plan::{LaunchPlan, Limitation, Usage};
 
@@ -47,10 +48,10 @@ pub(super) struct Inner {
 }
 
 /// Creates the isolator, or returns why this host does not support it.
-pub(in super::super) fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
+pub(in super::super) fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
     let settings = context.settings.gpu.clone();
     if !settings.has_gpus() {
-        return Err(format!("no GPUs: {}", settings.none_reason));
+        return Err(UnsupportedError::NoGpus { reason: settings.none_reason });
     }
     if !context.devices.is_enforced() {
         tracing::warn!(
@@ -71,7 +72,7 @@ pub(in super::super) fn create(context: &IsolatorContext) -> Result<Arc<dyn Isol
         total_resources: context.total_resources.clone(),
         settings,
     });
-    let stop = monitor::start(&inner).map_err(|error| format!("cannot monitor the GPUs: {error}"))?;
+    let stop = monitor::start(&inner).during("cannot monitor the GPUs")?;
     Ok(Arc::new(GpuIsolator { inner, _stop: stop }))
 }
 
@@ -172,7 +173,7 @@ impl Isolator for GpuIsolator {
             Some(devices.clone())
         };
         if let Some(selected) = selected.as_ref().filter(|_| container.has_image()) {
-            injection::inject(&self.inner.settings, selected, environment, plan).map_err(IsolationError)?;
+            injection::inject(&self.inner.settings, selected, environment, plan)?;
         }
         let uuids: Vec<&str> = selected.iter().flatten().map(|device| device.uuid.as_str()).collect();
         let visible = if uuids.is_empty() { "void".to_owned() } else { uuids.join(",") };

@@ -20,7 +20,7 @@ use protocol::{ContainerId, Ranges, Reason, Resource, Resources};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use super::error::IsolationError;
+use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use super::process_name::process_name;
 use crate::host::process_tree::session;
@@ -70,12 +70,8 @@ impl PortsIsolator {
     ///
     /// # Errors
     /// Listening sockets cannot be listed, or the thread cannot be started.
-    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, String> {
-        sockets::listening(Table::Tcp4).map_err(|error| {
-            format!(
-                "cannot list listening sockets by netlink (sock_diag) or /proc/net/tcp: {error}; mount /proc"
-            )
-        })?;
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
+        sockets::listening(Table::Tcp4).map_err(|error| UnsupportedError::NoSocketListing { error })?;
         let settings = context.settings.ports.clone();
         let interval = settings.interval;
         let process_cgroups = context.process_cgroups.clone();

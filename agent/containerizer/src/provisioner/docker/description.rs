@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::daemon::{AGENT_LABEL, CONTAINER_LABEL, DockerDaemon, container_name};
+use super::error::DockerError;
 use super::native;
 use super::parameters::{self, apply, push};
 use crate::host::account::Account;
@@ -58,7 +59,7 @@ pub(crate) fn limits(resources: &Resources, limits: ResourceLimits, settings: &C
 }
 
 /// Rejects features through which an ordinary user would act with the rights of the daemon.
-pub(crate) fn check_ordinary_user(info: &ContainerInfo) -> Result<(), String> {
+pub(crate) fn check_ordinary_user(info: &ContainerInfo) -> Result<(), DockerError> {
     let docker = info.docker.clone().unwrap_or_default();
     // The daemon resolves paths later than the agent could check them.
     let is_safe = |source: &protocol::wire::v1::volume::Source| {
@@ -73,7 +74,7 @@ pub(crate) fn check_ordinary_user(info: &ContainerInfo) -> Result<(), String> {
         }
         None => return Ok(()),
     };
-    Err(format!("only tasks of the user root can have a Docker container with {feature}"))
+    Err(DockerError::NeedsRoot { feature })
 }
 
 impl DockerContainer {
@@ -138,25 +139,25 @@ impl DockerContainer {
         info: &ContainerInfo,
         plan: &LaunchPlan,
         dns: &DnsDefaults,
-    ) -> Result<String, String> {
+    ) -> Result<String, DockerError> {
         self.add_mounts(plan)?;
         self.add_privileges(info, plan)?;
         let network = native::network(info);
         // Docker takes `container:NAME` for the network of another container.
         if !files::is_plain_name(network.name()) {
-            return Err(format!("'{}' is not the name of a Docker network", network.name()));
+            return Err(DockerError::NetworkName { name: network.name().to_owned() });
         }
         self.body["HostConfig"]["NetworkMode"] = network.name().into();
         for parameter in info.docker.iter().flat_map(|docker| &docker.parameters) {
             if parameter.key == "label"
                 && [AGENT_LABEL, CONTAINER_LABEL].iter().any(|own| parameter.value.starts_with(own))
             {
-                return Err(format!("the labels {AGENT_LABEL} and {CONTAINER_LABEL} are reserved"));
+                return Err(DockerError::ReservedLabel);
             }
             apply(&mut self.body, &parameter.key, &parameter.value)?;
         }
         self.add_network(&network, dns);
-        serde_json::to_string(&self).during("cannot describe the Docker container")
+        Ok(serde_json::to_string(&self).during("cannot describe the Docker container")?)
     }
 
     fn add_network(&mut self, network: &NetworkInfo, dns: &DnsDefaults) {
@@ -184,15 +185,13 @@ impl DockerContainer {
         }
     }
 
-    fn add_mounts(&mut self, plan: &LaunchPlan) -> Result<(), String> {
+    fn add_mounts(&mut self, plan: &LaunchPlan) -> Result<(), DockerError> {
         if !plan.overlays.is_empty() || plan.mounts.iter().any(|mount| mount.content.is_some()) {
-            return Err(
-                "Docker cannot mount secrets or images as volumes; use a container of type MESOS".into()
-            );
+            return Err(DockerError::SecretOrImageVolume);
         }
         // Docker would follow the links that a task has put there.
         if plan.mounts.iter().any(|mount| mount.subpath.is_some()) {
-            return Err("Docker cannot mount a part of another volume; mount all of it, or use a container of type MESOS".into());
+            return Err(DockerError::PartOfVolume);
         }
         let host = &mut self.body["HostConfig"];
         for mount in &plan.mounts {
@@ -219,7 +218,7 @@ impl DockerContainer {
         present.try_for_each(|device| apply(&mut self.body, "device", &device.path.to_string_lossy()))
     }
 
-    fn add_privileges(&mut self, info: &ContainerInfo, plan: &LaunchPlan) -> Result<(), String> {
+    fn add_privileges(&mut self, info: &ContainerInfo, plan: &LaunchPlan) -> Result<(), DockerError> {
         let linux = info.linux_info.clone().unwrap_or_default();
         let switches = [
             (linux.share_pid_namespace(), "pid", "host"),

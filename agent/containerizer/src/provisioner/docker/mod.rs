@@ -6,6 +6,7 @@
 
 pub(super) mod daemon;
 pub(super) mod description;
+pub(super) mod error;
 pub(super) mod native;
 mod parameters;
 mod proxy;

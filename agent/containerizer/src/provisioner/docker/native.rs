@@ -6,6 +6,7 @@ use protocol::wire::v1::container_info::{MesosInfo, Type};
 use protocol::wire::v1::network_info::PortMapping;
 use protocol::wire::v1::{ContainerInfo, Image, NetworkInfo};
 
+use super::error::DockerError;
 use super::parameters;
 use crate::plan::ContainerSpec;
 
@@ -35,8 +36,8 @@ pub(crate) fn network(info: &ContainerInfo) -> NetworkInfo {
 }
 
 /// Turns a container into one of type MESOS. Parameters may add to the environment in `spec`.
-pub(crate) fn translate(info: &mut ContainerInfo, spec: &mut ContainerSpec) -> Result<(), String> {
-    let needs_docker = |feature: &str| format!("{feature} needs 'docker' in the agent's --containerizers");
+pub(crate) fn translate(info: &mut ContainerInfo, spec: &mut ContainerSpec) -> Result<(), DockerError> {
+    let needs_docker = |feature: &str| DockerError::NeedsDaemon { feature: feature.to_string() };
     info.network_infos = vec![network(info)];
     let docker = info.docker.take().unwrap_or_default();
     if docker.privileged() || docker.volume_driver.is_some() {
@@ -46,7 +47,7 @@ pub(crate) fn translate(info: &mut ContainerInfo, spec: &mut ContainerSpec) -> R
     let mut mesos = MesosInfo { image: Some(image), ..Default::default() };
     for parameter in docker.parameters {
         let (key, value) = (parameter.key.as_str(), parameter.value);
-        let invalid = || format!("the Docker parameter '{key}' has an invalid value");
+        let invalid = || DockerError::InvalidParameter { key: key.to_string() };
         match key {
             // Labels only describe a container to clients of Docker, and every container has an init process.
             "label" | "init" => {}

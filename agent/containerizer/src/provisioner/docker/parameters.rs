@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 
+use super::error::DockerError;
+
 /// Format of the value of an option.
 #[derive(Clone, Copy)]
 enum Syntax {
@@ -82,16 +84,13 @@ pub(super) fn number(text: &str) -> Option<i64> {
 }
 
 /// Applies an option to the body of a request that creates a container.
-pub(super) fn apply(body: &mut Value, key: &str, value: &str) -> Result<(), String> {
+pub(super) fn apply(body: &mut Value, key: &str, value: &str) -> Result<(), DockerError> {
     let Some((_, path, syntax)) = OPTIONS.iter().find(|(name, ..)| *name == key) else {
         let names: Vec<&str> = OPTIONS.iter().map(|(name, ..)| *name).collect();
-        return Err(format!(
-            "the Docker parameter '{key}' is not supported; supported are: {}",
-            names.join(", ")
-        ));
+        return Err(DockerError::UnknownParameter { supported: names.join(", "), key: key.to_string() });
     };
     let field = path.split('.').fold(body, |object, name| &mut object[name]);
-    set(field, *syntax, value).ok_or_else(|| format!("the Docker parameter '{key}' has an invalid value"))
+    set(field, *syntax, value).ok_or_else(|| DockerError::InvalidParameter { key: key.to_string() })
 }
 
 fn set(field: &mut Value, syntax: Syntax, value: &str) -> Option<()> {

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::daemon::{PROCESS_FILE, boot_id, first_process};
 use super::description::DockerContainer;
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::host::http::{Reply, SocketClient};
 use crate::host::process_tree::identity;
 use crate::host::syscalls;
@@ -52,9 +52,14 @@ pub fn proxy_main() -> ExitCode {
     ExitCode::from(run().unwrap_or_else(|error| {
         // The exit status tells the failure even if the sandbox is full.
         let _ = writeln!(io::stderr(), "{error}");
-        report(&ProxyReport::Failed(error));
+        report(&ProxyReport::Failed(error.to_string()));
         DOCKER_FAILED
     }))
+}
+
+#[allow(clippy::disallowed_methods, reason = "a daemon that restarts does not announce its return")]
+fn pause() {
+    std::thread::sleep(RETRY_INTERVAL);
 }
 
 fn report(report: &ProxyReport) {
@@ -120,7 +125,7 @@ impl DockerContainer {
         Ok(exit_code(&self.daemon.client.get(&format!("/exec/{id}/json"))?["ExitCode"]))
     }
 
-    fn run(&self, request: ProxyRequest) -> Result<u8, String> {
+    fn run(&self, request: ProxyRequest) -> Result<u8, StepError> {
         let client = &self.daemon.client;
         let forwarded = SigSet::from_iter(FORWARDED);
         let signals = forwarded
@@ -173,7 +178,7 @@ impl DockerContainer {
             // Every end of the stream has the same remedy.
             let _ = stream.and_then(copy_output);
             if first_process(&self.directory).is_some() {
-                std::thread::park_timeout(RETRY_INTERVAL);
+                pause();
             }
             if first_process(&self.directory).is_none() {
                 return;
@@ -230,9 +235,7 @@ impl DockerContainer {
         let deadline = clock.now() + client.timeout;
         loop {
             match request(client) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound && clock.now() < deadline => {
-                    std::thread::park_timeout(RETRY_INTERVAL)
-                }
+                Err(error) if error.kind() != io::ErrorKind::NotFound && clock.now() < deadline => pause(),
                 reply => return reply,
             }
         }

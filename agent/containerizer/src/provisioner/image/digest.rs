@@ -15,15 +15,16 @@ const SHORT_DIGITS: usize = 24;
 #[serde(try_from = "String")]
 pub struct Digest(String);
 
-impl TryFrom<String> for Digest {
-    type Error = String;
+/// A text is not a digest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a digest must be 'sha256:' and 64 hexadecimal digits")]
+pub struct InvalidDigest;
 
-    fn try_from(text: String) -> Result<Self, String> {
-        if protocol::container::is_digest(&text) {
-            Ok(Self(text))
-        } else {
-            Err("a digest must be 'sha256:' and 64 hexadecimal digits".to_owned())
-        }
+impl TryFrom<String> for Digest {
+    type Error = InvalidDigest;
+
+    fn try_from(text: String) -> Result<Self, InvalidDigest> {
+        if protocol::container::is_digest(&text) { Ok(Self(text)) } else { Err(InvalidDigest) }
     }
 }
 

@@ -35,6 +35,23 @@ enum RegistryLogin {
     Helper(String),
 }
 
+/// An error in Docker's `config.json`. The message contains no password.
+#[derive(Debug, thiserror::Error)]
+pub enum LoginsError {
+    #[error("'credHelpers' must be an object with the name of a helper for each registry")]
+    Helpers,
+    #[error("'{url}' needs 'auth', or 'username' and 'password'; only agents can have credential helpers")]
+    HelperOfTask { url: String },
+    #[error("'{url}' needs 'auth', or 'username' and 'password'")]
+    NoPassword { url: String },
+    #[error("expected the JSON of Docker's config.json")]
+    Syntax,
+    #[error("{name} is not the name of a credential helper")]
+    HelperName { name: String },
+    #[error("cannot find {program} in PATH; install it, or remove its entry")]
+    MissingHelper { program: String },
+}
+
 impl fmt::Debug for Logins {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
@@ -46,17 +63,17 @@ impl Logins {
     ///
     /// # Errors
     /// The document is invalid, or names a credential helper that is not in `PATH`. The message contains no password.
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
+    pub fn parse(bytes: &[u8]) -> Result<Self, LoginsError> {
         Self::parse_with_path(bytes, &env::var("PATH").unwrap_or_default())
     }
 
-    fn parse_with_path(bytes: &[u8], path: &str) -> Result<Self, String> {
+    fn parse_with_path(bytes: &[u8], path: &str) -> Result<Self, LoginsError> {
         let mut document: Value = serde_json::from_slice(bytes).unwrap_or_default();
         let mut take = |key: &str| document.as_object_mut()?.remove(key).filter(|value| value != "");
         let (store, helpers) = (take("credsStore"), take("credHelpers").unwrap_or_default());
         let mut logins = BTreeMap::new();
         if !helpers.is_null() && !helpers.is_object() {
-            return Err("'credHelpers' must be an object with the name of a helper for each registry".into());
+            return Err(LoginsError::Helpers);
         }
         for (url, name) in helpers.as_object().into_iter().flatten() {
             logins.insert(host(url).to_owned(), find_helper(name, path)?);
@@ -71,20 +88,18 @@ impl Logins {
             vacant.insert(match (password(entry), &store) {
                 (Some(login), _) => login,
                 (None, Some(name)) => find_helper(name, path)?,
-                (None, None) => return Err(format!("'{url}' needs 'auth', or 'username' and 'password'")),
+                (None, None) => return Err(LoginsError::NoPassword { url: url.to_string() }),
             });
         }
         Ok(Self(logins))
     }
 
     /// Adds the logins of a task, which take precedence. A task cannot name helpers, because they run as the agent.
-    pub(crate) fn with(&self, of_task: Option<&[u8]>) -> Result<Self, String> {
+    pub(crate) fn with(&self, of_task: Option<&[u8]>) -> Result<Self, LoginsError> {
         let mut all = self.clone();
         let Some(bytes) = of_task else { return Ok(all) };
         for (url, entry) in entries(&serde_json::from_slice(bytes).unwrap_or_default())? {
-            let login = password(entry).ok_or_else(|| {
-                format!("'{url}' needs 'auth', or 'username' and 'password'; only agents can have credential helpers")
-            })?;
+            let login = password(entry).ok_or_else(|| LoginsError::HelperOfTask { url: url.to_string() })?;
             all.0.insert(host(url).to_owned(), login);
         }
         Ok(all)
@@ -114,8 +129,8 @@ impl Logins {
     }
 }
 
-fn entries(document: &Value) -> Result<&serde_json::Map<String, Value>, &'static str> {
-    document.get("auths").unwrap_or(document).as_object().ok_or("expected the JSON of Docker's config.json")
+fn entries(document: &Value) -> Result<&serde_json::Map<String, Value>, LoginsError> {
+    document.get("auths").unwrap_or(document).as_object().ok_or(LoginsError::Syntax)
 }
 
 fn password(entry: &Value) -> Option<RegistryLogin> {
@@ -130,19 +145,15 @@ fn password(entry: &Value) -> Option<RegistryLogin> {
 }
 
 /// Searches the directories of `path` for the helper with this name.
-fn find_helper(name: &Value, path: &str) -> Result<RegistryLogin, String> {
+fn find_helper(name: &Value, path: &str) -> Result<RegistryLogin, LoginsError> {
     let plain = name.as_str().filter(|name| files::is_plain_name(name));
-    let program = format!(
-        "docker-credential-{}",
-        plain.ok_or(format!("{name} is not the name of a credential helper"))?
-    );
+    let program =
+        format!("docker-credential-{}", plain.ok_or(LoginsError::HelperName { name: name.to_string() })?);
     let found = path
         .split(':')
         .map(|directory| format!("{directory}/{program}"))
         .find(|path| Plugin::find(path).is_ok());
-    found
-        .map(RegistryLogin::Helper)
-        .ok_or(format!("cannot find {program} in PATH; install it, or remove its entry"))
+    found.map(RegistryLogin::Helper).ok_or(LoginsError::MissingHelper { program: program.to_string() })
 }
 
 /// Requests a login from a helper. Source: the protocol of Docker's credential helpers.
@@ -228,13 +239,16 @@ mod tests {
         let logins = parse(r#"{"auths": {"azure": {}}, "credsStore": "test"}"#).unwrap();
         assert_eq!(basic(&logins, "docker.io"), None, "a store is not asked about other registries");
 
-        assert!(logins.with(Some(with_store.as_bytes())).unwrap_err().contains("only agents"));
+        assert!(logins.with(Some(with_store.as_bytes())).unwrap_err().to_string().contains("only agents"));
         assert!(
             parse(r#"{"credHelpers": {"a": "other"}}"#)
                 .unwrap_err()
+                .to_string()
                 .contains("cannot find docker-credential-other")
         );
-        assert!(parse(r#"{"credHelpers": {"a": "../sh"}}"#).unwrap_err().contains("not the name"));
-        assert!(parse(r#"{"credHelpers": "test"}"#).unwrap_err().contains("must be an object"));
+        assert!(
+            parse(r#"{"credHelpers": {"a": "../sh"}}"#).unwrap_err().to_string().contains("not the name")
+        );
+        assert!(parse(r#"{"credHelpers": "test"}"#).unwrap_err().to_string().contains("must be an object"));
     }
 }

@@ -16,10 +16,11 @@ use super::digest::Digest;
 use super::layer;
 use super::login::{self, Logins};
 use super::manifest::{self, Descriptor};
-use super::reference::{DOCKER_HUB, ImageName, is_url};
+use super::reference::{DOCKER_HUB, ImageName, ImageNameError, is_url};
 use super::registry::{Repository, Resolution, is_loopback};
 use super::room::RoomMaker;
 use super::store::{EMPTY_LAYER, ImageLease, ImageStore, StoredImage};
+use crate::host::context::StepError;
 use crate::host::files;
 use crate::host::http::WebClient;
 use crate::host::os::DiskSpace;
@@ -44,6 +45,22 @@ pub(crate) struct PullProgress {
     /// The digest to which the registry has resolved the name.
     digest: Mutex<Option<Digest>>,
     pub(super) cancelled: AtomicBool,
+}
+
+/// Reason why an image cannot be pulled.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PullError {
+    #[error("it has no name")]
+    Unnamed,
+    /// Lists the failure of each source.
+    #[error("{}", .0.join("; "))]
+    Sources(Vec<String>),
+    #[error(transparent)]
+    Name(#[from] ImageNameError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Step(#[from] StepError),
 }
 
 impl PullProgress {
@@ -117,9 +134,9 @@ pub(super) struct Puller<'a> {
 
 impl Puller<'_> {
     /// Tries the sources of the image in order. May block for a long time.
-    pub(super) fn pull(&self) -> Result<ImageLease, String> {
+    pub(super) fn pull(&self) -> Result<ImageLease, PullError> {
         if is_url(self.name) {
-            return self.pull_url().map_err(|error| error.to_string());
+            return Ok(self.pull_url()?);
         }
         let image = ImageName::parse(self.name)?;
         let sources = if image.registry.is_some() {
@@ -147,7 +164,7 @@ impl Puller<'_> {
                 Err(error) => errors.push(describe_failure(source, &error)),
             }
         }
-        Err(errors.join("; "))
+        Err(PullError::Sources(errors))
     }
 
     /// Copies into a file, makes room on the disk as needed, and reports the size of each part. Returns the number of bytes.

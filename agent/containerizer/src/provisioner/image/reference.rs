@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::digest::Digest;
+use super::digest::{Digest, InvalidDigest};
 
 /// Names of the default registry. Source: Docker.
 pub(crate) const DOCKER_HUB: [&str; 3] = ["docker.io", "index.docker.io", "registry-1.docker.io"];
@@ -19,8 +19,19 @@ pub(crate) struct ImageName {
     pub(super) digest: Option<Digest>,
 }
 
+/// Reason why a text is not the name of an image.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ImageNameError {
+    #[error(
+        "its name is invalid; expected [REGISTRY/]REPOSITORY[:TAG][@DIGEST], with the repository in lower case"
+    )]
+    Syntax,
+    #[error(transparent)]
+    Digest(#[from] InvalidDigest),
+}
+
 impl ImageName {
-    pub(crate) fn parse(name: &str) -> Result<Self, String> {
+    pub(crate) fn parse(name: &str) -> Result<Self, ImageNameError> {
         let (rest, digest) = match name.split_once('@') {
             Some((rest, digest)) => (rest, Some(Digest::try_from(digest.to_owned())?)),
             None => (name, None),
@@ -40,7 +51,7 @@ impl ImageName {
             || !repository.split('/').chain([tag]).all(|part| is_word(part, b"._-"))
             || registry.is_some_and(|host| !is_word(host, b".-:[]"))
         {
-            return Err("its name is invalid; expected [REGISTRY/]REPOSITORY[:TAG][@DIGEST], with the repository in lower case".into());
+            return Err(ImageNameError::Syntax);
         }
         let registry = registry.filter(|host| !DOCKER_HUB.contains(host)).map(str::to_owned);
         let official =
@@ -80,7 +91,7 @@ pub(super) fn is_url(name: &str) -> bool {
 }
 
 /// Returns the same text for all spellings of a name.
-pub(super) fn normalize(name: &str) -> Result<String, String> {
+pub(super) fn normalize(name: &str) -> Result<String, ImageNameError> {
     if is_url(name) { Ok(name.to_owned()) } else { Ok(ImageName::parse(name)?.to_string()) }
 }
 

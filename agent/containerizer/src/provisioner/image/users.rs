@@ -10,6 +10,15 @@ use crate::host::namespace::ID_COUNT;
 use crate::host::nofollow::{self, Create};
 use crate::plan::UserIds;
 
+/// Reason why a container cannot run as a user of its image.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImageUserError {
+    #[error("the image has no user '{name:.100}'")]
+    Unknown { name: String },
+    #[error("the IDs of the user '{name:.100}' must be below {ID_COUNT}")]
+    OutOfRange { name: String },
+}
+
 /// Reads a regular file from the highest layer that has the path. Returns nothing if the image has no such file.
 pub(crate) fn read_file(store: &Path, layers: &[String], path: &str) -> io::Result<String> {
     let store = nofollow::open_directory(store)?;
@@ -61,12 +70,12 @@ fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
 pub(crate) fn within_range(
     name: &str,
     found: Option<(UserIds, Option<String>)>,
-) -> Result<(UserIds, Option<String>), String> {
-    let (mut user, home) = found.ok_or_else(|| format!("the image has no user '{name:.100}'"))?;
+) -> Result<(UserIds, Option<String>), ImageUserError> {
+    let (mut user, home) = found.ok_or_else(|| ImageUserError::Unknown { name: name.to_string() })?;
     user.groups.retain(|group| *group < ID_COUNT);
     match user.uid.max(user.gid) < ID_COUNT {
         true => Ok((user, home)),
-        false => Err(format!("the IDs of the user '{name:.100}' must be below {ID_COUNT}")),
+        false => Err(ImageUserError::OutOfRange { name: name.to_string() }),
     }
 }
 

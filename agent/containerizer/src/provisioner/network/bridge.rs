@@ -10,6 +10,7 @@ use std::net::Ipv4Addr;
 use protocol::ContainerId;
 use protocol::wire::v1::NetworkInfo;
 
+use super::error::NetworkError;
 use super::nftables::{Chain, Term, replace_table};
 use super::request::protocol_name;
 use super::settings::NetworkSettings;
@@ -73,7 +74,7 @@ pub(super) fn add(
     namespace: &File,
     interface: &str,
     request: &NetworkInfo,
-) -> Result<Ipv4Addr, String> {
+) -> Result<Ipv4Addr, NetworkError> {
     let subnet = settings.bridge_subnet;
     let bridge = prepare(subnet).during("cannot create the bridge")?;
     let mtu = settings.bridge_mtu.map_or_else(host_mtu, Ok).during("cannot read the MTU of the host")?;
@@ -82,9 +83,11 @@ pub(super) fn add(
         subnet.candidates().filter(|address| wanted.iter().all(|wanted| wanted.parse() == Ok(*address)));
     let address = loop {
         let which = if wanted.is_empty() { "no address is" } else { "the requested address is not" };
-        let address = candidates
-            .next()
-            .ok_or_else(|| format!("{which} free in {}/{}", subnet.address, subnet.prefix))?;
+        let address = candidates.next().ok_or_else(|| NetworkError::NoFreeAddress {
+            which,
+            network: subnet.address,
+            prefix: subnet.prefix,
+        })?;
         match links::add_pair(
             &format!("veth-m{:08x}", address.to_bits()),
             &bridge,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::settings::NetworkSettings;
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::host::http::read_document;
 use crate::host::process_tree::session;
 use crate::host::{files, syscalls};
@@ -32,6 +32,12 @@ pub(super) struct PluginChain {
     pub(super) result: Value,
 }
 
+/// The output of a plugin that has failed.
+#[derive(Deserialize)]
+struct PluginFailure {
+    msg: String,
+}
+
 /// The interface that plugins add or delete.
 pub(super) struct Interface<'a> {
     pub(super) container_id: &'a ContainerId,
@@ -42,9 +48,22 @@ pub(super) struct Interface<'a> {
     pub(super) directory: &'a Path,
 }
 
+/// Reason why the CNI plugins of a network cannot be used, or have failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CniError {
+    #[error("none of its plugins has the capability 'portMappings'; add the plugin 'portmap'")]
+    NoPortMapper,
+    #[error("the plugin '{name}' is not in --network_cni_plugins_dir")]
+    MissingPlugin { name: String },
+    #[error("{call}: {message:.500}")]
+    Failed { call: String, message: String },
+    #[error(transparent)]
+    Step(#[from] StepError),
+}
+
 impl PluginChain {
     /// Finds a network. The directory is read each time, so that networks can be added while the agent runs.
-    pub(super) fn find(settings: &NetworkSettings, request: &NetworkInfo) -> Result<Option<Self>, String> {
+    pub(super) fn find(settings: &NetworkSettings, request: &NetworkInfo) -> Result<Option<Self>, CniError> {
         let Some(directory) = &settings.config_dir else { return Ok(None) };
         for name in files::names(directory).during("cannot read --network_cni_config_dir")? {
             match files::read_json::<Value>(&directory.join(&name)) {
@@ -58,7 +77,7 @@ impl PluginChain {
         Ok(None)
     }
 
-    fn new(config: &Value, settings: &NetworkSettings, request: &NetworkInfo) -> Result<Self, String> {
+    fn new(config: &Value, settings: &NetworkSettings, request: &NetworkInfo) -> Result<Self, CniError> {
         let addresses: Vec<_> =
             request.ip_addresses.iter().filter_map(|one| one.ip_address.as_ref()).collect();
         let ports = request.port_mappings.iter().map(|one| json!({"hostPort": one.host_port, "containerPort": one.container_port, "protocol": crate::provisioner::network::request::protocol_name(one.protocol())}));
@@ -69,9 +88,7 @@ impl PluginChain {
         if !request.port_mappings.is_empty()
             && !listed.iter().any(|plugin| maps_ports(plugin) || plugin["type"] == "mesos-cni-port-mapper")
         {
-            return Err(
-                "none of its plugins has the capability 'portMappings'; add the plugin 'portmap'".into()
-            );
+            return Err(CniError::NoPortMapper);
         }
         let mut chain =
             Self { plugins: Vec::new(), directories: settings.plugin_dirs.clone(), result: Value::Null };
@@ -95,13 +112,13 @@ impl PluginChain {
         Ok(chain)
     }
 
-    fn program(&self, plugin: &Map<String, Value>) -> Result<PathBuf, String> {
+    fn program(&self, plugin: &Map<String, Value>) -> Result<PathBuf, CniError> {
         let name = plugin.get("type").and_then(Value::as_str).unwrap_or_default();
         let found = self.directories.iter().map(|directory| directory.join(name)).find(|path| path.is_file());
-        found.ok_or_else(|| format!("the plugin '{name}' is not in --network_cni_plugins_dir"))
+        found.ok_or_else(|| CniError::MissingPlugin { name: name.to_string() })
     }
 
-    pub(super) fn add(&mut self, interface: &Interface<'_>) -> Result<(), String> {
+    pub(super) fn add(&mut self, interface: &Interface<'_>) -> Result<(), CniError> {
         for plugin in &self.plugins {
             self.result = self.call("ADD", plugin, interface)?;
         }
@@ -109,7 +126,7 @@ impl PluginChain {
     }
 
     /// Calls all plugins, even if one fails.
-    pub(super) fn delete(&self, interface: &Interface<'_>) -> Result<(), String> {
+    pub(super) fn delete(&self, interface: &Interface<'_>) -> Result<(), CniError> {
         let results: Vec<_> =
             self.plugins.iter().rev().map(|plugin| self.call("DEL", plugin, interface).map(drop)).collect();
         results.into_iter().collect()
@@ -127,7 +144,7 @@ impl PluginChain {
         verb: &str,
         plugin: &Map<String, Value>,
         interface: &Interface<'_>,
-    ) -> Result<Value, String> {
+    ) -> Result<Value, CniError> {
         let program = self.program(plugin)?;
         let mut input = plugin.clone();
         input.extend((!self.result.is_null()).then(|| ("prevResult".into(), self.result.clone())));
@@ -141,15 +158,16 @@ impl PluginChain {
         command.env("CNI_PATH", std::env::join_paths(&self.directories).unwrap_or_default());
         let failed = format!("{verb} of the plugin {} failed", program.display());
         let (status, output) = run(command, &input.into(), interface.directory).during(&failed)?;
-        let parsed = serde_json::from_slice::<Value>(&output);
-        match (status.success(), verb) {
-            (true, "ADD") => parsed.during(format_args!("{failed}: its result is invalid")),
-            (true, _) => Ok(Value::Null),
-            (false, _) => Err(format!(
-                "{failed}: {:.500}",
-                parsed.unwrap_or_default()["msg"].as_str().unwrap_or(&status.to_string())
-            )),
+
+        if !status.success() {
+            let reply = serde_json::from_slice::<PluginFailure>(&output);
+            let message = reply.map_or_else(|_| status.to_string(), |reply| reply.msg);
+            return Err(CniError::Failed { call: failed, message });
         }
+        if verb != "ADD" {
+            return Ok(Value::Null);
+        }
+        Ok(serde_json::from_slice(&output).during(format_args!("{failed}: its result is invalid"))?)
     }
 }
 

@@ -15,10 +15,11 @@ use serde::{Deserialize, Serialize};
 
 use super::cni::{Interface, PluginChain};
 use super::dns::{self, NetworkMode, Resolver};
+use super::error::NetworkError;
 use super::request::describe_address;
 use super::settings::NetworkSettings;
 use super::{bridge, links};
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::host::{files, namespace};
 use crate::plan::layout::NAME_FILES;
 
@@ -73,7 +74,7 @@ impl ContainerNetwork<'_> {
         settings: &NetworkSettings,
         requests: &[NetworkInfo],
         hostname: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), StepError> {
         let namespace = self.create_namespace().during("cannot create a network namespace")?;
         let mut attachments = Vec::new();
         for request in requests.iter().filter(|request| request.name() != NO_NETWORK) {
@@ -102,13 +103,13 @@ impl ContainerNetwork<'_> {
     }
 
     /// Writes the [`NAME_FILES`] of a container that has a name of its own in the network of the host.
-    pub(crate) fn rename(&self, hostname: &str) -> Result<(), String> {
+    pub(crate) fn rename(&self, hostname: &str) -> Result<(), StepError> {
         let [hosts, resolver] =
             ["/etc/hosts", "/etc/resolv.conf"].map(|path| fs::read_to_string(path).unwrap_or_default());
         self.write_name_files([format!("{hosts}\n127.0.1.1 {hostname}\n"), format!("{hostname}\n"), resolver])
     }
 
-    fn write_name_files(&self, contents: [String; 3]) -> Result<(), String> {
+    fn write_name_files(&self, contents: [String; 3]) -> Result<(), StepError> {
         NAME_FILES.iter().zip(contents).try_for_each(|(name, content)| {
             let path = self.directory.join(name);
             fs::write(&path, content)
@@ -123,13 +124,10 @@ impl ContainerNetwork<'_> {
         namespace: &File,
         request: &NetworkInfo,
         all: &mut Vec<Attachment>,
-    ) -> Result<(), String> {
+    ) -> Result<(), NetworkError> {
         let plugins = PluginChain::find(settings, request)?;
         if plugins.is_none() && request.name() != BRIDGE_NETWORK {
-            return Err(
-                "this agent has no such network; use bridge, none, host, or one in --network_cni_config_dir"
-                    .into(),
-            );
+            return Err(NetworkError::Unknown);
         }
         let record = |all: &Vec<Attachment>| {
             files::write_json(&self.directory.join(RECORD), all).during("cannot record it")
@@ -152,17 +150,17 @@ impl ContainerNetwork<'_> {
         let mut wanted = request.ip_addresses.iter().filter_map(|one| one.ip_address().parse().ok());
         wanted
             .find(|address| !addresses.contains(address))
-            .map_or(Ok(()), |address| Err(format!("its plugins have not assigned {address}")))
+            .map_or(Ok(()), |address| Err(NetworkError::NotAssigned { address }))
     }
 
-    fn attachments(&self) -> Result<Vec<Attachment>, String> {
+    fn attachments(&self) -> Result<Vec<Attachment>, StepError> {
         Ok(files::read_optional(&self.directory.join(RECORD))
             .during("cannot read the record of its networks")?
             .unwrap_or_default())
     }
 
     /// Returns the networks with their addresses. Empty for the network of the host.
-    pub(crate) fn status(&self) -> Result<Vec<NetworkInfo>, String> {
+    pub(crate) fn status(&self) -> Result<Vec<NetworkInfo>, StepError> {
         let mut all: Vec<_> =
             self.attachments()?.iter().filter_map(|one| one.status.as_ref()).map(Carried::read).collect();
         if all.is_empty() && self.namespace().exists() {
@@ -172,7 +170,7 @@ impl ContainerNetwork<'_> {
     }
 
     /// Removes the networks and the namespace, as far as they exist.
-    pub(crate) fn remove(&self) -> Result<(), String> {
+    pub(crate) fn remove(&self) -> Result<(), NetworkError> {
         let Self { container_id, directory } = self;
         // After a reboot, only the mount point is left.
         let mounted = File::open(self.namespace())
@@ -182,17 +180,21 @@ impl ContainerNetwork<'_> {
         let mut outcome = Ok(());
         for Attachment { interface: name, plugins, status } in self.attachments()?.iter().rev() {
             outcome = outcome.and(match plugins {
-                Some(plugins) => plugins.delete(&Interface { container_id, name, namespace, directory }),
+                Some(plugins) => plugins
+                    .delete(&Interface { container_id, name, namespace, directory })
+                    .map_err(NetworkError::from),
                 None => {
                     let added = status.as_ref().map(Carried::read);
                     bridge::remove(container_id, mounted.as_ref(), name, added.as_ref())
                         .during("cannot leave the bridge")
+                        .map_err(NetworkError::from)
                 }
             });
         }
         outcome?;
-        mounted.map_or(Ok(()), |_| {
-            umount2(namespace, MntFlags::MNT_DETACH).during("cannot remove the network namespace")
-        })
+        if mounted.is_some() {
+            umount2(namespace, MntFlags::MNT_DETACH).during("cannot remove the network namespace")?;
+        }
+        Ok(())
     }
 }

@@ -8,6 +8,7 @@ mod cni;
 mod conntrack;
 pub(super) mod container;
 pub(super) mod dns;
+pub(super) mod error;
 mod links;
 mod netlink;
 mod nftables;

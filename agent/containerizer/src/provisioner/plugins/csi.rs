@@ -11,6 +11,7 @@ use protocol::wire::v1::volume::source::csi_volume::{StaticProvisioning, VolumeC
 use protocol::wire::{self, v1};
 use serde::{Deserialize, Serialize};
 
+use super::error::VolumePluginError;
 use super::grpc;
 use crate::host::context::During;
 use crate::host::files;
@@ -103,20 +104,18 @@ impl CsiMount {
         plugin: &str,
         volume_id: &str,
         user: String,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, VolumePluginError> {
         let read =
             |name: &String| wire::decode_object(&fs::read(config_dir.join(name)).during(name)?).during(name);
-        let names = files::names(config_dir).map_err(|error| error.to_string());
-        let all: Vec<v1::CsiPluginInfo> = names
-            .and_then(|names| names.iter().map(read).collect::<Result<_, _>>())
-            .during("cannot read --csi_plugin_config_dir")?;
+        const READING: &str = "cannot read --csi_plugin_config_dir";
+        let names = files::names(config_dir).during(READING)?;
+        let all: Vec<v1::CsiPluginInfo> = names.iter().map(read).collect::<Result<_, _>>().during(READING)?;
         let info = all
             .iter()
             .find(|info| info.r#type == plugin)
-            .ok_or_else(|| format!("the plugin '{plugin}' is not in --csi_plugin_config_dir"))?;
+            .ok_or_else(|| VolumePluginError::MissingCsiPlugin { plugin: plugin.to_string() })?;
         let endpoint = info.endpoints.iter().find(|endpoint| endpoint.csi_service() == Service::NodeService);
-        let endpoint =
-            endpoint.ok_or("its plugin needs an endpoint for NODE_SERVICE: agents do not start plugins")?;
+        let endpoint = endpoint.ok_or(VolumePluginError::NoEndpoint)?;
         let socket = PathBuf::from(endpoint.endpoint.trim_start_matches("unix://"));
         let reply: NodeCapabilities = grpc::call(&socket, "csi.v1.Node/NodeGetCapabilities", &())
             .during("the CSI plugin has failed")?;

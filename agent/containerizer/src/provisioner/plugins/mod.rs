@@ -3,6 +3,7 @@
 //! A volume is recorded durably before it is mounted, so that it is unmounted after every crash and reboot.
 
 mod csi;
+pub(super) mod error;
 mod grpc;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +18,11 @@ use protocol::wire::v1::volume::{Mode, Source};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::host::files;
 use crate::host::http::SocketClient;
 use csi::CsiMount;
+use error::VolumePluginError;
 
 /// Time for one call of a plugin, which may have to attach a disk. Source: Docker and Kubernetes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -78,7 +80,7 @@ impl VolumePlugins {
         directory: &Path,
         source: &Source,
         mode: Mode,
-    ) -> Result<PathBuf, String> {
+    ) -> Result<PathBuf, VolumePluginError> {
         let earlier = read_record(directory)?;
         let user = format!("{container_id}-{}", earlier.len());
         let record = |new: &PluginMount| {
@@ -87,9 +89,8 @@ impl VolumePlugins {
         };
         match (source.r#type(), &source.csi_volume, &source.docker_volume) {
             (Type::CsiVolume, Some(volume), _) => {
-                let config_dir =
-                    self.csi_config_dir.as_ref().ok_or("the agent has no --csi_plugin_config_dir")?;
-                let details = volume.static_provisioning.as_ref().ok_or("it needs 'static_provisioning'")?;
+                let config_dir = self.csi_config_dir.as_ref().ok_or(VolumePluginError::NoCsiConfig)?;
+                let details = volume.static_provisioning.as_ref().ok_or(VolumePluginError::NotStatic)?;
                 let mount = CsiMount::plan(
                     config_dir,
                     &self.csi_root,
@@ -100,11 +101,12 @@ impl VolumePlugins {
                 record(&PluginMount::Csi(mount.clone()))?;
                 self.exclusively(&mount.directory, || mount.publish(details, mode == Mode::Ro))
                     .during("the CSI plugin has failed")
+                    .map_err(VolumePluginError::from)
             }
             (Type::DockerVolume, _, Some(volume))
                 if volume.name.starts_with('/') || volume.name.split('/').any(|part| part == "..") =>
             {
-                Err("its name must neither start with '/' nor contain '..'".into())
+                Err(VolumePluginError::VolumeName)
             }
             (Type::DockerVolume, _, Some(volume)) => {
                 let (socket, request) =
@@ -130,14 +132,14 @@ impl VolumePlugins {
                     .as_str()
                     .map(PathBuf::from)
                     .filter(|path| path.is_absolute())
-                    .ok_or("its driver has returned no mount point".into())
+                    .ok_or(VolumePluginError::NoMountPoint)
             }
-            _ => Err("it has no source".into()),
+            _ => Err(VolumePluginError::NoSource),
         }
     }
 
     /// Unmounts the recorded volumes of a container.
-    pub(super) fn unmount_all(&self, directory: &Path) -> Result<(), String> {
+    pub(super) fn unmount_all(&self, directory: &Path) -> Result<(), StepError> {
         let mut remaining = read_record(directory)?;
         while let Some(mount) = remaining.pop() {
             let unmounted = match mount {
@@ -158,7 +160,7 @@ impl VolumePlugins {
     }
 }
 
-fn read_record(directory: &Path) -> Result<Vec<PluginMount>, String> {
+fn read_record(directory: &Path) -> Result<Vec<PluginMount>, StepError> {
     Ok(files::read_optional(&directory.join(RECORD))
         .during("cannot read the record of its volumes")?
         .unwrap_or_default())
@@ -170,9 +172,9 @@ pub(super) fn driver_options(volume: &DockerVolume) -> BTreeMap<&str, &str> {
 }
 
 /// Finds the socket of a driver. Source: Docker's plugin discovery.
-fn docker_socket(driver: &str) -> Result<PathBuf, String> {
+fn docker_socket(driver: &str) -> Result<PathBuf, VolumePluginError> {
     if !files::is_plain_name(driver) {
-        return Err("its 'driver' must be the name of a Docker volume plugin".into());
+        return Err(VolumePluginError::DriverName);
     }
     let sockets = [format!("{driver}.sock"), format!("{driver}/{driver}.sock")]
         .map(|name| Path::new("/run/docker/plugins").join(name));
@@ -189,7 +191,7 @@ fn docker_socket(driver: &str) -> Result<PathBuf, String> {
         .into_iter()
         .chain(described)
         .find(|path| path.exists())
-        .ok_or_else(|| format!("the driver '{driver}' has no socket in /run/docker/plugins"))
+        .ok_or_else(|| VolumePluginError::MissingDriver { driver: driver.to_string() })
 }
 
 fn call_docker(socket: &Path, name: &str, body: &Value) -> io::Result<Value> {

@@ -16,6 +16,7 @@ use std::thread;
 use std::time::Duration;
 
 use nvml_wrapper::Nvml;
+use nvml_wrapper::error::NvmlError;
 
 use super::device::Inventory;
 use crate::plan::GpuUsage;
@@ -100,7 +101,7 @@ impl Driver {
         thread.map_err(|error| unavailable(error.to_string()))?;
         match replies.recv_timeout(INIT_TIMEOUT) {
             Ok(Ok(library)) => Ok(Self { queries, library }),
-            Ok(Err(reason)) => Err(unavailable(reason)),
+            Ok(Err(error)) => Err(unavailable(error.to_string())),
             Err(RecvTimeoutError::Timeout) => Err(DriverError::Timeout(INIT_TIMEOUT)),
             Err(RecvTimeoutError::Disconnected) => Err(unavailable("its thread has exited".into())),
         }
@@ -144,11 +145,11 @@ impl Driver {
     }
 }
 
-fn run(path: &OsStr, reply: &SyncSender<Result<Arc<Library>, String>>, pending: &Receiver<Query>) {
+fn run(path: &OsStr, reply: &SyncSender<Result<Arc<Library>, NvmlError>>, pending: &Receiver<Query>) {
     let library = match Nvml::builder().lib_path(path).init() {
         Ok(nvml) => Arc::new(Library(Some(nvml))),
         Err(error) => {
-            let _ = reply.send(Err(error.to_string()));
+            let _ = reply.send(Err(error));
             return;
         }
     };

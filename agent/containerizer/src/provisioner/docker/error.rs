@@ -1,0 +1,29 @@
+//! The errors in the description of a Docker container.
+
+use super::daemon::{AGENT_LABEL, CONTAINER_LABEL};
+use crate::host::context::StepError;
+
+/// Reason why a container of type DOCKER cannot run.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DockerError {
+    #[error("only tasks of the user root can have a Docker container with {feature}")]
+    NeedsRoot { feature: String },
+    #[error("'{name}' is not the name of a Docker network")]
+    NetworkName { name: String },
+    #[error("the labels {AGENT_LABEL} and {CONTAINER_LABEL} are reserved")]
+    ReservedLabel,
+    #[error("Docker cannot mount secrets or images as volumes; use a container of type MESOS")]
+    SecretOrImageVolume,
+    #[error(
+        "Docker cannot mount a part of another volume; mount all of it, or use a container of type MESOS"
+    )]
+    PartOfVolume,
+    #[error("the Docker parameter '{key}' is not supported; supported are: {supported}")]
+    UnknownParameter { supported: String, key: String },
+    #[error("the Docker parameter '{key}' has an invalid value")]
+    InvalidParameter { key: String },
+    #[error("{feature} needs 'docker' in the agent's --containerizers")]
+    NeedsDaemon { feature: String },
+    #[error(transparent)]
+    Step(#[from] StepError),
+}

@@ -1,0 +1,55 @@
+//! The errors of the provisioner.
+
+use super::docker::error::DockerError;
+use super::image::login::LoginsError;
+use super::image::users::ImageUserError;
+use super::network::error::NetworkError;
+use super::plugins::error::VolumePluginError;
+use crate::host::account::AccountError;
+use crate::host::context::StepError;
+use crate::isolation::error::VolumeSetupError;
+use crate::plan::SourceInMemory;
+
+/// Reason why the provisioner cannot provide or release something.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProvisionError {
+    #[error("this agent runs only containers of type DOCKER; add 'mesos' to its --containerizers")]
+    DockerOnly,
+    #[error("images, networks, host names and volumes need an agent that runs as root")]
+    NeedsRoot,
+    #[error(
+        "the container requests the agent's PID namespace, which --disallow_sharing_agent_pid_namespace forbids"
+    )]
+    SharedPidNamespace,
+    #[error("the seccomp profile '{name}' is not in the agent's --seccomp_config_dir")]
+    MissingProfile { name: String },
+    #[error("Port [{port}] not included in resources")]
+    ForeignPort { port: u64 },
+    #[error("images need 'docker' in the agent's --image_providers")]
+    NoImageProvider,
+    #[error("its plugin has provided no directory; block volumes are not supported")]
+    BlockVolume,
+    #[error("without a user namespace, only tasks of root can have the Docker parameter 'user'; remove it")]
+    UserParameter,
+    /// Neither the command nor the image names a program.
+    #[error("{0}")]
+    NoProgram(String),
+    #[error(transparent)]
+    Account(#[from] AccountError),
+    #[error(transparent)]
+    Docker(#[from] DockerError),
+    #[error(transparent)]
+    ImageUser(#[from] ImageUserError),
+    #[error(transparent)]
+    Logins(#[from] LoginsError),
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+    #[error(transparent)]
+    Plugin(#[from] VolumePluginError),
+    #[error(transparent)]
+    Source(#[from] SourceInMemory),
+    #[error(transparent)]
+    Volume(#[from] VolumeSetupError),
+    #[error(transparent)]
+    Step(#[from] StepError),
+}

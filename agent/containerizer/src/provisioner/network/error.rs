@@ -1,0 +1,21 @@
+//! The errors of networks.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::cni::CniError;
+use crate::host::context::StepError;
+
+/// Reason why a container cannot join or leave a network.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NetworkError {
+    #[error("{which} free in {network}/{prefix}")]
+    NoFreeAddress { which: &'static str, network: Ipv4Addr, prefix: u8 },
+    #[error("this agent has no such network; use bridge, none, host, or one in --network_cni_config_dir")]
+    Unknown,
+    #[error("its plugins have not assigned {address}")]
+    NotAssigned { address: IpAddr },
+    #[error(transparent)]
+    Cni(#[from] CniError),
+    #[error(transparent)]
+    Step(#[from] StepError),
+}
