@@ -5,13 +5,13 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::fetcher::FetcherSettings;
+use crate::fetcher::settings::FetcherSettings;
 use crate::host::process_tree::LauncherKind;
 use crate::isolation::settings::IsolationSettings;
 use crate::launch::logger::settings::LoggerSettings;
 use crate::launch::zygote::Zygote;
 use crate::provisioner::settings::ProvisionerSettings;
-use crate::sandbox_gc::SandboxGcSettings;
+use crate::sandbox_gc::settings::SandboxGcSettings;
 
 /// Settings of the [`ProcessContainerizer`].
 #[derive(Clone, Debug)]

@@ -32,7 +32,7 @@ use protocol::wire::v1::ContainerStatus;
 use protocol::{ContainerId, Resources};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::fetcher::Fetcher;
+use crate::fetcher::actor::Fetcher;
 use crate::host::context::StepError;
 use crate::host::owner::Owner;
 use crate::host::process_tree::{LauncherError, ProcessTree};

@@ -22,7 +22,7 @@ use super::sandbox::{self, SandboxError};
 use super::supervise::kill;
 use super::teardown::tear_down;
 use super::{Inner, full_disk, run_blocking};
-use crate::fetcher::{FetchError, FetchRequest};
+use crate::fetcher::message::{FetchError, FetchRequest};
 use crate::host::process_tree::{identity, session};
 use crate::host::{crash_points, os, sandbox_mounts};
 use crate::isolation::error::IsolationError;

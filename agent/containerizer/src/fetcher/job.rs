@@ -6,7 +6,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 
+use super::cache::Cache;
 use super::uri::{Handling, Source};
+use crate::host::actor::ActorStopped;
 
 /// Environment variable with the job, as JSON.
 pub(super) const JOB_VARIABLE: &str = "MESETA_FETCH";
@@ -93,16 +95,26 @@ pub(super) enum JobError {
     DiskFull(String),
     #[error("{0}")]
     Failed(String),
+    #[error(transparent)]
+    Stopped(#[from] ActorStopped),
 }
 
 impl Job {
     /// Runs the job in a new process. Returns how many bytes it has written to the sandbox. Kills the process
     /// when dropped.
     pub(super) async fn run(mut self, program: &[OsString], content: Content<'_>) -> Result<u64, JobError> {
-        let (input, source, output) = match content {
-            Content::Cached(file) => (Stdio::from(file), None, None),
-            Content::Fetched(source) => (Stdio::null(), Some(source), None),
-            Content::FetchedInto(source, file) => (Stdio::null(), Some(source), Some(file)),
+        let mut input = Stdio::null();
+        let mut output = Stdio::piped();
+        let source = match content {
+            Content::Cached(file) => {
+                input = file.into();
+                None
+            }
+            Content::Fetched(source) => Some(source),
+            Content::FetchedInto(source, file) => {
+                output = file.into();
+                Some(source)
+            }
         };
         let network_environment = source.map(Source::network_environment).unwrap_or_default();
         self.source = source.cloned();
@@ -115,7 +127,7 @@ impl Job {
             .env(JOB_VARIABLE, job)
             .envs(network_environment)
             .kill_on_drop(true);
-        command.stdin(input).stdout(output.map_or_else(Stdio::piped, Stdio::from)).stderr(Stdio::piped());
+        command.stdin(input).stdout(output).stderr(Stdio::piped());
         let failed = |source| JobError::Start { program: program.to_string_lossy().into_owned(), source };
         let mut child = command.spawn().map_err(failed)?;
         // Closes this process's copies of the files: only the fetcher process may hold the new file of the
@@ -148,3 +160,25 @@ async fn read_limited(from: Option<impl AsyncRead + Unpin>) -> io::Result<String
     }
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
+
+impl Source {
+    /// Returns the environment variables that select the proxy and the trusted certificates for this source.
+    /// Like curl, uses the proxy of the URL's scheme, or else the one for all schemes.
+    fn network_environment(&self) -> Vec<(&'static str, OsString)> {
+        let Self::Http(url) = self else { return Vec::new() };
+        let secure = url.starts_with("https:");
+        let names: &[&str] = match secure {
+            true => &["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"],
+            false => &["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"],
+        };
+        let first =
+            |names: &[&str]| names.iter().find_map(std::env::var_os).filter(|value| !value.is_empty());
+        let proxy = first(names).map(|value| ("ALL_PROXY", value));
+        let no_proxy = first(&["no_proxy", "NO_PROXY"]).map(|value| ("NO_PROXY", value));
+        let certificates = first(&[CERTIFICATES_VARIABLE]).map(|value| (CERTIFICATES_VARIABLE, value));
+        [proxy, no_proxy, certificates].into_iter().flatten().collect()
+    }
+}
+
+/// Environment variable with the path of trusted certificates. Source: OpenSSL.
+pub(in crate::fetcher) const CERTIFICATES_VARIABLE: &str = "SSL_CERT_FILE";

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::fmt::Display;
+use std::io;
 
 /// A step that has failed, such as "cannot open x", with the cause.
 #[derive(Debug, thiserror::Error)]
@@ -23,5 +24,8 @@ impl<T, E: Error + Send + Sync + 'static> During<T> for Result<T, E> {
     }
 }
 
-use std::error::Error;
-use std::fmt::Display;
+impl From<StepError> for io::Error {
+    fn from(error: StepError) -> Self {
+        Self::other(error)
+    }
+}

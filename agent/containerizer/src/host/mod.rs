@@ -12,10 +12,12 @@
 //! | [`disk_space`], `descriptors` | free space and free file descriptors |
 //! | `http`, `retry` | HTTP clients, and the repetition of failed downloads |
 //! | [`extension`] | plug-ins that are programs |
+//! | `actor`, `threads` | the mailboxes of actors, and threads for their blocking work |
 //! | `context`, `watcher` | errors that name a step, and threads that scan containers |
 //! | [`crash_points`] | named points at which tests crash the process |
 
 pub mod account;
+pub(crate) mod actor;
 pub(crate) mod context;
 pub mod crash_points;
 pub(crate) mod descriptors;
@@ -35,8 +37,10 @@ pub(crate) mod sandbox_end;
 pub mod sandbox_mounts;
 pub(crate) mod syscalls;
 pub mod terminal;
+pub(crate) mod threads;
 pub(crate) mod usage;
 pub mod volumes;
 pub(crate) mod watcher;
 
+pub use actor::ActorStopped;
 pub use context::StepError;

@@ -27,7 +27,7 @@ const DIRECTORY: OFlag =
 ///
 /// # Errors
 /// Returns the first error after everything else has been removed, or an error if `should_continue` returned false.
-pub(super) fn remove(path: &Path, should_continue: &mut dyn FnMut() -> bool) -> io::Result<()> {
+pub(crate) fn remove(path: &Path, should_continue: &mut dyn FnMut() -> bool) -> io::Result<()> {
     match remove_contents(path, should_continue).and_then(|()| std::fs::remove_dir(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,

@@ -22,7 +22,6 @@ pub(crate) mod provide;
 pub(crate) mod release;
 pub(crate) mod settings;
 pub(crate) mod state;
-mod threads;
 
 pub use crate::plan::layout::records;
 pub use settings::{ProvisionerSettings, SANDBOX_DIRECTORY};

@@ -12,11 +12,11 @@ use super::docker::daemon::{DockerDaemon, OwnContainer, container_name, first_pr
 use super::error::ProvisionError;
 use super::image::store::StoredImage;
 use super::network::container::ContainerNetwork;
-use super::state::{DOCKER_FILE, Holdings, IMAGES_FILE, Provisioner, recorded_host_id};
-use super::threads::{FIRST_RETRY, on_thread};
+use super::state::{DOCKER_FILE, FIRST_RETRY, Holdings, IMAGES_FILE, Provisioner, recorded_host_id};
 use crate::host::context::{During, StepError};
 use crate::host::files::{self, executor_socket};
 use crate::host::os;
+use crate::host::threads::on_thread;
 use crate::plan::Overlay;
 use crate::plan::layout::directories;
 

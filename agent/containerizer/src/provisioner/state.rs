@@ -7,6 +7,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use protocol::wire::v1::NetworkInfo;
 use protocol::{ContainerId, Resources};
@@ -16,13 +17,13 @@ use super::image::store::{ImageLease, ImageStore, StoredImage};
 use super::image::top_layer::TopLayers;
 use super::plugins::VolumePlugins;
 use super::settings::ProvisionerSettings;
-use super::threads::on_thread;
 use super::{docker, release};
 use crate::containers::config::ProcessConfig;
 use crate::host::context::{During, StepError};
 use crate::host::files::{self, with_executor_socket};
 use crate::host::namespace::{ID_COUNT, create_empty_mounts, create_user_namespace};
 use crate::host::owner::Owner;
+use crate::host::threads::on_thread;
 use crate::host::usage;
 use crate::launch::seccomp;
 use crate::plan::layout::directories;
@@ -244,3 +245,6 @@ impl Provisioner {
         connected.inspect_err(|error| tracing::warn!(%container_id, "{error}")).ok()?
     }
 }
+
+/// Pause after a failed release. Doubled each time. Not in Mesos.
+pub(crate) const FIRST_RETRY: Duration = Duration::from_millis(250);

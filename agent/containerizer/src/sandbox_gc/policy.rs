@@ -1,7 +1,7 @@
 //! Decides which sandboxes are removed, and when.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use libactor::Time;
@@ -100,11 +100,6 @@ impl Policy {
         Some(run)
     }
 
-    /// Returns whether a running or starting run has its sandbox below this directory.
-    pub(super) fn in_use(&self, directory: &Path) -> bool {
-        self.running.values().flatten().any(|sandbox| sandbox.starts_with(directory))
-    }
-
     /// Returns the number of sandboxes that wait to be removed.
     pub(super) fn pending(&self) -> usize {
         self.completed.len()
@@ -179,7 +174,6 @@ mod tests {
         policy.run_started("a".into(), Some("x/a".into()));
         policy.run_started("b".into(), None);
         policy.sandbox_found("b".into(), "b".into(), start, start);
-        assert!(policy.in_use("x".as_ref()) && policy.in_use("b".as_ref()) && !policy.in_use("y".as_ref()));
         assert_eq!(policy.run_ended("a".into(), start + 2 * HOUR), Some("x/a".into()));
         assert_eq!(policy.run_ended("unknown".into(), start), None);
         assert_eq!(policy.pending(), 2);

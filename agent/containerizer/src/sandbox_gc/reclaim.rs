@@ -1,56 +1,67 @@
-//! Removes sandboxes at once, on the thread of the work that needs their space.
+//! Removes sandboxes at once, for work that needs their space.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
 
-use super::{Inner, remove_each};
-
-/// Minimum age of a sandbox that is removed only to restore the headroom: clients may still be reading its output. Not in Mesos.
-const READING_TIME: Duration = Duration::from_secs(60);
-
-/// Lets the containerizer remove the sandboxes of completed runs. Clones refer to the same [`Collector`](crate::sandbox_gc::Collector), and
-/// remove nothing until that has started.
+/// Lets the containerizer remove the sandboxes of completed runs. Clones refer to the same collector, and remove
+/// nothing until that has started.
 #[derive(Clone, Debug, Default)]
-pub struct Reclaimer(Arc<OnceLock<Weak<Inner>>>);
+pub struct Reclaimer {
+    collector: Arc<OnceLock<Connection>>,
+    pub(super) parents: ParentsLock,
+}
+
+#[derive(Debug)]
+struct Connection {
+    address: Address<GcMessage>,
+    work_dir: PathBuf,
+}
 
 impl Reclaimer {
-    pub(super) fn connect(&self, collector: &Arc<Inner>) {
-        self.0.get_or_init(|| Arc::downgrade(collector));
+    pub(super) fn connect(&self, address: Address<GcMessage>, work_dir: PathBuf) {
+        self.collector.get_or_init(|| Connection { address, work_dir });
     }
 
-    fn collector(&self) -> Option<Arc<Inner>> {
-        self.0.get()?.upgrade()
+    /// Calls a function that creates a sandbox. Meanwhile the collector removes no empty directory above it. May
+    /// block.
+    pub(crate) fn while_creating<T>(&self, create: impl FnOnce() -> T) -> T {
+        let _shared = libactor::sync::read(&self.parents);
+        create()
     }
 
     /// Whether the sandboxes are on the file system of an existing path, so that their removal makes room there.
     pub(crate) fn shares_disk_with(&self, path: &Path) -> bool {
         let device = |path: &Path| path.metadata().map(|about| about.dev()).ok();
-        self.collector().is_some_and(|inner| device(&inner.work_dir) == device(path))
+        self.collector.get().is_some_and(|collector| device(&collector.work_dir) == device(path))
     }
 
-    /// Removes sandboxes of any age, the oldest first, until `is_enough` holds or none is left. Returns whether it holds then.
-    /// May block.
-    pub(crate) fn make_room(&self, is_enough: impl Fn() -> bool) -> bool {
+    /// Removes sandboxes of any age, the oldest first, until `is_enough` holds or none is left. Returns whether it
+    /// holds then. May block.
+    pub(crate) fn make_room(&self, is_enough: impl Fn() -> bool + Send + Sync + 'static) -> bool {
         if is_enough() {
             return true;
         }
-        let Some(inner) = self.collector() else { return false };
-        remove_each(&inner, || {
-            if is_enough() { None } else { inner.policy().oldest(inner.clock.now(), Duration::ZERO) }
-        });
+        let is_enough = Arc::new(is_enough);
+        self.collect(Goal::Room(is_enough.clone()));
         is_enough()
     }
 
-    /// Removes the oldest sandboxes while less of the disk is free than `--gc_disk_headroom`. Cheap if there is nothing to do.
-    /// May block.
+    /// Removes the oldest sandboxes while less of the disk is free than `--gc_disk_headroom`. May block.
     pub(crate) fn restore_headroom(&self) {
-        let Some(inner) = self.collector() else { return };
-        remove_each(&inner, || {
-            let oldest = inner.policy().oldest(inner.clock.now(), READING_TIME)?;
-            let usage = (inner.usage)(&inner.work_dir);
-            inner.policy().lacks_headroom(usage).then_some(oldest)
-        });
+        self.collect(Goal::Headroom);
+    }
+
+    fn collect(&self, goal: Goal) {
+        if let Some(collector) = self.collector.get() {
+            // A collector that has stopped removes nothing, like one that has not started.
+            let _ = collector.address.ask_blocking(|done| GcMessage::Collect { goal, done });
+        }
     }
 }
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use super::actor::{GcMessage, Goal};
+use super::work_dir::ParentsLock;
+use crate::host::actor::Address;

@@ -1,3 +1,9 @@
+use std::fs;
+use std::time::UNIX_EPOCH;
+
+use libactor::{Metrics, NodeConfig};
+
+use super::work_dir::{prune, record_end};
 use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -11,16 +17,7 @@ struct TestDir {
 
 impl TestDir {
     /// Creates a collector for an empty work directory, with a manual clock and a constant disk usage.
-    fn new() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let clock = Clock::manual(Clock::real().now());
-        let collector = Self::collector(&directory, &clock);
-        let metrics = Metrics::default();
-        collector.register_metrics(&metrics);
-        Self { directory, clock, collector, metrics }
-    }
-
-    fn collector(directory: &tempfile::TempDir, clock: &Clock) -> Collector {
+    async fn new() -> Self {
         let settings = SandboxGcSettings {
             delay: 20 * HOUR,
             headroom_millionths: 0,
@@ -28,7 +25,25 @@ impl TestDir {
             ..Default::default()
         };
         // With half of the disk in use, sandboxes are kept for ten hours.
-        Collector::with_usage(settings, directory.path().to_owned(), clock.clone(), |_| 500_000)
+        Self::with(settings, |_| 500_000).await
+    }
+
+    async fn with(settings: SandboxGcSettings, usage: fn(&Path) -> Millionths) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let clock = Clock::manual(Clock::real().now());
+        let node = Node::bind(NodeConfig { clock: clock.clone(), ..NodeConfig::default() }).await.unwrap();
+        let work_dir = directory.path().to_owned();
+        let collector = Collector::spawn_with_usage(&node, "sandbox-gc", settings, work_dir, usage).unwrap();
+        Self { directory, clock, collector, metrics: node.metrics().clone() }
+    }
+
+    /// Makes room until the directory of an executor is removed, or without one, as much as possible.
+    async fn make_room(&self, reclaimer: &Reclaimer, executor: Option<&str>) -> bool {
+        let path =
+            executor.map(|name| self.directory.path().join("slaves/S/frameworks/F/executors").join(name));
+        let reclaimer = reclaimer.clone();
+        let is_enough = move || path.as_ref().is_some_and(|path| !path.exists());
+        tokio::task::spawn_blocking(move || reclaimer.make_room(is_enough)).await.unwrap()
     }
 
     fn run(&self, executor: &str, run: &str) -> PathBuf {
@@ -62,9 +77,9 @@ impl TestDir {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn sandboxes_of_completed_runs_are_removed() {
-    let dir = TestDir::new();
+    let dir = TestDir::new().await;
     dir.run("old", "a");
     dir.run("old", "b");
     let long_ago = dir.clock.now();
@@ -80,14 +95,15 @@ async fn sandboxes_of_completed_runs_are_removed() {
     assert!(dir.exists("new/runs/c/stdout") && dir.exists("new/runs/d"));
     dir.collector.run_ended(&"c".into());
     dir.collector.run_ended(&"d".into());
-    assert_eq!(dir.metric("gc/path_removals_pending"), 2.0);
-    dir.wait_until(|| !dir.directory.path().join("slaves/S").exists()).await;
+    dir.wait_until(|| dir.metric("gc/path_removals_pending") == 2.0).await;
+    dir.wait_until(|| dir.metric("gc/path_removals_pending") == 0.0).await;
+    assert!(!dir.directory.path().join("slaves/S").exists());
     assert_eq!((dir.metric("gc/path_removals_succeeded"), dir.metric("gc/path_removals_failed")), (4.0, 0.0));
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn end_time_of_a_run_is_recorded_in_its_sandbox() {
-    let dir = TestDir::new();
+    let dir = TestDir::new().await;
     let run = dir.run("e", "a");
     let sandbox = dir.directory.path().join(&run);
     dir.clock.advance(9 * HOUR);
@@ -99,16 +115,21 @@ async fn end_time_of_a_run_is_recorded_in_its_sandbox() {
 
 #[test]
 fn directories_of_a_starting_run_are_not_removed() {
-    let dir = TestDir::new();
-    let runs = dir.directory.path().join("slaves/S/frameworks/F/executors/e/runs");
-    fs::create_dir_all(&runs).unwrap();
-    dir.collector.run_started(&"a".into(), Path::new("slaves/S/frameworks/F/executors/e/runs/a"));
-    prune(&dir.collector.0, &runs);
-    assert!(runs.exists());
-    let sandbox = dir.collector.0.policy().run_ended("a".into(), dir.clock.now());
-    assert!(sandbox.is_some());
-    prune(&dir.collector.0, &runs);
-    assert!(!dir.directory.path().join("slaves/S").exists() && dir.directory.path().join("slaves").exists());
+    let directory = tempfile::tempdir().unwrap();
+    let work_dir = directory.path();
+    let runs = work_dir.join("slaves/S/frameworks/F/executors/e/runs");
+    let reclaimer = Reclaimer::default();
+    std::thread::scope(|scope| {
+        reclaimer.while_creating(|| {
+            fs::create_dir_all(&runs).unwrap();
+            assert!(reclaimer.parents.try_write().is_err());
+            scope.spawn(|| prune(work_dir, &runs, &reclaimer.parents));
+            fs::create_dir(runs.join("a")).unwrap();
+        });
+    });
+    fs::remove_dir(runs.join("a")).unwrap();
+    prune(work_dir, &runs, &reclaimer.parents);
+    assert!(!work_dir.join("slaves/S").exists() && work_dir.join("slaves").exists());
 }
 
 /// Completes a run of each of these executors, with a minute after each.
@@ -120,31 +141,29 @@ fn complete_runs(dir: &TestDir, executors: &[&str]) {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn oldest_sandboxes_make_room_until_there_is_enough() {
-    let dir = TestDir::new();
+    let dir = TestDir::new().await;
     let reclaimer = Reclaimer::default();
     dir.run("recovered", "r");
     complete_runs(&dir, &["c", "a", "b"]);
-    assert!(!reclaimer.make_room(|| false));
+    assert!(!dir.make_room(&reclaimer, None).await);
     assert!(dir.exists("c") && dir.exists("recovered"), "the running containers are not known yet");
     dir.collector.start(&["r".into()], &reclaimer);
-    assert!(reclaimer.make_room(|| !dir.exists("a")));
+    assert!(dir.make_room(&reclaimer, Some("a")).await);
     assert_eq!(["c", "a", "b"].map(|executor| dir.exists(executor)), [false, false, true]);
-    assert!(!reclaimer.make_room(|| false));
+    assert!(!dir.make_room(&reclaimer, None).await);
     assert!(!dir.exists("b") && dir.exists("recovered"));
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn headroom_is_restored_before_the_next_interval_but_new_output_stays_readable() {
-    let mut dir = TestDir::new();
-    let work_dir = dir.directory.path().to_owned();
-    dir.collector = Collector::with_usage(Default::default(), work_dir, dir.clock.clone(), |_| 950_000);
+    let dir = TestDir::with(Default::default(), |_| 950_000).await;
     let reclaimer = Reclaimer::default();
-    reclaimer.connect(&dir.collector.0);
+    reclaimer.connect(dir.collector.address.clone(), dir.directory.path().to_owned());
     complete_runs(&dir, &["old"]);
     dir.collector.run_started(&"new".into(), &dir.run("new", "new"));
     dir.collector.run_ended(&"new".into());
-    reclaimer.restore_headroom();
+    tokio::task::spawn_blocking(move || reclaimer.restore_headroom()).await.unwrap();
     assert!(!dir.exists("old") && dir.exists("new"));
 }

@@ -7,11 +7,9 @@ use ring::digest;
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 
 use super::{BUFFER_BYTES, ProcessError, count_progress};
-use crate::fetcher::job::Limits;
+use crate::fetcher::job::{CERTIFICATES_VARIABLE, Limits};
 use crate::host::retry::{Retries, Trouble};
 
-/// Environment variable with the path of trusted certificates. Source: OpenSSL.
-pub(in crate::fetcher) const CERTIFICATES_VARIABLE: &str = "SSL_CERT_FILE";
 /// Default paths of trusted certificates. If none exists, Mozilla's list is used, which the `webpki-roots`
 /// crate contains.
 const SYSTEM_CERTIFICATES: [&str; 3] =

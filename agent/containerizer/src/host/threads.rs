@@ -1,14 +1,17 @@
-//! Threads for steps that wait for other programs. Their number has no limit, so a plugin that hangs delays no other container.
-//! The threads of the agent's runtime are limited, and would delay its exit.
+//! Threads for the blocking work of actors, and for steps that wait for other programs.
+//!
+//! The number of these threads has no limit, so a plugin that hangs delays no other container, and a thread
+//! that waits for an actor never takes the place of that actor's own work. The threads of the agent's runtime
+//! are limited, and would delay its exit.
 
 use std::io;
+use std::sync::Mutex;
 use std::sync::mpsc::{SendError, SyncSender, sync_channel};
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
+use libactor::sync::lock;
 use tokio::sync::oneshot;
 
-use crate::host::context::{During, StepError};
+use super::context::{During, StepError};
 
 /// Maximum number of threads that wait for further work. Not in Mesos.
 const MAX_IDLE_THREADS: usize = 4;
@@ -22,7 +25,7 @@ static IDLE: Mutex<Vec<SyncSender<PendingStep>>> = Mutex::new(Vec::new());
 ///
 /// # Errors
 /// That of the work, or the reason why no thread can start.
-pub(super) async fn on_thread<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
+pub(crate) async fn on_thread<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
 where
     T: Send + 'static,
     E: From<StepError> + Send + 'static,
@@ -33,29 +36,30 @@ where
 }
 
 fn start(step: PendingStep) -> io::Result<()> {
-    let idle = IDLE.lock().unwrap_or_else(PoisonError::into_inner).pop();
+    let idle = lock(&IDLE).pop();
     let sent = match idle {
         Some(inbox) => inbox.send(step),
         None => Err(SendError(step)),
     };
     let Err(SendError(step)) = sent else { return Ok(()) };
-    std::thread::Builder::new().name("provisioner".into()).spawn(move || serve(step)).map(drop)
+    std::thread::Builder::new().name("containerizer".into()).spawn(move || serve(step)).map(drop)
 }
 
 /// Runs a step, and further ones until enough other threads are idle.
 fn serve(first: PendingStep) {
     let (inbox, steps) = sync_channel(1);
-    let next = || {
-        let mut idle = IDLE.lock().unwrap_or_else(PoisonError::into_inner);
-        (idle.len() < MAX_IDLE_THREADS).then(|| idle.push(inbox.clone()))?;
+    first();
+    loop {
+        let mut idle = lock(&IDLE);
+        if idle.len() >= MAX_IDLE_THREADS {
+            return;
+        }
+        idle.push(inbox.clone());
         drop(idle);
-        steps.recv().ok()
-    };
-    std::iter::once(first).chain(std::iter::from_fn(next)).for_each(|step| step());
+        let Ok(step) = steps.recv() else { return };
+        step();
+    }
 }
-
-/// Pause after a failed release. Doubled each time. Not in Mesos.
-pub(super) const FIRST_RETRY: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
@@ -75,7 +79,10 @@ mod tests {
                 on_thread(move || Ok(usize::from(barrier.wait().is_leader()) + number))
             };
             let results = JoinSet::from_iter((0..STEPS).map(step)).join_all().await;
-            assert_eq!(results.into_iter().sum::<Result<usize, _>>(), Ok((1..STEPS).sum::<usize>() + 1));
+            assert_eq!(
+                results.into_iter().sum::<Result<usize, StepError>>().unwrap(),
+                (1..STEPS).sum::<usize>() + 1
+            );
             assert!(IDLE.lock().unwrap().len() <= MAX_IDLE_THREADS);
         }
     }

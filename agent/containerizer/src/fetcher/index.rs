@@ -42,7 +42,8 @@ impl<K: Ord + Clone> Index<K> {
     pub(super) fn acquire(&mut self, key: &K) -> Option<u64> {
         let entry = self.entries.get_mut(key)?;
         self.clock += 1;
-        (entry.users, entry.used_at) = (entry.users + 1, self.clock);
+        entry.users += 1;
+        entry.used_at = self.clock;
         Some(entry.number)
     }
 

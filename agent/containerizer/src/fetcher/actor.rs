@@ -1,0 +1,144 @@
+//! The fetcher's actor, which owns the cache and starts a task for each request.
+
+use libactor::Gauge;
+
+/// Fetches URIs into sandboxes, through the fetcher's actor. Clones refer to the same actor.
+#[derive(Clone, Debug)]
+pub struct Fetcher(Address<FetcherMessage>);
+
+impl Fetcher {
+    /// Fetches all URIs into the sandbox, and makes the task's user its owner. Does nothing without URIs.
+    ///
+    /// # Errors
+    /// That of the first URI that cannot be fetched. Files that have been fetched before stay in the sandbox.
+    ///
+    /// # Cancel safety
+    /// The fetcher process is killed when the future is dropped.
+    pub async fn fetch(&self, request: FetchRequest) -> Result<(), FetchError> {
+        let Some(first) = request.uris.first().cloned() else { return Ok(()) };
+        let fetched = self.0.ask(|responder| FetcherMessage::Fetch { request, responder }).await;
+        fetched.map_err(|stopped| FetchError::new(&first, stopped))?
+    }
+
+    /// Returns the fetcher's cache for another part of the agent that needs space.
+    pub(crate) fn as_other_cache(&self) -> OtherCache {
+        unused_files(&self.0)
+    }
+
+    pub(crate) fn stop(&self) {
+        self.0.stop();
+    }
+}
+
+/// The state of the fetcher, which serves requests once it is spawned.
+pub struct FetcherActor {
+    address: Address<FetcherMessage>,
+    settings: Arc<FetcherSettings>,
+    cache: Cache,
+    slots: Slots,
+    other_cache: Option<OtherCache>,
+    used_bytes: Gauge,
+    succeeded: Gauge,
+    failed: Gauge,
+}
+
+impl FetcherActor {
+    /// Creates a fetcher with an empty cache. Files of a previous agent process are deleted, because they may
+    /// be incomplete.
+    ///
+    /// # Errors
+    /// The directory of the cache cannot be created or emptied.
+    pub fn new(settings: FetcherSettings, work_dir: &Path) -> io::Result<Self> {
+        let address = Address::new();
+        let cache_dir = settings.cache_dir.clone().unwrap_or_else(|| work_dir.join("fetch"));
+        Ok(Self {
+            cache: Cache::open(address.clone(), cache_dir, settings.cache_bytes)?,
+            address,
+            settings: Arc::new(settings),
+            slots: Slots::new(),
+            other_cache: None,
+            used_bytes: Gauge::default(),
+            succeeded: Gauge::default(),
+            failed: Gauge::default(),
+        })
+    }
+
+    /// Returns the handle through which requests reach this actor.
+    pub fn fetcher(&self) -> Fetcher {
+        Fetcher(self.address.clone())
+    }
+
+    /// Names a cache that is emptied if a download needs its space.
+    pub(crate) fn reclaim_from(&mut self, cache: OtherCache) {
+        self.other_cache = Some(cache);
+    }
+
+    /// Spawns the actor within the node's `LocalSet`, and registers its metrics under Mesos's names.
+    ///
+    /// # Errors
+    /// The name is in use, or the node is shutting down.
+    pub fn spawn(mut self, node: &Node, name: &str) -> Result<(), SpawnError> {
+        let gauge = |name: &str| node.metrics().gauge(&format!("containerizer/fetcher/{name}"));
+        gauge("cache_size_total_bytes").set(self.settings.cache_bytes as f64);
+        self.used_bytes = gauge("cache_size_used_bytes");
+        self.succeeded = gauge("task_fetches_succeeded");
+        self.failed = gauge("task_fetches_failed");
+        self.address.clone().spawn(node, name, self)
+    }
+
+    fn start_fetch(&mut self, request: FetchRequest, mut responder: Responder<Result<(), FetchError>>) {
+        let fetch = Fetch {
+            slots: self.slots.of_framework(&request.framework_id),
+            request,
+            settings: self.settings.clone(),
+            address: self.address.clone(),
+            other_cache: self.other_cache.clone(),
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = responder.closed() => {}
+                result = fetch.run() => fetch.address.tell(FetcherMessage::Fetched { result, responder }),
+            }
+        });
+    }
+}
+
+impl Service for FetcherActor {
+    type Message = FetcherMessage;
+
+    fn handle(&mut self, message: FetcherMessage) {
+        match message {
+            FetcherMessage::Fetch { request, responder } => self.start_fetch(request, responder),
+            FetcherMessage::Fetched { result, responder } => {
+                let count = if result.is_ok() { &self.succeeded } else { &self.failed };
+                count.set(count.value() + 1.0);
+                respond(responder, result);
+            }
+            FetcherMessage::Lookup { key, responder } => self.cache.lookup(key, responder),
+            FetcherMessage::Downloaded { key, outcome, responder } => {
+                respond(responder, self.cache.downloaded(&key, outcome));
+            }
+            FetcherMessage::Abandoned(key) => self.cache.abandoned(&key),
+            FetcherMessage::Released(key) => self.cache.release(&key),
+            FetcherMessage::Missing(key) => self.cache.forget(&key),
+            FetcherMessage::EvictUnused(responder) => respond(responder, self.cache.evict_unused()),
+        }
+        self.used_bytes.set(self.cache.used_bytes() as f64);
+    }
+}
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use libactor::{Gauge, Node, SpawnError};
+use prost::Message;
+
+use super::cache::Cache;
+use super::fetch::{Fetch, unused_files};
+use super::message::{FetchError, FetchRequest, FetcherMessage};
+use super::settings::FetcherSettings;
+use super::slots::Slots;
+use crate::host::actor::{Address, Responder, Service, respond};
+use crate::host::disk_space::OtherCache;

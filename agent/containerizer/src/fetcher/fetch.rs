@@ -1,0 +1,166 @@
+//! The task that fetches the URIs of one container.
+
+use super::job::Target;
+use std::os::unix::fs::OpenOptionsExt;
+use tokio::sync::oneshot;
+
+/// One request, with everything that its task needs.
+pub(super) struct Fetch {
+    pub(super) request: FetchRequest,
+    pub(super) settings: Arc<FetcherSettings>,
+    pub(super) slots: FrameworkSlots,
+    pub(super) address: Address<FetcherMessage>,
+    /// Frees space that other parts of the agent use as a cache.
+    pub(super) other_cache: Option<OtherCache>,
+}
+
+impl Fetch {
+    /// Fetches all URIs. Kills the fetcher process when it is dropped.
+    pub(super) async fn run(&self) -> Result<(), FetchError> {
+        let mut remaining = self.settings.max_bytes.min(self.request.disk_limit.unwrap_or(u64::MAX));
+        for uri in &self.request.uris {
+            let item = FetchItem::parse(uri, self.settings.frameworks_home.as_deref());
+            let item = item.map_err(|error| FetchError::new(uri, error))?;
+            let bytes = self.fetch_with_room(&item, remaining).await;
+            remaining = remaining.saturating_sub(bytes.map_err(|error| FetchError::new(uri, error))?);
+        }
+        Ok(())
+    }
+
+    /// Fetches one URI. If the disk is full, tries again without the unused files of the cache, and then without
+    /// those of the other cache.
+    async fn fetch_with_room(&self, item: &FetchItem, max_bytes: u64) -> Result<u64, JobError> {
+        let mut fetched = self.fetch_one(item, max_bytes).await;
+        for cache in [unused_files(&self.address)].into_iter().chain(self.other_cache.clone()) {
+            if !matches!(fetched, Err(JobError::DiskFull(_))) {
+                break;
+            }
+            let has_freed = on_thread(move || io::Result::Ok(cache.evict_unused())).await?;
+            if has_freed {
+                fetched = self.fetch_one(item, max_bytes).await;
+            }
+        }
+        fetched
+    }
+
+    /// Fetches one URI. Returns how many bytes it has written to the sandbox.
+    async fn fetch_one(&self, item: &FetchItem, max_bytes: u64) -> Result<u64, JobError> {
+        let cached = if item.cache { self.cached(item).await? } else { None };
+        let content = match &cached {
+            Some(cached) => Content::Cached(File::open(&cached.path)?),
+            None => Content::Fetched(&item.source),
+        };
+        let target = Target::Sandbox {
+            directory: self.request.sandbox.clone(),
+            name: item.name.clone(),
+            handling: item.handling,
+        };
+        // The checksum of a cached file was verified when it was downloaded.
+        let sha256 = item.sha256.clone().filter(|_| cached.is_none());
+        self.run_job(content, target, sha256, max_bytes).await
+    }
+
+    /// Returns the cached file of a URI, after downloading it if necessary. Returns `None` if the cache has no
+    /// room for it.
+    async fn cached(&self, item: &FetchItem) -> Result<Option<CachedFile>, JobError> {
+        let key = CacheKey {
+            user: self.request.user.clone(),
+            source: item.source.clone(),
+            sha256: item.sha256.clone(),
+        };
+        let mut answer = self.look_up(&key);
+        loop {
+            match answer.await.map_err(|_| ActorStopped)? {
+                CacheAnswer::Cached(cached) if cached.path.is_file() => return Ok(Some(cached)),
+                CacheAnswer::Cached(_) => {
+                    // An operator may have deleted the file. It is downloaded again.
+                    self.address.tell(FetcherMessage::Missing(key.clone()));
+                    answer = self.look_up(&key);
+                }
+                CacheAnswer::Download(download) => {
+                    // This task waits for the outcome like any other, so that the new file is not evicted first.
+                    answer = self.look_up(&key);
+                    self.download(&key, download).await?;
+                }
+                CacheAnswer::NoRoom => return Ok(None),
+                CacheAnswer::Failed(message) => return Err(JobError::Failed(message)),
+            }
+        }
+    }
+
+    fn look_up(&self, key: &CacheKey) -> oneshot::Receiver<CacheAnswer> {
+        let (responder, answer) = oneshot::channel();
+        self.address.tell(FetcherMessage::Lookup { key: key.clone(), responder });
+        answer
+    }
+
+    /// Downloads a file into the cache, reports the outcome, and deletes the files that it has displaced.
+    async fn download(&self, key: &CacheKey, download: Download) -> Result<(), JobError> {
+        let Download { number, file, max_bytes, abandon } = download;
+        let outcome = match self.write_file(key, &file.path, max_bytes).await {
+            Ok(bytes) => DownloadOutcome::Complete { number, file, bytes },
+            Err(JobError::CacheFull) => DownloadOutcome::NoRoom,
+            Err(error) => DownloadOutcome::Failed(error.to_string()),
+        };
+        abandon.cancel();
+        let report = |responder| FetcherMessage::Downloaded { key: key.clone(), outcome, responder };
+        let obsolete = self.address.ask(report).await?;
+        if !obsolete.is_empty() {
+            let delete = move || {
+                drop(obsolete);
+                io::Result::Ok(())
+            };
+            on_thread(delete).await?;
+        }
+        Ok(())
+    }
+
+    /// Downloads into a new file, and returns its size in bytes.
+    async fn write_file(&self, key: &CacheKey, path: &Path, max_bytes: u64) -> Result<u64, JobError> {
+        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        let content = Content::FetchedInto(&key.source, file.try_clone()?);
+        self.run_job(content, Target::Output, key.sha256.clone(), max_bytes).await?;
+        Ok(file.metadata()?.len())
+    }
+
+    async fn run_job(
+        &self,
+        content: Content<'_>,
+        target: Target,
+        sha256: Option<String>,
+        max_bytes: u64,
+    ) -> Result<u64, JobError> {
+        let FetcherSettings { stall_timeout, retry_time, .. } = *self.settings;
+        let limits = Limits { max_bytes, stall_timeout, retry_time };
+        let job = Job { user: self.request.user.clone(), source: None, target, sha256, limits };
+        let _slot = self.slots.acquire().await;
+        job.run(&self.settings.program, content).await
+    }
+}
+
+/// Returns the fetcher's cache for work that needs its space. The thread of that work deletes the files.
+pub(super) fn unused_files(address: &Address<FetcherMessage>) -> OtherCache {
+    let address = address.clone();
+    OtherCache::new(move || {
+        address.ask_blocking(FetcherMessage::EvictUnused).is_ok_and(|files| !files.is_empty())
+    })
+}
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use super::job::{Content, Job, JobError, Limits, Target};
+use super::message::{
+    CacheAnswer, CacheKey, CachedFile, Download, DownloadOutcome, FetchError, FetchRequest, FetcherMessage,
+};
+use super::settings::FetcherSettings;
+use super::slots::FrameworkSlots;
+use super::uri::FetchItem;
+use crate::host::actor::{ActorStopped, Address};
+use crate::host::disk_space::OtherCache;
+use crate::host::threads::on_thread;

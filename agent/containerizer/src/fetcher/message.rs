@@ -1,0 +1,140 @@
+//! The messages of the fetcher's actor.
+
+/// Reason why a URI cannot be fetched. Reported to the framework.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot fetch '{uri}': {reason}")]
+pub struct FetchError {
+    /// The framework's URI, without its password.
+    uri: String,
+    reason: String,
+}
+
+impl FetchError {
+    pub(super) fn new(uri: &Uri, reason: impl fmt::Display) -> Self {
+        Self { uri: redact(&uri.value), reason: reason.to_string() }
+    }
+}
+
+/// Request to fetch the URIs of one container.
+#[derive(Clone, Debug)]
+pub struct FetchRequest {
+    /// The number of concurrent fetches is limited for each framework.
+    pub framework_id: FrameworkId,
+    /// Fetched one after another.
+    pub uris: Vec<Uri>,
+    /// Absolute path of the sandbox, which exists.
+    pub sandbox: PathBuf,
+    /// User of the task. Absent if that is the agent's own user.
+    pub user: Option<String>,
+    /// Disk limit of the container in bytes, if it is enforced.
+    pub disk_limit: Option<u64>,
+}
+
+/// Requests to the fetcher, and the reports of its tasks.
+pub(super) enum FetcherMessage {
+    /// Fetches the URIs of a container. The fetch is cancelled if its sender stops waiting.
+    Fetch {
+        request: FetchRequest,
+        responder: Responder<Result<(), FetchError>>,
+    },
+    Fetched {
+        result: Result<(), FetchError>,
+        responder: Responder<Result<(), FetchError>>,
+    },
+    /// Requests a file of the cache. The response waits while another task downloads the file.
+    Lookup {
+        key: CacheKey,
+        responder: Responder<CacheAnswer>,
+    },
+    /// A download has ended with a file or an error. The response names the files that are obsolete now.
+    Downloaded {
+        key: CacheKey,
+        outcome: DownloadOutcome,
+        responder: Responder<Vec<UnlistedFile>>,
+    },
+    /// A download was cancelled. The next task that needs the file takes over.
+    Abandoned(CacheKey),
+    /// A task no longer reads a file.
+    Released(CacheKey),
+    /// A file has disappeared from the directory of the cache.
+    Missing(CacheKey),
+    /// Takes all files out of the cache that no task uses.
+    EvictUnused(Responder<Vec<UnlistedFile>>),
+}
+
+/// Identifies a file of the cache. Each user has files of its own, because it may be unable to read the source.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CacheKey {
+    pub(super) user: Option<String>,
+    pub(super) source: Source,
+    pub(super) sha256: Option<String>,
+}
+
+/// The response to a [`FetcherMessage::Lookup`].
+pub(super) enum CacheAnswer {
+    Cached(CachedFile),
+    /// The receiver must download the file.
+    Download(Download),
+    NoRoom,
+    /// The download of another task has failed with this message.
+    Failed(String),
+}
+
+/// A file in the cache, which is not evicted while this value exists.
+pub(super) struct CachedFile {
+    pub(super) path: PathBuf,
+    pub(super) _release: DropNotice<FetcherMessage>,
+}
+
+/// The duty to download a file into the cache.
+pub(super) struct Download {
+    pub(super) number: u64,
+    pub(super) file: UnlistedFile,
+    pub(super) max_bytes: u64,
+    pub(super) abandon: DropNotice<FetcherMessage>,
+}
+
+/// How a [`Download`] has ended.
+pub(super) enum DownloadOutcome {
+    Complete { number: u64, file: UnlistedFile, bytes: u64 },
+    NoRoom,
+    Failed(String),
+}
+
+/// A file in the directory of the cache that the index does not list. Dropping it deletes the file.
+pub(super) struct UnlistedFile {
+    pub(super) path: PathBuf,
+    is_kept: bool,
+}
+
+impl UnlistedFile {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, is_kept: false }
+    }
+
+    /// Leaves the file in place, because the index lists it now.
+    pub(super) fn keep(mut self) {
+        self.is_kept = true;
+    }
+}
+
+impl Drop for UnlistedFile {
+    fn drop(&mut self) {
+        if !self.is_kept
+            && let Err(error) = fs::remove_file(&self.path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %self.path.display(), %error, "cannot delete a file of the fetcher cache");
+        }
+    }
+}
+
+use std::fmt;
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+
+use protocol::{FrameworkId, Uri};
+
+use super::uri::{Source, redact};
+use crate::host::actor::{DropNotice, Responder};

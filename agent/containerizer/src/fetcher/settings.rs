@@ -1,0 +1,48 @@
+//! Settings of the fetcher.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Programs, directories and limits of the fetcher.
+#[derive(Clone, Debug)]
+pub struct FetcherSettings {
+    /// Command line of the fetcher process: `meseta fetch`, or any program that calls [`main`](super::process::main).
+    pub program: Vec<OsString>,
+    /// `--fetcher_cache_dir`. Absent for `fetch` in the work directory.
+    pub cache_dir: Option<PathBuf>,
+    /// `--fetcher_cache_size`, in bytes. Zero disables the cache.
+    pub cache_bytes: u64,
+    /// `--fetcher_stall_timeout`: a transfer fails if no data arrives for this long.
+    pub stall_timeout: Duration,
+    /// Maximum sum of the pauses after passing errors, for a download that makes no progress.
+    pub retry_time: Duration,
+    /// `--fetcher_max_unpacked_size`: maximum size of everything that is fetched for one container, in bytes.
+    pub max_bytes: u64,
+    /// `--frameworks_home`: directory to which relative paths refer.
+    pub frameworks_home: Option<PathBuf>,
+}
+
+impl FetcherSettings {
+    /// Returns the defaults, with the given command line.
+    pub fn new(program: Vec<OsString>) -> Self {
+        Self {
+            program,
+            cache_dir: None,
+            cache_bytes: 2 << 30,
+            stall_timeout: Duration::from_secs(60),
+            retry_time: crate::host::retry::RETRY_TIME,
+            max_bytes: 10 << 30,
+            frameworks_home: None,
+        }
+    }
+}
+
+impl Default for FetcherSettings {
+    /// Uses this program's own `fetch` command.
+    fn default() -> Self {
+        // If the path of this program is unknown, the first fetch reports the error.
+        let own = std::env::current_exe().unwrap_or_default();
+        Self::new(vec![own.into_os_string(), "fetch".into()])
+    }
+}

@@ -1,0 +1,297 @@
+//! The actor that knows all runs, and removes their sandboxes one at a time.
+
+use super::work_dir;
+use crate::host::remove;
+use libactor::Gauge;
+use std::collections::{BTreeSet, VecDeque};
+
+/// Minimum age of a sandbox that is removed only to restore the headroom: clients may still be reading its
+/// output. Not in Mesos.
+const READING_TIME: Duration = Duration::from_secs(60);
+
+/// The condition under which a collection removes another sandbox.
+#[derive(Clone)]
+pub(super) enum Goal {
+    /// The sandbox exceeds the maximum age for the current disk usage.
+    MaxAge,
+    /// Less of the disk is free than `--gc_disk_headroom`.
+    Headroom,
+    /// The function, which may block, finds that there is not enough room yet.
+    Room(Arc<dyn Fn() -> bool + Send + Sync>),
+}
+
+/// Requests to the collector, and the results of its threads.
+pub(super) enum GcMessage {
+    /// Names the recovered containers. All other sandboxes belong to completed runs.
+    Recovered {
+        running: Vec<ContainerId>,
+        parents: ParentsLock,
+    },
+    RunStarted {
+        container_id: ContainerId,
+        sandbox: PathBuf,
+    },
+    RunEnded {
+        container_id: ContainerId,
+        at: Time,
+    },
+    /// Removes sandboxes, the oldest first, until the goal is reached or none is left.
+    Collect {
+        goal: Goal,
+        done: Responder<()>,
+    },
+    Scanned(io::Result<Vec<FoundSandbox>>),
+    /// The used share of the disk for the current collection, or `None` if that has enough room.
+    Measured(io::Result<Option<Millionths>>),
+    Removed {
+        removal: Removal,
+        outcome: io::Result<()>,
+    },
+    EndsRecorded(io::Result<()>),
+}
+
+/// A request to remove sandboxes.
+struct Collection {
+    goal: Goal,
+    done: Responder<()>,
+    /// Sandboxes that could not be removed. The next collection retries them, however full the disk is.
+    failed: BTreeSet<ContainerId>,
+}
+
+/// A completed run. A restarted agent reads the time of its end from the sandbox.
+struct RunEnd {
+    sandbox: PathBuf,
+    at: Time,
+}
+
+/// The state of the collector.
+pub(super) struct GcActor {
+    address: Address<GcMessage>,
+    work_dir: PathBuf,
+    clock: Clock,
+    /// Measures the used share of the disk; replaced in tests.
+    usage: fn(&Path) -> Millionths,
+    policy: Policy,
+    parents: ParentsLock,
+    /// Whether the work directory must be scanned for sandboxes that are missing in the policy.
+    rescan: bool,
+    /// The collections take turns, one sandbox at a time. A thread works for the first one.
+    collections: VecDeque<Collection>,
+    /// Ends that wait for the thread which records them. `None` if there is no such thread.
+    unrecorded: Option<Vec<RunEnd>>,
+    succeeded: Gauge,
+    failed: Gauge,
+    pending: Gauge,
+    max_age: Gauge,
+}
+
+impl Service for GcActor {
+    type Message = GcMessage;
+
+    fn handle(&mut self, message: GcMessage) {
+        match message {
+            GcMessage::Recovered { running, parents } => {
+                self.parents = parents;
+                for container_id in running {
+                    self.policy.run_started(container_id, None);
+                }
+            }
+            GcMessage::RunStarted { container_id, sandbox } => {
+                self.policy.run_started(container_id, Some(self.work_dir.join(sandbox)));
+            }
+            GcMessage::RunEnded { container_id, at } => self.run_ended(container_id, at),
+            GcMessage::Collect { goal, done } => {
+                self.collections.push_back(Collection { goal, done, failed: BTreeSet::new() });
+                if self.collections.len() == 1 {
+                    self.start_turn();
+                }
+            }
+            GcMessage::Scanned(found) => self.scanned(found),
+            GcMessage::Measured(usage) => self.measured(usage),
+            GcMessage::Removed { removal, outcome } => self.removed(removal, outcome),
+            GcMessage::EndsRecorded(outcome) => {
+                if let Err(error) = outcome {
+                    tracing::warn!(%error, "cannot record the ends of runs in their sandboxes");
+                }
+                let waiting = self.unrecorded.take().unwrap_or_default();
+                self.record_ends(waiting);
+            }
+        }
+        self.pending.set(self.policy.pending() as f64);
+    }
+}
+
+impl GcActor {
+    /// Creates the state, and registers the metrics under Mesos's names.
+    pub(super) fn new(
+        address: Address<GcMessage>,
+        node: &Node,
+        settings: SandboxGcSettings,
+        work_dir: PathBuf,
+        usage: fn(&Path) -> Millionths,
+    ) -> Self {
+        let metrics = node.metrics();
+        let policy = Policy::new(settings.delay, settings.headroom_millionths);
+        let max_age = metrics.gauge("slave/executor_directory_max_allowed_age_secs");
+        max_age.set(policy.max_age(0).as_secs() as f64);
+        Self {
+            address,
+            work_dir,
+            clock: node.clock().clone(),
+            usage,
+            policy,
+            parents: ParentsLock::default(),
+            rescan: true,
+            collections: VecDeque::new(),
+            unrecorded: None,
+            succeeded: metrics.gauge("gc/path_removals_succeeded"),
+            failed: metrics.gauge("gc/path_removals_failed"),
+            pending: metrics.gauge("gc/path_removals_pending"),
+            max_age,
+        }
+    }
+
+    fn run_ended(&mut self, container_id: ContainerId, at: Time) {
+        let Some(sandbox) = self.policy.run_ended(container_id, at) else {
+            self.rescan = true;
+            return;
+        };
+        let end = RunEnd { sandbox, at };
+        // Runs that end at about the same time share a thread.
+        match &mut self.unrecorded {
+            Some(waiting) => waiting.push(end),
+            None => self.record_ends(vec![end]),
+        }
+    }
+
+    fn record_ends(&mut self, ends: Vec<RunEnd>) {
+        if ends.is_empty() {
+            return;
+        }
+        self.unrecorded = Some(Vec::new());
+        let record = move || {
+            for RunEnd { sandbox, at } in ends {
+                work_dir::record_end(&sandbox, at);
+            }
+            Ok(())
+        };
+        self.address.delegate(record, GcMessage::EndsRecorded);
+    }
+
+    /// Starts the next step of the first collection, if there is one.
+    fn start_turn(&mut self) {
+        let Some(collection) = self.collections.front() else { return };
+        let work_dir = self.work_dir.clone();
+        if std::mem::take(&mut self.rescan) {
+            let parents = self.parents.clone();
+            return self
+                .address
+                .delegate(move || Ok(work_dir::scan(&work_dir, &parents)), GcMessage::Scanned);
+        }
+        let goal = collection.goal.clone();
+        let usage = self.usage;
+        let measure = move || match goal {
+            Goal::Room(is_enough) if is_enough() => Ok(None),
+            Goal::Room(_) | Goal::MaxAge | Goal::Headroom => Ok(Some(usage(&work_dir))),
+        };
+        self.address.delegate(measure, GcMessage::Measured);
+    }
+
+    fn finish_collection(&mut self) {
+        if let Some(collection) = self.collections.pop_front() {
+            respond(collection.done, ());
+        }
+        self.start_turn();
+    }
+
+    fn scanned(&mut self, found: io::Result<Vec<FoundSandbox>>) {
+        match found {
+            Ok(found) => {
+                let now = self.clock.now();
+                for FoundSandbox { container_id, path, modified } in found {
+                    self.policy.sandbox_found(container_id, path, modified, now);
+                }
+                self.start_turn();
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot scan the work directory for sandboxes");
+                self.rescan = true;
+                self.finish_collection();
+            }
+        }
+    }
+
+    fn measured(&mut self, usage: io::Result<Option<Millionths>>) {
+        let usage = usage.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot determine the disk usage");
+            None
+        });
+        let Some(removal) = usage.and_then(|usage| self.next_removal(usage)) else {
+            return self.finish_collection();
+        };
+        let address = self.address.clone();
+        let work_dir = self.work_dir.clone();
+        let parents = self.parents.clone();
+        let sandbox = removal.sandbox.clone();
+        let work = move || {
+            remove::remove(&sandbox, &mut || !address.is_stopped())?;
+            if let Some(runs) = sandbox.parent() {
+                work_dir::prune(&work_dir, runs, &parents);
+            }
+            Ok(())
+        };
+        self.address.delegate(work, |outcome| GcMessage::Removed { removal, outcome });
+    }
+
+    /// Returns the sandbox that the first collection removes at this disk usage.
+    fn next_removal(&self, usage: Millionths) -> Option<Removal> {
+        let collection = self.collections.front()?;
+        let now = self.clock.now();
+        let next = match collection.goal {
+            Goal::MaxAge => {
+                self.max_age.set(self.policy.max_age(usage).as_secs() as f64);
+                self.policy.due(now, usage)
+            }
+            Goal::Headroom => {
+                self.policy.oldest(now, READING_TIME).filter(|_| self.policy.lacks_headroom(usage))
+            }
+            Goal::Room(_) => self.policy.oldest(now, Duration::ZERO),
+        };
+        next.filter(|next| !collection.failed.contains(&next.container_id))
+    }
+
+    fn removed(&mut self, Removal { container_id, sandbox }: Removal, outcome: io::Result<()>) {
+        let Some(mut collection) = self.collections.pop_front() else { return };
+        match outcome {
+            Ok(()) => {
+                tracing::info!(sandbox = %sandbox.display(), "sandbox removed");
+                self.succeeded.set(self.succeeded.value() + 1.0);
+                self.policy.removed(&container_id);
+            }
+            Err(error) => {
+                tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove sandbox");
+                self.failed.set(self.failed.value() + 1.0);
+                self.policy.removal_failed(&container_id, self.clock.now());
+                collection.failed.insert(container_id);
+            }
+        }
+        self.collections.push_back(collection);
+        self.start_turn();
+    }
+}
+
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use libactor::{Clock, Gauge, Node, Time};
+use prost::Message;
+use protocol::ContainerId;
+
+use super::policy::{Millionths, Policy, Removal};
+use super::settings::SandboxGcSettings;
+use super::work_dir::{self, FoundSandbox, ParentsLock};
+use crate::host::actor::{Address, Responder, Service, respond};
+use crate::host::remove;

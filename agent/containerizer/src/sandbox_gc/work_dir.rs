@@ -1,0 +1,89 @@
+//! The sandboxes in the work directory. All functions may block.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, RwLock};
+use std::time::{Duration, UNIX_EPOCH};
+
+use libactor::Time;
+use protocol::ContainerId;
+
+use super::policy::Millionths;
+use crate::host::nofollow;
+use crate::host::os::DiskSpace;
+
+/// Returns the used share of the disk's bytes or inodes, whichever is larger.
+pub(super) fn usage(work_dir: &Path) -> Millionths {
+    DiskSpace::at(work_dir).map(DiskSpace::used_millionths).unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot determine the disk usage");
+        0
+    })
+}
+
+fn directories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
+}
+
+pub(super) fn record_end(sandbox: &Path, now: Time) {
+    let opened = nofollow::open_real_directory(sandbox);
+    let at = UNIX_EPOCH + Duration::from_nanos(now.as_nanos());
+    match opened.and_then(|directory| directory.set_modified(at)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            tracing::debug!(sandbox = %sandbox.display(), %error, "cannot record the end of a run in its sandbox");
+        }
+        _ => {}
+    }
+}
+
+/// A sandbox that a scan has found.
+pub(super) struct FoundSandbox {
+    pub(super) container_id: ContainerId,
+    pub(super) path: PathBuf,
+    pub(super) modified: Time,
+}
+
+/// Excludes the creation of sandboxes while empty directories above them are removed.
+pub(super) type ParentsLock = Arc<RwLock<()>>;
+
+/// Scans the work directory for sandboxes: `slaves/*/frameworks/*/executors/*/runs/*`.
+pub(super) fn scan(work_dir: &Path, parents: &ParentsLock) -> Vec<FoundSandbox> {
+    let agents = directories(&work_dir.join("slaves"));
+    let frameworks = agents.flat_map(|agent| directories(&agent.join("frameworks")));
+    let executors = frameworks.flat_map(|framework| directories(&framework.join("executors")));
+    let mut found = Vec::new();
+    for executor in executors {
+        let runs = executor.join("runs");
+        let before = found.len();
+        for run in directories(&runs) {
+            let Some(name) = run.file_name().and_then(|name| name.to_str()) else { continue };
+            let modified = fs::symlink_metadata(&run).and_then(|metadata| metadata.modified());
+            let since_epoch =
+                modified.ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
+            let container_id = name.into();
+            found.push(FoundSandbox { container_id, path: run, modified: Time::default() + since_epoch });
+        }
+        if found.len() == before {
+            prune(work_dir, &runs, parents);
+        }
+    }
+    found
+}
+
+/// Removes a `runs` directory that contains no run any more, and its parents that are then empty.
+pub(super) fn prune(work_dir: &Path, runs: &Path, parents: &ParentsLock) {
+    let _exclusive = libactor::sync::write(parents);
+    let latest = runs.join("latest");
+    if latest.is_symlink() && !latest.exists() {
+        // If this fails, the directory is not empty and stays too.
+        let _ = fs::remove_file(latest);
+    }
+    let slaves = work_dir.join("slaves");
+    for directory in runs.ancestors().take_while(|directory| **directory != slaves) {
+        // Fails if the directory is not empty.
+        if fs::remove_dir(directory).is_err() {
+            return;
+        }
+    }
+}
