@@ -10,6 +10,7 @@ use protocol::{ContainerId, Resources};
 
 use crate::containers::family::api::ContainerApi;
 use crate::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found, Usage};
+use crate::provisioner::image::store::handle::ImageStore;
 use crate::sandbox_gc::reclaim::Reclaimer;
 
 /// An event that a containerizer reports. The shell turns it into an input of the agent machine.
@@ -102,7 +103,7 @@ pub trait Meter: Send + Sync + 'static {
     }
 
     /// Returns the store of images, if the containerizer has one.
-    fn images(&self) -> Option<std::sync::Arc<crate::provisioner::image::store::ImageStore>> {
+    fn images(&self) -> Option<ImageStore> {
         None
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use containerizer::Meter;
+use containerizer::image::ImageStore;
 use containerizer::plan::{DeviceIo, GpuUsage, Pids, Pressure, Usage};
 use libactor::Time;
 use protocol::wire::v0::V0Message;
@@ -29,7 +30,7 @@ impl Statistics {
         Self { meter, permit: Arc::new(Semaphore::new(1)) }
     }
 
-    pub(crate) fn images(&self) -> Option<Arc<containerizer::image::store::ImageStore>> {
+    pub(crate) fn images(&self) -> Option<ImageStore> {
         self.meter.as_ref()?.images()
     }
 

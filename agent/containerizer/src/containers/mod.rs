@@ -313,7 +313,7 @@ impl Meter for ContainerMeter {
         Some(Vec::from_iter(all))
     }
 
-    fn images(&self) -> Option<Arc<crate::provisioner::image::store::ImageStore>> {
+    fn images(&self) -> Option<Arc<crate::provisioner::image::store::handle::ImageStore>> {
         Some(self.0.upgrade()?.provisioner.store.clone())
     }
 

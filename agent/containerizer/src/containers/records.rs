@@ -22,7 +22,7 @@ use super::family::heritage::Heritage;
 use super::main_process::ProcessId;
 use crate::host::process_tree::identity;
 use crate::isolation::isolators::States;
-use crate::provisioner::image::store::StoredImage;
+use crate::provisioner::image::store::catalog::StoredImage;
 
 const FILE_NAME: &str = "containers";
 /// Number of obsolete lines that the file may hold before it is rewritten. Not in Mesos.

@@ -1,5 +1,9 @@
 //! Limits the number of concurrent fetcher processes.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use protocol::FrameworkId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum number of concurrent fetcher processes per framework. More would share the same network card and
@@ -69,15 +73,11 @@ mod tests {
             slot = other.acquire() => drop(slot),
         }
         held.pop();
-        held.push(next.await);
+        held.push(next.as_mut().await);
+        drop(next);
         drop(held);
-        drop(other.acquire().await);
-        assert_eq!(slots.by_framework.lock().unwrap().len(), 1, "idle frameworks are removed");
+        drop(slow);
+        slots.of_framework(&"other".into());
+        assert_eq!(slots.by_framework.len(), 1, "idle frameworks are removed");
     }
 }
-
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
-
-use protocol::FrameworkId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};

@@ -12,7 +12,7 @@ use super::docker::description::{self, DockerContainer};
 use super::docker::native;
 use super::error::ProvisionError;
 use super::image::manifest::RuntimeDefaults;
-use super::image::store::ImageLease;
+use super::image::store::catalog::ImageLease;
 use super::network::request::is_requested;
 use super::state::Provisioner;
 use crate::host::account::{Account, AccountError};
@@ -77,7 +77,7 @@ impl Provisioner {
         let mut plan = LaunchPlan::default();
         plan.confinement.seccomp = self.seccomp_profile(&info)?;
         let docker = daemon.map(|daemon| {
-            let limits = description::limits(&spec.resources, spec.limits, &self.config.settings.cgroups);
+            let limits = description::limits(&spec.resources, spec.limits, &self.config.isolation.cgroups);
             self.describe(
                 DockerContainer::new(
                     daemon,
@@ -128,7 +128,7 @@ impl Provisioner {
     fn admit_image(&self, provision: &mut Provision, spec: &mut ContainerSpec) -> Result<(), ProvisionError> {
         let shares_processes =
             provision.info.linux_info.as_ref().is_some_and(|linux| linux.share_pid_namespace());
-        if shares_processes && self.config.settings.namespaces.no_shared_pid {
+        if shares_processes && self.config.isolation.namespaces.no_shared_pid {
             return Err(ProvisionError::SharedPidNamespace);
         }
         provision.plan.namespaces.pid = !shares_processes;

@@ -102,7 +102,7 @@ impl Provisioner {
             }
         }
         plan.mounts.sort_by_key(|mount| mount.target.components().count());
-        plan.devices.extend(self.config.settings.cgroups.allowed_devices.iter().filter_map(device_file));
+        plan.devices.extend(self.config.isolation.cgroups.allowed_devices.iter().filter_map(device_file));
     }
 
     /// Moves the plan to the Docker container, and leaves an executor that runs as root on the host.

@@ -1,6 +1,7 @@
 //! Removes what a container has held: when it ends, and after a restart of the agent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::docker::daemon::{DockerDaemon, OwnContainer, container_name, first_process};
 use super::error::ProvisionError;
-use super::image::store::StoredImage;
+use super::image::store::catalog::StoredImage;
 use super::network::container::ContainerNetwork;
 use super::state::{DOCKER_FILE, FIRST_RETRY, Holdings, IMAGES_FILE, Provisioner, recorded_host_id};
 use crate::host::context::{During, StepError};
@@ -106,7 +107,7 @@ impl Provisioner {
         tokio::task::JoinSet::from_iter(ended.into_iter().map(|id| self.clone().release(id)))
             .join_all()
             .await;
-        let collect = |this: &Self| this.store.collect().during("cannot remove unused images");
+        let collect = |this: &Self| this.store.restore_headroom().during("cannot remove unused images");
         tokio::spawn(repeat(Arc::downgrade(self), self.settings().images.watch_interval, collect));
         if self.settings().docker.as_ref().is_some_and(|docker| docker.kill_orphans) {
             tokio::spawn(repeat(Arc::downgrade(self), MAX_RETRY, Self::remove_orphans));
@@ -142,8 +143,9 @@ impl Provisioner {
         let directory = &self.directory(container_id);
         let of_older_agent = files::read_optional(&directory.join(IMAGES_FILE)).during(IMAGES_FILE)?;
         let images = of_older_agent.unwrap_or_else(|| images.to_vec());
+        let leases: io::Result<Vec<_>> = images.into_iter().map(|image| self.store.lease(image)).collect();
         Ok(Holdings {
-            images: images.into_iter().map(|image| self.store.lease(image)).collect(),
+            images: leases.during("cannot protect its images")?,
             is_local: false,
             networks: ContainerNetwork { container_id, directory }.status()?,
             docker: files::read_optional(&directory.join(DOCKER_FILE)).during(DOCKER_FILE)?,

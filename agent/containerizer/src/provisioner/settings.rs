@@ -1,10 +1,12 @@
 //! Settings for images, networks and volumes.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use super::docker::daemon::DockerSettings;
 use super::image::settings::ImageSettings;
 use super::network::settings::NetworkSettings;
+use crate::isolation::settings::IsolationSettings;
 
 /// Default of `--sandbox_directory`. Source: Mesos.
 pub const SANDBOX_DIRECTORY: &str = "/mnt/mesos/sandbox";
@@ -55,4 +57,15 @@ impl Default for ProvisionerSettings {
             seccomp_for_all: false,
         }
     }
+}
+
+/// The settings of the agent that concern the provisioner.
+pub(crate) struct ProvisionerConfig {
+    /// `--work_dir`, as an absolute path.
+    pub(crate) work_dir: PathBuf,
+    /// Command line of the launcher, which also serves as the proxy of Docker containers.
+    pub(crate) launcher: Vec<OsString>,
+    pub(crate) settings: ProvisionerSettings,
+    /// Docker containers get the limits that the isolators would set.
+    pub(crate) isolation: IsolationSettings,
 }

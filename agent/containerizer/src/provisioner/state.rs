@@ -6,19 +6,20 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use libactor::sync::lock;
 use protocol::wire::v1::NetworkInfo;
 use protocol::{ContainerId, Resources};
 
 use super::docker::daemon::{DockerDaemon, first_process};
-use super::image::store::{ImageLease, ImageStore, StoredImage};
+use super::image::store::catalog::{ImageLease, StoredImage};
+use super::image::store::handle::ImageStore;
 use super::image::top_layer::TopLayers;
 use super::plugins::VolumePlugins;
-use super::settings::ProvisionerSettings;
+use super::settings::{ProvisionerConfig, ProvisionerSettings};
 use super::{docker, release};
-use crate::containers::config::ProcessConfig;
 use crate::host::context::{During, StepError};
 use crate::host::files::{self, with_executor_socket};
 use crate::host::namespace::{ID_COUNT, create_empty_mounts, create_user_namespace};
@@ -52,9 +53,9 @@ pub(super) struct Holdings {
 }
 
 pub(crate) struct Provisioner {
-    pub(super) config: ProcessConfig,
+    pub(super) config: ProvisionerConfig,
     pub(super) owner: Owner,
-    pub(crate) store: Arc<ImageStore>,
+    pub(crate) store: ImageStore,
     pub(super) daemon: Option<DockerDaemon>,
     pub(super) plugins: VolumePlugins,
     /// The user namespace of all images, once one has needed it. `None` if images have none.
@@ -80,22 +81,24 @@ fn path_for_launcher(file: &File) -> PathBuf {
 }
 
 impl Provisioner {
-    pub(crate) fn new(config: &ProcessConfig, owner: Owner) -> Result<Arc<Self>, StepError> {
-        let (settings, work_dir) = (&config.provisioner, &config.work_dir);
+    pub(crate) fn new(
+        config: ProvisionerConfig,
+        owner: Owner,
+        store: ImageStore,
+    ) -> Result<Arc<Self>, StepError> {
+        let ProvisionerConfig { settings, work_dir, .. } = &config;
         let provisioner = Self {
-            store: Arc::new(
-                ImageStore::open(settings.images.clone(), work_dir)
-                    .during("cannot open the store of images")?,
-            ),
+            store,
             daemon: settings.docker.as_ref().map(|docker| DockerDaemon::new(docker, owner)),
             plugins: VolumePlugins::new(settings.csi_config_dir.clone(), work_dir),
             user_namespace: OnceLock::new(),
             empty_mounts: OnceLock::new(),
             top_layers: TopLayers::new("/etc"),
             containers: Mutex::default(),
-            config: config.clone(),
+            config,
             owner,
         };
+        let settings = provisioner.settings();
         if settings.user_namespaces == Some(true) {
             provisioner.user_namespace()?;
         }
@@ -109,11 +112,11 @@ impl Provisioner {
     }
 
     pub(super) fn settings(&self) -> &ProvisionerSettings {
-        &self.config.provisioner
+        &self.config.settings
     }
 
     pub(super) fn containers(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Holdings>> {
-        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.containers)
     }
 
     pub(super) fn directory(&self, container_id: &ContainerId) -> PathBuf {
@@ -218,7 +221,7 @@ impl Provisioner {
             tokio::time::sleep(release::FIRST_RETRY).await;
         }
         let limits =
-            docker::description::limits(resources, Default::default(), &self.config.settings.cgroups);
+            docker::description::limits(resources, Default::default(), &self.config.isolation.cgroups);
         let directory = self.directory(container_id);
         let container_id = container_id.clone();
         on_thread(move || {

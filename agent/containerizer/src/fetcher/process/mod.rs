@@ -14,7 +14,7 @@ pub(crate) mod download;
 #[cfg(test)]
 mod malicious_archives;
 mod sandbox;
-mod unpack;
+pub(crate) mod unpack;
 
 use std::fs::File;
 use std::io::{self, Read, Write};

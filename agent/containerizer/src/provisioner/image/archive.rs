@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use tar::EntryType;
 
 use super::digest::Digest;
-use super::layer::{decompress, is_compressed};
+use super::layer::{clean, decompress, is_compressed};
 use super::manifest;
-use super::pull::Puller;
+use super::puller::Puller;
 use super::reference::{ImageName, normalize};
+use crate::fetcher::process::unpack::tar;
 use crate::host::http::read_document;
 
 /// Maximum number of files in an archive.
@@ -109,17 +110,4 @@ impl ImageArchive {
         digest.verify(&Digest::of(&config))?;
         Ok((config, layers.iter().map(|layer| blob(&layer.digest)).collect()))
     }
-}
-
-/// Returns a relative path without `.` and `..`.
-pub(super) fn clean(path: &Path) -> PathBuf {
-    let mut cleaned = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::Normal(name) => cleaned.push(name),
-            Component::ParentDir => drop(cleaned.pop()),
-            _ => {}
-        }
-    }
-    cleaned
 }

@@ -1,5 +1,6 @@
 //! The entry point of the fuzz target `layers`.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -7,10 +8,11 @@ use std::sync::Arc;
 use super::archive::ImageArchive;
 use super::digest::Digest;
 use super::login::Logins;
-use super::pull::{PullProgress, Puller};
-use super::room::RoomMaker;
+use super::progress::PullProgress;
+use super::puller::{LayerKeeper, Puller};
 use super::settings::ImageSettings;
-use super::store::ImageStore;
+use super::store::catalog::{ImageLease, StoredImage};
+use super::store::directory::StoreDirectory;
 
 /// ID on the host of the image's user 0.
 const FIRST_ID: u32 = 1 << 20;
@@ -20,22 +22,35 @@ const FIRST_ID: u32 = 1 << 20;
 /// # Errors
 /// The image or a layer is invalid, or the process is not root.
 pub fn unpack(bytes: &[u8], work_dir: &Path) -> io::Result<()> {
-    let store = Arc::new(ImageStore::open(ImageSettings::default(), work_dir)?);
+    let store = StoreDirectory::new(ImageSettings::default(), work_dir);
     store.create()?;
-    let logins = Logins::default();
-    let progress = PullProgress::default();
-    RoomMaker::with(&store, |room| {
-        let puller = Puller {
-            store: &store,
-            name: "image",
-            logins: &logins,
-            first_id: FIRST_ID,
-            progress: &progress,
-            room,
-        };
-        match ImageArchive::receive(bytes, &puller) {
-            Ok(archive) if archive.resolve(puller.name).is_ok() => puller.load(archive).map(drop),
-            Ok(_) | Err(_) => puller.unpack(bytes, &Digest::of(bytes), &["layer".to_owned()]),
-        }
-    })?
+    let puller = Puller {
+        store: &store,
+        keeper: &SoleUser,
+        name: "image",
+        logins: &Logins::default(),
+        first_id: FIRST_ID,
+        progress: &PullProgress::default(),
+    };
+    match ImageArchive::receive(bytes, &puller) {
+        Ok(archive) if archive.resolve(puller.name).is_ok() => puller.load(archive).map(drop),
+        Ok(_) | Err(_) => puller.unpack(bytes, &Digest::of(bytes), &["layer".to_owned()]),
+    }
+}
+
+/// The keeper of a store that has no other pull, and nothing to remove.
+struct SoleUser;
+
+impl LayerKeeper for SoleUser {
+    fn lease(&self, image: StoredImage) -> io::Result<ImageLease> {
+        Ok(ImageLease { image: Arc::new(image) })
+    }
+
+    fn claim(&self, _: BTreeSet<String>) -> io::Result<Box<dyn Send>> {
+        Ok(Box::new(()))
+    }
+
+    fn make_room(&self) -> io::Result<()> {
+        Err(io::ErrorKind::StorageFull.into())
+    }
 }

@@ -11,7 +11,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use nix::fcntl::AT_FDCWD;
 use nix::sys::stat::{Mode, UtimensatFlags, umask, utimensat};
@@ -20,9 +20,8 @@ use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use tar::{Entry, EntryType};
 
-use super::archive::clean;
 use super::digest::{Digest, Hashing};
-use super::pull::Puller;
+use super::puller::Puller;
 use crate::host::namespace::{self, ID_COUNT, NOBODY};
 use crate::host::os::DiskSpace;
 use crate::host::{files, syscalls};
@@ -124,7 +123,7 @@ pub(super) fn unpack(
         for entry in tar::Archive::new((&mut hashing).chain(&[0; 1024][..])).entries()? {
             let mut entry = entry?;
             puller.progress.check()?;
-            puller.room.ensure(DiskSpace::at(Path::new("/"))?)?;
+            puller.ensure_room(DiskSpace::at(Path::new("/"))?)?;
             remaining.set(u64::MAX);
             let path = Path::new("/").join(clean(&entry.path()?));
             layer
@@ -264,4 +263,17 @@ impl NewLayer<'_> {
 
 fn is_directory(path: &Path) -> bool {
     path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir())
+}
+
+/// Returns a relative path without `.` and `..`.
+pub(super) fn clean(path: &Path) -> PathBuf {
+    let mut cleaned = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::Normal(name) => cleaned.push(name),
+            Component::ParentDir => drop(cleaned.pop()),
+            _ => {}
+        }
+    }
+    cleaned
 }

@@ -4,21 +4,23 @@
 //! |---|---|
 //! | `reference`, `digest`, `manifest` | names of images, and the documents that describe them |
 //! | `login`, `registry`, `archive` | sources of images |
-//! | `pull` | downloads and unpacks the layers that are missing |
+//! | `pull`, `puller`, `progress` | downloads and unpacks the layers that are missing |
 //! | `layer`, `overlay` | unpacks a layer, and stacks layers |
-//! | `store` | the images of an agent |
-//! | `store::garbage` | removes unused images: on request, when the disk fills up, and when a pull needs room |
+//! | `store` | the actor that keeps the images of an agent, and removes unused ones |
 //! | `room` | free space and inodes of the disk |
 //! | `users` | users and groups of an image |
 
 mod archive;
 pub(super) mod digest;
+mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod layer;
 pub(super) mod login;
 pub(super) mod manifest;
+pub(super) mod progress;
 pub(super) mod pull;
+mod puller;
 pub(super) mod reference;
 mod registry;
 mod room;
@@ -30,4 +32,4 @@ pub(crate) mod users;
 pub use digest::Digest;
 pub use login::Logins;
 pub use settings::ImageSettings;
-pub use store::{ImageStore, ImageSummary};
+pub use store::handle::{ImageStore, ImageSummary};

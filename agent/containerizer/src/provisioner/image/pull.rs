@@ -2,25 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use libactor::sync::lock;
 
 use super::archive::ImageArchive;
 use super::digest::Digest;
-use super::layer;
-use super::login::{self, Logins};
+use super::error::PullError;
 use super::manifest::{self, Descriptor};
-use super::reference::{DOCKER_HUB, ImageName, ImageNameError, is_url};
+use super::puller::Puller;
+use super::reference::{DOCKER_HUB, ImageName, is_url};
 use super::registry::{Repository, Resolution, is_loopback};
-use super::room::RoomMaker;
-use super::store::{EMPTY_LAYER, ImageLease, ImageStore, StoredImage};
-use crate::host::context::StepError;
+use super::store::catalog::{ImageLease, StoredImage};
+use super::store::directory::EMPTY_LAYER;
+use super::{layer, login};
 use crate::host::files;
 use crate::host::http::WebClient;
 use crate::host::os::DiskSpace;
@@ -32,104 +31,10 @@ const MAX_LAYERS: usize = 128;
 /// Number of layers of one image that are downloaded at once. Source: Docker.
 const PARALLEL_DOWNLOADS: usize = 3;
 
-/// Progress of a pull, shared with the launches that wait for it.
-#[derive(Debug, Default)]
-pub(crate) struct PullProgress {
-    received_bytes: AtomicU64,
-    total_bytes: AtomicU64,
-    /// Number of the layer that is being unpacked, from 1.
-    unpacking: AtomicUsize,
-    layers: AtomicUsize,
-    /// The error after which the pull waits for its next attempt.
-    trouble: Mutex<Option<String>>,
-    /// The digest to which the registry has resolved the name.
-    digest: Mutex<Option<Digest>>,
-    pub(super) cancelled: AtomicBool,
-}
-
-/// Reason why an image cannot be pulled.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PullError {
-    #[error("it has no name")]
-    Unnamed,
-    /// Lists the failure of each source.
-    #[error("{}", .0.join("; "))]
-    Sources(Vec<String>),
-    #[error(transparent)]
-    Name(#[from] ImageNameError),
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    #[error(transparent)]
-    Step(#[from] StepError),
-}
-
-impl PullProgress {
-    pub(super) fn add(&self, bytes: u64) {
-        self.received_bytes.fetch_add(bytes, Relaxed);
-    }
-
-    /// Fails if no launch waits for the pull any more.
-    pub(super) fn check(&self) -> io::Result<()> {
-        if self.cancelled.load(Relaxed) { Err(io::Error::other("the pull was cancelled")) } else { Ok(()) }
-    }
-
-    /// Waits after a failed attempt, and shows the error meanwhile. Fails if no further attempt follows.
-    pub(super) fn wait(&self, retries: &mut Retries, error: io::Error) -> io::Result<()> {
-        let waited = retries.wait(error, |message| {
-            *lock(&self.trouble) = Some(message.to_owned());
-            self.check()
-        });
-        *lock(&self.trouble) = None;
-        waited
-    }
-
-    /// Repeats an attempt after passing errors.
-    pub(super) fn retry<T>(
-        &self,
-        retry_time: Duration,
-        attempt: impl Fn() -> io::Result<T>,
-    ) -> io::Result<T> {
-        let mut retries = Retries::new(retry_time);
-        loop {
-            match attempt() {
-                Err(error) => self.wait(&mut retries, error)?,
-                done => return done,
-            }
-        }
-    }
-
-    pub(crate) fn digest(&self) -> Option<Digest> {
-        lock(&self.digest).clone()
-    }
-
-    pub(crate) fn describe(&self) -> String {
-        if let Some(error) = &*lock(&self.trouble) {
-            return format!("retrying after: {error}");
-        }
-        let (received, total) = (self.received_bytes.load(Relaxed), self.total_bytes.load(Relaxed));
-        match (self.unpacking.load(Relaxed), total) {
-            (0, 0) => format!("{} MB", received >> 20),
-            (0, _) => format!("{} of {} MB", received.min(total) >> 20, total.div_ceil(1 << 20)),
-            (layer, _) => format!("unpacking layer {layer} of {}", self.layers.load(Relaxed)),
-        }
-    }
-}
-
 /// The layers of an image in their source.
 enum LayerSource {
     Registry(Repository, Vec<Descriptor>),
     Archive(ImageArchive, Vec<PathBuf>),
-}
-
-pub(super) struct Puller<'a> {
-    pub(super) store: &'a Arc<ImageStore>,
-    /// Normalized name of the image.
-    pub(super) name: &'a str,
-    pub(super) logins: &'a Logins,
-    /// ID on the host of the image's user 0.
-    pub(super) first_id: u32,
-    pub(super) progress: &'a PullProgress,
-    pub(super) room: &'a RoomMaker,
 }
 
 impl Puller<'_> {
@@ -165,29 +70,6 @@ impl Puller<'_> {
             }
         }
         Err(PullError::Sources(errors))
-    }
-
-    /// Copies into a file, makes room on the disk as needed, and reports the size of each part. Returns the number of bytes.
-    pub(super) fn copy(
-        &self,
-        mut reader: impl Read,
-        mut file: &File,
-        copied: impl Fn(u64),
-    ) -> io::Result<u64> {
-        let mut buffer = vec![0; 1 << 16];
-        let mut total = 0;
-        loop {
-            let count = match reader.read(&mut buffer) {
-                Ok(0) => return Ok(total),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                count => count?,
-            };
-            self.room.ensure(DiskSpace::of(file)?)?;
-            file.write_all(&buffer[..count])?;
-            total += count as u64;
-            copied(count as u64);
-            self.progress.check()?;
-        }
     }
 
     fn pull_url(&self) -> io::Result<ImageLease> {
@@ -253,14 +135,14 @@ impl Puller<'_> {
         let name = self.name.split('?').next().unwrap_or_default().to_owned();
         lock(&self.progress.digest).clone_from(&digest);
         let image = StoredImage { name, id: Digest::of(config), digest, layers: chain.collect(), defaults };
-        let lease = self.store.lease(image);
+        let lease = self.keeper.lease(image)?;
         let layers = &lease.image.layers;
         let missing = || {
             Vec::from_iter(
                 (0..count).filter(|index| !self.store.path("layers").join(&layers[*index]).exists()),
             )
         };
-        let _claim = self.store.claim(missing().iter().map(|index| layers[*index].clone()).collect());
+        let _claim = self.keeper.claim(missing().iter().map(|index| layers[*index].clone()).collect())?;
         let missing = missing();
         let added = self.add_layers(source, layers, &contents, &missing);
         // The next pull continues the downloads of a cancelled one.
@@ -317,10 +199,10 @@ impl Puller<'_> {
             );
             return Err(io::Error::new(io::ErrorKind::StorageFull, message));
         }
-        self.room.ensure(disk)?;
+        self.ensure_room(disk)?;
         self.progress.total_bytes.store(bytes, Relaxed);
         let queue = Mutex::new(layers);
-        let queue = || queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = || lock(&queue);
         let work = || loop {
             let Some((path, layer)) = queue().pop_first() else { return Ok(()) };
             repository.download(layer, &path, self).inspect_err(|_| queue().clear())?;
@@ -349,7 +231,7 @@ impl Puller<'_> {
             first_id: self.first_id,
         };
         files::remove(&overlay.directory)?;
-        self.room.ensure(DiskSpace::at(&overlay.store)?)?;
+        self.ensure_room(DiskSpace::at(&overlay.store)?)?;
         let unpacked = layer::unpack(archive, content, &overlay, self).and_then(|bytes| {
             fs::write(self.store.path("sizes").join(name), bytes.to_string())?;
             fs::rename(overlay.directory.join("upper"), overlay.store.join(name))

@@ -12,14 +12,14 @@ use std::sync::Mutex;
 use libactor::sync::lock;
 
 use super::digest::Digest;
-use super::store::{ImageLease, ImageStore, StoredImage};
+use super::store::catalog::{ImageLease, StoredImage};
+use super::store::directory::TOP_LAYER_PREFIX;
+use super::store::handle::ImageStore;
 use crate::host::context::During;
 use crate::host::files;
 use crate::plan::layout::NAME_FILES;
 
 const DIRECTORIES: [&str; 7] = ["proc", "sys", "dev", "mnt", "mnt/mesos", "mnt/mesos/sandbox", "etc"];
-/// Start of the names of these layers.
-pub(super) const PREFIX: &str = "_top";
 
 /// Inode, size and time of the last change of a file. Absent if the file is missing, or is no regular file.
 type FileVersion = Option<(u64, u64, i64, i64)>;
@@ -63,16 +63,16 @@ impl TopLayers {
         let contents = NAME_FILES.into_iter().zip(versions).map(read).collect::<io::Result<Vec<_>>>()?;
         let digests = Vec::from_iter(contents.iter().map(|content| Digest::of(content).to_string()));
         let id = Digest::of(format!("{first_id} {}", digests.join(" ")));
-        let name = format!("{PREFIX}{}", &id.hex()[..20]);
+        let name = format!("{TOP_LAYER_PREFIX}{}", &id.hex()[..20]);
         let (staged, layer) = (store.path("staging").join(&name), store.path("layers").join(&name));
         // First, so that the layer is not collected as soon as it exists.
         let lease = store.lease(StoredImage {
-            name: PREFIX.into(),
+            name: TOP_LAYER_PREFIX.into(),
             id,
             digest: None,
             layers: vec![name],
             defaults: Default::default(),
-        });
+        })?;
         if !layer.exists() {
             write(&staged, &contents, first_id)?;
             fs::rename(staged, layer)?;
@@ -101,28 +101,38 @@ fn write(layer: &Path, contents: &[Vec<u8>], owner: u32) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::provisioner::image::store::actor::StoreActor;
+    use crate::provisioner::image::store::directory::StoreDirectory;
 
-    #[test]
+    #[libactor::test]
     #[ignore = "system test: needs root"]
-    fn changed_host_file_gives_a_new_layer_and_the_old_one_stays_while_it_is_used() {
+    async fn changed_host_file_gives_a_new_layer_and_the_old_one_stays_while_it_is_used() {
         let directory = tempfile::tempdir().unwrap();
-        let store = ImageStore::open(Default::default(), directory.path()).unwrap();
-        store.create().and_then(|()| store.finish_recovery()).unwrap();
-
-        let layers = TopLayers::new(directory.path());
-        let with_hosts = |text: &str| {
-            fs::write(directory.path().join("hosts"), text).unwrap();
-            layers.current(&store, 0).unwrap()
+        let node = libactor::Node::start().await.unwrap();
+        StoreDirectory::new(Default::default(), directory.path()).create().unwrap();
+        let actor = StoreActor::open(Default::default(), directory.path()).unwrap();
+        let store = actor.store();
+        actor.spawn(&node, "image-store").unwrap();
+        let test = move || {
+            store.finish_recovery().unwrap();
+            let layers = TopLayers::new(directory.path());
+            let with_hosts = |text: &str| {
+                fs::write(directory.path().join("hosts"), text).unwrap();
+                layers.current(&store, 0).unwrap()
+            };
+            let path =
+                |lease: &ImageLease| store.path("layers").join(&lease.image.layers[0]).join("etc/hosts");
+            let old = with_hosts("old");
+            let new = with_hosts("newer");
+            let paths = [path(&old), path(&new)];
+            let contents = || {
+                store.as_other_cache().evict_unused();
+                paths.each_ref().map(|path| fs::read_to_string(path).unwrap_or_default())
+            };
+            assert_eq!(contents(), ["old", "newer"]);
+            drop((old, new));
+            assert_eq!(contents(), ["", "newer"]);
         };
-        let path = |lease: &ImageLease| store.path("layers").join(&lease.image.layers[0]).join("etc/hosts");
-        let (old, new) = (with_hosts("old"), with_hosts("newer"));
-        let paths = [path(&old), path(&new)];
-        let contents = || {
-            store.prune(&[]).unwrap();
-            paths.each_ref().map(|path| fs::read_to_string(path).unwrap_or_default())
-        };
-        assert_eq!(contents(), ["old", "newer"]);
-        drop((old, new));
-        assert_eq!(contents(), ["", "newer"]);
+        tokio::task::spawn_blocking(test).await.unwrap();
     }
 }

@@ -1,0 +1,70 @@
+//! The means with which a pull writes to the store.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Read, Write};
+
+use super::login::Logins;
+use super::progress::PullProgress;
+use super::room;
+use super::store::catalog::{ImageLease, StoredImage};
+use super::store::directory::StoreDirectory;
+use crate::host::os::DiskSpace;
+
+/// The services that a pull needs from its store. All methods may block.
+pub(super) trait LayerKeeper: Sync {
+    /// Protects the layers of an image from garbage collection, including those that do not exist yet.
+    fn lease(&self, image: StoredImage) -> io::Result<ImageLease>;
+
+    /// Waits until no other pull works on one of these layers. Excludes others until the result is dropped.
+    fn claim(&self, layers: BTreeSet<String>) -> io::Result<Box<dyn Send>>;
+
+    /// Removes unused files until a pull can continue. Works on another thread, because the thread that unpacks a
+    /// layer has that layer as its root directory.
+    fn make_room(&self) -> io::Result<()>;
+}
+
+/// One pull of an image.
+pub(super) struct Puller<'a> {
+    pub(super) store: &'a StoreDirectory,
+    pub(super) keeper: &'a dyn LayerKeeper,
+    /// Normalized name of the image.
+    pub(super) name: &'a str,
+    pub(super) logins: &'a Logins,
+    /// ID on the host of the image's user 0.
+    pub(super) first_id: u32,
+    pub(super) progress: &'a PullProgress,
+}
+
+impl Puller<'_> {
+    /// Returns when the pull may write to a disk in this state.
+    ///
+    /// # Errors
+    /// The disk is full although everything unused has been removed.
+    pub(super) fn ensure_room(&self, disk: DiskSpace) -> io::Result<()> {
+        if room::shortage(disk).is_some() { self.keeper.make_room() } else { Ok(()) }
+    }
+
+    /// Copies into a file, makes room on the disk as needed, and reports the size of each part. Returns the number of bytes.
+    pub(super) fn copy(
+        &self,
+        mut reader: impl Read,
+        mut file: &File,
+        copied: impl Fn(u64),
+    ) -> io::Result<u64> {
+        let mut buffer = vec![0; 1 << 16];
+        let mut total = 0;
+        loop {
+            let count = match reader.read(&mut buffer) {
+                Ok(0) => return Ok(total),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                count => count?,
+            };
+            self.ensure_room(DiskSpace::of(file)?)?;
+            file.write_all(&buffer[..count])?;
+            total += count as u64;
+            copied(count as u64);
+            self.progress.check()?;
+        }
+    }
+}

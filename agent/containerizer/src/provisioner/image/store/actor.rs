@@ -1,0 +1,291 @@
+//! The store's actor, which owns the catalog, and decides when pulls and changes of the store's files run.
+
+use super::garbage;
+use std::collections::VecDeque;
+use tokio::sync::watch;
+
+/// Maximum number of images that are pulled at once. Not in Mesos.
+const MAX_PULLS: usize = 8;
+
+/// A pull that waits until fewer than [`MAX_PULLS`] are running.
+struct QueuedPull {
+    request: ImageRequest,
+    logins: Logins,
+    pull: Weak<SharedPull>,
+}
+
+/// A pull that waits until no other works on one of its layers.
+struct WaitingClaim {
+    layers: BTreeSet<String>,
+    responder: Responder<DropNotice<StoreMessage>>,
+}
+
+/// A request for a lease that has arrived during a sweep.
+struct WaitingLease {
+    image: StoredImage,
+    responder: Responder<ImageLease>,
+}
+
+/// A change of the records or a removal of layers. Changes run one at a time.
+enum StoreChange {
+    Persist(ImageRecord),
+    Collect { scope: GarbageScope, responder: Responder<io::Result<bool>> },
+}
+
+/// The state of the image store, which serves requests once it is spawned.
+pub(crate) struct StoreActor {
+    store: ImageStore,
+    catalog: Catalog,
+    /// Queued and running pulls by the name of their record.
+    pulls: BTreeMap<String, Weak<SharedPull>>,
+    queued_pulls: VecDeque<QueuedPull>,
+    running_pulls: usize,
+    /// Layers that a pull is working on.
+    claimed: BTreeSet<String>,
+    waiting_claims: Vec<WaitingClaim>,
+    /// `Some` during a sweep.
+    waiting_leases: Option<Vec<WaitingLease>>,
+    changes: VecDeque<StoreChange>,
+    is_changing: bool,
+    /// Whether recovered containers have their leases.
+    is_recovered: bool,
+    other_cache: Option<OtherCache>,
+    sandboxes: Reclaimer,
+}
+
+impl Service for StoreActor {
+    type Message = StoreMessage;
+
+    fn handle(&mut self, message: StoreMessage) {
+        match message {
+            StoreMessage::Get { request, responder } => respond(responder, self.get(request)),
+            StoreMessage::Pulled { request, pull, outcome } => self.pulled(&request, &pull, outcome),
+            StoreMessage::Synced(Ok(records)) => {
+                self.changes.extend(records.into_iter().map(StoreChange::Persist))
+            }
+            StoreMessage::Synced(Err(error)) => warn_unrecorded(&error),
+            StoreMessage::Lease { image, responder } => match &mut self.waiting_leases {
+                Some(waiting) => waiting.push(WaitingLease { image, responder }),
+                None => respond(responder, self.catalog.lease(image)),
+            },
+            StoreMessage::Claim { layers, responder } => self.claim(WaitingClaim { layers, responder }),
+            StoreMessage::Unclaim(layers) => {
+                self.claimed.retain(|layer| !layers.contains(layer));
+                for claim in std::mem::take(&mut self.waiting_claims) {
+                    self.claim(claim);
+                }
+            }
+            StoreMessage::List(responder) => respond(responder, self.catalog.list()),
+            StoreMessage::Recovered => self.is_recovered = true,
+            StoreMessage::Collect { scope, responder } => {
+                self.changes.push_back(StoreChange::Collect { scope, responder })
+            }
+            StoreMessage::MakeRoom(responder) => self.make_room(responder),
+            StoreMessage::StartSweep(responder) => {
+                self.waiting_leases.get_or_insert_default();
+                let end = self.store.address.tell_on_drop(StoreMessage::SweepEnded);
+                respond(responder, Sweep { needed: self.catalog.needed_layers(), _end: end });
+            }
+            StoreMessage::SweepEnded => {
+                for WaitingLease { image, responder } in self.waiting_leases.take().unwrap_or_default() {
+                    respond(responder, self.catalog.lease(image));
+                }
+            }
+            StoreMessage::Evict { excluded, responder } => respond(responder, self.catalog.evict(&excluded)),
+            StoreMessage::Changed => self.is_changing = false,
+        }
+        self.start_pulls();
+        self.start_change();
+    }
+}
+
+impl StoreActor {
+    /// Reads the records of the store. May block.
+    pub(crate) fn open(settings: ImageSettings, work_dir: &Path) -> io::Result<Self> {
+        let directory = StoreDirectory::new(settings, work_dir);
+        Ok(Self {
+            catalog: Catalog::new(directory.read_records()?),
+            store: ImageStore { address: Address::new(), directory: Arc::new(directory) },
+            pulls: BTreeMap::new(),
+            queued_pulls: VecDeque::new(),
+            running_pulls: 0,
+            claimed: BTreeSet::new(),
+            waiting_claims: Vec::new(),
+            waiting_leases: None,
+            changes: VecDeque::new(),
+            is_changing: false,
+            is_recovered: false,
+            other_cache: None,
+            sandboxes: Reclaimer::default(),
+        })
+    }
+
+    /// Returns the handle through which requests reach this actor.
+    pub(crate) fn store(&self) -> ImageStore {
+        self.store.clone()
+    }
+
+    /// Names what is removed if the unused images do not make enough room.
+    pub(crate) fn reclaim_from(&mut self, cache: OtherCache, sandboxes: Reclaimer) {
+        self.other_cache = Some(cache);
+        self.sandboxes = sandboxes;
+    }
+
+    pub(crate) fn spawn(self, node: &Node, name: &str) -> Result<(), SpawnError> {
+        self.store.address.clone().spawn(node, name, self)
+    }
+
+    fn get(&mut self, request: ImageRequest) -> Result<Availability, PullError> {
+        if let Some(lease) = self.catalog.find(&request) {
+            return Ok(Availability::Stored(lease));
+        }
+        self.pulls.retain(|_, pull| pull.upgrade().is_some_and(|pull| pull.outcome.borrow().is_none()));
+        self.queued_pulls.retain(|queued| queued.pull.strong_count() > 0);
+        let key = request.key(&request.name);
+        if let Some(pull) = self.pulls.get(&key).and_then(Weak::upgrade) {
+            return Ok(Availability::Pulling(pull));
+        }
+        let of_agent = &self.store.directory.settings.logins;
+        let logins = of_agent.with(request.login.as_deref()).during("its login is invalid")?;
+        let pull = Arc::new(SharedPull { progress: Arc::default(), outcome: watch::Sender::new(None) });
+        self.pulls.insert(key, Arc::downgrade(&pull));
+        self.queued_pulls.push_back(QueuedPull { request, logins, pull: Arc::downgrade(&pull) });
+        Ok(Availability::Pulling(pull))
+    }
+
+    fn start_pulls(&mut self) {
+        while self.running_pulls < MAX_PULLS
+            && let Some(QueuedPull { request, logins, pull }) = self.queued_pulls.pop_front()
+        {
+            let Some(progress) = pull.upgrade().map(|pull| pull.progress.clone()) else { continue };
+            self.running_pulls += 1;
+            let store = self.store.clone();
+            let name = request.name.clone();
+            let first_id = request.first_id;
+            let work = move || run_pull(&store, &name, first_id, &logins, &progress);
+            let address = self.store.address.clone();
+            tokio::spawn(async move {
+                let outcome = on_thread(work).await;
+                address.tell(StoreMessage::Pulled { request, pull, outcome });
+            });
+        }
+    }
+
+    fn pulled(
+        &mut self,
+        request: &ImageRequest,
+        pull: &Weak<SharedPull>,
+        outcome: Result<ImageLease, PullError>,
+    ) {
+        self.running_pulls -= 1;
+        if let Ok(ImageLease { image }) = &outcome {
+            tracing::info!(image = image.name, id = %image.id, "image pulled");
+            let records = self.catalog.insert(request, image);
+            // The records are written when the layers are durable. Containers need not wait for that.
+            let directory = self.store.directory.clone();
+            self.store.address.delegate(move || directory.sync().map(|()| records), StoreMessage::Synced);
+        }
+        if let Some(pull) = pull.upgrade() {
+            pull.outcome.send_replace(Some(outcome.map_err(Arc::new)));
+        }
+    }
+
+    fn claim(&mut self, claim: WaitingClaim) {
+        if !self.claimed.is_disjoint(&claim.layers) {
+            return self.waiting_claims.push(claim);
+        }
+        self.claimed.extend(claim.layers.iter().cloned());
+        respond(claim.responder, self.store.address.tell_on_drop(StoreMessage::Unclaim(claim.layers)));
+    }
+
+    fn make_room(&self, responder: Responder<io::Result<()>>) {
+        let store = self.store.clone();
+        let other_cache = self.other_cache.clone();
+        let sandboxes = self.sandboxes.clone();
+        let work = move || garbage::make_room(&store, other_cache.as_ref(), &sandboxes);
+        tokio::spawn(async move { respond(responder, on_thread(work).await) });
+    }
+
+    fn start_change(&mut self) {
+        while !self.is_changing
+            && let Some(change) = self.changes.pop_front()
+        {
+            let store = self.store.clone();
+            match change {
+                // The image has been removed or replaced since its pull.
+                StoreChange::Persist(record) if !self.catalog.is_current(&record) => continue,
+                StoreChange::Persist(record) => {
+                    self.store.address.delegate(
+                        move || store.directory.write_record(&record),
+                        |written| {
+                            if let Err(error) = written {
+                                warn_unrecorded(&error);
+                            }
+                            StoreMessage::Changed
+                        },
+                    );
+                }
+                StoreChange::Collect { scope, responder } => {
+                    let is_recovered = self.is_recovered;
+                    self.store.address.delegate(
+                        move || garbage::collect(&store, &scope, is_recovered),
+                        |collected| {
+                            respond(responder, collected);
+                            StoreMessage::Changed
+                        },
+                    );
+                }
+            }
+            self.is_changing = true;
+        }
+    }
+}
+
+fn warn_unrecorded(error: &io::Error) {
+    tracing::warn!(%error, "cannot record an image; it will be pulled again after a restart");
+}
+
+/// Pulls an image. May block for a long time.
+fn run_pull(
+    store: &ImageStore,
+    name: &str,
+    first_id: u32,
+    logins: &Logins,
+    progress: &PullProgress,
+) -> Result<ImageLease, PullError> {
+    store.directory.create().during("cannot create the store")?;
+    let outcome = Puller { store: &store.directory, keeper: store, name, logins, first_id, progress }.pull();
+    // The layers of a cancelled pull stay until the next collection, because its task is often launched again.
+    if outcome.is_err()
+        && progress.check().is_ok()
+        && let Err(error) = store.collect(GarbageScope::Remains)
+    {
+        tracing::warn!(%error, "cannot remove the layers of a failed pull");
+    }
+    outcome
+}
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+use libactor::{Node, SpawnError};
+use prost::Message;
+use tokio::sync::watch;
+
+use super::catalog::{Catalog, ImageLease, ImageRecord, ImageRequest, StoredImage};
+use super::directory::StoreDirectory;
+use super::garbage;
+use super::handle::ImageStore;
+use super::message::{Availability, GarbageScope, SharedPull, StoreMessage, Sweep};
+use crate::host::actor::{Address, DropNotice, Responder, Service, respond};
+use crate::host::context::During;
+use crate::host::disk_space::OtherCache;
+use crate::host::threads::on_thread;
+use crate::provisioner::image::error::PullError;
+use crate::provisioner::image::login::Logins;
+use crate::provisioner::image::progress::PullProgress;
+use crate::provisioner::image::puller::Puller;
+use crate::provisioner::image::settings::ImageSettings;
+use crate::sandbox_gc::reclaim::Reclaimer;

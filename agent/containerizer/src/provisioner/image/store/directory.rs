@@ -1,0 +1,140 @@
+//! The files of the store. All methods except [`StoreDirectory::path`] may block.
+
+use crate::host::{files, remove};
+
+/// A layer without files, because an overlay needs at least one.
+pub(crate) const EMPTY_LAYER: &str = "_empty";
+/// Start of the names of top layers.
+pub(crate) const TOP_LAYER_PREFIX: &str = "_top";
+
+/// The directory of the store, which the first pull creates.
+#[derive(Debug)]
+pub(crate) struct StoreDirectory {
+    pub(crate) settings: ImageSettings,
+    pub(super) root: PathBuf,
+    /// Excludes other agents, once the directories exist.
+    lock: Mutex<Option<File>>,
+}
+
+impl StoreDirectory {
+    pub(crate) fn new(settings: ImageSettings, work_dir: &Path) -> Self {
+        let root = settings.store_dir.clone().unwrap_or_else(|| work_dir.join("images"));
+        Self { settings, root, lock: Mutex::default() }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.root.join(name)
+    }
+
+    pub(super) fn is_created(&self) -> bool {
+        lock(&self.lock).is_some()
+    }
+
+    /// Creates and locks the directories, unless this has happened before.
+    pub(crate) fn create(&self) -> io::Result<()> {
+        let mut held = lock(&self.lock);
+        if held.is_some() {
+            return Ok(());
+        }
+        // The store removes the files that it does not know.
+        if !self.path("records").exists() && self.path("layers").exists() {
+            return Err(io::Error::other(
+                "--docker_store_dir has layers of another program; name an empty directory",
+            ));
+        }
+        for name in ["records", "sizes", "downloads", "staging", "trash"] {
+            files::create_private(&self.path(name))?;
+        }
+        files::create_private(&self.path("layers").join(EMPTY_LAYER))?;
+        let root = File::open(&self.root)?;
+        // The work directory has a lock of its own.
+        if self.settings.store_dir.is_some() {
+            root.try_lock().map_err(|_| io::Error::other("another agent uses --docker_store_dir"))?;
+        }
+        *held = Some(root);
+        Ok(())
+    }
+
+    /// Returns the records of all complete images, and removes the others.
+    pub(super) fn read_records(&self) -> io::Result<Vec<ImageRecord>> {
+        let mut records = Vec::new();
+        if !self.path("records").exists() {
+            return Ok(records);
+        }
+        self.create()?;
+        let is_complete =
+            |image: &StoredImage| image.layers.iter().all(|layer| self.path("layers").join(layer).exists());
+        for key in files::names(&self.path("records"))? {
+            let path = self.path("records").join(&key);
+            match files::read_json(&path) {
+                Ok(image) if !key.contains('.') && is_complete(&image) => {
+                    records.push(ImageRecord { key, image })
+                }
+                _ => {
+                    tracing::warn!(path = %path.display(), "removing the record of a damaged image");
+                    files::remove(&path)?;
+                }
+            }
+        }
+        Ok(records)
+    }
+
+    /// Waits until all layers are durable.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        Ok(nix::unistd::syncfs(File::open(&self.root)?)?)
+    }
+
+    pub(super) fn write_record(&self, record: &ImageRecord) -> io::Result<()> {
+        files::write_json(&self.path("records").join(&record.key), &record.image)
+    }
+
+    pub(super) fn remove_record(&self, record: &ImageRecord) -> io::Result<()> {
+        files::remove(&self.path("records").join(&record.key))
+    }
+
+    /// Returns the size of the files of an image, in bytes.
+    pub(super) fn size(&self, image: &StoredImage) -> u64 {
+        let size = |layer: &String| files::read_json::<u64>(&self.path("sizes").join(layer)).unwrap_or(0);
+        image.layers.iter().map(size).sum()
+    }
+
+    /// Removes everything in one of the store's directories.
+    pub(super) fn empty(&self, name: &str) -> io::Result<()> {
+        remove::empty(&self.path(name))
+    }
+
+    /// Moves the layers that are not needed to the trash, and their downloads of at least this age.
+    pub(super) fn discard_unneeded(
+        &self,
+        needed: &BTreeSet<String>,
+        download_lifetime: Duration,
+    ) -> io::Result<()> {
+        // Containers of older agents use a top layer without a lease.
+        let is_permanent = |name: &str| name.starts_with('_') && !name.starts_with(TOP_LAYER_PREFIX);
+        for kind in ["layers", "sizes", "downloads"] {
+            for name in files::names(&self.path(kind))? {
+                if is_permanent(&name) || needed.contains(&name) {
+                    continue;
+                }
+                let path = self.path(kind).join(&name);
+                if kind != "downloads"
+                    || path.metadata()?.modified()?.elapsed().unwrap_or_default() >= download_lifetime
+                {
+                    fs::rename(path, self.path("trash").join(format!("{kind}-{name}")))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use super::catalog::{ImageRecord, StoredImage};
+use crate::host::{files, remove};
+use crate::provisioner::image::settings::ImageSettings;

@@ -1,0 +1,172 @@
+//! Requests to the image store.
+
+use protocol::wire::v1;
+use serde::Serialize;
+
+/// Time between two updates of the progress of a pull.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// An image as operators see it.
+#[derive(Clone, Debug, Serialize)]
+pub struct ImageSummary {
+    pub name: String,
+    pub id: String,
+    pub layers: usize,
+    /// Size of its files, including those of shared layers.
+    pub size_bytes: u64,
+    pub in_use: bool,
+}
+
+/// Pulls images and removes those that are not needed, through the store's actor. Clones refer to the same actor.
+#[derive(Clone, Debug)]
+pub struct ImageStore {
+    pub(super) address: Address<StoreMessage>,
+    pub(super) directory: Arc<StoreDirectory>,
+}
+
+impl ImageStore {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path(name)
+    }
+
+    /// Returns an image, which is pulled if necessary. Its user 0 has the ID `first_id` on the host. Cancel safe.
+    pub(crate) async fn get(
+        &self,
+        image: &v1::Image,
+        first_id: u32,
+        report: impl Fn(&PullProgress),
+    ) -> Result<ImageLease, PullError> {
+        let docker = image.docker.as_ref().ok_or(PullError::Unnamed)?;
+        let request = ImageRequest {
+            given_name: docker.name.clone(),
+            name: normalize(&docker.name)?,
+            first_id,
+            login: docker.config.as_ref().and_then(|secret| Some(secret.value.as_ref()?.data.clone())),
+            accepts_stored: image.cached(),
+        };
+        let pull = match self.address.ask(|responder| StoreMessage::Get { request, responder }).await?? {
+            Availability::Stored(lease) => return Ok(lease),
+            Availability::Pulling(pull) => pull,
+        };
+        let mut outcome = pull.outcome.subscribe();
+        while !self.address.is_stopped() {
+            if let Some(outcome) = outcome.borrow_and_update().clone() {
+                return outcome.map_err(PullError::Shared);
+            }
+            if tokio::time::timeout(PROGRESS_INTERVAL, outcome.changed()).await.is_err() {
+                report(&pull.progress);
+            }
+        }
+        Err(ActorStopped.into())
+    }
+
+    /// Lists the images by name.
+    ///
+    /// # Errors
+    /// The agent is terminating, or cannot start a thread.
+    pub async fn list(&self) -> io::Result<Vec<ImageSummary>> {
+        let images = self.address.ask(StoreMessage::List).await?;
+        let directory = self.directory.clone();
+        let summarize = move |ListedImage { image, in_use }| ImageSummary {
+            size_bytes: directory.size(&image),
+            id: image.id.to_string(),
+            layers: image.layers.len(),
+            name: image.name,
+            in_use,
+        };
+        on_thread(move || Ok(images.into_iter().map(summarize).collect())).await
+    }
+
+    /// Removes all images that no container uses, except the excluded ones.
+    ///
+    /// # Errors
+    /// A file cannot be removed, or the agent is still recovering or is terminating.
+    pub async fn prune(&self, excluded: Vec<String>) -> io::Result<()> {
+        let scope = GarbageScope::All { excluded };
+        self.address.ask(|responder| StoreMessage::Collect { scope, responder }).await?.map(drop)
+    }
+
+    /// Collects garbage, and returns whether an image was removed. May block.
+    pub(super) fn collect(&self, scope: GarbageScope) -> io::Result<bool> {
+        self.address.ask_blocking(|responder| StoreMessage::Collect { scope, responder })?
+    }
+
+    /// Removes unused images while the disk has too little room. May block.
+    pub(crate) fn restore_headroom(&self) -> io::Result<()> {
+        self.collect(GarbageScope::Headroom).map(drop)
+    }
+
+    /// Removes the remains of interrupted pulls, whose layers a power failure may have damaged. Must be called
+    /// before the first pull, when the recovered containers have their leases. May block.
+    pub(crate) fn finish_recovery(&self) -> io::Result<()> {
+        self.address.tell(StoreMessage::Recovered);
+        if self.directory.is_created() {
+            self.directory.empty("staging")?;
+        }
+        self.collect(GarbageScope::Remains).map(drop)
+    }
+
+    /// Protects an image from garbage collection. May block.
+    pub(crate) fn lease(&self, image: StoredImage) -> io::Result<ImageLease> {
+        Ok(self.address.ask_blocking(|responder| StoreMessage::Lease { image, responder })?)
+    }
+
+    /// Makes room for a pull to continue, or on a full disk: removes abandoned downloads, then unused images, then
+    /// the unused files of the other cache, and last the oldest sandboxes, whose files cannot be fetched again. May
+    /// block.
+    ///
+    /// # Errors
+    /// The disk is still full, or a file cannot be removed.
+    pub(crate) fn make_room(&self) -> io::Result<()> {
+        self.address.ask_blocking(StoreMessage::MakeRoom)?
+    }
+
+    /// Returns the unused images for another part of the agent that needs space.
+    pub(crate) fn as_other_cache(&self) -> OtherCache {
+        let store = self.clone();
+        OtherCache::new(move || {
+            store.collect(GarbageScope::All { excluded: Vec::new() }).unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot remove unused images");
+                false
+            })
+        })
+    }
+
+    pub(crate) fn stop(&self) {
+        self.address.stop();
+    }
+}
+
+impl LayerKeeper for ImageStore {
+    fn lease(&self, image: StoredImage) -> io::Result<ImageLease> {
+        Self::lease(self, image)
+    }
+
+    fn claim(&self, layers: BTreeSet<String>) -> io::Result<Box<dyn Send>> {
+        Ok(Box::new(self.address.ask_blocking(|responder| StoreMessage::Claim { layers, responder })?))
+    }
+
+    fn make_room(&self) -> io::Result<()> {
+        Self::make_room(self)
+    }
+}
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::wire::v1;
+use serde::Serialize;
+
+use super::catalog::{ImageLease, ImageRequest, ListedImage, StoredImage};
+use super::directory::StoreDirectory;
+use super::message::{Availability, GarbageScope, StoreMessage};
+use crate::host::actor::{ActorStopped, Address};
+use crate::host::disk_space::OtherCache;
+use crate::host::threads::on_thread;
+use crate::provisioner::image::error::PullError;
+use crate::provisioner::image::progress::PullProgress;
+use crate::provisioner::image::puller::LayerKeeper;
+use crate::provisioner::image::reference::normalize;

@@ -1,0 +1,98 @@
+//! The messages of the image store's actor.
+
+use tokio::sync::watch;
+
+/// Requests to the store, and the reports of its threads.
+pub(super) enum StoreMessage {
+    /// Requests an image, which is pulled if necessary.
+    Get {
+        request: ImageRequest,
+        responder: Responder<Result<Availability, PullError>>,
+    },
+    /// A pull has ended. `pull` is gone if no container waits for it any more.
+    Pulled {
+        request: ImageRequest,
+        pull: Weak<SharedPull>,
+        outcome: Result<ImageLease, PullError>,
+    },
+    /// The layers of these images are durable, so their records can be written.
+    Synced(io::Result<Vec<ImageRecord>>),
+    /// Protects an image from garbage collection. The response waits while layers are discarded.
+    Lease {
+        image: StoredImage,
+        responder: Responder<ImageLease>,
+    },
+    /// Requests the exclusive right to download and unpack these layers.
+    Claim {
+        layers: BTreeSet<String>,
+        responder: Responder<DropNotice<StoreMessage>>,
+    },
+    Unclaim(BTreeSet<String>),
+    List(Responder<Vec<ListedImage>>),
+    /// All recovered containers have their leases, so garbage can be collected.
+    Recovered,
+    /// Collects garbage. The response tells whether an image was removed.
+    Collect {
+        scope: GarbageScope,
+        responder: Responder<io::Result<bool>>,
+    },
+    /// Makes room on a full disk, also in other caches and among the sandboxes.
+    MakeRoom(Responder<io::Result<()>>),
+    /// The running collection is about to discard layers.
+    StartSweep(Responder<Sweep>),
+    SweepEnded,
+    /// The running collection needs the room of another image, whose name must not be among these.
+    Evict {
+        excluded: Vec<String>,
+        responder: Responder<Option<ImageRecord>>,
+    },
+    /// The running change of the store's files has ended.
+    Changed,
+}
+
+/// The response to a request for an image.
+pub(super) enum Availability {
+    Stored(ImageLease),
+    Pulling(Arc<SharedPull>),
+}
+
+/// A pull, which is cancelled when the last launch stops waiting for it.
+pub(super) struct SharedPull {
+    pub(super) progress: Arc<PullProgress>,
+    pub(super) outcome: watch::Sender<Option<Result<ImageLease, Arc<PullError>>>>,
+}
+
+impl Drop for SharedPull {
+    fn drop(&mut self) {
+        self.progress.cancel();
+    }
+}
+
+/// What a collection removes, besides the layers that belong to no image.
+pub(super) enum GarbageScope {
+    /// No image.
+    Remains,
+    /// Unused images, while less of the disk is free than its headroom.
+    Headroom,
+    /// Abandoned downloads, and unused images while the disk is too full for a pull.
+    Shortage,
+    /// Abandoned downloads, and all unused images except those with these names.
+    All { excluded: Vec<String> },
+}
+
+/// The right to discard layers. No new lease is granted until it is dropped.
+pub(super) struct Sweep {
+    pub(super) needed: BTreeSet<String>,
+    pub(super) _end: DropNotice<StoreMessage>,
+}
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, Weak};
+
+use tokio::sync::watch;
+
+use super::catalog::{ImageLease, ImageRecord, ImageRequest, ListedImage, StoredImage};
+use crate::host::actor::{DropNotice, Responder};
+use crate::provisioner::image::error::PullError;
+use crate::provisioner::image::progress::PullProgress;
