@@ -69,7 +69,7 @@ pub struct AgentOptions<C> {
 /// Error while starting an agent.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The name of the actor is in use, or the node is shutting down.
+    /// The name of an actor is in use, or the node is shutting down.
     #[error(transparent)]
     Spawn(#[from] SpawnError),
     /// The configuration does not allow recovery from the checkpoint.
@@ -138,7 +138,7 @@ pub fn detect(node: &Node, masters: Vec<Address>) -> Result<watch::Receiver<Opti
 ///
 /// # Errors
 /// See [`StartError`].
-pub fn start<C: Containerizer>(node: &Node, options: AgentOptions<C>) -> Result<AgentHandle, StartError> {
+pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Result<AgentHandle, StartError> {
     let OpenCheckpoint { store, status, records, errors } = options.checkpoint;
     let started = node.clock().now();
     let machine = Agent::recover(options.config.clone(), options.seed, started, records)?;
@@ -177,9 +177,13 @@ pub fn start<C: Containerizer>(node: &Node, options: AgentOptions<C>) -> Result<
     let volumes = Volumes::new(options.work_dir.clone(), feeder, &machine.config().info.resources);
     let sandboxes = Sandboxes::new(api.files.clone(), options.work_dir.clone());
     sandboxes.recover(&machine);
-    let sandbox_gc = Arc::new(Collector::new(options.sandbox_gc, options.work_dir, node.clock().clone()));
-    sandbox_gc.register_metrics(node.metrics());
-    options.containerizer.register_metrics(node.metrics());
+    let sandbox_gc = Arc::new(Collector::spawn(
+        node,
+        &format!("{name}-sandbox-gc"),
+        options.sandbox_gc,
+        options.work_dir,
+    )?);
+    options.containerizer.spawn(node, &name)?;
     let edge = AgentEdge {
         readiness: AgentReadiness::install(node, status.clone(), api.work_dir.clone()),
         wire: AgentWire::new(&api, &sandboxes, &machine),
@@ -268,7 +272,7 @@ impl<C: Containerizer> AgentEdge<C> {
         let may_be_lost = matches!(event, ExecutorEvent::Message(_) | ExecutorEvent::Error(_));
         if let Err(error) = me.tell(&to, event) {
             tracing::warn!(executor = %to, %error, "cannot send to an executor");
-            if let (false, Some(shell)) = (may_be_lost, self.shell.clone()) {
+            if !may_be_lost && let Some(shell) = self.shell.clone() {
                 tokio::spawn(async move {
                     // An error means that the agent has terminated.
                     let _ = shell.feed(Input::Exited { pid: to }).await;
@@ -316,7 +320,9 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
             Output::ToExecutor { to, event } => {
                 let crash_point = crash_point_of(&event);
                 self.send_to_executor(to, event, me);
-                crash_point.into_iter().for_each(crash_points::reached);
+                if let Some(name) = crash_point {
+                    crash_points::reached(name);
+                }
             }
             Output::Respond { request_id, response } => self.api.requests.respond(request_id, response),
             Output::Link { pid } if pid.stream_id().is_some() => self.api.streams.link(pid),
@@ -462,8 +468,11 @@ impl ContainerReporter {
                 crash_points::reached("containers-recovered");
                 let RecoveryTime { started, clock, gauge } = &self.recovery;
                 gauge.set(clock.now().since(*started).as_secs_f64());
-                let exited = containers.iter().filter(|(_, container)| matches!(container, Found::Ended(_)));
-                exited.for_each(|(container_id, _)| self.sandbox_gc.run_ended(container_id));
+                for (container_id, found) in &containers {
+                    if matches!(found, Found::Ended(_)) {
+                        self.sandbox_gc.run_ended(container_id);
+                    }
+                }
                 self.attach_sandboxes(containers.keys().cloned().collect()).await;
                 Input::ContainersRecovered { containers }
             }

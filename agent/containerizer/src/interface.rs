@@ -1,56 +1,32 @@
 //! The interface through which the agent uses a containerizer.
 
 use std::collections::BTreeMap;
-use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-use libactor::Metrics;
+use libactor::{Node, SpawnError};
 use protocol::wire::v1::ContainerStatus;
 use protocol::{ContainerId, Resources};
 
 use crate::containers::family::api::ContainerApi;
-use crate::plan::{ContainerEnd, ContainerReport, ContainerSpec, Found, Usage};
+use crate::plan::{ContainerEnd, ContainerSpec, Found, Usage};
 use crate::provisioner::image::store::handle::ImageStore;
 use crate::sandbox_gc::reclaim::Reclaimer;
-
-/// An event that a containerizer reports. The shell turns it into an input of the agent machine.
-#[derive(Debug)]
-pub enum ContainerEvent {
-    /// The command executor is ready and communicates through a socket that it inherited. Precedes
-    /// [`ContainerEvent::Launched`].
-    ExecutorConnected {
-        container_id: ContainerId,
-        /// The agent's end, which carries messages of [`libactor::pipe`].
-        stream: UnixStream,
-    },
-    /// News about a container that is starting, or being recovered.
-    Reported(ContainerId, ContainerReport),
-    /// A launch has succeeded or failed.
-    Launched {
-        container_id: ContainerId,
-        /// Process ID of the container's main process, or why the launch failed.
-        result: Result<u32, String>,
-    },
-    /// The main process has exited and no process of the container is left. Reported once for every
-    /// successful launch and for every container that was recovered as running.
-    Exited { container_id: ContainerId, end: ContainerEnd },
-    /// Result of [`Containerizer::recover`], reported once.
-    Recovered {
-        /// State of every container that the agent named.
-        containers: BTreeMap<ContainerId, Found>,
-    },
-    /// The resources of this host have changed: a GPU has failed or has recovered.
-    Resources {
-        /// All resources that the agent offers from now on.
-        total: Resources,
-    },
-}
 
 /// Starts and kills containers. Calls return at once; results arrive as [`ContainerEvent`]s on the channel
 /// that the containerizer was created with.
 pub trait Containerizer: Send + 'static {
+    /// Spawns the containerizer's actors, with names that start with that of the agent's actor, and registers its
+    /// metrics. Must be called once, within the node's `LocalSet`.
+    ///
+    /// # Errors
+    /// A name is in use, or the node is shutting down.
+    fn spawn(&mut self, node: &Node, agent: &str) -> Result<(), SpawnError> {
+        let _ = (node, agent);
+        Ok(())
+    }
+
     /// Recovers the given containers of a previous agent process and kills all others. Must be called once,
-    /// before any other method; exactly one [`ContainerEvent::Recovered`] follows. `rebooted` means that the
+    /// before any launch; exactly one [`ContainerEvent::Recovered`] follows. `rebooted` means that the
     /// host has rebooted since, so that no container can be running.
     fn recover(&mut self, containers: Vec<ContainerId>, rebooted: bool);
     /// Creates the sandbox and starts the executor.
@@ -62,10 +38,7 @@ pub trait Containerizer: Send + 'static {
     }
     /// Kills all processes of a container.
     fn destroy(&mut self, container_id: &ContainerId);
-    /// Registers the containerizer's metrics, under Mesos's names.
-    fn register_metrics(&self, metrics: &Metrics) {
-        let _ = metrics;
-    }
+
     /// Returns the access to nested and standalone containers, if this containerizer has them.
     fn api(&self) -> Option<ContainerApi> {
         None

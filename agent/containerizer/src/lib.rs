@@ -14,9 +14,13 @@
 //! Two services work beside them. The [`fetcher`] downloads the URIs of a command into its sandbox, and [`sandbox_gc`]
 //! removes the sandboxes of completed runs. All of them reach the operating system through [`host`].
 //!
+//! Four parts are actors, as in Mesos: the containerizer itself, the fetcher, the store of images and the collector
+//! of sandboxes. They appear in `/__processes__`, but accept messages only from their own process.
+//!
 //! The *main process* of a container is the one that the launcher forked for it; it becomes the executor.
 
 mod containers;
+mod event;
 pub mod fetcher;
 pub mod host;
 mod interface;
@@ -27,15 +31,20 @@ pub mod provisioner;
 pub mod sandbox_gc;
 
 pub use containers::config::ProcessConfig;
-pub use containers::family::api::{ContainerApi, ContainerCallError, ContainerRequest};
-pub use containers::family::console::{InputAttachment, OutputChunk};
+pub use containers::error::ContainerizerError;
+pub use containers::family::api::ContainerApi;
+pub use containers::family::console::InputAttachment;
 pub use containers::family::directories::is_guarded;
-pub use containers::family::{ContainerKind, ContainerOrigin, ContainerResult, Relative};
+pub use containers::family::error::ContainerCallError;
+pub use containers::family::origin::{ContainerKind, ContainerOrigin, ContainerRequest, ContainerResult};
+pub use containers::family::relative::Relative;
+pub use containers::family::streams::OutputChunk;
 pub use containers::full_disk::make_room_to_start;
+pub use containers::handle::ProcessContainerizer;
 pub use containers::records::has_running_containers;
-pub use containers::{ContainerizerError, ProcessContainerizer};
+pub use event::ContainerEvent;
 pub use host::extension;
 pub use host::process_tree::{LauncherError, LauncherKind};
-pub use interface::{ContainerEvent, Containerizer, Meter, all_ended};
+pub use interface::{Containerizer, Meter, all_ended};
 pub use plan::Usage;
 pub use provisioner::{docker, image, network};

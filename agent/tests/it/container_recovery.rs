@@ -30,14 +30,13 @@ fn agent_process() {
     let settings = std::env::var(PROCESS).unwrap();
     let parts: Vec<&str> = settings.split('|').collect();
     let [work_dir, kind, isolation] = parts[..] else { panic!("{settings}") };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
+    libactor::run(async {
         let mut config = ProcessConfig::new(work_dir).unwrap();
         config.launcher = vec![env!("CARGO_BIN_EXE_agent-launch").into()];
         config.kind = if kind == "posix" { LauncherKind::Posix } else { LauncherKind::Cgroup };
         config.cgroups_root = ROOT.into();
         config.isolation = isolation.into();
-        let (mut containerizer, mut events) = ProcessContainerizer::new(config).unwrap();
+        let (mut containerizer, mut events) = crate::containers::spawn_containerizer(config).unwrap();
         let (lines, mut commands) = tokio::sync::mpsc::channel::<String>(8);
         std::thread::spawn(move || {
             std::io::stdin().lines().map_while(Result::ok).all(|line| lines.blocking_send(line).is_ok())

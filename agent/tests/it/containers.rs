@@ -3,18 +3,39 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use agent::containerizer::{
-    ContainerEvent, Containerizer, LauncherKind, ProcessConfig, ProcessContainerizer,
+    ContainerEvent, Containerizer, ContainerizerError, LauncherKind, ProcessConfig, ProcessContainerizer,
 };
 use agent::core::{ContainerEnd, ContainerSpec};
+use libactor::{Node, NodeConfig};
 use protocol::{CommandInfo, ContainerId, ExecutorInfo, Resources};
 use tokio::sync::mpsc::Receiver;
 
 const LAUNCHER: &str = env!("CARGO_BIN_EXE_agent-launch");
 /// Timeout for every wait. Only reached if something hangs.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Binds a node to a free port of the loopback interface, which needs no waiting.
+pub(crate) fn local_node() -> Node {
+    let bind = pin!(Node::bind(NodeConfig::default()));
+    let Poll::Ready(bound) = bind.poll(&mut Context::from_waker(Waker::noop())) else {
+        panic!("the node waits")
+    };
+    bound.unwrap()
+}
+
+/// Creates a containerizer, and spawns its actors on a node of their own.
+pub(crate) fn spawn_containerizer(
+    config: ProcessConfig,
+) -> Result<(ProcessContainerizer, Receiver<ContainerEvent>), ContainerizerError> {
+    let (mut containerizer, events) = ProcessContainerizer::new(config)?;
+    containerizer.spawn(&local_node(), "slave(1)").unwrap();
+    Ok((containerizer, events))
+}
 
 pub(crate) struct TestContainerizer {
     pub(crate) directory: tempfile::TempDir,
@@ -37,7 +58,7 @@ impl TestContainerizer {
         config.kind = kind;
         config.cgroups_root = "meseta-test".into();
         set(&mut config);
-        let (containerizer, events) = ProcessContainerizer::new(config).unwrap();
+        let (containerizer, events) = spawn_containerizer(config).unwrap();
         Self { directory, containerizer, events }
     }
 
@@ -127,7 +148,7 @@ fn both_launchers() -> impl Iterator<Item = TestContainerizer> {
     [LauncherKind::Cgroup, LauncherKind::Posix].into_iter().map(TestContainerizer::new)
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn executor_runs_in_its_sandbox() {
     for mut containers in both_launchers() {
@@ -145,7 +166,7 @@ async fn executor_runs_in_its_sandbox() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn argv_is_not_interpreted_by_a_shell() {
     for mut containers in both_launchers() {
@@ -159,7 +180,7 @@ async fn argv_is_not_interpreted_by_a_shell() {
 
 /// The framework may refer to a script on the agent by its absolute path, or to one that was fetched into the
 /// sandbox.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root, cgroups and Python"]
 async fn executor_can_be_a_script() {
     let output =
@@ -192,7 +213,7 @@ async fn executor_can_be_a_script() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn command_executor_continues_in_the_launcher() {
     for mut containers in both_launchers() {
@@ -207,7 +228,7 @@ async fn command_executor_continues_in_the_launcher() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn usage_of_a_running_container_is_reported() {
     for kind in [LauncherKind::Cgroup, LauncherKind::Posix] {
@@ -242,7 +263,7 @@ async fn usage_of_a_running_container_is_reported() {
 const DAEMON: &str = "setsid sh -c 'trap \"\" TERM HUP; (setsid sleep 1000 &); (sleep 1000 &); echo ready > $READY; \
                       while :; do sleep 1000; done' & ";
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn destroy_leaves_no_orphans() {
     for mut containers in both_launchers() {
@@ -263,7 +284,7 @@ async fn destroy_leaves_no_orphans() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn orphans_of_an_executor_are_killed() {
     for mut containers in both_launchers() {
@@ -278,7 +299,7 @@ async fn orphans_of_an_executor_are_killed() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn concurrent_launches_and_kills_all_finish() {
     for mut containers in both_launchers() {
@@ -308,7 +329,7 @@ async fn concurrent_launches_and_kills_all_finish() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn launch_errors_name_the_cause() {
     for mut containers in both_launchers() {
@@ -336,19 +357,43 @@ async fn launch_errors_name_the_cause() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
+async fn actors_are_listed_but_accept_no_message_from_other_nodes() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut config = ProcessConfig::new(directory.path()).unwrap();
+    config.launcher = vec![LAUNCHER.into()];
+    config.kind = LauncherKind::Posix;
+    config.isolation = "posix/cpu".into();
+    config.fetcher.program = vec![env!("CARGO_BIN_EXE_agent-fetch").into()];
+    let node = local_node();
+    let (containerizer, events) = ProcessContainerizer::new(config).unwrap();
+    let mut containers = TestContainerizer { directory, containerizer, events };
+    containers.containerizer.spawn(&node, "slave(1)").unwrap();
+    containers.containerizer.recover(Vec::new(), false);
+    assert!(matches!(containers.event().await, ContainerEvent::Recovered { .. }));
+    let mut command = CommandInfo::shell("test -f passwd");
+    command.uris.push(crate::fetcher::uri("/etc/passwd"));
+    containers.containerizer.launch(spec(&unique("actors"), command));
+    containers.launched().await.unwrap();
+    assert_eq!(containers.exited().await, 0);
+    for name in ["slave(1)-containerizer", "slave(1)-fetcher", "slave(1)-image-store"] {
+        crate::client::assert_local_actor_has_worked(&node, name).await;
+    }
+}
+
+#[libactor::test]
 async fn missing_launcher_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     let mut config = ProcessConfig::new(directory.path()).unwrap();
     config.launcher = vec!["/no/such/launcher".into()];
     config.kind = LauncherKind::Posix;
-    let (mut containerizer, mut events) = ProcessContainerizer::new(config).unwrap();
+    let (mut containerizer, mut events) = spawn_containerizer(config).unwrap();
     containerizer.launch(spec(&unique("launcher"), CommandInfo::shell("true")));
     let Some(ContainerEvent::Launched { result: Err(message), .. }) = events.recv().await else { panic!() };
     assert!(message.starts_with("cannot start the launcher '/no/such/launcher'"), "{message}");
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn agent_of_root_runs_tasks_as_their_user() {
     for mut containers in both_launchers() {
@@ -368,13 +413,12 @@ async fn agent_of_root_runs_tasks_as_their_user() {
 #[ignore = "system test: needs root and cgroups"]
 fn restarted_agent_kills_containers_that_it_does_not_know() {
     for kind in [LauncherKind::Cgroup, LauncherKind::Posix] {
-        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let (id, other_id) = (unique("left"), unique("other"));
-        let first = runtime();
-        let mut containers = first.block_on(async { TestContainerizer::new(kind) });
-        let mut other = first.block_on(async { TestContainerizer::new(kind) });
+        let id = unique("left");
+        let other_id = unique("other");
         let script = "trap '' TERM; (setsid sleep 1000 &); echo ready > \"$READY\"; sleep 1000";
-        first.block_on(async {
+        let (containers, other) = libactor::run(async {
+            let mut containers = TestContainerizer::new(kind);
+            let mut other = TestContainerizer::new(kind);
             for (containers, id) in [(&mut containers, &id), (&mut other, &other_id)] {
                 let ready = containers.ready_pipe();
                 let mut spec = spec(id, CommandInfo::shell(script));
@@ -383,16 +427,16 @@ fn restarted_agent_kills_containers_that_it_does_not_know() {
                 assert!(containers.launched().await.is_ok());
                 wait_ready(&ready).await;
             }
+            (containers, other)
         });
-        drop(first);
         assert!(!marked_processes(&id).is_empty());
-        let second = runtime();
-        second.block_on(async {
+
+        libactor::run(async {
             let mut config = ProcessConfig::new(containers.directory.path().join("work")).unwrap();
             config.launcher = vec![LAUNCHER.into()];
             config.kind = kind;
             config.cgroups_root = "meseta-test".into();
-            let (mut containerizer, mut events) = ProcessContainerizer::new(config).unwrap();
+            let (mut containerizer, mut events) = spawn_containerizer(config).unwrap();
             containerizer.recover(Vec::new(), false);
             let recovered = tokio::time::timeout(TIMEOUT, events.recv()).await.unwrap();
             assert!(
@@ -401,10 +445,10 @@ fn restarted_agent_kills_containers_that_it_does_not_know() {
             wait_until_removed(&id).await;
         });
         assert!(!marked_processes(&other_id).is_empty(), "containers of other agents survive");
-        second.block_on(async {
+        libactor::run(async {
             let mut config = ProcessConfig::new(other.directory.path().join("work")).unwrap();
             (config.kind, config.cgroups_root) = (kind, "meseta-test".into());
-            let (mut containerizer, mut events) = ProcessContainerizer::new(config).unwrap();
+            let (mut containerizer, mut events) = spawn_containerizer(config).unwrap();
             containerizer.recover(Vec::new(), false);
             let recovered = tokio::time::timeout(TIMEOUT, events.recv()).await.unwrap();
             assert!(

@@ -50,7 +50,7 @@ async fn assert_destroyed(mut containers: TestContainerizer, program: &Path, con
     assert_eq!(processes_of(program), Vec::<i32>::new());
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn daemons_with_a_cleared_environment_are_killed() {
     for containers in both_containerizers() {
@@ -62,7 +62,7 @@ async fn daemons_with_a_cleared_environment_are_killed() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn daemons_end_with_an_executor_that_exits_by_itself() {
     for mut containers in both_containerizers() {
@@ -79,7 +79,7 @@ async fn daemons_end_with_an_executor_that_exits_by_itself() {
 }
 
 /// Each process clears its environment, starts its successor and exits.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn short_lived_processes_with_a_cleared_environment_are_killed() {
     for containers in both_containerizers() {
@@ -94,7 +94,7 @@ async fn short_lived_processes_with_a_cleared_environment_are_killed() {
 }
 
 /// Without the agent's privileges, a task cannot remove the process that adopts its orphans.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn daemons_of_a_task_that_kills_its_parents_are_killed() {
     for containers in both_containerizers() {
@@ -110,7 +110,7 @@ async fn daemons_of_a_task_that_kills_its_parents_are_killed() {
 }
 
 /// The tracer suppresses SIGSTOP, and a traced process stops once more before it exits.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn traced_processes_are_killed() {
     const PROGRAM: &str = "#include <signal.h>\n#include <sys/ptrace.h>\n#include <sys/wait.h>\n#include <unistd.h>\n\
@@ -129,7 +129,7 @@ async fn traced_processes_are_killed() {
 }
 
 /// SIGKILL has no effect on a process as long as version 1 of cgroups has frozen it.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and the freezer of cgroup v1"]
 async fn frozen_processes_are_killed() {
     let hierarchy = Path::new("/sys/fs/cgroup/freezer");

@@ -48,7 +48,7 @@ async fn kill_escaping(mut containers: TestContainerizer, runner: &str) {
 
 /// Each process starts its successor in a new session and exits, so that a process found in a scan no longer
 /// exists when it is killed.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn processes_that_move_from_session_to_session_are_killed() {
     for containers in all_containerizers() {
@@ -57,7 +57,7 @@ async fn processes_that_move_from_session_to_session_are_killed() {
 }
 
 /// These processes exit faster than a scan of all processes takes.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn short_lived_processes_are_killed() {
     for containers in all_containerizers() {
@@ -66,7 +66,7 @@ async fn short_lived_processes_are_killed() {
 }
 
 /// The name of a process can contain any bytes.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn processes_with_invalid_names_are_killed() {
     for mut containers in all_containerizers() {
@@ -90,7 +90,7 @@ async fn processes_with_invalid_names_are_killed() {
 }
 
 /// The kernel reports such a process as a zombie, without an environment.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn process_whose_main_thread_has_exited_is_killed() {
     const PROGRAM: &str = "#include <pthread.h>\n#include <unistd.h>\n\
@@ -128,7 +128,7 @@ async fn process_whose_main_thread_has_exited_is_killed() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn container_that_writes_without_end_is_killed() {
     for mut containers in all_containerizers() {
@@ -149,7 +149,7 @@ async fn container_that_writes_without_end_is_killed() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn container_inherits_no_descriptors_of_the_agent() {
     for mut containers in all_containerizers() {
@@ -182,7 +182,7 @@ fn signal(name: &str, pid: i32) {
     assert!(status.unwrap().success());
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn killed_launcher_is_restarted_and_exits_with_its_agent() {
     for kind in [LauncherKind::Cgroup, LauncherKind::Posix] {
@@ -215,7 +215,7 @@ async fn killed_launcher_is_restarted_and_exits_with_its_agent() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn launch_errors_in_a_pid_namespace_name_the_cause() {
     let isolated = |config: &mut ProcessConfig| config.isolation = "namespaces/pid".to_owned();

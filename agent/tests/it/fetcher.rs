@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use agent::fetcher::{FetchError, FetchRequest, Fetcher, FetcherSettings};
+use agent::fetcher::{FetchError, FetchRequest, Fetcher, FetcherActor, FetcherSettings};
 use libactor::Metrics;
 use protocol::{FrameworkId, Uri};
 
@@ -88,9 +88,11 @@ impl TestFetcher {
         fs::create_dir(directory.path().join("sandbox")).unwrap();
         let mut settings = FetcherSettings::new(vec![env!("CARGO_BIN_EXE_agent-fetch").into()]);
         change(&mut settings);
-        let fetcher = Fetcher::new(settings, directory.path()).unwrap();
-        let metrics = Metrics::default();
-        fetcher.register_metrics(&metrics);
+        let actor = FetcherActor::new(settings, directory.path()).unwrap();
+        let fetcher = actor.fetcher();
+        let node = crate::containers::local_node();
+        actor.spawn(&node, "fetcher").unwrap();
+        let metrics = node.metrics().clone();
         Self { directory, fetcher, metrics }
     }
 
@@ -99,20 +101,8 @@ impl TestFetcher {
     }
 
     async fn fetch_as(&self, user: Option<&'static str>, uris: Vec<Uri>) -> Result<(), FetchError> {
-        let (fetcher, sandbox) = (self.fetcher.clone(), self.sandbox());
-        let fetch = tokio::spawn(async move {
-            let framework_id = FrameworkId::from("F");
-            fetcher
-                .fetch(FetchRequest {
-                    framework_id: &framework_id,
-                    uris: &uris,
-                    sandbox: &sandbox,
-                    user,
-                    disk_limit: None,
-                })
-                .await
-        });
-        tokio::time::timeout(TIMEOUT, fetch).await.unwrap().unwrap()
+        let request = FetchRequest { user: user.map(str::to_owned), ..request(uris, self.sandbox()) };
+        tokio::time::timeout(TIMEOUT, self.fetcher.fetch(request)).await.unwrap()
     }
 
     async fn fetch(&self, uri: Uri) -> Result<(), FetchError> {
@@ -139,7 +129,7 @@ impl TestFetcher {
     }
 }
 
-fn uri(value: impl Into<String>) -> Uri {
+pub(crate) fn uri(value: impl Into<String>) -> Uri {
     Uri { value: value.into(), executable: false, extract: true, cache: false, output_file: None }
 }
 
@@ -149,7 +139,7 @@ fn cached(value: impl Into<String>) -> Uri {
 
 const SHA256_OF_HELLO: &str = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
 
-#[tokio::test]
+#[libactor::test]
 async fn local_files_are_copied() {
     let test = TestFetcher::new(|_| {});
     let path = test.write("tool", "hello");
@@ -172,7 +162,7 @@ async fn local_files_are_copied() {
 }
 
 /// A server may close a connection at any time, even while the next request arrives.
-#[tokio::test]
+#[libactor::test]
 async fn redirect_uses_a_new_connection() {
     let once: Handler = Arc::new(|stream| {
         stream
@@ -186,7 +176,7 @@ async fn redirect_uses_a_new_connection() {
     assert_eq!(test.read("once"), "hello");
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn http_errors_are_reported() {
     let server = Server::start(vec![
         ("/hello", page(b"hello")),
@@ -208,7 +198,7 @@ async fn http_errors_are_reported() {
     assert!(!test.sandbox().join("short").exists(), "incomplete files are removed");
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn checksums_are_verified() {
     let test = TestFetcher::new(|_| {});
     let path = test.write("tool", "hello");
@@ -223,7 +213,7 @@ async fn checksums_are_verified() {
     assert_eq!(test.metric("cache_size_used_bytes"), 0.0);
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root"]
 async fn files_are_read_as_the_tasks_user() {
     let test = TestFetcher::new(|_| {});
@@ -249,7 +239,7 @@ async fn files_are_read_as_the_tasks_user() {
     assert!(error.contains("no user 'no-such-user'"), "{error}");
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn concurrent_requests_share_one_download() {
     let (release, released) = mpsc::sync_channel::<()>(1);
     let released = Mutex::new(released);
@@ -279,7 +269,7 @@ async fn concurrent_requests_share_one_download() {
     assert_eq!(fs::read_dir(test.directory.path().join("fetch")).unwrap().count(), 1);
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn files_that_exceed_the_cache_are_fetched_directly() {
     let server =
         Server::start(vec![("/large", page(&[7; 1000])), ("/broken", bytes("HTTP/1.1 500 No\r\n\r\n"))]);
@@ -293,7 +283,7 @@ async fn files_that_exceed_the_cache_are_fetched_directly() {
     test.write("fetch/meseta-fetched-9", "old");
     test.write("fetch/another", "unrelated");
     let settings = FetcherSettings::new(vec!["x".into()]);
-    Fetcher::new(settings, test.directory.path()).unwrap();
+    FetcherActor::new(settings, test.directory.path()).unwrap();
     let remaining: Vec<_> = fs::read_dir(test.directory.path().join("fetch"))
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
@@ -302,11 +292,11 @@ async fn files_that_exceed_the_cache_are_fetched_directly() {
 }
 
 /// Returns a request as the agent's own user, without a disk limit.
-fn request<'a>(framework_id: &'a FrameworkId, uris: &'a [Uri], sandbox: &'a Path) -> FetchRequest<'a> {
-    FetchRequest { framework_id, uris, sandbox, user: None, disk_limit: None }
+fn request(uris: Vec<Uri>, sandbox: PathBuf) -> FetchRequest {
+    FetchRequest { framework_id: FrameworkId::from("F"), uris, sandbox, user: None, disk_limit: None }
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn stalled_and_cancelled_fetches_stop() {
     let (closed, end) = mpsc::sync_channel(8);
     let closed = Mutex::new(closed);
@@ -326,9 +316,7 @@ async fn stalled_and_cancelled_fetches_stop() {
     end.recv_timeout(TIMEOUT).unwrap();
     // Cancelling the fetch kills its process.
     let cancelled = TestFetcher::new(|_| {});
-    let (uris, sandbox) = ([cached(server.uri("/silent"))], cancelled.sandbox());
-    let framework_id = FrameworkId::from("F");
-    let request = request(&framework_id, &uris, &sandbox);
+    let request = request(vec![cached(server.uri("/silent"))], cancelled.sandbox());
     let before = server.requests();
     let fetch = cancelled.fetcher.fetch(request);
     tokio::select! {
@@ -339,7 +327,7 @@ async fn stalled_and_cancelled_fetches_stop() {
     assert_eq!(fs::read_dir(cancelled.directory.path().join("fetch")).unwrap().count(), 0);
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn archives_are_extracted_within_limits() {
     let test = TestFetcher::new(|settings| settings.max_bytes = 4 << 20);
     let archive = test.write("a.tar.xz", include_bytes!("../../src/fetcher/process/file.tar.xz"));
@@ -383,7 +371,7 @@ fn long_name(bytes: u64) -> Vec<u8> {
     head
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn uris_of_a_container_share_one_limit() {
     let test = TestFetcher::new(|_| {});
     let path = test.write("half", vec![0; 600]);
@@ -432,7 +420,7 @@ fn test_with_variable(name: &str, value: &str) -> TestFetcher {
     })
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn server_certificates_are_verified() {
     let (address, certificate) = serve_tls();
     let directory = tempfile::tempdir().unwrap();
@@ -445,7 +433,7 @@ async fn server_certificates_are_verified() {
     TestFetcher::new(|_| {}).assert_error(uri(&value), "certificate").await;
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn proxy_is_used() {
     let tunnel: Handler = Arc::new(|stream| {
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();

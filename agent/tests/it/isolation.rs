@@ -64,7 +64,7 @@ impl TestContainerizer {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn container_only_sees_its_own_processes() {
     let mut containers = containers_with("namespaces/pid");
@@ -82,7 +82,7 @@ async fn container_only_sees_its_own_processes() {
     assert!(output.trim().parse::<u32>().unwrap() > 2, "{output}");
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn container_that_kills_everything_only_kills_itself() {
     let mut containers = containers_with("namespaces/pid");
@@ -106,7 +106,7 @@ async fn container_that_kills_everything_only_kills_itself() {
     assert_eq!(containers.exited().await, 137);
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn shared_memory_is_private() {
     let mut containers = containers_with("namespaces/ipc");
@@ -169,7 +169,7 @@ pub(crate) fn volumes(volumes: Vec<Volume>) -> ContainerInfo {
     ContainerInfo { volumes, ..ContainerInfo::default() }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn volumes_are_mounted_and_read_only_ones_reject_writes() {
     let mut containers = containers_with("filesystem/linux");
@@ -200,7 +200,7 @@ async fn volumes_are_mounted_and_read_only_ones_reject_writes() {
     containers.assert_no_mounts();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn sandbox_volume_belongs_to_the_tasks_user() {
     let mut containers = containers_with("filesystem/linux");
@@ -212,7 +212,7 @@ async fn sandbox_volume_belongs_to_the_tasks_user() {
     assert_eq!((status, output.as_str()), (0, "nobody\nnobody\nnobody\nnobody\n"));
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn volumes_outside_their_base_are_rejected() {
     let mut containers = containers_with("filesystem/linux");
@@ -242,7 +242,7 @@ async fn volumes_outside_their_base_are_rejected() {
     containers.assert_no_mounts();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn output_is_not_written_through_a_symlink() {
     let mut containers = containers_with("posix/cpu");
@@ -256,7 +256,7 @@ async fn output_is_not_written_through_a_symlink() {
     assert_eq!(fs::read_to_string(&victim).unwrap(), "");
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn tmp_is_private() {
     let private = |config: &mut ProcessConfig| config.settings.filesystem.private_tmp = true;
@@ -283,7 +283,7 @@ fn limit(kind: Type, soft: Option<u64>, hard: Option<u64>) -> RLimit {
     RLimit { r#type: Some(kind as i32), soft, hard }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn rlimits_are_applied() {
     let mut containers = containers_with("auto");
@@ -307,7 +307,7 @@ async fn rlimits_are_applied() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn hard_limit_above_the_agents_own_is_rejected() {
     let mut containers = containers_with("posix/rlimits");
@@ -326,7 +326,7 @@ pub(crate) fn capabilities(all: &[capability_info::Capability]) -> Option<Capabi
 
 const CAPS: &str = "grep -E 'Cap(Eff|Prm|Bnd|Amb)' /proc/self/status | tr -d '\\t' | tr '\\n' ' '";
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn container_has_exactly_the_requested_capabilities() {
     use capability_info::Capability::{Chown, Kill, NetRaw};
@@ -363,7 +363,7 @@ async fn container_has_exactly_the_requested_capabilities() {
     assert!(reason.contains("NET_RAW: it is not in the bounding set"), "{reason}");
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn capabilities_are_limited_by_the_agents_flags() {
     use capability_info::Capability::{Chown, NetRaw};
@@ -389,7 +389,7 @@ async fn capabilities_are_limited_by_the_agents_flags() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn set_user_id_programs_gain_no_privileges() {
     for (isolation, gained) in [("posix/cpu", "0"), ("linux/nnp", "65534")] {
@@ -404,7 +404,7 @@ async fn set_user_id_programs_gain_no_privileges() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn supplementary_groups_of_the_user_are_set() {
     let groups = tempfile::NamedTempFile::new().unwrap();
@@ -421,7 +421,7 @@ async fn supplementary_groups_of_the_user_are_set() {
     assert!(output.split_whitespace().any(|group| group == "54321"), "{output}");
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn features_without_an_isolator_are_rejected() {
     let mut containers = containers_with("posix/cpu");
@@ -441,7 +441,7 @@ async fn features_without_an_isolator_are_rejected() {
 }
 
 /// The kernel never releases such memory by itself.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn shared_memory_is_released_with_its_container() {
     let mut containers = containers_with("auto");

@@ -32,7 +32,7 @@ fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn volumes_over_system_files_do_not_make_a_user_root() {
     let mut containers = containers_with("filesystem/linux");
@@ -50,7 +50,7 @@ async fn volumes_over_system_files_do_not_make_a_user_root() {
     assert_eq!((status, output.as_str()), (0, "65534\n65534\n"));
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn users_get_no_volumes_that_they_cannot_access() {
     let mut containers = containers_with("filesystem/linux");
@@ -75,7 +75,7 @@ async fn users_get_no_volumes_that_they_cannot_access() {
     assert!(writable.join("file").exists());
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn secret_files_are_private_and_only_in_memory() {
     let mut containers = containers_with("filesystem/linux");
@@ -113,7 +113,7 @@ async fn secret_files_are_private_and_only_in_memory() {
     assert!(error.contains("Not a directory"), "{error}");
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn users_cannot_request_capabilities_that_the_operator_has_not_allowed() {
     let mut containers = containers_with("linux/capabilities");

@@ -24,7 +24,7 @@ fn create(containers: &TestContainerizer, id: &str) -> PathBuf {
     path
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn volumes_outlive_their_containers() {
     let mut containers = containers_with("filesystem/linux,disk/du");
@@ -50,7 +50,7 @@ async fn volumes_outlive_their_containers() {
     assert!(output.starts_with("second\n") && output.contains("Read-only file system"), "{output}");
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn missing_volumes_are_not_replaced_by_empty_ones() {
     for isolation in ["filesystem/linux", "filesystem/posix", "posix/cpu"] {
@@ -61,7 +61,7 @@ async fn missing_volumes_are_not_replaced_by_empty_ones() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn agents_that_cannot_mount_link_volumes_into_the_sandbox() {
     let mut containers = containers_with("filesystem/posix");
@@ -87,7 +87,7 @@ async fn agents_that_cannot_mount_link_volumes_into_the_sandbox() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn shared_volume_belongs_to_its_first_user() {
     let mut containers = containers_with("filesystem/linux");

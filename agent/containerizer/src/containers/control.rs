@@ -1,7 +1,8 @@
 //! Requests to a container from outside the one task that supervises it.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use libactor::sync::lock;
 use protocol::Resources;
 use tokio::sync::Notify;
 
@@ -33,7 +34,7 @@ pub(super) struct Control {
 
 impl Control {
     fn change(&self, change: impl FnOnce(&mut Requests)) {
-        change(&mut self.requests.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut lock(&self.requests));
         self.changed.notify_one();
     }
 
@@ -54,7 +55,7 @@ impl Control {
 
     /// Returns the pending requests and clears the update. A request to kill remains pending.
     pub(super) fn take(&self) -> Requests {
-        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = lock(&self.requests);
         let taken = requests.clone();
         requests.update = None;
         taken
@@ -67,7 +68,7 @@ impl Control {
 
     /// Waits until the container must be killed. Cancel safe.
     pub(super) async fn must_kill(&self) {
-        while !self.requests.lock().unwrap_or_else(PoisonError::into_inner).must_kill() {
+        while !lock(&self.requests).must_kill() {
             self.changed.notified().await;
         }
     }

@@ -13,9 +13,10 @@ use libactor::sync::lock;
 use libactor::{Clock, Time};
 use protocol::{ContainerId, Reason};
 
-use super::Inner;
 use super::family::retention;
+use super::message::ContainerMessage;
 use super::records::{self, ContainerRecord};
+use super::shared::Inner;
 use crate::host::context::StepError;
 use crate::host::disk_space::{self, Shortage};
 use crate::host::os::DiskSpace;
@@ -79,18 +80,19 @@ impl DiskGuard {
 }
 
 /// Returns whether the disk of the work directory is low on bytes or inodes.
-pub(super) fn is_low(inner: &Inner) -> bool {
-    DiskSpace::at(&inner.config.work_dir).is_ok_and(disk_space::is_low)
+pub(super) fn is_low(work_dir: &Path) -> bool {
+    DiskSpace::at(work_dir).is_ok_and(disk_space::is_low)
 }
 
 /// Removes old sandboxes while the disk is low on space. Returns whether it has enough then. May block.
 pub(super) fn remove_sandboxes(inner: &Inner) -> bool {
-    inner.reclaimer.make_room(|| !is_low(inner))
+    let work_dir = inner.config.work_dir.clone();
+    inner.reclaimer.make_room(move || !is_low(&work_dir))
 }
 
 fn kill_largest(inner: &Inner, shortage: Shortage) {
-    let running =
-        inner.records.all().into_iter().filter(|record| inner.control(&record.container_id).is_some());
+    let Ok(supervised) = inner.actor.ask_blocking(ContainerMessage::ListSupervised) else { return };
+    let running = inner.records.all().into_iter().filter(|record| supervised.contains(&record.container_id));
     let Some(Culprit { container_id, used, .. }) = largest(&inner.config.work_dir, shortage, running) else {
         return tracing::error!(
             ?shortage,
@@ -102,16 +104,15 @@ fn kill_largest(inner: &Inner, shortage: Shortage) {
         Shortage::Bytes => format!("it used {} MB", used >> 20),
         Shortage::Inodes => format!("it had {used} files, and the disk had run out of inodes"),
     };
-    if let Some(control) = inner.control(&container_id) {
-        control.kill_for(Limitation {
-            reason: Reason::ContainerLimitationDisk,
-            message: format!(
-                "The disk of the agent was full, and this container exceeded its 'disk' the most: {usage}. Request \
+    let limitation = Limitation {
+        reason: Reason::ContainerLimitationDisk,
+        message: format!(
+            "The disk of the agent was full, and this container exceeded its 'disk' the most: {usage}. Request \
                  more of the resource 'disk', or write less to the sandbox"
-            ),
-            resources: Default::default(),
-        });
-    }
+        ),
+        resources: Default::default(),
+    };
+    inner.actor.tell(ContainerMessage::Limit { container_id, limitation });
 }
 
 /// A container that uses more of the disk than it has requested. The amounts are bytes or inodes, whichever the disk lacks.
@@ -162,7 +163,9 @@ fn largest(
 pub fn make_room_to_start(work_dir: &Path, runtime_dir: &Path) {
     let Ok(Some(shortage)) = disk_space::shortage(work_dir) else { return };
     let culprit = largest(work_dir, shortage, records::read(runtime_dir).into_values());
-    if let (Some(Culprit { container_id, used, .. }), Ok(owner)) = (culprit, Owner::of(work_dir)) {
+    if let Some(Culprit { container_id, used, .. }) = culprit
+        && let Ok(owner) = Owner::of(work_dir)
+    {
         let processes = orphans::kill(owner, |id| id.root() == container_id).killed.len();
         tracing::warn!(%container_id, ?shortage, used, processes, "the disk is full: killed the container that exceeds its request the most");
     }

@@ -8,10 +8,11 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use protocol::ContainerId;
 use protocol::output::{ATTACHED, MODE_VARIABLE};
+use serde::Serialize;
 
-use super::Inner;
-use super::main_process::{ProcessHandle, ProcessId};
-use super::start::{StartError, encode};
+use super::error::StartError;
+use super::process_handle::{ProcessHandle, ProcessId};
+use super::shared::Inner;
 use crate::host::os;
 use crate::host::process_tree::{frozen, identity, session};
 use crate::launch::logger::process::{FINISH_SIGNAL, LoggerSpec};
@@ -60,7 +61,7 @@ pub(super) fn discard(logger: Option<ForkedLogger>) {
 }
 
 /// The logger of a container. Empty once it has exited, and for containers without one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LoggerProcess(Option<ProcessHandle>);
 
 impl LoggerProcess {
@@ -119,4 +120,13 @@ impl LoggerProcess {
         self.0 = None;
         status.inspect_err(|error| tracing::error!(%error, "cannot read the exit status of a logger")).ok()?
     }
+}
+
+/// Encodes the specification as the launcher expects it: a length of four bytes, then JSON.
+pub(super) fn encode(spec: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    let mut bytes = vec![0; 4];
+    serde_json::to_writer(&mut bytes, spec)?;
+    let length = (bytes.len() - 4) as u32;
+    bytes[..4].copy_from_slice(&length.to_le_bytes());
+    Ok(bytes)
 }

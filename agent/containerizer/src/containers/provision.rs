@@ -7,10 +7,13 @@ use protocol::ContainerId;
 use tokio::sync::watch;
 
 use super::control::Control;
-use super::family::ContainerKind;
-use super::start::{StartError, fetch};
-use super::{Inner, run_blocking};
-use crate::interface::ContainerEvent;
+use super::error::StartError;
+use super::family::lifecycle;
+use super::family::origin::ContainerKind;
+use super::shared::{Inner, run_blocking};
+use crate::event::ContainerEvent;
+use crate::fetcher::message::FetchRequest;
+use crate::isolation::disk;
 use crate::plan::{ContainerReport, ContainerSpec};
 use crate::provisioner::admit::Provision;
 use crate::provisioner::provide::PullReport;
@@ -32,11 +35,10 @@ pub(super) async fn provision(
         return fetch(inner, &spec, control).await.map(|()| (spec, None));
     }
     let provisioner = inner.provisioner.clone();
-    let (admitted, spec) = match provisioner.admission_may_block(&spec) {
-        true => run_blocking(move || (provisioner.admit(&mut spec), spec)).await,
-        false => (provisioner.admit(&mut spec), spec),
-    };
-    let mut provision = admitted?;
+    let may_block = provisioner.admission_may_block(&spec);
+    let admit = move || provisioner.admit(&mut spec).map(|provision| (provision, spec));
+    let (mut provision, spec) = if may_block { run_blocking(admit).await? } else { admit()? };
+
     fetch(inner, &spec, control).await?;
     let (progress, reports) = watch::channel(PullReport::default());
     tokio::select! {
@@ -99,5 +101,35 @@ pub(super) async fn recover(inner: &Inner, running: RunningContainers) {
         if let Some(stream) = inner.provisioner.reconnect(&container_id).await {
             inner.report(ContainerEvent::ExecutorConnected { container_id, stream }).await;
         }
+    }
+}
+
+/// Fetches the URIs of the command into the sandbox. This may take long, so it happens without a permit to
+/// start and delays no other launch.
+pub(super) async fn fetch(
+    inner: &Arc<Inner>,
+    spec: &ContainerSpec,
+    control: &Control,
+) -> Result<(), StartError> {
+    let uris = &spec.executor.command.uris;
+    if uris.is_empty() {
+        return Ok(());
+    }
+    let sandbox = {
+        let (inner, spec) = (inner.clone(), spec.clone());
+        run_blocking(move || lifecycle::create_sandbox(&inner, &spec)).await?
+    };
+    let enforced = inner.config.settings.disk.enforce;
+    let disk_limit = enforced.then(|| disk::limit(&spec.resources)).flatten();
+    let request = FetchRequest {
+        framework_id: spec.framework_id.clone(),
+        uris: uris.clone(),
+        sandbox,
+        user: spec.user.clone(),
+        disk_limit,
+    };
+    tokio::select! {
+        fetched = inner.fetcher.fetch(request) => Ok(fetched?),
+        () = control.must_kill() => Err(StartError::Killed),
     }
 }

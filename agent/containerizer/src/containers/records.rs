@@ -11,15 +11,16 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use libactor::sync::lock;
 use nix::fcntl::{FallocateFlags, fallocate};
 use protocol::{ContainerId, Resources};
 use serde::{Deserialize, Serialize};
 
-use super::family::ContainerResult;
 use super::family::heritage::Heritage;
-use super::main_process::ProcessId;
+use super::family::origin::ContainerResult;
+use super::process_handle::ProcessId;
 use crate::host::process_tree::identity;
 use crate::isolation::isolators::States;
 use crate::provisioner::image::store::catalog::StoredImage;
@@ -32,7 +33,7 @@ const RESERVED_BYTES: i64 = 16 << 10;
 
 /// Record of one container, written before the first instruction of its executor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ContainerRecord {
+pub(crate) struct ContainerRecord {
     pub(super) container_id: ContainerId,
     /// `/proc/sys/kernel/random/boot_id` at the time of the launch.
     pub(super) boot_id: String,
@@ -104,7 +105,7 @@ impl ContainerRecords {
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.log)
     }
 
     /// Stores a record, in place of an earlier one of the same container.
@@ -176,7 +177,9 @@ impl Log {
     }
 
     fn rewrite(&mut self) -> io::Result<()> {
-        (self.file, self.length) = replace_file(&self.path, &self.records)?;
+        let (file, length) = replace_file(&self.path, &self.records)?;
+        self.file = file;
+        self.length = length;
         self.lines = self.records.len();
         Ok(())
     }
@@ -206,9 +209,11 @@ fn parse(path: &Path, text: &[u8]) -> BTreeMap<ContainerId, ContainerRecord> {
     for line in text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         match serde_json::from_slice(line) {
             Ok(Line::Container(record)) => {
-                drop(records.insert(record.container_id.clone(), record.into_owned()))
+                records.insert(record.container_id.clone(), record.into_owned());
             }
-            Ok(Line::Removed(container_id)) => drop(records.remove(&container_id)),
+            Ok(Line::Removed(container_id)) => {
+                records.remove(&container_id);
+            }
             Err(error) => {
                 tracing::error!(path = %path.display(), %error, "skipping a damaged container record");
             }
@@ -239,6 +244,17 @@ fn encode(line: &Line<'_>) -> io::Result<Vec<u8>> {
     let mut text = serde_json::to_vec(line)?;
     text.push(b'\n');
     Ok(text)
+}
+
+impl ContainerRecord {
+    pub(crate) fn has_monitor(&self) -> bool {
+        self.heritage.as_ref().is_some_and(Heritage::needs_monitor)
+    }
+
+    /// Returns the process for which the container's namespaces were created.
+    pub(crate) fn first_process(&self) -> i32 {
+        self.heritage.as_ref().and_then(|heritage| heritage.first_process).unwrap_or(self.pid)
+    }
 }
 
 #[cfg(test)]

@@ -11,20 +11,21 @@ use std::time::Duration;
 
 use protocol::{ContainerId, Reason, Resources};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
-use super::family::lifecycle;
-use super::logger_process::LoggerProcess;
+use super::control::Control;
+use super::family::recovery::{recovered, restore};
+use super::leftover::{recover_isolation, tear_down_leftover};
 use super::main_process::MainProcess;
+use super::message::ContainerMessage;
 use super::records::ContainerRecord;
-use super::supervise::{kill, supervise};
-use super::teardown::tear_down;
-use super::{Inner, run_blocking};
+use super::shared::{Inner, run_blocking};
+use super::supervise::supervise;
+use crate::event::ContainerEvent;
 use crate::host::process_tree::identity;
 use crate::host::process_tree::orphans::{self, Orphans};
-use crate::interface::ContainerEvent;
 use crate::isolation::error::IsolationError;
-use crate::isolation::isolator::RecoveredContainer;
 use crate::plan::{ContainerEnd, Found, Limitation};
 
 /// Time for which the recovery waits for all teardowns together. They then continue in the background. Not in Mesos.
@@ -38,8 +39,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 struct Survey {
     /// Requested by the agent machine, and still running.
     running: Vec<ContainerRecord>,
-    /// All others, with their records if there are any: to be torn down.
-    others: Vec<(ContainerId, Option<ContainerRecord>)>,
+    /// All others, which are torn down.
+    others: Vec<Leftover>,
+}
+
+/// A container that does not continue.
+struct Leftover {
+    container_id: ContainerId,
+    /// Absent if the container has none of this boot.
+    record: Option<ContainerRecord>,
 }
 
 /// Supervises the `requested` containers that are still running, tears down all others, and reports the
@@ -50,7 +58,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     tokio::spawn(log_progress(steps));
     let deadline = Instant::now() + TEARDOWN_PATIENCE;
     let mut requested: BTreeSet<ContainerId> = requested.into_iter().collect();
-    let records = lifecycle::restore(&inner, &mut requested, rebooted, deadline).await;
+    let records = restore(&inner, &mut requested, rebooted, deadline).await;
     let survey = {
         let (inner, requested) = (inner.clone(), requested.clone());
         run_blocking(move || find_containers(&inner, &requested, rebooted)).await
@@ -61,10 +69,9 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     let terminated = others.len();
     step.send_replace("removing terminated containers");
     tear_down_leftovers(&inner, others, &requested, &mut found, deadline).await;
-    // Registered now, but supervised only after `Recovered` has been reported: its exit must be reported
-    // later.
-    let controls: Vec<_> =
-        running.iter().map(|process| inner.register(&process.record.container_id)).collect();
+    // The running containers are registered now, so that the search for orphans spares them. Their supervision starts
+    // only after `Recovered` has been reported, because their exits must be reported later.
+    let controls: Vec<_> = running.iter().map(|process| adopt(&inner, process)).collect();
     step.send_replace("searching for orphaned processes");
     let Orphans { killed, scans } = kill_orphans(&inner).await;
     for requested in requested {
@@ -76,7 +83,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     let images =
         running.iter().map(|process| (process.record.container_id.clone(), process.record.images.clone()));
     crate::containers::provision::recover(&inner, images.collect()).await;
-    lifecycle::recovered(&inner, records, &mut found).await;
+    recovered(&inner, records, &mut found).await;
     drop(step);
     tracing::info!(
         running = running.len(),
@@ -87,8 +94,7 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     );
     inner.report(ContainerEvent::Recovered { containers: found }).await;
     for (process, control) in running.into_iter().zip(controls) {
-        let container_id = process.record.container_id.clone();
-        if let Some(error) = failed.get(&container_id) {
+        if let Some(error) = failed.get(&process.record.container_id) {
             control.kill_for(Limitation {
                 reason: Reason::ContainerLimitation,
                 message: format!(
@@ -97,8 +103,18 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
                 resources: Resources::new(),
             });
         }
-        tokio::spawn(supervise(inner.clone(), container_id, process, control));
+        tokio::spawn(supervise(inner.clone(), process, control));
     }
+}
+
+/// Makes a recovered container reachable through the actor.
+fn adopt(inner: &Inner, process: &MainProcess) -> Arc<Control> {
+    let control = Arc::new(Control::default());
+    inner.actor.tell(ContainerMessage::Adopt {
+        container_id: process.record.container_id.clone(),
+        control: control.clone(),
+    });
+    control
 }
 
 /// Logs the current step at an interval, until the recovery closes the channel.
@@ -115,25 +131,27 @@ fn open_running(
     inner: &Inner,
     records: Vec<ContainerRecord>,
     found: &mut BTreeMap<ContainerId, Found>,
-    others: &mut Vec<(ContainerId, Option<ContainerRecord>)>,
+    others: &mut Vec<Leftover>,
 ) -> Vec<MainProcess> {
     let mut running = Vec::new();
     for record in records {
         let container_id = record.container_id.clone();
-        match MainProcess::open(record.clone()) {
-            // The process may have exited since the survey, and its ID may have been reused.
-            Ok(process) if identity::is_running(record.pid, record.start_time) => {
-                inner.tree.recover(&container_id, record.pid);
-                found.insert(container_id, Found::Running(record.pid as u32));
-                running.push(process);
-            }
-            opened => {
-                if let (Err(error), true) = (opened, identity::is_running(record.pid, record.start_time)) {
+        let opened = MainProcess::open(record.clone());
+        // The process may have exited since the survey, and its ID may have been reused.
+        if identity::is_running(record.pid, record.start_time) {
+            match opened {
+                Ok(process) => {
+                    inner.tree.recover(&container_id, record.pid);
+                    found.insert(container_id, Found::Running(record.pid as u32));
+                    running.push(process);
+                    continue;
+                }
+                Err(error) => {
                     tracing::error!(%container_id, %error, "cannot monitor a recovered container; killing it");
                 }
-                others.push((container_id, Some(record)));
             }
         }
+        others.push(Leftover { container_id, record: Some(record) });
     }
     running
 }
@@ -143,9 +161,14 @@ async fn kill_orphans(inner: &Arc<Inner>) -> Orphans {
     if inner.config.is_temporary {
         return Orphans::default();
     }
-    let inner = inner.clone();
+    let owner = inner.owner;
+    let actor = inner.actor.clone();
     // New containers are registered too, so a search that continues in the background spares them.
-    let search = run_blocking(move || orphans::kill(inner.owner, |id| inner.control(id).is_none()));
+    let is_orphan = move |id: &ContainerId| {
+        let request = |responder| ContainerMessage::IsSupervised { container_id: id.clone(), responder };
+        actor.ask_blocking(request) == Ok(false)
+    };
+    let search = run_blocking(move || orphans::kill(owner, is_orphan));
     timeout(SEARCH_PATIENCE, search).await.unwrap_or_else(|_| {
         tracing::warn!("the search for orphaned processes takes too long; continuing it in the background");
         Orphans::default()
@@ -155,27 +178,21 @@ async fn kill_orphans(inner: &Arc<Inner>) -> Orphans {
 /// Tears all of them down concurrently, and adds to `found` how the `requested` ones ended.
 async fn tear_down_leftovers(
     inner: &Arc<Inner>,
-    leftovers: Vec<(ContainerId, Option<ContainerRecord>)>,
+    leftovers: Vec<Leftover>,
     requested: &BTreeSet<ContainerId>,
     found: &mut BTreeMap<ContainerId, Found>,
     deadline: Instant,
 ) {
-    let teardowns = leftovers.into_iter().map(|(container_id, record)| {
-        let (inner, requested) = (inner.clone(), requested.contains(&container_id));
-        tokio::spawn(async move {
-            (
-                tear_down_leftover(&inner, &container_id, record, requested, deadline).await,
-                container_id,
-                requested,
-            )
-        })
-    });
-    for teardown in Vec::from_iter(teardowns) {
-        let (end, container_id, requested) = teardown.await.expect("tearing down a container must not panic");
-        if requested {
-            found.insert(container_id, Found::Ended(end));
-        }
+    let mut teardowns = JoinSet::new();
+    for Leftover { container_id, record } in leftovers {
+        let inner = inner.clone();
+        let is_requested = requested.contains(&container_id);
+        teardowns.spawn(async move {
+            let end = tear_down_leftover(&inner, &container_id, record, is_requested, deadline).await;
+            is_requested.then_some((container_id, Found::Ended(end)))
+        });
     }
+    found.extend(teardowns.join_all().await.into_iter().flatten());
 }
 
 /// Finds containers by their records and by their cgroups.
@@ -194,73 +211,13 @@ fn find_containers(inner: &Inner, requested: &BTreeSet<ContainerId>, rebooted: b
             {
                 survey.running.push(record);
             }
-            record => survey.others.push((container_id, record)),
+            record => survey.others.push(Leftover { container_id, record }),
         }
     }
     let others = inner.tree.containers().into_iter().chain(requested.iter().cloned());
-    survey.others.extend(others.filter(|other| recorded.insert(other.clone())).map(|other| (other, None)));
+    let unrecorded = others.filter(|other| recorded.insert(other.clone()));
+    survey.others.extend(unrecorded.map(|container_id| Leftover { container_id, record: None }));
     survey
-}
-
-/// Tears down a container that has exited or was not requested. Returns at the deadline at the latest.
-pub(super) async fn tear_down_leftover(
-    inner: &Arc<Inner>,
-    container_id: &ContainerId,
-    record: Option<ContainerRecord>,
-    requested: bool,
-    deadline: Instant,
-) -> ContainerEnd {
-    let inner = inner.clone();
-    let id = container_id.clone();
-    let teardown = tokio::spawn(async move { kill_and_tear_down(&inner, &id, record, requested).await });
-    match timeout_at(deadline, teardown).await {
-        Ok(end) => end.expect("tearing down a container must not panic"),
-        Err(_) => {
-            let message = "its processes were killed, but have not exited yet; the kernel may block them";
-            tracing::warn!(%container_id, "continuing the teardown of a container in the background: {message}");
-            ContainerEnd { message: Some(message.to_owned()), ..ContainerEnd::default() }
-        }
-    }
-}
-
-async fn kill_and_tear_down(
-    inner: &Arc<Inner>,
-    container_id: &ContainerId,
-    record: Option<ContainerRecord>,
-    requested: bool,
-) -> ContainerEnd {
-    // Another process may have got the ID of the main process.
-    let main = record.as_ref().map(|record| record.pid).filter(|pid| {
-        let recorded = record.as_ref().map(|record| record.start_time);
-        identity::start_time(*pid).is_none_or(|current| Some(current) == recorded)
-    });
-    let mut status = None;
-    if let Some(record) = record {
-        if requested {
-            // The isolators may know for which limit the container was killed.
-            let recovered = {
-                let (inner, record) = (inner.clone(), record.clone());
-                run_blocking(move || recover_isolation(&inner, &record)).await
-            };
-            if let Err(error) = recovered {
-                tracing::info!(%container_id, %error, "cannot restore the isolator state of an exited container");
-            }
-        }
-        if main.is_some() {
-            inner.tree.recover(container_id, record.pid);
-        }
-        let logger = record.logger;
-        if identity::is_running(record.pid, record.start_time)
-            && let Ok(mut process) = MainProcess::open(record)
-        {
-            status = kill(inner, container_id, &mut process).await.unwrap_or_default();
-        } else if let Ok(mut logger) = LoggerProcess::open(logger) {
-            logger.finish(inner, container_id).await;
-        }
-    }
-    let (limitation, problems) = tear_down(inner, container_id, main).await;
-    let message = (!problems.is_empty()).then(|| problems.join("; "));
-    ContainerEnd { status, message, limitation }
 }
 
 /// Restores the isolation of all running containers. Returns the failures.
@@ -278,17 +235,4 @@ async fn recover_all_isolation(
         failed.collect()
     })
     .await
-}
-
-fn recover_isolation(inner: &Inner, record: &ContainerRecord) -> Result<(), IsolationError> {
-    let container = RecoveredContainer {
-        container_id: &record.container_id,
-        pid: record.first_process() as u32,
-        sandbox: &record.sandbox,
-        resources: &record.resources,
-        state: &serde_json::Value::Null,
-    };
-    inner.family.with_own_share(&record.container_id, &record.resources, |resources| {
-        inner.isolators.recover(&RecoveredContainer { resources, ..container }, &record.states)
-    })
 }

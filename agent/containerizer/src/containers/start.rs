@@ -7,75 +7,37 @@ use std::sync::Arc;
 
 use libactor::pipe;
 use protocol::{ContainerId, Resources};
-use serde::Serialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use super::control::Control;
-use super::family::error::InheritError;
-use super::family::{ContainerKind, heritage, lifecycle};
-use super::logger_process::{self, ForkedLogger};
+use super::error::StartError;
+use super::family::inherit::{inherit, share_cgroups};
+use super::family::lifecycle;
+use super::family::origin::ContainerKind;
+use super::full_disk;
+use super::logger_process::{self, ForkedLogger, LoggerProcess, encode};
 use super::main_process::MainProcess;
 use super::provision::provision;
 use super::records::ContainerRecord;
 use super::sandbox::{self, SandboxError};
-use super::supervise::kill;
-use super::teardown::tear_down;
-use super::{Inner, full_disk, run_blocking};
-use crate::fetcher::message::{FetchError, FetchRequest};
+use super::shared::{Inner, run_blocking};
+use super::teardown::{MainState, tear_down};
 use crate::host::process_tree::{identity, session};
+use crate::host::threads::on_thread;
 use crate::host::{crash_points, os, sandbox_mounts};
-use crate::isolation::error::IsolationError;
 use crate::isolation::isolator::NewContainer;
 use crate::isolation::isolators::States;
-use crate::isolation::{disk, requirements};
+use crate::isolation::requirements;
 use crate::launch::child::COMMAND_EXECUTOR_READY;
 use crate::launch::output::OutputPipes;
 use crate::launch::server::ProcessKind;
-use crate::launch::zygote::ZygoteError;
 use crate::plan::{ContainerSpec, DEFAULT_PATH, LaunchSpec};
 use crate::provisioner::admit::Provision;
 use crate::provisioner::error::ProvisionError;
 
 /// Maximum length of an error message from the launcher, in bytes.
 const MAX_MESSAGE_BYTES: u64 = 16 << 10;
-
-/// Reason why a container does not start.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum StartError {
-    #[error(transparent)]
-    Sandbox(#[from] SandboxError),
-    #[error("cannot create the container's cgroup: {0}")]
-    Cgroup(io::Error),
-    #[error(transparent)]
-    Isolation(#[from] IsolationError),
-    #[error("cannot encode the launch specification: {0}")]
-    Encode(#[from] serde_json::Error),
-    #[error(transparent)]
-    Zygote(#[from] ZygoteError),
-    #[error("cannot communicate with the launcher: {0}")]
-    Socket(io::Error),
-    #[error("cannot create the pipes for the container's output: {0}")]
-    Pipes(io::Error),
-    #[error("cannot monitor the container's main process: {0}")]
-    Monitor(io::Error),
-    #[error("cannot fork the container's first process: {0}")]
-    FirstProcess(io::Error),
-    #[error("cannot record the container in --runtime_dir: {0}")]
-    Record(io::Error),
-    #[error(transparent)]
-    Fetch(#[from] FetchError),
-    #[error(transparent)]
-    Provision(#[from] ProvisionError),
-    #[error(transparent)]
-    Inherit(#[from] InheritError),
-
-    /// The launcher's own message.
-    #[error("{0}")]
-    Launcher(String),
-    #[error("killed while it was being launched")]
-    Killed,
-}
 
 /// Starts the executor and waits until it runs. Also returns the socket through which the agent communicates
 /// with it, if it is a command executor. On an error nothing is left of the container.
@@ -90,12 +52,15 @@ pub(super) async fn start(
         Ok(pipe) => return Ok((process.expect("a started container has a main process"), pipe)),
         Err(error) => error,
     };
-    let main = process.as_ref().map(MainProcess::pid);
-    if let Some(process) = &mut process {
-        let _ = kill(inner, &container_id, process).await;
-        lifecycle::remove_monitor_files(inner, &process.record);
+    match process {
+        Some(MainProcess { record, process, logger }) => {
+            tear_down(inner, &container_id, MainState::running(process, &record), logger).await;
+            lifecycle::remove_monitor_files(inner, &record);
+        }
+        None => {
+            tear_down(inner, &container_id, MainState::Absent, LoggerProcess::default()).await;
+        }
     }
-    tear_down(inner, &container_id, main).await;
     Err(error)
 }
 
@@ -106,9 +71,10 @@ async fn try_start(
     control: &Control,
     process: &mut Option<MainProcess>,
 ) -> Result<Option<StdStream>, StartError> {
-    if full_disk::is_low(inner) {
+    if full_disk::is_low(&inner.config.work_dir) {
         let inner = inner.clone();
-        run_blocking(move || full_disk::remove_sandboxes(&inner)).await;
+        // Many launches may wait here, so they must not occupy the threads that fork containers.
+        on_thread(move || Ok::<_, ProvisionError>(full_disk::remove_sandboxes(&inner))).await?;
     }
     let (spec, provision) = Box::pin(provision(inner, spec, control)).await?;
     let queue = if spec.container_id.parent().is_some() { &inner.starting_nested } else { &inner.starting };
@@ -122,7 +88,7 @@ async fn try_start(
     match MainProcess::open(record) {
         Ok(opened) => *process = Some(opened),
         Err(error) => {
-            // It has not started anything yet.
+            // The process still waits for its specification, so it has no children to kill.
             os::kill(pid);
             run_blocking(move || {
                 os::reap_exiting(pid);
@@ -145,32 +111,6 @@ async fn try_start(
     };
     tokio::select! {
         outcome = instruct => outcome,
-        () = control.must_kill() => Err(StartError::Killed),
-    }
-}
-
-/// Fetches the URIs of the command into the sandbox. This may take long, so it happens without a permit to
-/// start and delays no other launch.
-pub(super) async fn fetch(
-    inner: &Arc<Inner>,
-    spec: &ContainerSpec,
-    control: &Control,
-) -> Result<(), StartError> {
-    let uris = &spec.executor.command.uris;
-    if uris.is_empty() {
-        return Ok(());
-    }
-    let sandbox = {
-        let (inner, spec) = (inner.clone(), spec.clone());
-        run_blocking(move || lifecycle::create_sandbox(&inner, &spec)).await?
-    };
-    let enforced = inner.config.settings.disk.enforce;
-    let disk_limit = enforced.then(|| disk::limit(&spec.resources)).flatten();
-    let framework_id = &spec.framework_id;
-    let request =
-        FetchRequest { framework_id, uris, sandbox: &sandbox, user: spec.user.as_deref(), disk_limit };
-    tokio::select! {
-        fetched = inner.fetcher.fetch(request) => Ok(fetched?),
         () = control.must_kill() => Err(StartError::Killed),
     }
 }
@@ -228,11 +168,11 @@ fn fork(
         first_id: 0,
         agent_directory: is_default.then(|| inner.config.work_dir.clone()),
     };
-    heritage::share_cgroups(inner, &spec, &mut launch.plan);
+    share_cgroups(inner, &spec, &mut launch.plan);
     if let Some(provision) = provision {
         inner.provisioner.finish(provision, &mut launch)?;
     }
-    let heritage = heritage::inherit(inner, &spec, &mut launch)?;
+    let heritage = inherit(inner, &spec, &mut launch)?;
     // Added last: the variables of the framework or of a parent container may contain another container's mark.
     launch.environment.push(inner.owner.mark(&spec.container_id));
     record_mounts(inner, &launch);
@@ -306,15 +246,6 @@ fn register(inner: &Inner, record: &ContainerRecord) -> Result<(), StartError> {
     inner.records.write(record).map_err(StartError::Record)?;
     crash_points::reached("recorded");
     Ok(inner.isolators.started(&record.container_id, record.first_process() as u32)?)
-}
-
-/// Encodes the specification as the launcher expects it: a length of four bytes, then JSON.
-pub(super) fn encode(spec: &impl Serialize) -> Result<Vec<u8>, StartError> {
-    let mut bytes = vec![0; 4];
-    serde_json::to_writer(&mut bytes, spec)?;
-    let length = (bytes.len() - 4) as u32;
-    bytes[..4].copy_from_slice(&length.to_le_bytes());
-    Ok(bytes)
 }
 
 fn record(

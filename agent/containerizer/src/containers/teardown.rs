@@ -1,22 +1,117 @@
-//! Teardown of a container: kills its remaining processes and removes its cgroups, isolator state and record.
+//! Teardown of a container: kills its processes, ends its logger, and removes its cgroups, isolator state and record.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use protocol::ContainerId;
 
-use super::family::{ContainerKind, lifecycle, retention};
-use super::{Inner, run_blocking};
+use super::family::origin::ContainerKind;
+use super::family::{lifecycle, retention};
+use super::logger_process::LoggerProcess;
+use super::process_handle::ProcessHandle;
+use super::records::ContainerRecord;
+use super::shared::{Inner, run_blocking};
 use crate::host::descriptors;
-use crate::plan::Limitation;
+use crate::plan::{ContainerEnd, Limitation};
 
-/// Tears down a container whose main process has exited, or never started (`main` is `None`). Returns the
-/// limit that it has exceeded, if any, and a sentence for each step that failed.
+/// Time that a monitor has to end its container, before it is killed too. Not in Mesos.
+const MONITOR_GRACE: Duration = Duration::from_secs(2);
+
+/// The main process of a container during its teardown.
+pub(super) enum MainState {
+    /// The process was never forked, or another process has its ID by now.
+    Absent,
+    Running {
+        process: ProcessHandle,
+        is_monitor: bool,
+    },
+    /// `status` is absent if it is unknown.
+    Exited {
+        pid: i32,
+        status: Option<i32>,
+    },
+}
+
+impl MainState {
+    pub(super) fn running(process: ProcessHandle, record: &ContainerRecord) -> Self {
+        Self::Running { process, is_monitor: record.has_monitor() }
+    }
+
+    /// Lets a monitor end its container. A monitor reaps the processes that it kills; as orphans, these could block
+    /// the end of a PID namespace.
+    async fn stop_monitor(&mut self, container_id: &ContainerId) {
+        let Self::Running { process, is_monitor: true } = self else { return };
+        process.signal(Signal::SIGTERM);
+        if let Ok(status) = tokio::time::timeout(MONITOR_GRACE, exit_status(container_id, process)).await {
+            *self = Self::Exited { pid: process.id.pid, status };
+        }
+    }
+
+    /// Kills all processes and waits for the main process, unless that has exited.
+    async fn kill(&mut self, inner: &Inner, container_id: &ContainerId) {
+        let Self::Running { process, .. } = self else { return };
+        let pid = process.id.pid;
+        if let Err(error) = inner.tree.kill(container_id, pid).await {
+            tracing::error!(%container_id, %error, "failed to kill the processes of a container");
+        }
+        // The main process may not have joined its cgroup yet.
+        process.signal(Signal::SIGKILL);
+        *self = Self::Exited { pid, status: exit_status(container_id, process).await };
+    }
+}
+
+/// Waits until a main process exits. Returns its status, if that is known. Cancel safe.
+pub(super) async fn exit_status(container_id: &ContainerId, process: &mut ProcessHandle) -> Option<i32> {
+    process.wait().await.unwrap_or_else(|error| {
+        tracing::error!(%container_id, %error, "cannot read the exit status of an executor");
+        None
+    })
+}
+
+/// The result of a teardown.
+pub(super) struct TornDown {
+    /// Exit status of the main process, if that is known.
+    status: Option<i32>,
+    /// The limit that the container has exceeded.
+    pub(super) limitation: Option<Limitation>,
+    /// A sentence for each step that has failed.
+    pub(super) problems: Vec<String>,
+}
+
+impl TornDown {
+    pub(super) fn into_end(self) -> ContainerEnd {
+        let message = (!self.problems.is_empty()).then(|| self.problems.join("; "));
+        ContainerEnd { status: self.status, message, limitation: self.limitation }
+    }
+}
+
+/// Ends all processes of a container, lets its logger store their last output, and removes everything else.
 pub(super) async fn tear_down(
     inner: &Arc<Inner>,
     container_id: &ContainerId,
-    main: Option<i32>,
-) -> (Option<Limitation>, Vec<String>) {
+    mut main: MainState,
+    mut logger: LoggerProcess,
+) -> TornDown {
+    // Nested containers may be in the cgroup of this one, and have loggers of their own that must finish first.
     lifecycle::end_children(inner, container_id).await;
+    main.stop_monitor(container_id).await;
+    // Killing a cgroup also kills the logger in it, so the logger must finish before. Without cgroups, the logger
+    // is not among the killed processes, and can read until all of them have ended.
+    if inner.tree.directory().is_none() {
+        main.kill(inner, container_id).await;
+    }
+    logger.finish(inner, container_id).await;
+    main.kill(inner, container_id).await;
+    let MainState::Exited { pid, status } = main else { return remove(inner, container_id, None).await };
+    if let Some(status) = status {
+        inner.tree.exited(container_id, status);
+    }
+    TornDown { status, ..remove(inner, container_id, Some(pid)).await }
+}
+
+/// Removes the remains of a container whose main process has exited, or never started (`main` is `None`).
+async fn remove(inner: &Arc<Inner>, container_id: &ContainerId, main: Option<i32>) -> TornDown {
     let mut problems = Vec::new();
     if main.is_some() {
         descriptors::wait_until_free().await;
@@ -58,5 +153,5 @@ pub(super) async fn tear_down(
         problems.push(format!("failed to kill its remaining processes: {error}"));
     }
     problems.extend(failures);
-    (exceeded, problems)
+    TornDown { status: None, limitation: exceeded, problems }
 }

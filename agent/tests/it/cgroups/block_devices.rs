@@ -69,7 +69,7 @@ fn rates(stdout: &str) -> (f64, f64) {
     (rate(READ, times[1] - times[0]), rate(WRITTEN, times[2] - times[1]))
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root, cgroups and loop devices"]
 async fn bandwidth_is_limited_and_counted() {
     let disk = ThrottledDisk::new();
@@ -100,7 +100,7 @@ async fn bandwidth_is_limited_and_counted() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root, cgroups and loop devices"]
 async fn operations_are_limited() {
     let disk = ThrottledDisk::new();

@@ -44,7 +44,7 @@ impl CgroupHarness {
         config.cgroups_root.clone_from(&root);
         config.isolation = isolation.to_owned();
         config.settings.cgroups = settings;
-        match ProcessContainerizer::new(config) {
+        match crate::containers::spawn_containerizer(config) {
             Ok((containerizer, events)) => Self { directory, containerizer, events, root },
             Err(error) => {
                 remove(&root);

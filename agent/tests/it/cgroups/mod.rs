@@ -36,7 +36,7 @@ fn soft_limit(bytes: u64) -> Option<u64> {
     (reported.trim() == bytes.to_string()).then_some(bytes)
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn limits_are_set_and_updated() {
     let cfs = CgroupSettings { enable_cfs: true, pids_limit: Some(77), ..settings() };
@@ -98,7 +98,7 @@ fn tasks_may_use_more_than_they_request_up_to_their_limit() {
     });
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn memory_limit_is_not_reduced_below_the_usage() {
     let cfs = CgroupSettings { enable_cfs: true, ..settings() };
@@ -120,7 +120,7 @@ async fn memory_limit_is_not_reduced_below_the_usage() {
     harness.close();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn cpu_is_shared_by_weight() {
     let one_cpu = CgroupSettings { cpus: Some("0".to_owned()), ..settings() };
@@ -151,7 +151,7 @@ async fn cpu_is_shared_by_weight() {
     harness.close();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn cpu_quota_is_enforced_on_an_idle_host() {
     let cfs = CgroupSettings { enable_cfs: true, ..settings() };
@@ -184,7 +184,7 @@ fn assert_memory_limitation(end: &ContainerEnd) -> String {
     limitation.message
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn container_that_exceeds_its_memory_limit_is_killed_alone() {
     let mut harness = CgroupHarness::new("cgroups/mem", settings());
@@ -204,7 +204,7 @@ async fn container_that_exceeds_its_memory_limit_is_killed_alone() {
     harness.close();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn fork_bomb_is_limited_and_does_not_affect_others() {
     let few = CgroupSettings { pids_limit: Some(40), ..settings() };
@@ -224,7 +224,7 @@ async fn fork_bomb_is_limited_and_does_not_affect_others() {
 /// A device without a driver on this host. Opening it fails with ENXIO if access is permitted.
 const DEVICE_WITHOUT_DRIVER: DeviceRule = DeviceRule { block: false, major: 195, minor: Some(7) };
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn device_files_are_denied_unless_allowed() {
     let allowed = CgroupSettings { allowed_devices: vec![DEVICE_WITHOUT_DRIVER], ..settings() };
@@ -247,7 +247,7 @@ async fn device_files_are_denied_unless_allowed() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn exited_containers_leave_no_open_files() {
     let mut harness = CgroupHarness::new("cgroups/cpu,cgroups/mem,cgroups/pids", settings());
@@ -269,7 +269,7 @@ async fn exited_containers_leave_no_open_files() {
     harness.close();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root, cgroups and two CPUs"]
 async fn whole_cpus_are_exclusive_and_the_others_are_shared() {
     assert!(std::thread::available_parallelism().unwrap().get() >= 2, "this test needs two CPUs");
@@ -343,7 +343,7 @@ fn restarted_agent_restores_the_limits_of_its_containers() {
     });
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn revocable_cpus_have_a_low_priority() {
     for (revocable_low_priority, expected) in [(true, ["20", "2"]), (false, ["2048", "200"])] {

@@ -110,7 +110,7 @@ impl Drop for Swap {
 }
 
 /// Only runs in a separate kernel, because the swap space would be available to all processes of this host.
-#[tokio::test]
+#[libactor::test]
 #[ignore = "helper: cgroup_v2_only runs it in a kernel of its own"]
 async fn swapped_out_memory_counts_toward_the_limit() {
     assert!(pure_v2::is_here(), "this test must not change the kernel of the host");

@@ -20,7 +20,7 @@ const WHOLE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
 const START: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhe";
 const START_WITH_VERSION: &str = "HTTP/1.1 200 OK\r\nETag: \"1\"\r\nContent-Length: 5\r\n\r\nhe";
 
-#[tokio::test]
+#[libactor::test]
 async fn downloads_continue_after_passing_errors() {
     let rest = "HTTP/1.1 206 -\r\nETag: \"1\"\r\nContent-Range: bytes 2-4/5\r\nContent-Length: 3\r\n\r\nllo";
     let wrong_part =
@@ -40,7 +40,7 @@ async fn downloads_continue_after_passing_errors() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 async fn retries_are_bounded_and_never_mix_two_versions_of_a_file() {
     let server = Server::start(vec![
         ("/changed", in_turn(&[START, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nworld"])),

@@ -6,20 +6,21 @@ use std::sync::{Arc, Weak};
 use libactor::sync::lock;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use protocol::wire::v1::ContainerInfo;
-use protocol::{Carried, CommandInfo, ContainerId, ExecutorInfo, ResourceLimits, Resources};
+use protocol::{Carried, ContainerId, ExecutorInfo};
 use tokio::sync::mpsc;
 
-use super::console::{self, InputAttachment, OutputChunk};
-use super::{
-    ContainerKind, ContainerOrigin, Relative, Relatives, Stage, delegated, descendants, directories,
-    heritage, lifecycle,
-};
+use super::console::{self, InputAttachment};
+use super::error::ContainerCallError;
+use super::inherit::{check_parent, command_process};
+use super::origin::{ContainerKind, ContainerOrigin, ContainerRequest};
+use super::relative::{Relative, Stage};
+use super::streams::OutputChunk;
+use super::table::{Relatives, delegated, descendants};
+use super::{directories, lifecycle};
 use crate::containers::control::Control;
+use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
-use crate::containers::start::start;
-use crate::containers::supervise::supervise;
-use crate::containers::{Inner, run_blocking};
+use crate::containers::shared::{Inner, run_blocking};
 use crate::plan::ContainerSpec;
 use crate::provisioner::state::STANDALONE_FRAMEWORK;
 
@@ -29,37 +30,6 @@ const MAX_LIVE_CONTAINERS: usize = 2048;
 /// Launches, signals and attaches to containers. Does not keep the containerizer alive.
 #[derive(Clone)]
 pub struct ContainerApi(pub(in crate::containers) Weak<Inner>);
-
-/// A container that a client requests.
-pub struct ContainerRequest {
-    pub id: ContainerId,
-    pub kind: ContainerKind,
-    /// Whether only an operator may make this request.
-    pub is_elevated: bool,
-    /// Without a user, it runs as that of the parent.
-    pub command: CommandInfo,
-    pub info: Option<ContainerInfo>,
-    pub resources: Resources,
-    pub limits: ResourceLimits,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum ContainerCallError {
-    #[error("The agent is recovering or terminating; try again later")]
-    Unavailable,
-    /// Source of the message: Mesos.
-    #[error("Container {0} cannot be found")]
-    NotFound(ContainerId),
-    #[error("Container {0} exists already")]
-    Exists(ContainerId),
-    #[error("{0}")]
-    Invalid(String),
-    /// The state of the container does not allow the call.
-    #[error("{0}")]
-    Conflict(&'static str),
-    #[error("{0}")]
-    Failed(String),
-}
 
 use ContainerCallError::{Conflict, Exists, Failed, Invalid, NotFound, Unavailable};
 
@@ -88,7 +58,7 @@ impl ContainerApi {
         };
         let below_init = || with_first_process(linux::procfs::Stat::read(pid)?.parent);
         let container = with_first_process(pid).or_else(below_init)?;
-        (heritage::command_process(&*container.record()?) == Some(pid)).then_some(container)
+        (command_process(&*container.record()?) == Some(pid)).then_some(container)
     }
 
     /// Launches a container, and waits until its command runs. For a session, returns its output: it ends when the
@@ -101,7 +71,7 @@ impl ContainerApi {
         let parent = request.id.parent().map(|parent| self.find(&parent)).transpose()?;
         let mut neighbor = None;
         if let Some(parent) = &parent {
-            neighbor = Some(heritage::check_parent(&inner, &*running(parent).await?, &request)?);
+            neighbor = Some(check_parent(&inner, &*running(parent).await?, &request)?);
         }
         let terminal = request.info.as_ref().and_then(|info| info.tty_info).map(Into::into);
         let (relative, spec) = describe(&inner, request, parent.as_deref())?;
@@ -109,14 +79,17 @@ impl ContainerApi {
         let ports = is_session.then(|| console::open_session(&relative, terminal, neighbor)).transpose();
         let ports =
             ports.map_err(|error| Failed(format!("Failed to create the streams of the session: {error}")))?;
-        let control = {
+        let control = Arc::new(Control::default());
+        {
             let mut all = lock(&inner.family.relatives);
             admit(&all, &relative, parent.as_deref())?;
             all.insert(relative.id.clone(), relative.clone());
-            inner.register(&relative.id)
-        };
-        let output = ports.map(|ports| console::serve_session(relative.clone(), ports, control.clone()));
-        tokio::spawn(run(inner, relative.clone(), spec, control));
+            // Whoever finds the container in the family can request its end, and that request must arrive later.
+            inner
+                .actor
+                .tell(ContainerMessage::LaunchForClient { spec: Box::new(spec), control: control.clone() });
+        }
+        let output = ports.map(|ports| console::serve_session(relative.clone(), ports, control));
         match relative.started().await {
             Stage::NotStarted(_) if parent.is_some_and(|parent| parent.pid().is_none()) => {
                 Err(NotFound(relative.id.clone()))
@@ -135,13 +108,16 @@ impl ContainerApi {
         let signal = signal.map_or(Ok(Signal::SIGKILL), Signal::try_from);
         let signal = signal.map_err(|_| Invalid("Expecting 'signal' to be between 1 and 31".into()))?;
         let gone = || NotFound(relative.id.clone());
-        let control = self.inner()?.control(&relative.id).ok_or_else(gone)?;
+        let inner = self.inner()?;
+        if relative.has_ended() {
+            return Err(gone());
+        }
         match relative.record().filter(|_| signal != Signal::SIGKILL) {
             Some(record) => {
-                let group = heritage::command_process(&record).ok_or_else(gone)?;
+                let group = command_process(&record).ok_or_else(gone)?;
                 killpg(Pid::from_raw(group), signal).map_err(|_| gone())?;
             }
-            None => control.kill(),
+            None => inner.actor.tell(ContainerMessage::Destroy(relative.id.clone())),
         }
         Ok(())
     }
@@ -266,21 +242,4 @@ fn admit(all: &Relatives, new: &Relative, parent: Option<&Relative>) -> Result<(
         )));
     }
     Ok(())
-}
-
-async fn run(inner: Arc<Inner>, relative: Arc<Relative>, spec: ContainerSpec, control: Arc<Control>) {
-    let container_id = relative.id.clone();
-    let info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
-    lifecycle::share_isolation(&inner, &container_id, relative.origin.kind, &info);
-    match start(&inner, spec, &control).await {
-        Ok((process, _)) => {
-            inner.family.set_running(&process.record);
-            supervise(inner, container_id, process, control).await;
-        }
-        Err(error) => {
-            tracing::info!(%container_id, %error, "container launch failed");
-            inner.unregister(&container_id);
-            lifecycle::not_started(&inner, &container_id, error.to_string());
-        }
-    }
 }

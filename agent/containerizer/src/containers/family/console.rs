@@ -1,91 +1,26 @@
 //! Input and output of sessions and terminals. Data moves only as fast as its receivers read.
 
-use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use bytes::Bytes;
 use libactor::sync::lock;
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use protocol::wire::v1::agent::process_io::data::Type as StreamName;
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 
-use super::Relative;
-use super::api::ContainerCallError::{self, Conflict, Failed, NotFound};
+use super::error::ContainerCallError::{self, Conflict, Failed, NotFound};
+use super::relative::Relative;
+use super::streams::{OutputChunk, Port};
 use crate::containers::control::Control;
 use crate::host::syscalls;
 use crate::host::terminal::{self, TerminalSize};
 use crate::launch::switchboard::{ATTACH_INPUT, ATTACH_OUTPUT};
 
-/// Maximum size of a chunk of output, in bytes. Clients of Mesos expect records of at most 64 KiB.
-const CHUNK_BYTES: u64 = 32 << 10;
 /// Ctrl-D, by which a terminal reports the end of its input.
 const END_OF_TRANSMISSION: u8 = 4;
-
-/// A part of a container's output, or the reason why the rest is lost.
-pub type OutputChunk = io::Result<(StreamName, Bytes)>;
-
-/// The agent's ends of a container's streams.
-#[derive(Default)]
-pub(super) struct Console {
-    /// Locked by the attached client. Absent if the input is closed, or the monitor has it.
-    input: tokio::sync::Mutex<Option<Port>>,
-    /// Receivers of a session's output. Absent if it has ended.
-    clients: Mutex<Option<Vec<mpsc::Sender<OutputChunk>>>>,
-}
-
-/// A pipe, a socket or the master of a terminal.
-pub(super) struct Port {
-    file: AsyncFd<File>,
-    is_terminal: bool,
-}
-
-impl Port {
-    fn new(file: impl Into<OwnedFd>) -> io::Result<Self> {
-        let file = File::from(file.into());
-        fcntl(&file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
-        #[allow(
-            deprecated,
-            reason = "its successor is unsafe because of types that misreport their descriptor"
-        )]
-        Ok(Self { is_terminal: io::IsTerminal::is_terminal(&file), file: AsyncFd::new(file)? })
-    }
-
-    /// Returns the available data, or `None` at the end, which a terminal reports as an error.
-    async fn read(&self) -> Option<Bytes> {
-        loop {
-            let mut ready = self.file.readable().await.ok()?;
-            let mut data = Vec::with_capacity(CHUNK_BYTES as usize);
-            let read = self.file.get_ref().take(CHUNK_BYTES).read_to_end(&mut data);
-            if !data.is_empty() {
-                return Some(data.into());
-            }
-            // The runtime never clears a hangup, not even if the terminal is opened again.
-            if ready.ready().is_read_closed() || read.err()?.kind() != io::ErrorKind::WouldBlock {
-                return None;
-            }
-            ready.clear_ready();
-        }
-    }
-
-    async fn write(&self, mut data: &[u8]) -> io::Result<()> {
-        while !data.is_empty() {
-            let mut ready = self.file.writable().await?;
-            if ready.ready().is_write_closed() {
-                return Err(io::ErrorKind::BrokenPipe.into());
-            }
-            if let Ok(written) = ready.try_io(|file| file.get_ref().write(data)) {
-                data = &data[written?..];
-            }
-        }
-        Ok(())
-    }
-}
 
 /// The agent's ends of a session's output. A terminal has only one.
 pub(super) struct SessionPorts {
@@ -141,23 +76,6 @@ pub(super) fn serve_session(
         console.close_input().await;
     });
     receiver
-}
-
-impl Console {
-    pub(super) async fn close_input(&self) {
-        *self.input.lock().await = None;
-    }
-
-    async fn distribute(&self, port: Option<&Port>, name: StreamName) {
-        let Some(port) = port else { return };
-        while let Some(data) = port.read().await {
-            let clients = lock(&self.clients).clone().unwrap_or_default();
-            for client in clients {
-                // Fails if the client has left.
-                let _ = client.send(Ok((name, data.clone()))).await;
-            }
-        }
-    }
 }
 
 /// Returns the output of a session for a further client.
@@ -248,10 +166,13 @@ impl InputAttachment<'_> {
         // Within a line, the first of these characters only ends the line.
         let end = &[END_OF_TRANSMISSION; 2][..1 + usize::from(self.has_open_line)];
         self.has_open_line = !matches!(data.last(), None | Some(b'\n' | b'\r' | &END_OF_TRANSMISSION));
-        match (self.port().ok_or(io::ErrorKind::BrokenPipe)?, data) {
-            (port @ Port { is_terminal: true, .. }, []) => port.write(end).await?,
-            (_, []) => *self.of_session = None,
-            (port, data) => port.write(data).await?,
+        let port = self.port().ok_or(io::ErrorKind::BrokenPipe)?;
+        if !data.is_empty() {
+            port.write(data).await?;
+        } else if port.is_terminal {
+            port.write(end).await?;
+        } else {
+            *self.of_session = None;
         }
         Ok(())
     }

@@ -16,7 +16,8 @@ use bytes::{Buf, BufMut};
 use libactor::sync::lock;
 use protocol::ContainerId;
 
-use super::{ContainerKind, Relative};
+use super::origin::ContainerKind;
+use super::relative::Relative;
 use crate::host::account::Account;
 use crate::host::sandbox_mounts::CONTAINERS;
 use crate::host::{files, nofollow, os, sandbox_end, syscalls};

@@ -1,36 +1,23 @@
 //! The properties that containers pass on to the containers in them.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use linux::procfs::Stat;
-use protocol::container::{ProxyRequest, TaskRuntime, image_name};
-use protocol::wire::v1::ContainerInfo;
-use protocol::wire::v1::linux_info::IpcMode;
+use protocol::container::{ProxyRequest, TaskRuntime};
 use serde::{Deserialize, Serialize};
 
-use super::api::ContainerCallError::{self, Conflict, NotFound};
-use super::api::ContainerRequest;
-use super::error::InheritError;
-use super::{ContainerKind, ContainerOrigin, session};
-use crate::containers::Inner;
-use crate::containers::records::ContainerRecord;
-use crate::host::context::During;
+use super::origin::{ContainerKind, ContainerOrigin};
 use crate::host::terminal::TerminalSize;
-use crate::host::volumes::volume_paths;
-use crate::isolation::links;
-use crate::launch::init::command_of;
 use crate::launch::server::ProcessKind;
-use crate::plan::{ContainerSpec, LaunchPlan, LaunchSpec, Mount};
+use crate::plan::LaunchPlan;
 
 /// Variables of executors that sessions do not inherit. Their values contain secrets.
 pub(super) const PRIVATE_VARIABLES: [&str; 3] =
     ["MESOS_EXECUTOR_AUTHENTICATION_TOKEN", TaskRuntime::VARIABLE, ProxyRequest::VARIABLE];
-const SHARED_MEMORY: &str = "/dev/shm";
 
 /// The root file system of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum RootKind {
+pub(crate) enum RootKind {
     Host,
     /// An image, whose user 0 has `first_id` on the host.
     Image {
@@ -43,8 +30,8 @@ pub(super) enum RootKind {
 
 /// A mount of a container. See [`Mount`] for the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct SharedMount {
-    target: PathBuf,
+pub(crate) struct SharedMount {
+    pub(crate) target: PathBuf,
     checks_access: bool,
     maps_owners: bool,
 }
@@ -52,10 +39,10 @@ struct SharedMount {
 /// Part of the record of a container. Contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Heritage {
-    pub(super) origin: ContainerOrigin,
+    pub(crate) origin: ContainerOrigin,
     pub(super) is_default_executor: bool,
     /// The child of the monitor, if the main process is one.
-    pub(in super::super) first_process: Option<i32>,
+    pub(crate) first_process: Option<i32>,
     /// Whether the command is a child of the first process.
     pub(super) has_init: bool,
     pub(super) terminal: Option<TerminalSize>,
@@ -75,7 +62,7 @@ pub(crate) struct Heritage {
 
 impl Heritage {
     /// Returns what the main process of the container becomes.
-    pub(in super::super) fn main_process_kind(&self) -> ProcessKind {
+    pub(crate) fn main_process_kind(&self) -> ProcessKind {
         if self.origin.kind == ContainerKind::Session {
             ProcessKind::Session
         } else if self.needs_monitor() {
@@ -85,254 +72,7 @@ impl Heritage {
         }
     }
 
-    fn needs_monitor(&self) -> bool {
+    pub(crate) fn needs_monitor(&self) -> bool {
         self.origin.kind != ContainerKind::Executor || self.terminal.is_some()
-    }
-}
-
-impl ContainerRecord {
-    pub(in super::super) fn has_monitor(&self) -> bool {
-        self.heritage.as_ref().is_some_and(Heritage::needs_monitor)
-    }
-
-    /// Returns the process for which the container's namespaces were created.
-    pub(in super::super) fn first_process(&self) -> i32 {
-        self.heritage.as_ref().and_then(|heritage| heritage.first_process).unwrap_or(self.pid)
-    }
-}
-
-/// Returns the process that runs the command or the executor of a container.
-pub(super) fn command_process(record: &ContainerRecord) -> Option<i32> {
-    let first = record.first_process();
-    // The ID of a process that its monitor has reaped may be in use again.
-    if first != record.pid && Stat::read(first)?.parent != record.pid {
-        return None;
-    }
-    command_of(first, record.heritage.as_ref()?.has_init)
-}
-
-/// Returns the process whose namespaces the children of a container join.
-pub(super) fn entry_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
-    match record.heritage.as_ref()?.root {
-        RootKind::Docker => inner.provisioner.docker_pid(&record.container_id),
-        RootKind::Host | RootKind::Image { .. } => command_process(record),
-    }
-}
-
-pub(super) fn shares_ipc(info: &ContainerInfo) -> bool {
-    info.linux_info
-        .as_ref()
-        .is_none_or(|linux| linux.ipc_mode() != IpcMode::Private && linux.shm_size.is_none())
-}
-
-/// Checks that a container can be the parent of a new one. Returns one of its processes.
-pub(super) fn check_parent(
-    inner: &Inner,
-    parent: &ContainerRecord,
-    request: &ContainerRequest,
-) -> Result<i32, ContainerCallError> {
-    let older =
-        Conflict("An older version of the agent has launched the parent container: launch its task again");
-    let heritage = parent.heritage.as_ref().ok_or(older)?;
-    match request.kind {
-        ContainerKind::Session => {}
-        // Other containers would lead from the image to the host.
-        _ if heritage.root != RootKind::Host => {
-            return Err(Conflict("A container with an image can only contain sessions"));
-        }
-        _ if heritage.origin.kind == ContainerKind::Session => {
-            return Err(Conflict("A session can only contain further sessions"));
-        }
-        ContainerKind::Limited if heritage.origin.kind.shares_cgroups() || heritage.has_limits => {
-            return Err(Conflict("The parent shares its cgroups or has 'limits': leave 'share_cgroups' out"));
-        }
-        _ => {}
-    }
-    entry_process(inner, parent).ok_or_else(|| NotFound(parent.container_id.clone()))
-}
-
-/// Plans that a container joins the cgroups of its parent, if it shares them.
-pub(crate) fn share_cgroups(inner: &Inner, spec: &ContainerSpec, plan: &mut LaunchPlan) {
-    let parent =
-        spec.container_id.parent().filter(|_| inner.family.kind(&spec.container_id).shares_cgroups());
-    let parent = parent.and_then(|parent| inner.family.find(&parent)?.record());
-    if let Some(Heritage { plan: parent, .. }) = parent.as_ref().and_then(|parent| parent.heritage.as_ref()) {
-        (plan.cgroups, plan.oom_score_adjustment) = (parent.cgroups.clone(), parent.oom_score_adjustment);
-    }
-}
-
-/// Adds what a container inherits to its launch. Returns what it passes on itself. May block.
-pub(crate) fn inherit(
-    inner: &Inner,
-    spec: &ContainerSpec,
-    launch: &mut LaunchSpec,
-) -> Result<Heritage, InheritError> {
-    let origin = inner.family.find(&spec.container_id).ok_or(InheritError::Ended)?.origin.clone();
-    let (command, info) =
-        (&spec.executor.command, spec.container.as_ref().map(|info| info.read()).unwrap_or_default());
-    let mut secrets: Vec<String> = command.secrets.iter().map(|secret| secret.name.clone()).collect();
-    let mut root = match &launch.plan.root {
-        Some(root) => {
-            RootKind::Image { working_dir: root.working_dir.clone(), first_id: root.overlay.first_id }
-        }
-        None if image_name(&info).is_some() => RootKind::Docker,
-        None => RootKind::Host,
-    };
-    let inside = match root {
-        RootKind::Host => launch.sandbox.clone(),
-        _ => inner.config.provisioner.sandbox_directory.clone(),
-    };
-    if let Some(parent) = spec.container_id.parent() {
-        let parent =
-            inner.family.find(&parent).and_then(|parent| parent.record()).ok_or(InheritError::Ended)?;
-        let heritage = parent.heritage.as_ref().ok_or(InheritError::Ended)?;
-        if origin.kind == ContainerKind::Session {
-            root = session::plan(
-                heritage,
-                entry_process(inner, &parent).ok_or(InheritError::Ended)?,
-                spec,
-                launch,
-            )?;
-            secrets.extend(heritage.secrets.iter().cloned());
-        } else {
-            restrict(&mut launch.plan, &heritage.plan);
-            inherit_volumes(&parent, heritage, launch, &inside, &info)?;
-        }
-    }
-    launch.plan.resolve_sandbox_sources(&launch.sandbox, &inside)?;
-    if let RootKind::Image { first_id, .. } = root {
-        launch.first_id = first_id;
-    }
-    // A monitor adopts them.
-    launch.adopts_orphans &= origin.kind == ContainerKind::Executor && info.tty_info.is_none();
-
-    // A command executor has the ID of its task.
-    let task_id = ("MESOS_TASK_ID".to_owned(), spec.executor.executor_id.to_string());
-    let of_task = [&task_id].into_iter().chain(&command.environment.0).filter(|_| spec.command_executor);
-    let is_public = |name: &String| !PRIVATE_VARIABLES.contains(&name.as_str()) && !secrets.contains(name);
-    Ok(Heritage {
-        origin,
-        is_default_executor: launch.agent_directory.is_some(),
-        first_process: None,
-        has_init: launch.has_init(),
-        terminal: info.tty_info.map(Into::into),
-        has_limits: spec.limits != Default::default(),
-        plan: of_each_process(&launch.plan),
-        volumes: if root == RootKind::Host { shared_mounts(launch) } else { Vec::new() },
-        task_volumes: task_volumes(spec),
-        root,
-        environment: launch
-            .environment
-            .iter()
-            .chain(of_task)
-            .filter(|(name, _)| is_public(name))
-            .cloned()
-            .collect(),
-        secrets,
-    })
-}
-
-/// Adds the volumes of a parent to a nested container, which sees its sandbox at `inside`.
-fn inherit_volumes(
-    parent: &ContainerRecord,
-    heritage: &Heritage,
-    launch: &mut LaunchSpec,
-    inside: &Path,
-    info: &ContainerInfo,
-) -> Result<(), InheritError> {
-    let is_shared = |path: &Path| {
-        heritage.task_volumes.iter().all(|one| parent.sandbox.join(one) != parent.sandbox.join(path))
-    };
-    let mut volumes = heritage.volumes.clone();
-    volumes.retain(|volume| is_shared(&volume.target));
-    if launch.plan.root.is_some() {
-        adapt_to_image(&mut launch.plan, &mut volumes, shares_ipc(info));
-    }
-    share_volumes(&mut launch.plan, inside, &parent.sandbox, volumes);
-    let linked = volume_paths(&parent.resources).filter(|path| is_shared(path));
-    links::share(linked, &parent.sandbox, &launch.sandbox).during("cannot link the volumes of the parent")?;
-    Ok(())
-}
-
-/// Returns the paths at which a default executor has only the persistent volumes of its tasks.
-fn task_volumes(spec: &ContainerSpec) -> Vec<PathBuf> {
-    let is_of_task = |path: &&Path| volume_paths(&spec.executor.resources).all(|own| own != *path);
-    let all = volume_paths(&spec.resources).filter(|_| spec.executor.is_default());
-    all.filter(is_of_task).map(Path::to_owned).collect()
-}
-
-fn of_each_process(plan: &LaunchPlan) -> LaunchPlan {
-    LaunchPlan {
-        cgroups: plan.cgroups.clone(),
-        oom_score_adjustment: plan.oom_score_adjustment,
-        rlimits: plan.rlimits.clone(),
-        capabilities: plan.capabilities.clone(),
-        no_new_privileges: plan.no_new_privileges,
-        confinement: plan.confinement.clone(),
-        ..LaunchPlan::default()
-    }
-}
-
-/// Returns the mounts of a container that its children get too. Each has a private `/tmp` of its own.
-fn shared_mounts(LaunchSpec { plan, sandbox, .. }: &LaunchSpec) -> Vec<SharedMount> {
-    let is_below =
-        |mount: &Mount, path: &Path| mount.source.as_ref().is_some_and(|source| source.starts_with(path));
-    let shared = plan
-        .mounts
-        .iter()
-        .filter(|mount| mount.target != *sandbox && !is_below(mount, &sandbox.join(".private")));
-    let shared = shared.map(|mount| SharedMount {
-        target: mount.target.clone(),
-        checks_access: mount.checks_access,
-        maps_owners: mount.maps_owners || is_below(mount, sandbox),
-    });
-    shared
-        .chain(plan.namespaces.pid.then(|| SharedMount { target: "/proc".into(), ..Default::default() }))
-        .collect()
-}
-
-/// Removes the defaults of an image that a nested container must take from its parent: IPC, and files such as `/etc/hosts`.
-fn adapt_to_image(plan: &mut LaunchPlan, volumes: &mut Vec<SharedMount>, shares_ipc: bool) {
-    volumes.retain(|volume| volume.target != Path::new("/proc"));
-    if shares_ipc {
-        plan.namespaces.ipc = false;
-        volumes.push(SharedMount { target: SHARED_MEMORY.into(), ..Default::default() });
-    }
-    let is_default = |own: &Mount| own.source.as_ref() == Some(&own.target) && !own.checks_access;
-    plan.mounts.retain(|own| !is_default(own) || volumes.iter().all(|volume| volume.target != own.target));
-}
-
-/// Applies the restrictions of a parent, so that no process escapes from them through a nested container.
-fn restrict(plan: &mut LaunchPlan, parent: &LaunchPlan) {
-    plan.confinement.seccomp = plan.confinement.seccomp.take().or_else(|| parent.confinement.seccomp.clone());
-    let is_unset = |number: u32| plan.rlimits.iter().all(|own| own.0 != number);
-    let inherited: Vec<_> = parent.rlimits.iter().filter(|limit| is_unset(limit.0)).copied().collect();
-    plan.rlimits.extend(inherited);
-    plan.no_new_privileges |= parent.no_new_privileges;
-    if let Some(allowed) = &parent.capabilities {
-        let own = plan.capabilities.get_or_insert_with(|| allowed.clone());
-        for set in own.effective.iter_mut().chain([&mut own.bounding]) {
-            set.retain(|capability| allowed.bounding.contains(capability));
-        }
-    }
-}
-
-/// Mounts the volumes of a parent at the same paths, unless the container has its own there.
-fn share_volumes(plan: &mut LaunchPlan, sandbox: &Path, parent_sandbox: &Path, volumes: Vec<SharedMount>) {
-    for SharedMount { target: source, checks_access, maps_owners } in volumes {
-        let target =
-            source.strip_prefix(parent_sandbox).map_or_else(|_| source.clone(), |below| sandbox.join(below));
-        if plan.mounts.iter().any(|own| own.target == target)
-            || (plan.namespaces.pid && target == Path::new("/proc"))
-        {
-            continue;
-        }
-        let position =
-            plan.mounts.iter().position(|own| own.target.starts_with(&target)).unwrap_or(plan.mounts.len());
-        let (source, parent_sandbox) = (Some(source), Some(parent_sandbox.to_owned()));
-        plan.mounts.insert(
-            position,
-            Mount { source, target, parent_sandbox, checks_access, maps_owners, ..Mount::default() },
-        );
     }
 }

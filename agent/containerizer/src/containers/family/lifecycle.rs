@@ -1,6 +1,5 @@
 //! The steps that nesting adds to the start, end and recovery of containers.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
@@ -15,34 +14,36 @@ use libactor::sync::lock;
 use protocol::ContainerId;
 use protocol::wire::v1::ContainerInfo;
 
-use super::{
-    ContainerKind, ContainerOrigin, ContainerResult, Relative, Stage, descendants, directories, heritage,
-};
+use super::directories;
+use super::inherit::{entry_process, shares_ipc};
+use super::origin::{ContainerKind, ContainerResult};
+use super::relative::{Relative, Stage};
+use super::table::descendants;
+use crate::containers::message::ContainerMessage;
 use crate::containers::records::ContainerRecord;
-use crate::containers::recover::tear_down_leftover;
 use crate::containers::sandbox::{self, SandboxError};
-use crate::containers::{Inner, run_blocking};
+use crate::containers::shared::Inner;
 use crate::host::process_tree::identity;
 use crate::host::syscalls::CLONE_PARENT;
 use crate::host::terminal;
 use crate::isolation::error::IsolationError;
 use crate::launch::monitor::{MonitorSpec, NEVER_STARTED};
 use crate::launch::zygote::clone_flags;
-use crate::plan::{ContainerEnd, ContainerSpec, Found, LaunchSpec, Limitation, outlives_agent};
+use crate::plan::{ContainerEnd, ContainerSpec, LaunchSpec, Limitation, outlives_agent};
 
 /// Directory in the runtime directory with the exit statuses and sockets of monitors.
-const MONITORS: &str = "monitors";
+pub(super) const MONITORS: &str = "monitors";
 /// Timeout for the reply of a new monitor, which runs within the limits of its parent container. Not in Mesos.
 const MONITOR_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of results of ended sessions, and of other containers. The oldest are removed. Not in Mesos.
 const MAX_RESULTS: usize = 2048;
 
 /// Creates the directory for the files of monitors.
-pub(in super::super) fn create_runtime_directory(runtime_dir: &Path) -> io::Result<()> {
+pub(crate) fn create_runtime_directory(runtime_dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(runtime_dir.join(MONITORS))
 }
 
-fn status_link(inner: &Inner, record: &ContainerRecord) -> PathBuf {
+pub(super) fn status_link(inner: &Inner, record: &ContainerRecord) -> PathBuf {
     inner.config.runtime_dir.join(MONITORS).join(format!("{}-{}", record.pid, record.start_time))
 }
 
@@ -56,13 +57,13 @@ fn parent_of(inner: &Inner, id: &ContainerId) -> Option<Arc<Relative>> {
 }
 
 /// Exempts a container from the isolators that apply to it through its parent.
-pub(super) fn share_isolation(inner: &Inner, id: &ContainerId, kind: ContainerKind, info: &ContainerInfo) {
+pub(crate) fn share_isolation(inner: &Inner, id: &ContainerId, kind: ContainerKind, info: &ContainerInfo) {
     let Some(parent) = id.parent() else { return };
     let linux = info.linux_info.clone().unwrap_or_default();
     let shared: [(bool, &[&str]); 4] = [
         (kind == ContainerKind::Session, &[""]),
         (kind.shares_cgroups(), &["cgroups/", "gpu/", "disk/", "network/"]),
-        (heritage::shares_ipc(info), &["namespaces/ipc"]),
+        (shares_ipc(info), &["namespaces/ipc"]),
         (linux.share_pid_namespace(), &["namespaces/pid"]),
     ];
     inner.isolators.exempt(
@@ -78,7 +79,7 @@ pub(super) fn share_isolation(inner: &Inner, id: &ContainerId, kind: ContainerKi
 pub(crate) fn create_sandbox(inner: &Inner, spec: &ContainerSpec) -> Result<PathBuf, SandboxError> {
     let id = &spec.container_id;
     let Some(new) = inner.family.find(id).filter(|new| new.origin.kind != ContainerKind::Executor) else {
-        return sandbox::create(&inner.config.work_dir, &spec.sandbox);
+        return inner.reclaimer.while_creating(|| sandbox::create(&inner.config.work_dir, &spec.sandbox));
     };
     if new.origin.kind != ContainerKind::Session {
         let ancestors = std::iter::successors(parent_of(inner, id), |child| parent_of(inner, &child.id));
@@ -124,7 +125,7 @@ pub(crate) fn instruct_monitor(
     }
     let id = &record.container_id;
     let neighbor = || {
-        let pid = heritage::entry_process(inner, &*parent_of(inner, id)?.record()?)?;
+        let pid = entry_process(inner, &*parent_of(inner, id)?.record()?)?;
         Some((pid, identity::start_time(pid)?))
     };
     let parent = id
@@ -152,9 +153,12 @@ pub(crate) fn instruct_monitor(
     let mut reply = [0; 4];
     stream.read_exact(&mut reply)?;
     stream.set_nonblocking(true)?;
-    match (i32::from_le_bytes(reply), &mut record.heritage) {
-        (pid @ 1.., Some(heritage)) => heritage.first_process = Some(pid),
-        (error, _) => return Err(io::Error::from_raw_os_error(-error)),
+    let pid = i32::from_le_bytes(reply);
+    if pid <= 0 {
+        return Err(io::Error::from_raw_os_error(-pid));
+    }
+    if let Some(heritage) = &mut record.heritage {
+        heritage.first_process = Some(pid);
     }
     Ok(())
 }
@@ -180,7 +184,9 @@ pub(crate) async fn end_children(inner: &Inner, id: &ContainerId) {
     if !inner.family.recovered.load(Ordering::Acquire) {
         return;
     }
-    children.iter().filter_map(|child| inner.control(&child.id)).for_each(|control| control.kill());
+    for child in children.iter().filter(|child| !child.has_ended()) {
+        inner.actor.tell(ContainerMessage::Destroy(child.id.clone()));
+    }
     for child in children {
         child.ended().await;
         forget(inner, &child);
@@ -228,7 +234,9 @@ pub(crate) fn remove_monitor_files(inner: &Inner, record: &ContainerRecord) {
     let link = record.has_monitor().then(|| status_link(inner, record));
     let socket = terminal_link(inner, record).map(|link| link.with_extension("sock"));
     // A killed monitor has left none, and the next start of the agent removes all others.
-    link.into_iter().chain(socket).for_each(|path| drop(fs::remove_file(path)));
+    for path in link.into_iter().chain(socket) {
+        let _ = fs::remove_file(path);
+    }
 }
 
 /// Publishes the result of a container that has been torn down.
@@ -260,7 +268,9 @@ pub(crate) fn finish(inner: &Inner, mut record: ContainerRecord, end: &Container
         forget(inner, &relative);
     } else {
         record.result = Some(result.clone());
-        record.heritage.iter_mut().for_each(|heritage| heritage.environment.clear());
+        if let Some(heritage) = &mut record.heritage {
+            heritage.environment.clear();
+        }
         if relative.origin.kind == ContainerKind::Session {
             inner.records.remove(&relative.id);
         } else if let Err(error) = inner.records.write(&record) {
@@ -278,7 +288,7 @@ fn shared_limitation(inner: &Inner, relative: &Relative) -> Option<Limitation> {
     inner.isolators.limitation(&parent.id).or_else(|| shared_limitation(inner, &parent))
 }
 
-fn retain_result(inner: &Inner, relative: &Relative) {
+pub(super) fn retain_result(inner: &Inner, relative: &Relative) {
     let oldest = {
         let mut ended = lock(results_like(inner, relative));
         ended.push_back(relative.id.clone());
@@ -287,99 +297,4 @@ fn retain_result(inner: &Inner, relative: &Relative) {
     if let Some(oldest) = oldest.and_then(|id| inner.family.find(&id)) {
         forget(inner, &oldest);
     }
-}
-
-/// Restores the containers of the previous agent process, and ends its sessions and orphaned containers. Adds those
-/// that continue to `requested`. Returns all records.
-pub(crate) async fn restore(
-    inner: &Arc<Inner>,
-    requested: &mut BTreeSet<ContainerId>,
-    rebooted: bool,
-    deadline: tokio::time::Instant,
-) -> Vec<ContainerRecord> {
-    let records = inner.records.all();
-    let (mut running, mut ended) = (BTreeSet::new(), Vec::new());
-    for record in &records {
-        let id = &record.container_id;
-        let older =
-            ContainerOrigin { kind: ContainerKind::Executor, executor: None, user: None, is_elevated: false };
-        let origin = record.heritage.as_ref().map_or(older, |heritage| heritage.origin.clone());
-        let (kind, same_boot) = (origin.kind, record.boot_id == inner.records.boot_id);
-        let is_wanted = match kind {
-            ContainerKind::Executor => requested.contains(id),
-            ContainerKind::Session => false,
-            _ => id.parent().is_none_or(|parent| running.contains(&parent)),
-        };
-        let relative = Relative::new(id.clone(), origin, record.sandbox.clone(), record.resources.clone());
-        if is_wanted {
-            lock(&inner.family.relatives).insert(id.clone(), relative.clone());
-        }
-        match &record.result {
-            Some(result) if is_wanted => {
-                relative.stage.send_replace(Stage::Ended(result.clone()));
-                retain_result(inner, &relative);
-            }
-            Some(_) => inner.records.remove(id),
-            None => {
-                share_isolation(inner, id, kind, &ContainerInfo::default());
-                if is_wanted && same_boot && !rebooted && identity::is_running(record.pid, record.start_time)
-                {
-                    running.insert(id.clone());
-                } else if kind != ContainerKind::Executor {
-                    ended.push((record, same_boot, is_wanted));
-                }
-            }
-        }
-    }
-    for (record, same_boot, is_wanted) in ended.into_iter().rev() {
-        let end = tear_down_leftover(
-            inner,
-            &record.container_id,
-            same_boot.then(|| record.clone()),
-            is_wanted,
-            deadline,
-        )
-        .await;
-        finish(inner, record.clone(), &end);
-    }
-    requested.extend(running);
-    records
-}
-
-/// Accepts calls from now on. Removes the containers from `found` that the agent machine does not know.
-pub(crate) async fn recovered(
-    inner: &Arc<Inner>,
-    records: Vec<ContainerRecord>,
-    found: &mut BTreeMap<ContainerId, Found>,
-) {
-    let (mut in_use, mut ended) = (BTreeSet::new(), Vec::new());
-    for record in records {
-        let id = record.container_id.clone();
-        let is_executor = inner.family.kind(&id) == ContainerKind::Executor;
-        if record.result.is_none() && !matches!(found.get(&id), Some(Found::Running(_))) {
-            ended.push(id.clone());
-        }
-        match found.get(&id) {
-            Some(Found::Ended(end)) => finish(inner, record, end),
-            Some(Found::Running(_)) => {
-                inner.family.set_running(&record);
-                in_use.insert(status_link(inner, &record));
-            }
-            None => {}
-        }
-        if !is_executor {
-            found.remove(&id);
-        }
-    }
-    let directory = inner.config.runtime_dir.join(MONITORS);
-    let of_thread = inner.clone();
-    let removed = run_blocking(move || {
-        ended.iter().for_each(|id| return_share(&of_thread, id));
-        let files = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
-        files.filter(|path| !in_use.contains(&path.with_extension(""))).try_for_each(fs::remove_file)
-    });
-    if let Err(error) = removed.await {
-        tracing::warn!(%error, "cannot remove the files of terminated containers from --runtime_dir");
-    }
-    inner.family.recovered.store(true, Ordering::Release);
 }

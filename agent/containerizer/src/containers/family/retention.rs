@@ -13,8 +13,9 @@ use libactor::sync::lock;
 use protocol::ContainerId;
 
 use super::directories::check_containers;
-use super::{ContainerKind, Relative};
-use crate::containers::Inner;
+use super::origin::ContainerKind;
+use super::relative::Relative;
+use crate::containers::shared::Inner;
 use crate::host::nofollow::{self, Create};
 use crate::host::sandbox_mounts::CONTAINERS;
 use crate::host::{files, sandbox_end};

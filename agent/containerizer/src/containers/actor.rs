@@ -1,0 +1,82 @@
+//! The containerizer's actor. It starts one task for each container, and passes requests to that task.
+
+use super::recover::recover;
+use super::supervise::launch;
+
+/// The state of the containerizer's actor.
+pub(super) struct ContainerActor {
+    inner: Arc<Inner>,
+    /// Containers that are starting or running.
+    containers: BTreeMap<ContainerId, Arc<Control>>,
+}
+
+impl ContainerActor {
+    pub(super) fn new(inner: Arc<Inner>) -> Self {
+        Self { inner, containers: BTreeMap::new() }
+    }
+
+    fn launch(&mut self, spec: ContainerSpec, control: Arc<Control>) {
+        self.containers.insert(spec.container_id.clone(), control.clone());
+        tokio::spawn(supervise::launch(self.inner.clone(), spec, control));
+    }
+}
+
+impl Service for ContainerActor {
+    type Message = ContainerMessage;
+
+    /// Ignores requests to a container that has ended, because its end is reported in any case.
+    fn handle(&mut self, message: ContainerMessage) {
+        match message {
+            ContainerMessage::Recover { containers, rebooted } => {
+                tokio::spawn(recover(self.inner.clone(), containers, rebooted));
+            }
+            ContainerMessage::Launch(spec) => {
+                self.inner.family.add_executor(&spec, self.inner.config.work_dir.join(&spec.sandbox));
+                self.launch(*spec, Arc::default());
+            }
+            ContainerMessage::LaunchForClient { spec, control } => self.launch(*spec, control),
+            ContainerMessage::Update { container_id, resources } => {
+                if let Some(control) = self.containers.get(&container_id) {
+                    self.inner.family.set_resources(&container_id, &resources);
+                    control.update(resources);
+                }
+            }
+            ContainerMessage::Destroy(container_id) => {
+                if let Some(control) = self.containers.get(&container_id) {
+                    control.kill();
+                }
+            }
+            ContainerMessage::Limit { container_id, limitation } => {
+                if let Some(control) = self.containers.get(&container_id) {
+                    control.kill_for(limitation);
+                }
+            }
+            ContainerMessage::Adopt { container_id, control } => {
+                self.containers.insert(container_id, control);
+            }
+            ContainerMessage::Removed(container_id) => {
+                self.containers.remove(&container_id);
+            }
+            ContainerMessage::IsSupervised { container_id, responder } => {
+                respond(responder, self.containers.contains_key(&container_id));
+            }
+            ContainerMessage::ListSupervised(responder) => {
+                respond(responder, self.containers.keys().cloned().collect());
+            }
+        }
+    }
+}
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prost::Message;
+use protocol::ContainerId;
+
+use super::control::Control;
+use super::message::ContainerMessage;
+use super::recover::recover;
+use super::shared::Inner;
+use super::supervise;
+use crate::host::actor::{Service, respond};
+use crate::plan::ContainerSpec;

@@ -1,0 +1,76 @@
+//! The errors of the containerizer.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::family::error::InheritError;
+use super::full_disk::DiskGuard;
+use super::sandbox::SandboxError;
+use crate::fetcher::message::FetchError;
+use crate::host::context::StepError;
+use crate::host::process_tree::LauncherError;
+use crate::isolation::error::IsolationError;
+use crate::isolation::isolators::IsolationFlagError;
+use crate::launch::zygote::{Zygote, ZygoteError};
+use crate::provisioner::admit::Provision;
+use crate::provisioner::error::ProvisionError;
+use crate::provisioner::image::store::handle::ImageStore;
+use crate::provisioner::state::Provisioner;
+
+/// Reason why a container does not start.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StartError {
+    #[error(transparent)]
+    Sandbox(#[from] SandboxError),
+    #[error("cannot create the container's cgroup: {0}")]
+    Cgroup(io::Error),
+    #[error(transparent)]
+    Isolation(#[from] IsolationError),
+    #[error("cannot encode the launch specification: {0}")]
+    Encode(#[from] serde_json::Error),
+    #[error(transparent)]
+    Zygote(#[from] ZygoteError),
+    #[error("cannot communicate with the launcher: {0}")]
+    Socket(io::Error),
+    #[error("cannot create the pipes for the container's output: {0}")]
+    Pipes(io::Error),
+    #[error("cannot monitor the container's main process: {0}")]
+    Monitor(io::Error),
+    #[error("cannot fork the container's first process: {0}")]
+    FirstProcess(io::Error),
+    #[error("cannot record the container in --runtime_dir: {0}")]
+    Record(io::Error),
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error(transparent)]
+    Provision(#[from] ProvisionError),
+    #[error(transparent)]
+    Inherit(#[from] InheritError),
+
+    /// The launcher's own message.
+    #[error("{0}")]
+    Launcher(String),
+    #[error("killed while it was being launched")]
+    Killed,
+}
+
+/// Reason why the agent cannot start its containerizer.
+#[derive(Debug, thiserror::Error)]
+pub enum ContainerizerError {
+    #[error("cannot access --work_dir {path}: {source}")]
+    WorkDir { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Launcher(#[from] LauncherError),
+    #[error("cannot open the records of running containers in --runtime_dir {path}: {source}")]
+    Records { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Isolation(#[from] IsolationFlagError),
+    #[error("cannot open the fetcher cache (--fetcher_cache_dir): {0}")]
+    FetcherCache(io::Error),
+    #[error("cannot open the store of images: {0}")]
+    ImageStore(io::Error),
+    #[error("cannot watch the free disk space: {0}")]
+    DiskGuard(StepError),
+    #[error(transparent)]
+    Provisioner(StepError),
+}

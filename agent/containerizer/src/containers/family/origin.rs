@@ -1,0 +1,60 @@
+//! The kinds of containers, their origins and their results.
+
+use protocol::wire::v1::ContainerInfo;
+use protocol::{CommandInfo, ContainerId, ExecutorId, FrameworkId, Reason, ResourceLimits, Resources};
+use serde::{Deserialize, Serialize};
+
+/// How a container is related to others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ContainerKind {
+    Executor,
+    Standalone,
+    /// Nested, within the cgroups of its parent.
+    Nested,
+    /// Nested, with cgroups beside those of its parent. Their resources are subtracted from the parent's.
+    Limited,
+    Session,
+}
+
+impl ContainerKind {
+    pub(crate) fn shares_cgroups(self) -> bool {
+        matches!(self, Self::Nested | Self::Session)
+    }
+}
+
+/// The properties of a container that never change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerOrigin {
+    pub kind: ContainerKind,
+    /// The executor of the outermost container. Absent if that is standalone.
+    pub executor: Option<(FrameworkId, ExecutorId)>,
+    /// Absent for the agent's own user.
+    pub user: Option<String>,
+    /// Whether an operator has given this container, or one above it, another user or privileges.
+    #[serde(default)]
+    pub is_elevated: bool,
+}
+
+/// How a container has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerResult {
+    /// As `waitpid` reports it. Absent if it is unknown.
+    pub wait_status: Option<i32>,
+    pub message: Option<String>,
+    /// The limit that the container has exceeded.
+    pub limitation: Option<(Reason, Resources)>,
+}
+
+/// A container that a client requests.
+pub struct ContainerRequest {
+    pub id: ContainerId,
+    pub kind: ContainerKind,
+    /// Whether only an operator may make this request.
+    pub is_elevated: bool,
+    /// Without a user, it runs as that of the parent.
+    pub command: CommandInfo,
+    pub info: Option<ContainerInfo>,
+    pub resources: Resources,
+    pub limits: ResourceLimits,
+}

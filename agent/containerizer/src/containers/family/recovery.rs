@@ -1,0 +1,125 @@
+//! Restores the relations between containers after a restart of the agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use libactor::sync::lock;
+use protocol::ContainerId;
+use protocol::wire::v1::ContainerInfo;
+
+use super::lifecycle::{MONITORS, finish, retain_result, return_share, share_isolation, status_link};
+use super::origin::{ContainerKind, ContainerOrigin};
+use super::relative::{Relative, Stage};
+use crate::containers::leftover::tear_down_leftover;
+use crate::containers::records::ContainerRecord;
+use crate::containers::shared::{Inner, run_blocking};
+use crate::host::process_tree::identity;
+use crate::plan::Found;
+
+/// A nested or standalone container of the previous agent process that must be torn down.
+struct EndedContainer<'a> {
+    record: &'a ContainerRecord,
+    same_boot: bool,
+    /// Whether clients can still ask for its result.
+    is_wanted: bool,
+}
+
+/// Restores the containers of the previous agent process, and ends its sessions and orphaned containers. Adds those
+/// that continue to `requested`. Returns all records.
+pub(crate) async fn restore(
+    inner: &Arc<Inner>,
+    requested: &mut BTreeSet<ContainerId>,
+    rebooted: bool,
+    deadline: tokio::time::Instant,
+) -> Vec<ContainerRecord> {
+    let records = inner.records.all();
+    let mut running = BTreeSet::new();
+    let mut ended = Vec::new();
+    for record in &records {
+        let id = &record.container_id;
+        let older =
+            ContainerOrigin { kind: ContainerKind::Executor, executor: None, user: None, is_elevated: false };
+        let origin = record.heritage.as_ref().map_or(older, |heritage| heritage.origin.clone());
+        let (kind, same_boot) = (origin.kind, record.boot_id == inner.records.boot_id);
+        let is_wanted = match kind {
+            ContainerKind::Executor => requested.contains(id),
+            ContainerKind::Session => false,
+            _ => id.parent().is_none_or(|parent| running.contains(&parent)),
+        };
+        let relative = Relative::new(id.clone(), origin, record.sandbox.clone(), record.resources.clone());
+        if is_wanted {
+            lock(&inner.family.relatives).insert(id.clone(), relative.clone());
+        }
+        match &record.result {
+            Some(result) if is_wanted => {
+                relative.stage.send_replace(Stage::Ended(result.clone()));
+                retain_result(inner, &relative);
+            }
+            Some(_) => inner.records.remove(id),
+            None => {
+                share_isolation(inner, id, kind, &ContainerInfo::default());
+                if is_wanted && same_boot && !rebooted && identity::is_running(record.pid, record.start_time)
+                {
+                    running.insert(id.clone());
+                } else if kind != ContainerKind::Executor {
+                    ended.push(EndedContainer { record, same_boot, is_wanted });
+                }
+            }
+        }
+    }
+    for EndedContainer { record, same_boot, is_wanted } in ended.into_iter().rev() {
+        let end = tear_down_leftover(
+            inner,
+            &record.container_id,
+            same_boot.then(|| record.clone()),
+            is_wanted,
+            deadline,
+        )
+        .await;
+        finish(inner, record.clone(), &end);
+    }
+    requested.extend(running);
+    records
+}
+
+/// Accepts calls from now on. Removes the containers from `found` that the agent machine does not know.
+pub(crate) async fn recovered(
+    inner: &Arc<Inner>,
+    records: Vec<ContainerRecord>,
+    found: &mut BTreeMap<ContainerId, Found>,
+) {
+    let (mut in_use, mut ended) = (BTreeSet::new(), Vec::new());
+    for record in records {
+        let id = record.container_id.clone();
+        let is_executor = inner.family.kind(&id) == ContainerKind::Executor;
+        if record.result.is_none() && !matches!(found.get(&id), Some(Found::Running(_))) {
+            ended.push(id.clone());
+        }
+        match found.get(&id) {
+            Some(Found::Ended(end)) => finish(inner, record, end),
+            Some(Found::Running(_)) => {
+                inner.family.set_running(&record);
+                in_use.insert(status_link(inner, &record));
+            }
+            None => {}
+        }
+        if !is_executor {
+            found.remove(&id);
+        }
+    }
+    let directory = inner.config.runtime_dir.join(MONITORS);
+    let of_thread = inner.clone();
+    let removed = run_blocking(move || {
+        for id in &ended {
+            return_share(&of_thread, id);
+        }
+        let files = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
+        files.filter(|path| !in_use.contains(&path.with_extension(""))).try_for_each(fs::remove_file)
+    });
+    if let Err(error) = removed.await {
+        tracing::warn!(%error, "cannot remove the files of terminated containers from --runtime_dir");
+    }
+    inner.family.recovered.store(true, Ordering::Release);
+}

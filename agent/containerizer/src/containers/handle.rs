@@ -1,0 +1,230 @@
+//! The agent's handle to the containerizer: creates its parts, and sends requests to its actor.
+
+use std::sync::Arc;
+
+use libactor::{Node, SpawnError};
+use protocol::{ContainerId, Resources};
+use tokio::sync::{Semaphore, mpsc};
+
+use super::actor::ContainerActor;
+use super::config::ProcessConfig;
+use super::error::ContainerizerError;
+use super::family::api::ContainerApi;
+use super::family::lifecycle;
+use super::family::table::Family;
+use super::full_disk::DiskGuard;
+use super::message::ContainerMessage;
+use super::meter::ContainerMeter;
+use super::records::ContainerRecords;
+use super::shared::Inner;
+use crate::event::ContainerEvent;
+use crate::fetcher::actor::FetcherActor;
+use crate::host::actor::Address;
+use crate::host::owner::Owner;
+use crate::host::process_tree::ProcessTree;
+use crate::host::watcher::Watcher;
+use crate::interface::{Containerizer, Meter};
+use crate::isolation::devices::DeviceAccess;
+use crate::isolation::isolator::IsolatorContext;
+use crate::isolation::isolators::Isolators;
+use crate::launch::zygote::Zygote;
+use crate::plan::{ContainerSpec, Limitation};
+use crate::provisioner::image::store::actor::StoreActor;
+use crate::provisioner::settings::ProvisionerConfig;
+use crate::provisioner::state::Provisioner;
+use crate::sandbox_gc::reclaim::Reclaimer;
+
+/// Maximum number of concurrent container starts on a host with at least as many CPUs; further launches
+/// queue. Starting a process is work inside the kernel, where more threads would only wait for each other.
+/// Not in Mesos.
+const MAX_CONCURRENT_STARTS: usize = 4;
+
+/// Maximum number of concurrent teardowns. The kernel removes cgroups and mounts one at a time. Not in Mesos.
+const MAX_CONCURRENT_TEARDOWNS: usize = 2;
+
+/// Capacity of the channel for [`ContainerEvent`]s.
+const EVENT_CAPACITY: usize = 1024;
+
+/// Capacity of the channels on which isolators report limitations and changed resources. Not in Mesos.
+const REPORT_CAPACITY: usize = 64;
+
+/// A containerizer that runs containers as processes of this host. Dropping it stops its actors, but leaves the
+/// containers running.
+pub struct ProcessContainerizer {
+    inner: Arc<Inner>,
+    /// Absent once they are spawned.
+    unspawned: Option<SupportingActors>,
+    _disk_guard: Watcher,
+}
+
+/// The actors that work for the containerizer.
+struct SupportingActors {
+    fetcher: FetcherActor,
+    images: StoreActor,
+}
+
+impl Drop for ProcessContainerizer {
+    fn drop(&mut self) {
+        self.inner.actor.stop();
+        self.inner.fetcher.stop();
+        self.inner.provisioner.store.stop();
+    }
+}
+
+impl ProcessContainerizer {
+    /// Creates a containerizer and the channel of its events. Must be called on a tokio runtime, and may
+    /// block. The containerizer handles requests after [`Containerizer::spawn`].
+    ///
+    /// # Errors
+    /// A directory cannot be created, this host does not support the requested launcher, or `--isolation`
+    /// names an unknown or unsupported isolator.
+    pub fn new(config: ProcessConfig) -> Result<(Self, mpsc::Receiver<ContainerEvent>), ContainerizerError> {
+        let in_work_dir = |source| ContainerizerError::WorkDir { path: config.work_dir.clone(), source };
+        std::fs::create_dir_all(&config.work_dir).map_err(in_work_dir)?;
+        let owner = Owner::of(&config.work_dir).map_err(in_work_dir)?;
+        let tree = ProcessTree::choose(config.kind, &config.cgroups_root, owner)?;
+        let records = ContainerRecords::open(&config.runtime_dir)
+            .and_then(|records| lifecycle::create_runtime_directory(&config.runtime_dir).map(|()| records))
+            .map_err(|source| ContainerizerError::Records { path: config.runtime_dir.clone(), source })?;
+        let (limitations, exceeded) = mpsc::channel(REPORT_CAPACITY);
+        let (total_resources, totals) = mpsc::channel(REPORT_CAPACITY);
+        let context = IsolatorContext {
+            work_dir: config.work_dir.clone(),
+            runtime_dir: config.runtime_dir.clone(),
+            cgroup: format!("{}/{owner}", config.cgroups_root),
+            process_cgroups: tree.directory(),
+            settings: Arc::new(config.settings.clone()),
+            limitations,
+            total_resources,
+            devices: DeviceAccess::default(),
+        };
+        let mut isolators = Isolators::from_names(&config.isolation, &context)?;
+        if let Some(previous) = &config.previous_isolation {
+            isolators.retire(previous, &context);
+        }
+        log_features(&tree, &isolators);
+        let (events, receiver) = mpsc::channel(EVENT_CAPACITY);
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        let concurrent_starts = cpus.clamp(2, MAX_CONCURRENT_STARTS);
+        let zygote = config.zygote.clone().unwrap_or_else(|| Zygote::start(config.launcher.clone()));
+        let reclaimer = Reclaimer::default();
+        let actors = SupportingActors::new(&config, &reclaimer)?;
+        let provisioner = Provisioner::new(provisioner_config(&config), owner, actors.images.store());
+        let inner = Arc::new(Inner {
+            provisioner: provisioner.map_err(ContainerizerError::Provisioner)?,
+            config,
+            owner,
+            tree,
+            isolators,
+            records,
+            reclaimer,
+            family: Family::default(),
+            zygote,
+            fetcher: actors.fetcher.fetcher(),
+            starting: Semaphore::new(concurrent_starts),
+            starting_nested: Semaphore::new(concurrent_starts),
+            stopping: Arc::new(Semaphore::new(MAX_CONCURRENT_TEARDOWNS)),
+            actor: Address::new(),
+            events,
+        });
+        tokio::spawn(forward_limitations(inner.actor.clone(), exceeded));
+        tokio::spawn(forward_resources(inner.events.downgrade(), totals));
+        let disk_guard = DiskGuard::start(Arc::downgrade(&inner)).map_err(ContainerizerError::DiskGuard)?;
+        Ok((Self { inner, unspawned: Some(actors), _disk_guard: disk_guard }, receiver))
+    }
+}
+
+impl SupportingActors {
+    /// Creates both actors, so that each can empty the cache of the other when the disk is full.
+    fn new(config: &ProcessConfig, reclaimer: &Reclaimer) -> Result<Self, ContainerizerError> {
+        let mut fetcher = FetcherActor::new(config.fetcher.clone(), &config.work_dir)
+            .map_err(ContainerizerError::FetcherCache)?;
+        let mut images = StoreActor::open(config.provisioner.images.clone(), &config.work_dir)
+            .map_err(ContainerizerError::ImageStore)?;
+        images.reclaim_from(fetcher.fetcher().as_other_cache(), reclaimer.clone());
+        fetcher.reclaim_from(images.store().as_other_cache());
+        Ok(Self { fetcher, images })
+    }
+}
+
+fn provisioner_config(config: &ProcessConfig) -> ProvisionerConfig {
+    ProvisionerConfig {
+        work_dir: config.work_dir.clone(),
+        launcher: config.launcher.clone(),
+        settings: config.provisioner.clone(),
+        isolation: config.settings.clone(),
+    }
+}
+
+fn log_features(tree: &ProcessTree, isolators: &Isolators) {
+    tracing::info!(launcher = tree.name(), isolation = isolators.names().join(","), "containerizer started");
+    for (name, reason) in isolators.disabled() {
+        // Most hosts have no GPU, which is nothing to warn about.
+        match name.starts_with("gpu/") {
+            true => tracing::info!(isolator = name, "isolator disabled: {reason}"),
+            false => tracing::warn!(isolator = name, "isolator disabled: {reason}"),
+        }
+    }
+}
+
+/// Passes the limits that running containers exceed from the isolators to the actor.
+async fn forward_limitations(
+    actor: Address<ContainerMessage>,
+    mut exceeded: mpsc::Receiver<(ContainerId, Limitation)>,
+) {
+    while let Some((container_id, limitation)) = exceeded.recv().await {
+        actor.tell(ContainerMessage::Limit { container_id, limitation });
+    }
+}
+
+async fn forward_resources(events: mpsc::WeakSender<ContainerEvent>, mut totals: mpsc::Receiver<Resources>) {
+    while let Some(total) = totals.recv().await {
+        let Some(events) = events.upgrade() else { return };
+        let _ = events.send(ContainerEvent::Resources { total }).await;
+    }
+}
+
+impl Containerizer for ProcessContainerizer {
+    fn spawn(&mut self, node: &Node, agent: &str) -> Result<(), SpawnError> {
+        let SupportingActors { fetcher, images } =
+            self.unspawned.take().expect("a containerizer is spawned only once");
+        fetcher.spawn(node, &format!("{agent}-fetcher"))?;
+        images.spawn(node, &format!("{agent}-image-store"))?;
+        self.inner.actor.spawn(
+            node,
+            &format!("{agent}-containerizer"),
+            ContainerActor::new(self.inner.clone()),
+        )
+    }
+
+    fn recover(&mut self, containers: Vec<ContainerId>, rebooted: bool) {
+        self.inner.actor.tell(ContainerMessage::Recover { containers, rebooted });
+    }
+
+    fn launch(&mut self, spec: ContainerSpec) {
+        self.inner.actor.tell(ContainerMessage::Launch(Box::new(spec)));
+    }
+
+    fn update(&mut self, container_id: &ContainerId, resources: &Resources) {
+        self.inner.actor.tell(ContainerMessage::Update {
+            container_id: container_id.clone(),
+            resources: resources.clone(),
+        });
+    }
+
+    fn destroy(&mut self, container_id: &ContainerId) {
+        self.inner.actor.tell(ContainerMessage::Destroy(container_id.clone()));
+    }
+
+    fn api(&self) -> Option<ContainerApi> {
+        Some(ContainerApi(Arc::downgrade(&self.inner)))
+    }
+
+    fn reclaimer(&self) -> Reclaimer {
+        self.inner.reclaimer.clone()
+    }
+
+    fn meter(&self) -> Option<Arc<dyn Meter>> {
+        Some(Arc::new(ContainerMeter(Arc::downgrade(&self.inner))))
+    }
+}

@@ -1,0 +1,60 @@
+//! The parts of the containerizer that the tasks and threads of all containers share.
+
+use std::sync::Arc;
+
+use tokio::sync::{Semaphore, mpsc};
+
+use super::config::ProcessConfig;
+use super::family::table::Family;
+use super::message::ContainerMessage;
+use super::records::ContainerRecords;
+use crate::event::ContainerEvent;
+use crate::fetcher::actor::Fetcher;
+use crate::host::actor::Address;
+use crate::host::owner::Owner;
+use crate::host::process_tree::ProcessTree;
+use crate::isolation::isolators::Isolators;
+use crate::launch::zygote::Zygote;
+use crate::provisioner::state::Provisioner;
+use crate::sandbox_gc::reclaim::Reclaimer;
+
+/// The parts that the tasks of all containers share.
+pub(crate) struct Inner {
+    pub(super) config: ProcessConfig,
+    pub(super) owner: Owner,
+    pub(super) tree: ProcessTree,
+    pub(super) isolators: Isolators,
+    pub(super) records: ContainerRecords,
+    pub(super) provisioner: Arc<Provisioner>,
+    pub(super) reclaimer: Reclaimer,
+    pub(super) family: Family,
+    pub(super) zygote: Arc<Zygote>,
+    pub(super) fetcher: Fetcher,
+    /// Limits the number of concurrent starts.
+    pub(super) starting: Semaphore,
+    /// The same for containers within others, so that pods and sessions need not wait for a burst of new executors.
+    pub(super) starting_nested: Semaphore,
+    /// Limits the number of concurrent teardowns.
+    pub(super) stopping: Arc<Semaphore>,
+    /// The actor through which all requests reach the containers.
+    pub(super) actor: Address<ContainerMessage>,
+    pub(super) events: mpsc::Sender<ContainerEvent>,
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.tree.close();
+    }
+}
+
+impl Inner {
+    pub(super) async fn report(&self, event: ContainerEvent) {
+        // Fails only if the agent has stopped receiving events.
+        let _ = self.events.send(event).await;
+    }
+}
+
+/// Runs blocking work on a thread of its own.
+pub(super) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(work).await.expect("blocking containerizer work must not panic")
+}
