@@ -113,3 +113,14 @@ impl Client {
         line.trim_end().to_owned()
     }
 }
+
+/// Checks that `/__processes__` lists an actor that has handled messages, and that accepts none from other nodes.
+pub(crate) async fn assert_local_actor_has_worked(node: &libactor::Node, name: &str) {
+    let mut client = Client::connect(node.address()).await;
+    client.send("GET", "/__processes__", &[], b"").await;
+    let all = client.response().await.json();
+    let actor = all.as_array().unwrap().iter().find(|actor| actor["id"] == name);
+    let actor = actor.unwrap_or_else(|| panic!("{name} is not among {all}"));
+    assert!(actor["handled"].as_u64().unwrap() > 0, "{actor}");
+    assert_eq!(actor["messages"], Value::Array(Vec::new()), "{actor}");
+}

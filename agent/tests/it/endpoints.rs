@@ -240,3 +240,9 @@ async fn metrics_have_the_names_of_mesos() {
     };
     LocalSet::new().run_until(test).await;
 }
+
+#[libactor::test]
+async fn collector_of_sandboxes_is_an_actor() {
+    let cluster = agent_with_tasks().await;
+    crate::client::assert_local_actor_has_worked(&cluster.agent_node, "slave(1)-sandbox-gc").await;
+}

@@ -377,8 +377,7 @@ async fn uris_of_a_container_share_one_limit() {
     let path = test.write("half", vec![0; 600]);
     let uris = [uri(&path), Uri { output_file: Some("second".into()), ..uri(&path) }];
     let sandbox = test.sandbox();
-    let framework_id = FrameworkId::from("F");
-    let request = FetchRequest { disk_limit: Some(1000), ..request(&framework_id, &uris, &sandbox) };
+    let request = FetchRequest { disk_limit: Some(1000), ..request(uris.into(), sandbox.clone()) };
     let error = test.fetcher.fetch(request).await.unwrap_err().to_string();
     assert!(error.contains("half'") && error.contains("400 bytes"), "{error}");
     assert!(Path::new(&path).exists() && sandbox.join("half").exists() && !sandbox.join("second").exists());

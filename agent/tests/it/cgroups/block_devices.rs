@@ -135,17 +135,14 @@ fn limits_of_a_previous_run_are_removed() {
         writes_per_sec: Some(7),
         ..IoLimit::default()
     };
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let first = runtime();
-    let (directory, container) = first.block_on(async {
+    let (directory, container) = libactor::run(async {
         let mut harness = CgroupHarness::new("cgroups/blkio", with_limit(limit));
         let container = harness.start("told", "mem:64", "echo ready; exec sleep 1000").await;
         harness.wait_for_line(&container.0, "ready").await;
         assert!(harness.read_cgroup_file(&container.0, &LIMITS).contains(&device));
         (harness.into_directory(), container)
     });
-    drop(first);
-    runtime().block_on(async {
+    libactor::run(async {
         let requested = vec![container.0.clone()];
         let other = IoLimit {
             read_bytes_per_sec: None,

@@ -64,14 +64,12 @@ async fn limits_are_set_and_updated() {
 #[ignore = "system test: needs root and cgroups"]
 fn tasks_may_use_more_than_they_request_up_to_their_limit() {
     const BOTH: &str = "cgroups/cpu,cgroups/mem";
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let amount = |units| Some(Limit::Amount(Scalar::from_units(units)));
     let limited = ResourceLimits { cpus: amount(2), mem: amount(128) };
     let infinite = ResourceLimits { cpus: Some(Limit::Infinite), mem: Some(Limit::Infinite) };
     let limits = |usage: &Usage| (usage.cpus_limit, usage.mem_limit_bytes, usage.mem_soft_limit_bytes);
     let expected = [(Some(2.0), Some(128 * MB), soft_limit(64 * MB)), (None, None, soft_limit(64 * MB))];
-    let first = runtime();
-    let (directory, containers) = first.block_on(async {
+    let (directory, containers) = libactor::run(async {
         // With CFS, a container without limits of its own could use half a CPU.
         let mut harness = CgroupHarness::new(BOTH, CgroupSettings { enable_cfs: true, ..settings() });
         let (mut containers, mut found) = (Vec::new(), Vec::new());
@@ -86,8 +84,7 @@ fn tasks_may_use_more_than_they_request_up_to_their_limit() {
         assert_eq!(found, expected);
         (harness.into_directory(), containers)
     });
-    drop(first);
-    runtime().block_on(async {
+    libactor::run(async {
         let requested = containers.iter().map(|container| container.0.clone()).collect();
         let (mut harness, _) = CgroupHarness::restart(directory, BOTH, settings(), requested).await;
         for (container, expected) in containers.iter().zip(expected) {
@@ -299,9 +296,7 @@ async fn whole_cpus_are_exclusive_and_the_others_are_shared() {
 #[ignore = "system test: needs root and cgroups"]
 fn restarted_agent_restores_the_limits_of_its_containers() {
     const ALL: &str = "cgroups/cpu,cgroups/mem,cgroups/pids";
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let first = runtime();
-    let (directory, later, away, idle, go) = first.block_on(async {
+    let (directory, later, away, idle, go) = libactor::run(async {
         let mut harness = CgroupHarness::new(ALL, settings());
         let waits = "echo ready; while [ ! -e go ]; do sleep 0.1; done; tail /dev/zero; sleep 1000";
         let later = harness.start("later", "cpus:1;mem:64", waits).await;
@@ -314,9 +309,8 @@ fn restarted_agent_restores_the_limits_of_its_containers() {
         (harness.into_directory(), later, away, idle, go)
     });
     // The agent stops, with everything that it was doing.
-    drop(first);
     std::fs::write(go, "").unwrap();
-    runtime().block_on(async {
+    libactor::run(async {
         let exited = async {
             // Waits until the process is a zombie, which the previous agent process has not reaped.
             while std::fs::read_to_string(format!("/proc/{}/stat", away.1))

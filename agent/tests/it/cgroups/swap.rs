@@ -32,9 +32,7 @@ fn has_no_limit(content: &str) -> bool {
 #[test]
 #[ignore = "system test: needs root and cgroups"]
 fn swap_limit_follows_the_flag_after_a_restart() {
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let first = runtime();
-    let (directory, container) = first.block_on(async {
+    let (directory, container) = libactor::run(async {
         let mut harness = CgroupHarness::new("cgroups/mem", settings(true));
         let container = harness.start("swap", "mem:64", "echo ready; exec sleep 1000").await;
         harness.wait_for_line(&container.0, "ready").await;
@@ -47,10 +45,8 @@ fn swap_limit_follows_the_flag_after_a_restart() {
         }
         (harness.into_directory(), container)
     });
-    drop(first);
     let requested = || vec![container.0.clone()];
-    let second = runtime();
-    let directory = second.block_on(async {
+    let directory = libactor::run(async {
         let (mut harness, found) =
             CgroupHarness::restart(directory, "cgroups/mem", settings(false), requested()).await;
         assert_eq!(found[&container.0], Found::Running(container.1));
@@ -59,8 +55,7 @@ fn swap_limit_follows_the_flag_after_a_restart() {
         set_memory(&mut harness, &container, 128).await;
         harness.into_directory()
     });
-    drop(second);
-    runtime().block_on(async {
+    libactor::run(async {
         let (mut harness, _) =
             CgroupHarness::restart(directory, "cgroups/mem", settings(true), requested()).await;
         let content = harness.read_cgroup_file(&container.0, &LIMITS);
