@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use protocol::wire::v1::{ContainerInfo, ContainerStatus};
 use protocol::{ContainerId, Resources};
+use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
@@ -12,6 +13,7 @@ use super::devices::DeviceAccess;
 use super::error::IsolationError;
 use super::settings::IsolationSettings;
 use crate::host::account::{Account, AccountError};
+use crate::host::context::During;
 use crate::host::volumes;
 use crate::plan::{ContainerSpec, LaunchPlan, Limitation, Usage};
 
@@ -163,3 +165,12 @@ pub struct IsolatorContext {
     /// Receives the total resources of the host whenever they change.
     pub total_resources: mpsc::Sender<Resources>,
 }
+
+/// Encodes the state that [`Isolator::prepare`] returns.
+pub(super) fn encode_state(state: &impl Serialize) -> Result<Value, IsolationError> {
+    Ok(serde_json::to_value(state).during("cannot encode the state of an isolator")?)
+}
+
+/// The state of an isolator that only records that it has prepared a container.
+#[derive(Serialize)]
+pub(super) struct Prepared {}

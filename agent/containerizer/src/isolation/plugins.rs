@@ -1,17 +1,18 @@
 //! Isolators, hooks and loggers that are programs. docs/plugins.md describes their events.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use libactor::sync::lock;
-use protocol::{ContainerId, Resources};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Resources};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::error::IsolationError;
-use super::isolator::{Isolator, NewContainer, RecoveredContainer};
+use super::isolator::{Isolator, NewContainer, RecoveredContainer, encode_state};
 use crate::host::extension::{Plugin, PluginError, RunningPlugin};
 use crate::plan::LaunchPlan;
 
@@ -48,21 +49,51 @@ struct Preparation {
     state: Value,
 }
 
-fn amounts(resources: &Resources) -> Value {
-    json!({"cpus": resources.cpus().as_f64(), "mem": resources.mem().as_f64(), "all": resources.to_string()})
+/// The resources of a container, as plug-ins receive them.
+#[derive(Serialize)]
+struct Amounts {
+    cpus: f64,
+    mem: f64,
+    all: String,
 }
 
-fn description(NewContainer { spec, sandbox, .. }: &NewContainer<'_>) -> Value {
-    let labels: BTreeMap<_, _> =
-        spec.executor.labels.iter().map(|label| (&label.key, &label.value)).collect();
-    json!({
-        "container_id": spec.container_id,
-        "framework_id": spec.framework_id,
-        "executor_id": spec.executor.executor_id,
-        "user": spec.user,
-        "labels": labels,
-        "sandbox": sandbox.to_string_lossy(),
-        "resources": amounts(&spec.resources),
+impl Amounts {
+    fn of(resources: &Resources) -> Self {
+        Self { cpus: resources.cpus().as_f64(), mem: resources.mem().as_f64(), all: resources.to_string() }
+    }
+}
+
+/// The input of the events `prepare` and `follow`.
+#[derive(Serialize)]
+struct Description<'a> {
+    container_id: &'a ContainerId,
+    framework_id: &'a FrameworkId,
+    executor_id: &'a ExecutorId,
+    user: Option<&'a str>,
+    labels: BTreeMap<&'a str, Option<&'a str>>,
+    sandbox: Cow<'a, str>,
+    resources: Amounts,
+}
+
+/// The input of all other events.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Notification<'a> {
+    Isolate { container_id: &'a ContainerId, pid: u32 },
+    Recover { container_id: &'a ContainerId, pid: u32, state: &'a Value },
+    Update { container_id: &'a ContainerId, resources: Amounts },
+    Cleanup { container_id: &'a ContainerId },
+}
+
+fn description(NewContainer { spec, sandbox }: &NewContainer<'_>) -> Result<Value, IsolationError> {
+    encode_state(&Description {
+        container_id: &spec.container_id,
+        framework_id: &spec.framework_id,
+        executor_id: &spec.executor.executor_id,
+        user: spec.user.as_deref(),
+        labels: spec.executor.labels.iter().map(|label| (&*label.key, label.value.as_deref())).collect(),
+        sandbox: sandbox.to_string_lossy(),
+        resources: Amounts::of(&spec.resources),
     })
 }
 
@@ -83,8 +114,8 @@ impl IsolatorProgram {
         }
     }
 
-    fn notify(&self, event: &str, input: &Value) -> Result<(), IsolationError> {
-        self.judge(self.plugin.call(event, input).map(drop))
+    fn notify(&self, event: &str, input: &Notification<'_>) -> Result<(), IsolationError> {
+        self.judge(self.plugin.call(event, &encode_state(input)?).map(drop))
     }
 }
 
@@ -99,27 +130,27 @@ impl Isolator for IsolatorProgram {
                 .map_err(|error| self.plugin.failure("prepare", io::Error::other(error)))
         };
         let output: Option<Preparation> =
-            self.judge(self.plugin.call("prepare", &description(container)).and_then(read))?;
+            self.judge(self.plugin.call("prepare", &description(container)?).and_then(read))?;
         let Preparation { environment, state } = output.unwrap_or_default();
         plan.environment.extend(environment);
         Ok(state)
     }
 
     fn started(&self, container_id: &ContainerId, pid: u32) -> Result<(), IsolationError> {
-        self.notify("isolate", &json!({"container_id": container_id, "pid": pid}))
+        self.notify("isolate", &Notification::Isolate { container_id, pid })
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        let RecoveredContainer { container_id, pid, state, .. } = container;
-        self.notify("recover", &json!({"container_id": container_id, "pid": pid, "state": state}))
+        let RecoveredContainer { container_id, pid, state, .. } = *container;
+        self.notify("recover", &Notification::Recover { container_id, pid, state })
     }
 
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
-        self.notify("update", &json!({"container_id": container_id, "resources": amounts(resources)}))
+        self.notify("update", &Notification::Update { container_id, resources: Amounts::of(resources) })
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {
-        self.notify("cleanup", &json!({"container_id": container_id}))
+        self.notify("cleanup", &Notification::Cleanup { container_id })
     }
 }
 
@@ -145,7 +176,7 @@ impl Isolator for LoggerProgram {
     }
 
     fn prepare(&self, container: &NewContainer<'_>, _: &mut LaunchPlan) -> Result<Value, IsolationError> {
-        let input = description(container);
+        let input = description(container)?;
         self.start("follow", &container.spec.container_id, &input);
         Ok(input)
     }

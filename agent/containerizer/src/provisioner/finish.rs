@@ -6,13 +6,13 @@ use protocol::Command;
 use protocol::container::{ImageCommand, ProxyRequest, TaskRuntime};
 use protocol::wire::v1::capability_info::Capability;
 use protocol::wire::v1::linux_info::IpcMode;
-use serde_json::json;
+use serde::Serialize;
 
 use super::admit::{Provision, host_user};
 use super::docker::description::DockerContainer;
 use super::error::ProvisionError;
 use super::state::Provisioner;
-use crate::host::context::During;
+use crate::host::context::{During, StepError};
 use crate::plan::layout::NAME_FILES;
 use crate::plan::{
     Capabilities, DeviceFile, DeviceRule, ENUM_OFFSET, LaunchPlan, LaunchSpec, Mount, hierarchy,
@@ -123,19 +123,24 @@ impl Provisioner {
         let launcher = self.config.launcher.iter().map(|part| part.to_string_lossy().into_owned());
         let proxy: Vec<String> = launcher.chain(["docker".to_owned()]).collect();
         let variable = match launch.command.take() {
-            None => (TaskRuntime::VARIABLE, json!(TaskRuntime::Docker { proxy, container })),
+            None => json_variable(TaskRuntime::VARIABLE, &TaskRuntime::Docker { proxy, container })?,
             Some(command) => {
                 launch.command = Some(Command::Argv { path: proxy[0].clone(), arguments: proxy });
                 let environment = std::mem::take(&mut launch.environment);
-                (
+                json_variable(
                     ProxyRequest::VARIABLE,
-                    json!(ProxyRequest { container, joins: false, command, environment }),
-                )
+                    &ProxyRequest { container, joins: false, command, environment },
+                )?
             }
         };
-        launch.environment.push((variable.0.to_owned(), variable.1.to_string()));
+        launch.environment.push(variable);
         Ok(())
     }
+}
+
+/// Returns an environment variable with a document for the executor.
+fn json_variable(name: &str, value: &impl Serialize) -> Result<(String, String), StepError> {
+    Ok((name.to_owned(), serde_json::to_string(value).during(format_args!("cannot encode {name}"))?))
 }
 
 fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), ProvisionError> {
@@ -173,9 +178,7 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
     let image = ImageCommand { entrypoint, cmd, docker: provision.docker_type, stop_signal };
     match &mut launch.command {
         Some(command) => *command = image.resolve(command).map_err(ProvisionError::NoProgram)?,
-        None => launch
-            .environment
-            .push((TaskRuntime::VARIABLE.to_owned(), json!(TaskRuntime::Image(image)).to_string())),
+        None => launch.environment.push(json_variable(TaskRuntime::VARIABLE, &TaskRuntime::Image(image))?),
     }
     Ok(())
 }

@@ -4,13 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol::ContainerId;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::controller::ControllerCgroups;
 use super::hierarchy::Controller;
 use super::v1;
 use crate::isolation::error::{IsolationError, UnsupportedError};
-use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::isolation::isolator::{
+    Isolator, IsolatorContext, NewContainer, Prepared, RecoveredContainer, encode_state,
+};
 use crate::isolation::settings::IoLimit;
 use crate::plan::{LaunchPlan, Usage};
 
@@ -71,7 +73,7 @@ impl Isolator for BlkioIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         self.cgroups.create(&container.spec.container_id, plan)?;
         self.set(&container.spec.container_id)?;
-        Ok(json!({}))
+        encode_state(&Prepared {})
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use protocol::{ContainerId, Limit};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::driver::{self, CgroupError, Driver};
@@ -16,14 +16,15 @@ use crate::isolation::error::{IsolationError, UnsupportedError};
 use crate::isolation::isolator::IsolatorContext;
 use crate::plan::LaunchPlan;
 
-/// Name of the task's own limit in the state of an isolator.
-pub(super) const LIMIT: &str = "limit";
+/// The state of an isolator with the task's own limit.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LimitState {
+    pub(super) limit: Option<Limit>,
+}
 
 /// Returns the task's own limit from the state of an isolator. Older versions of the agent stored none.
 pub(super) fn recovered_limit(state: &Value) -> Result<Option<Limit>, IsolationError> {
-    let limit = state.get(LIMIT).unwrap_or(&Value::Null);
-    Option::deserialize(limit)
-        .map_err(|error| IsolationError(format!("the record of its limits is damaged: {error}")))
+    Ok(LimitState::deserialize(state).during("the record of its limits is damaged")?.limit)
 }
 
 /// The containers' cgroups in the hierarchy of one controller.
@@ -128,7 +129,9 @@ impl Drop for ControllerCgroups {
         // Fails, as intended, while a container has a cgroup in it. The launcher removes its own directory.
         if !self.shared_with_launcher {
             let _ = fs::remove_dir(&self.base);
-            self.base.parent().map(fs::remove_dir);
+            if let Some(root) = self.base.parent() {
+                let _ = fs::remove_dir(root);
+            }
         }
     }
 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use protocol::{ContainerId, Limit, Resources, Scalar};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::controller::{ControllerCgroups, LIMIT, recovered_limit};
+use super::controller::{ControllerCgroups, LimitState, recovered_limit};
 use super::driver::CpuSetting;
 use super::hierarchy::Controller;
 use crate::isolation::error::{IsolationError, UnsupportedError};
-use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer, encode_state};
 use crate::plan::{LaunchPlan, Usage};
 
 /// Period of the CFS quota, in microseconds. Source: Mesos.
@@ -72,7 +72,7 @@ impl Isolator for CpuIsolator {
         let path = self.cgroups.create(&container.spec.container_id, plan)?;
         let limit = container.spec.limits.cpus;
         self.cgroups.driver.set_cpu(&path, self.setting(&container.spec.resources, limit))?;
-        Ok(json!({ LIMIT: limit }))
+        encode_state(&LimitState { limit })
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {

@@ -5,20 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use protocol::{ContainerId, Resources};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::controller::ControllerCgroups;
 use super::driver::{self, CgroupError};
 use super::hierarchy::{Controller, Version};
 use crate::isolation::error::{IsolationError, UnsupportedError};
-use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer, encode_state};
 use crate::plan::LaunchPlan;
 
 type Cpus = BTreeSet<u32>;
 
-/// Key in the stored state: whether the container started with exclusive CPUs. The value is part of the file
-/// format.
-const EXCLUSIVE: &str = "own";
+/// The stored state of a container.
+#[derive(Serialize, Deserialize)]
+struct CpusetState {
+    /// Whether the container started with exclusive CPUs.
+    #[serde(rename = "own")]
+    is_exclusive: bool,
+}
 
 /// Chooses the CPUs on which containers run.
 pub struct CpusetIsolator {
@@ -147,7 +152,7 @@ impl Isolator for CpusetIsolator {
         let container_id = &container.spec.container_id;
         self.cgroups.create(container_id, plan)?;
         let exclusive = self.assign(container_id, &container.spec.resources)?;
-        Ok(json!({ EXCLUSIVE: exclusive.is_some() }))
+        encode_state(&CpusetState { is_exclusive: exclusive.is_some() })
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
@@ -161,7 +166,8 @@ impl Isolator for CpusetIsolator {
         let free = self.free(&assignments);
         let requested = container.resources.cpus().millis();
         // A container that shares CPUs may happen to share exactly as many as it requests.
-        let started_exclusive = container.state.get(EXCLUSIVE).and_then(Value::as_bool).unwrap_or(true);
+        let started_exclusive =
+            CpusetState::deserialize(container.state).map_or(true, |state| state.is_exclusive);
         let exclusive = parse_cpus(&present).filter(|cpus| {
             self.pin
                 && started_exclusive

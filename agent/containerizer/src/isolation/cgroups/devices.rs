@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use nix::sys::stat::{major, minor};
 use protocol::ContainerId;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::bpf;
 use super::controller::ControllerCgroups;
@@ -15,7 +15,9 @@ use super::hierarchy::Controller;
 use crate::host::context::{During, StepError};
 use crate::isolation::devices::DeviceControl;
 use crate::isolation::error::{IsolationError, UnsupportedError};
-use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::isolation::isolator::{
+    Isolator, IsolatorContext, NewContainer, Prepared, RecoveredContainer, encode_state,
+};
 use crate::plan::{DeviceRule, LaunchPlan};
 
 /// Device files that every process needs: null, zero, full, random, urandom, tty, console, ptmx and
@@ -98,7 +100,7 @@ impl Isolator for DevicesIsolator {
         let container_id = &container.spec.container_id;
         self.cgroups.create(container_id, plan)?;
         self.grant(container_id, &[])?;
-        Ok(json!({}))
+        encode_state(&Prepared {})
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {

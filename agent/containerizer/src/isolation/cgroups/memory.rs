@@ -7,18 +7,18 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use protocol::{ContainerId, Limit, Resources, Scalar};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::controller::{ControllerCgroups, LIMIT, recovered_limit};
+use super::controller::{ControllerCgroups, LimitState, recovered_limit};
 use super::driver::{self, CgroupError, read_number};
 use super::hierarchy::{Controller, Version};
 use super::oom::{self, OomEvents};
 use crate::host::os;
 use crate::isolation::error::{IsolationError, UnsupportedError};
-use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer, encode_state};
 use crate::plan::{LaunchPlan, Limitation, Usage};
 
 const MB: u64 = 1 << 20;
@@ -199,7 +199,7 @@ impl Isolator for MemoryIsolator {
         }
         let file = self.inner.cgroups.driver.watch_oom(&path)?;
         self.watch(container_id, file);
-        Ok(json!({ LIMIT: limit }))
+        encode_state(&LimitState { limit })
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {

@@ -4,12 +4,14 @@
 use std::sync::Arc;
 
 use protocol::ContainerId;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::controller::ControllerCgroups;
 use super::hierarchy::Controller;
 use crate::isolation::error::{IsolationError, UnsupportedError};
-use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::isolation::isolator::{
+    Isolator, IsolatorContext, NewContainer, Prepared, RecoveredContainer, encode_state,
+};
 use crate::plan::{LaunchPlan, Usage};
 
 /// Limits the processes and threads of containers.
@@ -37,7 +39,7 @@ impl Isolator for PidsIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let path = self.cgroups.create(&container.spec.container_id, plan)?;
         self.cgroups.driver.set_pids(&path, self.limit)?;
-        Ok(json!({}))
+        encode_state(&Prepared {})
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {

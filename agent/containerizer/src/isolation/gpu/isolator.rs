@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc as channel};
 
 use protocol::resources::Resource;
 use protocol::{ContainerId, Reason, Resources};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
@@ -18,7 +19,7 @@ use super::{device_files, injection, monitor};
 use crate::host::context::During;
 use crate::isolation::devices::DeviceAccess;
 use crate::isolation::error::{IsolationError, UnsupportedError};
-use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use crate::isolation::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer, encode_state};
 use crate::plan::{LaunchPlan, Limitation, Usage};
 
 /// Environment variable for NVIDIA's container runtimes and tools. With `void` they provide neither GPUs nor
@@ -117,7 +118,7 @@ impl Inner {
         fs::create_dir_all(&self.assignments)?;
         let path = self.assignment_file(container_id);
         let new = path.with_extension("new");
-        fs::write(&new, encode(devices).to_string())?;
+        fs::write(&new, serde_json::to_vec(&Assignment::of(devices))?)?;
         fs::rename(new, path)
     }
 
@@ -131,16 +132,23 @@ impl Inner {
             Err(error) => return Err(damaged(error.to_string())),
         };
         let state: &Value = changed.as_ref().unwrap_or(container.state);
-        match &state["gpus"] {
-            Value::Null => Ok(Vec::new()),
-            uuids => serde_json::from_value(uuids.clone()).map_err(|error| damaged(error.to_string())),
-        }
+        let assignment =
+            Option::<Assignment>::deserialize(state).map_err(|error| damaged(error.to_string()))?;
+        Ok(assignment.map(|assignment| assignment.gpus).unwrap_or_default())
     }
 }
 
-/// Encodes an assignment for storage.
-fn encode(devices: &[Device]) -> Value {
-    serde_json::json!({ "gpus": devices.iter().map(|device| &device.uuid).collect::<Vec<_>>() })
+/// The stored devices of a container, by their UUIDs.
+#[derive(Serialize, Deserialize)]
+struct Assignment {
+    #[serde(default)]
+    gpus: Vec<String>,
+}
+
+impl Assignment {
+    fn of(devices: &[Device]) -> Self {
+        Self { gpus: devices.iter().map(|device| device.uuid.clone()).collect() }
+    }
 }
 
 /// Returns the number of GPUs in these resources.
@@ -183,7 +191,7 @@ impl Isolator for GpuIsolator {
             return Ok(Value::Null);
         }
         tracing::info!(%container_id, gpus = uuids.join(","), "assigned GPUs to a container");
-        Ok(encode(&devices))
+        encode_state(&Assignment::of(&devices))
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use protocol::ContainerId;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::api::{self, DockerLimits, ImageDetails, ListFilters, PullEvent, Summary};
 use crate::host::files;
 use crate::host::http::{MAX_DOCUMENT_BYTES, SocketClient, escape};
 use crate::host::owner::Owner;
@@ -134,12 +135,12 @@ impl DockerDaemon {
     }
 
     fn inspect(&self, name: &str, image: &ImageName) -> io::Result<DockerImage> {
-        let details = self.client.get(&format!("/images/{name}/json"))?;
-        let names = details["RepoDigests"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let details: ImageDetails = api::decode(self.client.get(&format!("/images/{name}/json"))?)?;
+        let names = details.repo_digests.iter().flatten();
         let mut digests: Vec<Digest> = names.filter_map(|other| image.digest_in(other)).collect();
         // With several digests, one may be that of this host's architecture, which other hosts cannot run.
         let digest = digests.pop().filter(|_| digests.is_empty());
-        Ok(DockerImage { defaults: Option::deserialize(&details["Config"])?.unwrap_or_default(), digest })
+        Ok(DockerImage { defaults: details.config.unwrap_or_default(), digest })
     }
 
     fn download(
@@ -159,21 +160,25 @@ impl DockerDaemon {
             BufReader::new(patient.send("POST", &path, login.as_slice(), &Value::Null)?.into_reader());
         let mut line = String::new();
         while events.by_ref().take(MAX_DOCUMENT_BYTES).read_line(&mut line)? > 0 {
-            let event: Value = serde_json::from_str(&std::mem::take(&mut line)).unwrap_or_default();
-            if let Some(error) = event["error"].as_str() {
+            let event: PullEvent = serde_json::from_str(&std::mem::take(&mut line)).unwrap_or_default();
+            if let Some(error) = event.error {
                 return Err(io::Error::other(format!("{error:.500}")));
             }
-            let amount =
-                event["progressDetail"]["current"].as_u64().map(|bytes| format!(", {} MB", bytes >> 20));
-            let status = event["status"].as_str().unwrap_or_default();
+            let amount = event
+                .progress_detail
+                .and_then(|detail| detail.current)
+                .map(|bytes| format!(", {} MB", bytes >> 20));
+            let status = event.status.unwrap_or_default();
             report(format!("{status:.100}{}", amount.unwrap_or_default()))?;
         }
         Ok(())
     }
 
     /// Changes the limits of a container.
-    pub(crate) fn update(&self, container_id: &ContainerId, limits: &Value) -> io::Result<()> {
-        self.client.post(&format!("/containers/{}/update", container_name(container_id)), limits).map(drop)
+    pub(crate) fn update(&self, container_id: &ContainerId, limits: &DockerLimits) -> io::Result<()> {
+        self.client
+            .post(&format!("/containers/{}/update", container_name(container_id)), &api::encode(limits)?)
+            .map(drop)
     }
 
     /// Removes a container with its anonymous volumes, if it exists. `name` is its name or its ID in Docker.
@@ -187,13 +192,14 @@ impl DockerDaemon {
 
     /// Lists the containers that agents in this very work directory have created.
     pub(crate) fn own_containers(&self) -> io::Result<Vec<OwnContainer>> {
-        let filter = json!({"label": [format!("{AGENT_LABEL}={}", self.owner)]});
+        let filter = api::encode(&ListFilters { label: vec![format!("{AGENT_LABEL}={}", self.owner)] })?;
         let all =
             self.client.get(&format!("/containers/json?all=true&filters={}", escape(&filter.to_string())))?;
-        let describe = |one: &Value| {
-            let container_id = one["Labels"][CONTAINER_LABEL].as_str()?.into();
-            Some(OwnContainer { container_id, docker_id: one["Id"].as_str()?.to_owned() })
+        let describe = |one: Summary| {
+            let container_id = one.labels?.remove(CONTAINER_LABEL)?.into();
+            Some(OwnContainer { container_id, docker_id: one.id })
         };
-        Ok(all.as_array().into_iter().flatten().filter_map(describe).collect())
+        let all: Option<Vec<Summary>> = api::decode(all)?;
+        Ok(all.into_iter().flatten().filter_map(describe).collect())
     }
 }

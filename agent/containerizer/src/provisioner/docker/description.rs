@@ -1,5 +1,6 @@
 //! Describes a container to Docker. The isolators plan it like any other; their plan is translated here.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use protocol::container::{BRIDGE_NETWORK, is_privileged_parameter};
@@ -9,12 +10,15 @@ use protocol::wire::v1::volume::{Mode, source};
 use protocol::wire::v1::{ContainerInfo, NetworkInfo, Volume};
 use protocol::{Carried, ContainerId, Limit, ResourceLimits, Resources};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
+use super::api::{
+    CreateRequest, DockerLimits, DockerMount, DriverConfig, Empty, HostConfig, MountKind, PortBinding,
+    VolumeOptions,
+};
 use super::daemon::{AGENT_LABEL, CONTAINER_LABEL, DockerDaemon, container_name};
 use super::error::DockerError;
 use super::native;
-use super::parameters::{self, apply, push};
+use super::parameters::{self, apply};
 use crate::host::account::Account;
 use crate::host::context::During;
 use crate::host::files;
@@ -34,13 +38,16 @@ pub(crate) struct DockerContainer {
     pub(super) name: String,
     /// The provisioner's directory for the container.
     pub(super) directory: PathBuf,
-    /// Body of the request that creates the container.
-    pub(super) body: Value,
+    pub(super) body: CreateRequest,
     pub(super) network: Option<Carried<NetworkInfo>>,
 }
 
-/// Returns the fields of `HostConfig` for the resources of a container. Source: Mesos.
-pub(crate) fn limits(resources: &Resources, limits: ResourceLimits, settings: &CgroupSettings) -> Value {
+/// Returns the limits for the resources of a container. Source: Mesos.
+pub(crate) fn limits(
+    resources: &Resources,
+    limits: ResourceLimits,
+    settings: &CgroupSettings,
+) -> DockerLimits {
     let millis = |limit, default| match limit {
         Some(Limit::Amount(amount)) => Some(amount.millis()),
         Some(Limit::Infinite) => None,
@@ -49,13 +56,15 @@ pub(crate) fn limits(resources: &Resources, limits: ResourceLimits, settings: &C
     let (cpus, memory) = (resources.scalar("cpus").millis(), resources.scalar("mem").millis());
     let memory = millis(limits.mem, Some(memory))
         .map(|millis| (millis.saturating_mul(1 << 20) / 1000).max(MIN_MEMORY_BYTES));
-    json!({
-        "CpuShares": (cpus.saturating_mul(1024) / 1000).clamp(2, 1 << 18),
-        "CpuQuota": millis(limits.cpus, settings.enable_cfs.then_some(cpus)).map(|millis| millis.saturating_mul(100).max(1000)),
-        "Memory": memory,
-        "MemorySwap": memory.map(|bytes| if settings.limit_swap { bytes } else { bytes * 2 }),
-        "PidsLimit": settings.pids_limit,
-    })
+    let quota = millis(limits.cpus, settings.enable_cfs.then_some(cpus));
+    let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    DockerLimits {
+        cpu_shares: Some(signed((cpus.saturating_mul(1024) / 1000).clamp(2, 1 << 18))),
+        cpu_quota: quota.map(|millis| signed(millis.saturating_mul(100).max(1000))),
+        memory: memory.map(signed),
+        memory_swap: memory.map(|bytes| signed(if settings.limit_swap { bytes } else { bytes * 2 })),
+        pids_limit: settings.pids_limit.map(signed),
+    }
 }
 
 /// Rejects features through which an ordinary user would act with the rights of the daemon.
@@ -85,13 +94,20 @@ impl DockerContainer {
         host_id: &ContainerId,
         directory: PathBuf,
         info: &ContainerInfo,
-        limits: Value,
+        limits: DockerLimits,
     ) -> Self {
         let docker = info.docker.clone().unwrap_or_default();
-        let labels = json!({AGENT_LABEL: daemon.owner, CONTAINER_LABEL: container_id});
-        let mut body =
-            json!({"Image": docker.image, "Hostname": info.hostname, "Labels": labels, "HostConfig": limits});
-        body["HostConfig"]["Privileged"] = docker.privileged().into();
+        let labels = BTreeMap::from([
+            (AGENT_LABEL.to_owned(), daemon.owner.clone()),
+            (CONTAINER_LABEL.to_owned(), container_id.to_string()),
+        ]);
+        let body = CreateRequest {
+            host_config: HostConfig { limits, privileged: docker.privileged(), ..HostConfig::default() },
+            image: docker.image,
+            hostname: info.hostname.clone(),
+            labels: Some(labels),
+            ..CreateRequest::default()
+        };
         Self {
             daemon,
             name: container_name(host_id),
@@ -109,28 +125,35 @@ impl DockerContainer {
         default_driver: Option<&str>,
     ) -> bool {
         let managed = volume.source.as_ref().filter(|source| source.r#type() == source::Type::DockerVolume);
-        let (name, driver) = match (
-            managed.and_then(|source| source.docker_volume.as_ref()),
-            &volume.host_path,
-        ) {
-            (Some(managed), _) => (
-                &managed.name,
-                json!({"Name": managed.driver.as_deref().or(default_driver), "Options": driver_options(managed)}),
-            ),
-            (None, Some(name)) if default_driver.is_some() && !name.starts_with('/') => {
-                (name, json!({"Name": default_driver}))
-            }
-            _ => return false,
+        let mut driver_config = DriverConfig { name: default_driver.map(str::to_owned), options: None };
+        let name = if let Some(managed) = managed.and_then(|source| source.docker_volume.as_ref()) {
+            let options = driver_options(managed).into_iter();
+            driver_config.options =
+                Some(options.map(|(key, value)| (key.to_owned(), value.to_owned())).collect());
+            driver_config.name = managed.driver.clone().or(driver_config.name);
+            &managed.name
+        } else if let Some(name) = &volume.host_path
+            && default_driver.is_some()
+            && !name.starts_with('/')
+        {
+            name
+        } else {
+            return false;
         };
-        let mount = json!({"Type": "volume", "Source": name, "Target": target.to_string_lossy(), "ReadOnly": volume.mode() == Mode::Ro, "VolumeOptions": {"DriverConfig": driver}});
-        push(&mut self.body["HostConfig"]["Mounts"], mount);
+        self.body.host_config.mounts.get_or_insert_default().push(DockerMount {
+            kind: MountKind::Volume,
+            source: name.clone(),
+            target: target.to_string_lossy().into_owned(),
+            read_only: volume.mode() == Mode::Ro,
+            volume_options: Some(VolumeOptions { driver_config }),
+        });
         true
     }
 
     /// Replaces the user of the image: by an ordinary user of the host, or by root.
     pub(crate) fn set_user(&mut self, user: Option<&Account>) {
-        self.body["User"] =
-            user.map(Account::ids).map_or("0".to_owned(), |(uid, gid)| format!("{uid}:{gid}")).into();
+        self.body.user =
+            Some(user.map(Account::ids).map_or("0".to_owned(), |(uid, gid)| format!("{uid}:{gid}")));
     }
 
     /// Completes the description, and returns it for the proxy.
@@ -147,7 +170,7 @@ impl DockerContainer {
         if !files::is_plain_name(network.name()) {
             return Err(DockerError::NetworkName { name: network.name().to_owned() });
         }
-        self.body["HostConfig"]["NetworkMode"] = network.name().into();
+        self.body.host_config.network_mode = Some(network.name().to_owned());
         for parameter in info.docker.iter().flat_map(|docker| &docker.parameters) {
             if parameter.key == "label"
                 && [AGENT_LABEL, CONTAINER_LABEL].iter().any(|own| parameter.value.starts_with(own))
@@ -163,25 +186,28 @@ impl DockerContainer {
     fn add_network(&mut self, network: &NetworkInfo, dns: &DnsDefaults) {
         for mapping in &network.port_mappings {
             let port = format!("{}/{}", mapping.container_port, protocol_name(mapping.protocol()));
-            self.body["ExposedPorts"][&port] = json!({});
-            push(
-                &mut self.body["HostConfig"]["PortBindings"][&port],
-                json!({"HostPort": mapping.host_port.to_string()}),
-            );
+            self.body.exposed_ports.get_or_insert_default().insert(port.clone(), Empty {});
+            let bindings = self.body.host_config.port_bindings.get_or_insert_default();
+            bindings.entry(port).or_default().push(PortBinding { host_port: mapping.host_port.to_string() });
         }
         for address in network.ip_addresses.iter().filter_map(|one| one.ip_address.as_deref()) {
-            let field = if address.contains(':') { "IPv6Address" } else { "IPv4Address" };
-            self.body["NetworkingConfig"]["EndpointsConfig"][network.name()]["IPAMConfig"][field] =
-                address.into();
+            let endpoints = &mut self.body.networking_config.get_or_insert_default().endpoints_config;
+            let requested = &mut endpoints.entry(network.name().to_owned()).or_default().ipam_config;
+            if address.contains(':') {
+                requested.ipv6_address = Some(address.to_owned());
+            } else {
+                requested.ipv4_address = Some(address.to_owned());
+            }
         }
         let mode = if network.name() == BRIDGE_NETWORK { NetworkMode::Bridge } else { NetworkMode::User };
-        let host = &mut self.body["HostConfig"];
-        let has_own = ["Dns", "DnsSearch", "DnsOptions"].iter().any(|field| host.get(field).is_some());
+        let host = &mut self.body.host_config;
+        let has_own = host.dns.is_some() || host.dns_search.is_some() || host.dns_options.is_some();
         if let Some(resolver) =
             dns.find(mode, network.name()).filter(|_| !has_own && !["host", "none"].contains(&network.name()))
         {
-            (host["Dns"], host["DnsSearch"], host["DnsOptions"]) =
-                (json!(resolver.nameservers), json!(resolver.search), json!(resolver.options));
+            host.dns = Some(resolver.nameservers.clone());
+            host.dns_search = Some(resolver.search.clone());
+            host.dns_options = Some(resolver.options.clone());
         }
     }
 
@@ -193,25 +219,25 @@ impl DockerContainer {
         if plan.mounts.iter().any(|mount| mount.subpath.is_some()) {
             return Err(DockerError::PartOfVolume);
         }
-        let host = &mut self.body["HostConfig"];
+        let host = &mut self.body.host_config;
         for mount in &plan.mounts {
-            let target = mount.target.to_string_lossy();
-            match (&mount.kind, &mount.source) {
-                (None, Some(source)) => push(
-                    &mut host["Mounts"],
-                    json!({"Type": "bind", "Source": source.to_string_lossy(), "Target": target, "ReadOnly": mount.read_only}),
-                ),
-                _ if target == "/dev/shm" => {
-                    host["ShmSize"] = mount
-                        .options
-                        .split_once("size=")
-                        .and_then(|(_, size)| parameters::number(size))
-                        .into()
-                }
-                _ => {
-                    host["Tmpfs"][&*target] =
-                        format!("{},{}", if mount.read_only { "ro" } else { "exec" }, mount.options).into()
-                }
+            let target = mount.target.to_string_lossy().into_owned();
+            if let Some(source) = &mount.source
+                && mount.kind.is_none()
+            {
+                host.mounts.get_or_insert_default().push(DockerMount {
+                    kind: MountKind::Bind,
+                    source: source.to_string_lossy().into_owned(),
+                    target,
+                    read_only: mount.read_only,
+                    volume_options: None,
+                });
+            } else if target == "/dev/shm" {
+                host.shm_size =
+                    mount.options.split_once("size=").and_then(|(_, size)| parameters::number(size));
+            } else {
+                let options = format!("{},{}", if mount.read_only { "ro" } else { "exec" }, mount.options);
+                host.tmpfs.get_or_insert_default().insert(target, options);
             }
         }
         let mut present = plan.devices.iter().filter(|device| device.path.exists());

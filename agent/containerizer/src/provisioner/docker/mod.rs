@@ -4,6 +4,7 @@
 //! creates the container from a `description`. So kills, checks, output and recovery work as for other tasks, and the agent
 //! needs the daemon only to pull images and to remove containers. Without this containerizer, `native` translates them.
 
+pub(crate) mod api;
 pub(super) mod daemon;
 pub(super) mod description;
 pub(super) mod error;

@@ -1,77 +1,74 @@
 //! `DockerInfo.parameters`: options of `docker run`, translated to fields of Docker's API.
 
-use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
+use super::api::{CreateRequest, DeviceMapping, Ulimit};
 use super::error::DockerError;
+use crate::provisioner::image::manifest::select;
 
-/// Format of the value of an option.
+/// Selects a field of the request that creates a container.
+type Select<T> = fn(&mut CreateRequest) -> &mut Option<T>;
+
+/// The field that an option sets, with the format of its value.
 #[derive(Clone, Copy)]
-enum Syntax {
-    Text,
-    Switch,
+enum Field {
+    Text(Select<String>),
+    Switch(Select<bool>),
     /// A whole number, with an optional unit such as `m` for sizes.
-    Number,
+    Number(Select<i64>),
     /// An element of a list.
-    Item,
+    Item(Select<Vec<String>>),
     /// An entry of a map, with this separator.
-    Entry(char),
+    Entry(char, Select<BTreeMap<String, String>>),
     Ulimit,
     Device,
 }
 
-/// Name of an option, path of its field, and its syntax.
-const OPTIONS: &[(&str, &str, Syntax)] = &[
-    ("add-host", "HostConfig.ExtraHosts", Syntax::Item),
-    ("cap-add", "HostConfig.CapAdd", Syntax::Item),
-    ("cap-drop", "HostConfig.CapDrop", Syntax::Item),
-    ("cgroup-parent", "HostConfig.CgroupParent", Syntax::Text),
-    ("cpu-period", "HostConfig.CpuPeriod", Syntax::Number),
-    ("cpu-quota", "HostConfig.CpuQuota", Syntax::Number),
-    ("cpu-shares", "HostConfig.CpuShares", Syntax::Number),
-    ("cpuset-cpus", "HostConfig.CpusetCpus", Syntax::Text),
-    ("device", "HostConfig.Devices", Syntax::Device),
-    ("dns", "HostConfig.Dns", Syntax::Item),
-    ("dns-option", "HostConfig.DnsOptions", Syntax::Item),
-    ("dns-search", "HostConfig.DnsSearch", Syntax::Item),
-    ("entrypoint", "Entrypoint", Syntax::Item),
-    ("env", "Env", Syntax::Item),
-    ("group-add", "HostConfig.GroupAdd", Syntax::Item),
-    ("hostname", "Hostname", Syntax::Text),
-    ("init", "HostConfig.Init", Syntax::Switch),
-    ("ipc", "HostConfig.IpcMode", Syntax::Text),
-    ("label", "Labels", Syntax::Entry('=')),
-    ("log-driver", "HostConfig.LogConfig.Type", Syntax::Text),
-    ("log-opt", "HostConfig.LogConfig.Config", Syntax::Entry('=')),
-    ("memory-swap", "HostConfig.MemorySwap", Syntax::Number),
-    ("memory-swappiness", "HostConfig.MemorySwappiness", Syntax::Number),
-    ("net", "HostConfig.NetworkMode", Syntax::Text),
-    ("network", "HostConfig.NetworkMode", Syntax::Text),
-    ("oom-kill-disable", "HostConfig.OomKillDisable", Syntax::Switch),
-    ("pid", "HostConfig.PidMode", Syntax::Text),
-    ("pids-limit", "HostConfig.PidsLimit", Syntax::Number),
-    ("read-only", "HostConfig.ReadonlyRootfs", Syntax::Switch),
-    ("runtime", "HostConfig.Runtime", Syntax::Text),
-    ("security-opt", "HostConfig.SecurityOpt", Syntax::Item),
-    ("shm-size", "HostConfig.ShmSize", Syntax::Number),
-    ("stop-signal", "StopSignal", Syntax::Text),
-    ("sysctl", "HostConfig.Sysctls", Syntax::Entry('=')),
-    ("tmpfs", "HostConfig.Tmpfs", Syntax::Entry(':')),
-    ("ulimit", "HostConfig.Ulimits", Syntax::Ulimit),
-    ("user", "User", Syntax::Text),
-    ("userns", "HostConfig.UsernsMode", Syntax::Text),
-    ("uts", "HostConfig.UTSMode", Syntax::Text),
-    ("volume", "HostConfig.Binds", Syntax::Item),
-    ("volume-driver", "HostConfig.VolumeDriver", Syntax::Text),
-    ("workdir", "WorkingDir", Syntax::Text),
+/// The supported options by name.
+const OPTIONS: &[(&str, Field)] = &[
+    ("add-host", Field::Item(|body| &mut body.host_config.extra_hosts)),
+    ("cap-add", Field::Item(|body| &mut body.host_config.cap_add)),
+    ("cap-drop", Field::Item(|body| &mut body.host_config.cap_drop)),
+    ("cgroup-parent", Field::Text(|body| &mut body.host_config.cgroup_parent)),
+    ("cpu-period", Field::Number(|body| &mut body.host_config.cpu_period)),
+    ("cpu-quota", Field::Number(|body| &mut body.host_config.limits.cpu_quota)),
+    ("cpu-shares", Field::Number(|body| &mut body.host_config.limits.cpu_shares)),
+    ("cpuset-cpus", Field::Text(|body| &mut body.host_config.cpuset_cpus)),
+    ("device", Field::Device),
+    ("dns", Field::Item(|body| &mut body.host_config.dns)),
+    ("dns-option", Field::Item(|body| &mut body.host_config.dns_options)),
+    ("dns-search", Field::Item(|body| &mut body.host_config.dns_search)),
+    ("entrypoint", Field::Item(|body| &mut body.entrypoint)),
+    ("env", Field::Item(|body| &mut body.env)),
+    ("group-add", Field::Item(|body| &mut body.host_config.group_add)),
+    ("hostname", Field::Text(|body| &mut body.hostname)),
+    ("init", Field::Switch(|body| &mut body.host_config.init)),
+    ("ipc", Field::Text(|body| &mut body.host_config.ipc_mode)),
+    ("label", Field::Entry('=', |body| &mut body.labels)),
+    ("log-driver", Field::Text(|body| &mut body.host_config.log_config.get_or_insert_default().driver)),
+    ("log-opt", Field::Entry('=', |body| &mut body.host_config.log_config.get_or_insert_default().config)),
+    ("memory-swap", Field::Number(|body| &mut body.host_config.limits.memory_swap)),
+    ("memory-swappiness", Field::Number(|body| &mut body.host_config.memory_swappiness)),
+    ("net", Field::Text(|body| &mut body.host_config.network_mode)),
+    ("network", Field::Text(|body| &mut body.host_config.network_mode)),
+    ("oom-kill-disable", Field::Switch(|body| &mut body.host_config.oom_kill_disable)),
+    ("pid", Field::Text(|body| &mut body.host_config.pid_mode)),
+    ("pids-limit", Field::Number(|body| &mut body.host_config.limits.pids_limit)),
+    ("read-only", Field::Switch(|body| &mut body.host_config.readonly_rootfs)),
+    ("runtime", Field::Text(|body| &mut body.host_config.runtime)),
+    ("security-opt", Field::Item(|body| &mut body.host_config.security_opt)),
+    ("shm-size", Field::Number(|body| &mut body.host_config.shm_size)),
+    ("stop-signal", Field::Text(|body| &mut body.stop_signal)),
+    ("sysctl", Field::Entry('=', |body| &mut body.host_config.sysctls)),
+    ("tmpfs", Field::Entry(':', |body| &mut body.host_config.tmpfs)),
+    ("ulimit", Field::Ulimit),
+    ("user", Field::Text(|body| &mut body.user)),
+    ("userns", Field::Text(|body| &mut body.host_config.userns_mode)),
+    ("uts", Field::Text(|body| &mut body.host_config.uts_mode)),
+    ("volume", Field::Item(|body| &mut body.host_config.binds)),
+    ("volume-driver", Field::Text(|body| &mut body.host_config.volume_driver)),
+    ("workdir", Field::Text(|body| &mut body.working_dir)),
 ];
-
-/// Appends to a list, which may be missing.
-pub(super) fn push(list: &mut Value, item: Value) {
-    match list {
-        Value::Array(items) => items.push(item),
-        _ => *list = json!([item]),
-    }
-}
 
 pub(super) fn number(text: &str) -> Option<i64> {
     let text = text.to_ascii_lowercase();
@@ -84,38 +81,40 @@ pub(super) fn number(text: &str) -> Option<i64> {
 }
 
 /// Applies an option to the body of a request that creates a container.
-pub(super) fn apply(body: &mut Value, key: &str, value: &str) -> Result<(), DockerError> {
-    let Some((_, path, syntax)) = OPTIONS.iter().find(|(name, ..)| *name == key) else {
+pub(super) fn apply(body: &mut CreateRequest, key: &str, value: &str) -> Result<(), DockerError> {
+    let Some((_, field)) = OPTIONS.iter().find(|(name, ..)| *name == key) else {
         let names: Vec<&str> = OPTIONS.iter().map(|(name, ..)| *name).collect();
         return Err(DockerError::UnknownParameter { supported: names.join(", "), key: key.to_string() });
     };
-    let field = path.split('.').fold(body, |object, name| &mut object[name]);
-    set(field, *syntax, value).ok_or_else(|| DockerError::InvalidParameter { key: key.to_string() })
+
+    set(body, *field, value).ok_or_else(|| DockerError::InvalidParameter { key: key.to_string() })
 }
 
-fn set(field: &mut Value, syntax: Syntax, value: &str) -> Option<()> {
-    match syntax {
-        Syntax::Text => *field = value.into(),
-        Syntax::Switch => *field = (value.is_empty() || value.parse().ok()?).into(),
-        Syntax::Number => *field = number(value)?.into(),
-        Syntax::Item => push(field, value.into()),
-        Syntax::Entry(separator) => {
+fn set(body: &mut CreateRequest, field: Field, value: &str) -> Option<()> {
+    match field {
+        Field::Text(select) => *select(body) = Some(value.to_owned()),
+        Field::Switch(select) => *select(body) = Some(value.is_empty() || value.parse().ok()?),
+        Field::Number(select) => *select(body) = Some(number(value)?),
+        Field::Item(select) => select(body).get_or_insert_default().push(value.to_owned()),
+        Field::Entry(separator, select) => {
             let (name, value) = value.split_once(separator).unwrap_or((value, ""));
-            field[name] = value.into();
+            select(body).get_or_insert_default().insert(name.to_owned(), value.to_owned());
         }
-        Syntax::Ulimit => {
+        Field::Ulimit => {
             let (name, limits) = value.split_once('=')?;
             let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-            push(field, json!({"Name": name, "Soft": number(soft)?, "Hard": number(hard)?}));
+            let limit = Ulimit { name: name.to_owned(), soft: number(soft)?, hard: number(hard)? };
+            body.host_config.ulimits.get_or_insert_default().push(limit);
         }
-        Syntax::Device => {
+        Field::Device => {
             let mut parts = value.split(':').peekable();
             let on_host = parts.next()?;
             let inside = parts.next_if(|part| part.starts_with('/')).unwrap_or(on_host);
-            push(
-                field,
-                json!({"PathOnHost": on_host, "PathInContainer": inside, "CgroupPermissions": parts.next().unwrap_or("rwm")}),
-            );
+            body.host_config.devices.get_or_insert_default().push(DeviceMapping {
+                path_on_host: on_host.to_owned(),
+                path_in_container: inside.to_owned(),
+                cgroup_permissions: parts.next().unwrap_or("rwm").to_owned(),
+            });
         }
     }
     Some(())

@@ -3,6 +3,7 @@
 //! The proxy watches and signals the first process of the container through the kernel, so that a task can be killed while
 //! the daemon hangs, and survives a restart of a daemon with `live-restore`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
@@ -17,8 +18,9 @@ use nix::unistd::Pid;
 use protocol::container::{ProxyReport, ProxyRequest};
 use protocol::wire::v1::{ContainerStatus, NetworkInfo};
 use protocol::{Carried, Command};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::api::{self, ContainerDetails, ExecRequest, ExecStart, ProcessState, Summary};
 use super::daemon::{PROCESS_FILE, boot_id, first_process};
 use super::description::DockerContainer;
 use crate::host::context::{During, StepError};
@@ -63,8 +65,9 @@ fn pause() {
 }
 
 fn report(report: &ProxyReport) {
+    let line = serde_json::to_string(report).expect("a report can be encoded") + "\n";
     // Only command executors read reports.
-    let _ = nix::unistd::write(io::stdin(), format!("{}\n", json!(report)).as_bytes());
+    let _ = nix::unistd::write(io::stdin(), line.as_bytes());
 }
 
 /// Copies a stream in which Docker multiplexes standard output and standard error.
@@ -90,8 +93,8 @@ fn split(command: Command) -> (Option<String>, Vec<String>) {
     }
 }
 
-fn exit_code(code: &Value) -> u8 {
-    code.as_u64().and_then(|code| code.try_into().ok()).unwrap_or(DOCKER_FAILED)
+fn exit_code(state: &ProcessState) -> u8 {
+    state.exit_code.and_then(|code| code.try_into().ok()).unwrap_or(DOCKER_FAILED)
 }
 
 impl DockerContainer {
@@ -105,24 +108,21 @@ impl DockerContainer {
     }
 
     /// Returns the variables of a command, followed by those of the parameters.
-    fn variables(&self, request: &ProxyRequest) -> Value {
-        let own = request.environment.iter().map(|(name, value)| Value::from(format!("{name}={value}")));
-        own.chain(self.body["Env"].as_array().into_iter().flatten().cloned()).collect()
+    fn variables(&self, request: &ProxyRequest) -> Vec<String> {
+        let own = request.environment.iter().map(|(name, value)| format!("{name}={value}"));
+        own.chain(self.body.env.iter().flatten().cloned()).collect()
     }
 
     /// Runs the command of a check, whose timeout the executor enforces.
     fn execute(&self, request: ProxyRequest) -> io::Result<u8> {
-        let (variables, has_name) =
-            (self.variables(&request), matches!(request.command, Command::Argv { .. }));
+        let env = self.variables(&request);
+        let has_name = matches!(request.command, Command::Argv { .. });
         let (program, arguments) = split(request.command);
-        let command: Vec<_> = program.iter().chain(arguments.iter().skip(has_name.into())).collect();
-        let created = self.daemon.client.post(
-            &self.path("exec"),
-            &json!({"Cmd": command, "Env": variables, "AttachStdout": true, "AttachStderr": true}),
-        )?;
-        let id = created["Id"].as_str().unwrap_or_default();
-        copy_output(self.stream(&format!("/exec/{id}/start"), &json!({"Detach": false}))?)?;
-        Ok(exit_code(&self.daemon.client.get(&format!("/exec/{id}/json"))?["ExitCode"]))
+        let cmd = program.into_iter().chain(arguments.into_iter().skip(has_name.into())).collect();
+        let request = api::encode(&ExecRequest { cmd, env, attach_stdout: true, attach_stderr: true })?;
+        let Summary { id, .. } = api::decode(self.daemon.client.post(&self.path("exec"), &request)?)?;
+        copy_output(self.stream(&format!("/exec/{id}/start"), &api::encode(&ExecStart { detach: false })?)?)?;
+        Ok(exit_code(&api::decode(self.daemon.client.get(&format!("/exec/{id}/json"))?)?))
     }
 
     fn run(&self, request: ProxyRequest) -> Result<u8, StepError> {
@@ -133,17 +133,18 @@ impl DockerContainer {
             .and_then(|()| SignalFd::new(&forwarded))
             .during("cannot handle signals")?;
         let mut body = self.body.clone();
-        body["Env"] = self.variables(&request);
+        body.env = Some(self.variables(&request));
         let (program, arguments) = split(request.command);
-        body["Cmd"] = json!((!arguments.is_empty()).then_some(arguments));
+        body.cmd = (!arguments.is_empty()).then_some(arguments);
         if let Some(program) = program {
-            body["Entrypoint"] = json!([program]);
+            body.entrypoint = Some(vec![program]);
         }
-        client
-            .post(&format!("/containers/create?name={}", self.name), &body)
+        api::encode(&body)
+            .and_then(|body| client.post(&format!("/containers/create?name={}", self.name), &body))
             .during("cannot create the Docker container")?;
         // The thread reports that it is attached, and closes the channel at the end of the output.
-        let ((attached, output), container) = (sync_channel(1), self.clone());
+        let (attached, output) = sync_channel(1);
+        let container = self.clone();
         let follow = move || container.follow_output(|result| drop(attached.send(result)));
         std::thread::Builder::new().spawn(follow).during("cannot start a thread")?;
         output
@@ -160,10 +161,10 @@ impl DockerContainer {
             self.final_state().during("the Docker container has exited, but its status is unknown")?;
         // A timeout means that the daemon hangs, and the rest of the output is lost.
         let _ = output.recv_timeout(client.timeout);
-        if state["OOMKilled"] == true {
+        if state.oom_killed == Some(true) {
             report(&ProxyReport::OutOfMemory);
         }
-        Ok(exit_code(&state["ExitCode"]))
+        Ok(exit_code(&state))
     }
 
     /// Copies the output until the container has exited. Attaches again if the daemon restarts.
@@ -188,14 +189,14 @@ impl DockerContainer {
     }
 
     /// Records the first process of the container. Returns the details of the container, and the process unless it has exited.
-    fn find_process(&self) -> io::Result<(Value, Option<(i32, u64)>)> {
+    fn find_process(&self) -> io::Result<(ContainerDetails, Option<(i32, u64)>)> {
         // Podman fails to inspect a container that is exiting.
-        let details = self.retry(|client| client.get(&self.path("json")))?;
-        let pid = details["State"]["Pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()).unwrap_or(0);
+        let details = self.inspect()?;
+        let pid = details.state.pid.unwrap_or(0);
         // The ID may belong to another process by now, or to another PID namespace.
         let is_in_container = || {
             fs::read_to_string(format!("/proc/{pid}/cgroup"))
-                .is_ok_and(|cgroups| details["Id"].as_str().is_some_and(|id| cgroups.contains(id)))
+                .is_ok_and(|cgroups| details.id.as_ref().is_some_and(|id| cgroups.contains(id)))
         };
         let Some(start_time) = identity::start_time(pid).filter(|_| is_in_container()) else {
             let hidden = |error| {
@@ -205,18 +206,22 @@ impl DockerContainer {
             };
             return self.final_state().map(|_| (details, None)).map_err(hidden);
         };
-        fs::write(self.directory.join(PROCESS_FILE), json!([pid, start_time, boot_id()]).to_string())?;
+        fs::write(self.directory.join(PROCESS_FILE), serde_json::to_vec(&(pid, start_time, boot_id()))?)?;
         Ok((details, Some((pid, start_time))))
     }
 
-    fn networks(&self, details: &Value) -> Option<Carried<ContainerStatus>> {
-        let requested =
-            self.network.as_ref().filter(|_| details["HostConfig"]["NetworkMode"] != "host")?.read();
-        let joined = details["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
+    fn networks(&self, details: &ContainerDetails) -> Option<Carried<ContainerStatus>> {
+        let mode = details.host_config.as_ref().and_then(|config| config.network_mode.as_deref());
+        let requested = self.network.as_ref().filter(|_| mode != Some("host"))?.read();
+        let joined = details
+            .network_settings
+            .iter()
+            .flat_map(|settings| &settings.networks)
+            .flat_map(BTreeMap::values);
         let addresses =
-            joined.flat_map(|(_, network)| [&network["IPAddress"], &network["GlobalIPv6Address"]]);
+            joined.flatten().flat_map(|network| [&network.ip_address, &network.global_ipv6_address]);
         let ip_addresses =
-            addresses.filter_map(|address| address.as_str()?.parse().ok()).map(describe_address).collect();
+            addresses.filter_map(|address| address.as_ref()?.parse().ok()).map(describe_address).collect();
         Carried::new(&ContainerStatus {
             network_infos: vec![NetworkInfo { ip_addresses, ..requested }],
             ..Default::default()
@@ -224,9 +229,13 @@ impl DockerContainer {
     }
 
     /// Returns the state of a container that has exited.
-    fn final_state(&self) -> io::Result<Value> {
+    fn final_state(&self) -> io::Result<ProcessState> {
         self.retry(|client| client.post(&self.path("wait"), &Value::Null))?;
-        Ok(self.retry(|client| client.get(&self.path("json")))?["State"].clone())
+        Ok(self.inspect()?.state)
+    }
+
+    fn inspect(&self) -> io::Result<ContainerDetails> {
+        api::decode(self.retry(|client| client.get(&self.path("json")))?)
     }
 
     /// Repeats a request until the timeout, because the daemon may be restarting.
@@ -243,8 +252,12 @@ impl DockerContainer {
 }
 
 /// Passes signals on until a process exits. SIGTERM becomes the stop signal of the container.
-fn forward_signals((pid, start_time): (i32, u64), signals: &SignalFd, details: &Value) -> io::Result<()> {
-    let defaults = serde_json::from_value::<RuntimeDefaults>(details["Config"].clone());
+fn forward_signals(
+    (pid, start_time): (i32, u64),
+    signals: &SignalFd,
+    details: &ContainerDetails,
+) -> io::Result<()> {
+    let defaults = serde_json::from_value::<RuntimeDefaults>(details.config.clone());
     let stop = defaults.ok().and_then(|defaults| defaults.stop_signal());
     let process = syscalls::open_process(pid);
     if !identity::is_running(pid, start_time) {

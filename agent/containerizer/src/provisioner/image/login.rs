@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::reference::DOCKER_HUB;
 use crate::host::extension::{Plugin, RunningPlugin};
@@ -123,9 +124,9 @@ impl Logins {
 
     /// Returns the header `X-Registry-Auth` of Docker's API. May block.
     pub(crate) fn for_docker(&self, registry: &str) -> io::Result<Option<String>> {
-        let login =
-            |(user, password)| json!({"username": user, "password": password, "serveraddress": registry});
-        Ok(self.find(registry)?.map(|found| URL_SAFE.encode(login(found).to_string())))
+        let Some((username, password)) = self.find(registry)? else { return Ok(None) };
+        let login = serde_json::to_vec(&RegistryAuth { username, password, serveraddress: registry })?;
+        Ok(Some(URL_SAFE.encode(login)))
     }
 }
 
@@ -133,12 +134,35 @@ fn entries(document: &Value) -> Result<&serde_json::Map<String, Value>, LoginsEr
     document.get("auths").unwrap_or(document).as_object().ok_or(LoginsError::Syntax)
 }
 
+/// The login for one registry in Docker's `config.json`.
+#[derive(Deserialize)]
+struct AuthEntry {
+    /// `USER:PASSWORD` in base64.
+    auth: Option<String>,
+    username: Option<String>,
+    password: Option<String>,
+}
+
+/// The content of the header `X-Registry-Auth`.
+#[derive(Serialize)]
+struct RegistryAuth<'a> {
+    username: String,
+    password: String,
+    serveraddress: &'a str,
+}
+
+/// The output of a credential helper.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct HelperOutput {
+    username: Option<String>,
+    secret: Option<String>,
+}
+
 fn password(entry: &Value) -> Option<RegistryLogin> {
-    let Some(encoded) = entry["auth"].as_str() else {
-        return Some(RegistryLogin::Password(
-            entry["username"].as_str()?.into(),
-            entry["password"].as_str()?.into(),
-        ));
+    let entry = AuthEntry::deserialize(entry).ok()?;
+    let Some(encoded) = entry.auth else {
+        return Some(RegistryLogin::Password(entry.username?, entry.password?));
     };
     let text = String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?;
     text.split_once(':').map(|(user, password)| RegistryLogin::Password(user.into(), password.into()))
@@ -167,7 +191,9 @@ fn ask_helper(path: &str, host: &str) -> io::Result<Option<(String, String)>> {
         Err(error) if error.to_string().contains(NO_LOGIN) => return Ok(None),
         output => output?,
     };
-    match (output["Username"].as_str(), output["Secret"].as_str()) {
+    // The error of a decoder could quote the secret.
+    let HelperOutput { username, secret } = HelperOutput::deserialize(output).unwrap_or_default();
+    match (username.as_deref(), secret.as_deref()) {
         (Some("<token>"), _) => {
             Err(io::Error::other("identity tokens are not supported; log in with a password"))
         }

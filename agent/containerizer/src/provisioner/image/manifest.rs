@@ -46,7 +46,7 @@ struct Manifest {
 }
 
 /// Follows indexes to the manifest for this host. Returns its configuration and its layers.
-pub(super) fn select(
+pub(crate) fn select(
     mut document: Vec<u8>,
     fetch: impl Fn(&Digest) -> io::Result<Vec<u8>>,
 ) -> io::Result<(Digest, Vec<Descriptor>)> {

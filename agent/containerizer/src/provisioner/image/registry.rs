@@ -4,8 +4,11 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use libactor::sync::lock;
+use serde::Deserialize;
 
 use super::digest::{Digest, Hashing};
 use super::login::{self, Logins};
@@ -26,6 +29,13 @@ pub(super) struct Resolution {
     pub(super) digest: Digest,
     pub(super) config: Vec<u8>,
     pub(super) layers: Vec<Descriptor>,
+}
+
+/// The response of a server for tokens. Docker names the field `token`, and OAuth `access_token`.
+#[derive(Default, Deserialize)]
+struct TokenResponse {
+    token: Option<String>,
+    access_token: Option<String>,
 }
 
 pub(super) struct Repository {
@@ -93,7 +103,7 @@ impl Repository {
     /// Sends a request, and logs in if the registry demands it. Tokens may expire during a pull.
     fn get(&self, path: &str, header: (&str, &str)) -> io::Result<Reply> {
         let url = format!("{}/v2/{}/{path}", self.origin, self.name);
-        let latest = || self.authorization.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = || lock(&self.authorization);
         let send = || {
             let authorization = latest().clone();
             let authorization = authorization.as_deref().map(|value| ("authorization", value));
@@ -131,7 +141,8 @@ impl Repository {
             format!("{realm}{}service={service}&scope={scope}", if realm.contains('?') { '&' } else { '?' });
         let login = self.basic.as_deref().map(|value| ("authorization", value));
         let reply = self.client.get(&url, login.as_slice())?.unless_busy()?.success()?.json()?;
-        Ok(reply["token"].as_str().or(reply["access_token"].as_str()).map(|token| format!("Bearer {token}")))
+        let TokenResponse { token, access_token } = Option::deserialize(reply)?.unwrap_or_default();
+        Ok(token.or(access_token).map(|token| format!("Bearer {token}")))
     }
 
     /// Downloads a layer, or its rest if the file exists, and checks its digest.

@@ -11,8 +11,10 @@ use std::time::Duration;
 use protocol::wire::v1::NetworkInfo;
 use protocol::{ContainerId, wire};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value, to_value};
 
+use super::dns::Resolver;
+use super::request::protocol_name;
 use super::settings::NetworkSettings;
 use crate::host::context::{During, StepError};
 use crate::host::http::read_document;
@@ -29,7 +31,72 @@ pub(super) struct PluginChain {
     plugins: Vec<Map<String, Value>>,
     directories: Vec<PathBuf>,
     /// Result of ADD, or null.
-    pub(super) result: Value,
+    result: Value,
+}
+
+/// The fields of a configuration file that the agent reads.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NetworkConfig {
+    name: Option<String>,
+    plugins: Option<Vec<Map<String, Value>>>,
+}
+
+/// The fields of one plugin's configuration that the agent reads or extends.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PluginConfig {
+    #[serde(rename = "type")]
+    program: String,
+    capabilities: Option<PluginCapabilities>,
+    args: Option<Map<String, Value>>,
+    runtime_config: Option<Map<String, Value>>,
+}
+
+/// The kinds of `runtimeConfig` that a plugin accepts.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PluginCapabilities {
+    port_mappings: bool,
+}
+
+/// An entry of the capability `portMappings`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CniPortMapping {
+    host_port: u32,
+    container_port: u32,
+    protocol: &'static str,
+}
+
+/// The argument `org.apache.mesos`. Source: Mesos.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+struct MesosArguments {
+    network_info: Value,
+}
+
+/// The argument `cni`.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+struct RequestedAddresses {
+    ips: Vec<String>,
+}
+
+/// The fields of the result of ADD that the agent reads. Versions before 0.3 have `ip4` and `ip6`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "snake_case")]
+struct AddResult {
+    ips: Option<Vec<AssignedAddress>>,
+    ip4: Option<AssignedAddress>,
+    ip6: Option<AssignedAddress>,
+}
+
+/// An address with its prefix.
+#[derive(Deserialize)]
+struct AssignedAddress {
+    #[serde(alias = "ip")]
+    address: Option<String>,
 }
 
 /// The output of a plugin that has failed.
@@ -66,9 +133,10 @@ impl PluginChain {
     pub(super) fn find(settings: &NetworkSettings, request: &NetworkInfo) -> Result<Option<Self>, CniError> {
         let Some(directory) = &settings.config_dir else { return Ok(None) };
         for name in files::names(directory).during("cannot read --network_cni_config_dir")? {
-            match files::read_json::<Value>(&directory.join(&name)) {
-                Ok(config) if config["name"] == request.name() => {
-                    return Self::new(&config, settings, request).map(Some);
+            match read_config(&directory.join(&name)) {
+                Ok((known, config)) if known.name.as_deref() == Some(request.name()) => {
+                    let plugins = known.plugins.unwrap_or_else(|| vec![config.clone()]);
+                    return Self::new(&config, plugins, settings, request).map(Some);
                 }
                 Ok(_) => {}
                 Err(error) => tracing::warn!(file = name, %error, "skipping an invalid CNI configuration"),
@@ -77,35 +145,27 @@ impl PluginChain {
         Ok(None)
     }
 
-    fn new(config: &Value, settings: &NetworkSettings, request: &NetworkInfo) -> Result<Self, CniError> {
-        let addresses: Vec<_> =
-            request.ip_addresses.iter().filter_map(|one| one.ip_address.as_ref()).collect();
-        let ports = request.port_mappings.iter().map(|one| json!({"hostPort": one.host_port, "containerPort": one.container_port, "protocol": crate::provisioner::network::request::protocol_name(one.protocol())}));
-        let info: Value = serde_json::from_slice(&wire::encode(wire::Format::Json, request))
-            .during("cannot encode the network")?;
-        let listed = config["plugins"].as_array().map_or(std::slice::from_ref(config), Vec::as_slice);
-        let maps_ports = |plugin: &Value| plugin["capabilities"]["portMappings"] == true;
-        if !request.port_mappings.is_empty()
-            && !listed.iter().any(|plugin| maps_ports(plugin) || plugin["type"] == "mesos-cni-port-mapper")
-        {
+    fn new(
+        config: &Map<String, Value>,
+        plugins: Vec<Map<String, Value>>,
+        settings: &NetworkSettings,
+        request: &NetworkInfo,
+    ) -> Result<Self, CniError> {
+        const INVALID: &str = "the configuration of a plugin is invalid";
+        let known: Result<Vec<_>, _> = plugins.iter().map(PluginConfig::deserialize).collect();
+        let known = known.during(INVALID)?;
+        let can_map_ports =
+            |plugin: &PluginConfig| plugin.maps_ports() || plugin.program == "mesos-cni-port-mapper";
+        if !request.port_mappings.is_empty() && !known.iter().any(can_map_ports) {
             return Err(CniError::NoPortMapper);
         }
         let mut chain =
             Self { plugins: Vec::new(), directories: settings.plugin_dirs.clone(), result: Value::Null };
-        for plugin in listed {
-            let object = |value: &Value| value.as_object().cloned().unwrap_or_default();
-            let (mut input, mut arguments, mut runtime) =
-                (object(plugin), object(&plugin["args"]), object(&plugin["runtimeConfig"]));
-            // Source: Mesos.
-            arguments.insert("org.apache.mesos".into(), json!({"network_info": info}));
-            arguments.extend((!addresses.is_empty()).then(|| ("cni".into(), json!({"ips": addresses}))));
-            runtime.extend(maps_ports(plugin).then(|| ("portMappings".into(), ports.clone().collect())));
-            input.extend(
-                ["name", "cniVersion"]
-                    .into_iter()
-                    .filter_map(|key| Some((key.into(), config.get(key)?.clone()))),
-            );
-            input.extend([("args".into(), arguments.into()), ("runtimeConfig".into(), runtime.into())]);
+        for (mut input, plugin) in plugins.into_iter().zip(known) {
+            for key in ["name", "cniVersion"] {
+                input.extend(config.get(key).map(|value| (key.to_owned(), value.clone())));
+            }
+            plugin.add_request(request, &mut input).during("cannot encode the network")?;
             chain.program(&input)?;
             chain.plugins.push(input);
         }
@@ -134,9 +194,14 @@ impl PluginChain {
 
     /// Returns the addresses in the result, without their prefixes.
     pub(super) fn addresses(&self) -> Vec<std::net::IpAddr> {
-        let listed = self.result["ips"].as_array().into_iter().flatten().map(|one| &one["address"]);
-        let all = listed.chain([&self.result["ip4"]["ip"], &self.result["ip6"]["ip"]]);
-        all.filter_map(|address| address.as_str()?.split('/').next()?.parse().ok()).collect()
+        let AddResult { ips, ip4, ip6 } = AddResult::deserialize(&self.result).unwrap_or_default();
+        let all = ips.into_iter().flatten().chain(ip4).chain(ip6);
+        all.filter_map(|assigned| assigned.address?.split('/').next()?.parse().ok()).collect()
+    }
+
+    /// Returns the name servers in the result, if it has a valid list.
+    pub(super) fn resolver(&self) -> Option<Resolver> {
+        Resolver::deserialize(self.result.get("dns")?).ok()
     }
 
     fn call(
@@ -171,6 +236,42 @@ impl PluginChain {
     }
 }
 
+impl PluginConfig {
+    fn maps_ports(&self) -> bool {
+        self.capabilities.as_ref().is_some_and(|capabilities| capabilities.port_mappings)
+    }
+
+    /// Adds the arguments and the mapped ports of a container to the input of this plugin.
+    fn add_request(self, request: &NetworkInfo, input: &mut Map<String, Value>) -> serde_json::Result<()> {
+        let maps_ports = self.maps_ports();
+        let mut arguments = self.args.unwrap_or_default();
+        let network_info = serde_json::from_slice(&wire::encode(wire::Format::Json, request))?;
+        arguments.insert("org.apache.mesos".into(), to_value(MesosArguments { network_info })?);
+        let ips: Vec<String> = request.ip_addresses.iter().filter_map(|one| one.ip_address.clone()).collect();
+        if !ips.is_empty() {
+            arguments.insert("cni".into(), to_value(RequestedAddresses { ips })?);
+        }
+        let mut runtime = self.runtime_config.unwrap_or_default();
+        if maps_ports {
+            let ports = request.port_mappings.iter().map(|one| CniPortMapping {
+                host_port: one.host_port,
+                container_port: one.container_port,
+                protocol: protocol_name(one.protocol()),
+            });
+            runtime.insert("portMappings".into(), to_value(Vec::from_iter(ports))?);
+        }
+        input.insert("args".into(), arguments.into());
+        input.insert("runtimeConfig".into(), runtime.into());
+        Ok(())
+    }
+}
+
+/// Returns the known fields of a configuration file, and all of it, because plugins have fields of their own.
+fn read_config(path: &Path) -> io::Result<(NetworkConfig, Map<String, Value>)> {
+    let config: Map<String, Value> = files::read_json(path)?;
+    Ok((NetworkConfig::deserialize(&config)?, config))
+}
+
 /// Runs a plugin, whose standard error is that of the agent. Returns its status and output.
 fn run(mut command: Command, input: &Value, directory: &Path) -> io::Result<(ExitStatus, Vec<u8>)> {
     let (input_path, output_path) = (directory.join("cni-input"), directory.join("cni-output"));
@@ -187,7 +288,9 @@ fn run(mut command: Command, input: &Value, directory: &Path) -> io::Result<(Exi
     stdin.lock()?;
     command.stdin(stdin).stdout(File::create(&output_path)?).process_group(0);
     let mut child = session::start_awaited(|| {
-        command.spawn().map(|child| (child.id().cast_signed(), child)).map(|(pid, child)| (child, pid))
+        let child = command.spawn()?;
+        let pid = child.id().cast_signed();
+        io::Result::Ok((child, pid))
     })?;
     let pid = child.id().cast_signed();
     let exited = syscalls::open_process(pid)

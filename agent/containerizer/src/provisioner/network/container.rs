@@ -14,7 +14,7 @@ use protocol::{Carried, ContainerId};
 use serde::{Deserialize, Serialize};
 
 use super::cni::{Interface, PluginChain};
-use super::dns::{self, NetworkMode, Resolver};
+use super::dns::{self, NetworkMode};
 use super::error::NetworkError;
 use super::request::describe_address;
 use super::settings::NetworkSettings;
@@ -81,9 +81,7 @@ impl ContainerNetwork<'_> {
             self.add(settings, &namespace, request, &mut attachments)
                 .during(format_args!("cannot join the network '{}'", request.name()))?;
         }
-        let of_plugins = attachments
-            .iter()
-            .filter_map(|one| Resolver::deserialize(&one.plugins.as_ref()?.result["dns"]).ok());
+        let of_plugins = attachments.iter().filter_map(|one| one.plugins.as_ref()?.resolver());
         let defaults = requests
             .iter()
             .filter_map(|request| settings.dns.find(NetworkMode::Cni, request.name()).cloned());
