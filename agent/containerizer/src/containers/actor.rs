@@ -1,7 +1,17 @@
 //! The containerizer's actor. It starts one task for each container, and passes requests to that task.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::ContainerId;
+
+use super::control::Control;
+use super::message::ContainerMessage;
 use super::recover::recover;
-use super::supervise::launch;
+use super::shared::Inner;
+use super::supervise;
+use crate::host::actor::{Service, respond};
+use crate::plan::ContainerSpec;
 
 /// The state of the containerizer's actor.
 pub(super) struct ContainerActor {
@@ -66,17 +76,3 @@ impl Service for ContainerActor {
         }
     }
 }
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use prost::Message;
-use protocol::ContainerId;
-
-use super::control::Control;
-use super::message::ContainerMessage;
-use super::recover::recover;
-use super::shared::Inner;
-use super::supervise;
-use crate::host::actor::{Service, respond};
-use crate::plan::ContainerSpec;

@@ -4,18 +4,14 @@ use std::io;
 use std::path::PathBuf;
 
 use super::family::error::InheritError;
-use super::full_disk::DiskGuard;
 use super::sandbox::SandboxError;
 use crate::fetcher::message::FetchError;
 use crate::host::context::StepError;
 use crate::host::process_tree::LauncherError;
 use crate::isolation::error::IsolationError;
 use crate::isolation::isolators::IsolationFlagError;
-use crate::launch::zygote::{Zygote, ZygoteError};
-use crate::provisioner::admit::Provision;
+use crate::launch::zygote::ZygoteError;
 use crate::provisioner::error::ProvisionError;
-use crate::provisioner::image::store::handle::ImageStore;
-use crate::provisioner::state::Provisioner;
 
 /// Reason why a container does not start.
 #[derive(Debug, thiserror::Error)]

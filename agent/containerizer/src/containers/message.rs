@@ -1,6 +1,13 @@
 //! The messages of the containerizer's actor.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::{ContainerId, Resources};
+
+use super::control::Control;
+use crate::host::actor::Responder;
+use crate::plan::{ContainerSpec, Limitation};
 
 /// Requests to containers, and the reports of the tasks that supervise them.
 pub(super) enum ContainerMessage {
@@ -41,12 +48,3 @@ pub(super) enum ContainerMessage {
     /// Lists the containers that are starting or running.
     ListSupervised(Responder<BTreeSet<ContainerId>>),
 }
-
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-use protocol::{ContainerId, Resources};
-
-use super::control::Control;
-use crate::host::actor::Responder;
-use crate::plan::{ContainerSpec, Limitation};

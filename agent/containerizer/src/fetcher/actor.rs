@@ -1,6 +1,18 @@
 //! The fetcher's actor, which owns the cache and starts a task for each request.
 
-use libactor::Gauge;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use libactor::{Gauge, Node, SpawnError};
+
+use super::cache::Cache;
+use super::fetch::{Fetch, unused_files};
+use super::message::{FetchError, FetchRequest, FetcherMessage};
+use super::settings::FetcherSettings;
+use super::slots::Slots;
+use crate::host::actor::{Address, Responder, Service, respond};
+use crate::host::disk_space::OtherCache;
 
 /// Fetches URIs into sandboxes, through the fetcher's actor. Clones refer to the same actor.
 #[derive(Clone, Debug)]
@@ -127,18 +139,3 @@ impl Service for FetcherActor {
         self.used_bytes.set(self.cache.used_bytes() as f64);
     }
 }
-
-use std::io;
-use std::path::Path;
-use std::sync::Arc;
-
-use libactor::{Gauge, Node, SpawnError};
-use prost::Message;
-
-use super::cache::Cache;
-use super::fetch::{Fetch, unused_files};
-use super::message::{FetchError, FetchRequest, FetcherMessage};
-use super::settings::FetcherSettings;
-use super::slots::Slots;
-use crate::host::actor::{Address, Responder, Service, respond};
-use crate::host::disk_space::OtherCache;

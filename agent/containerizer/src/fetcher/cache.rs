@@ -1,8 +1,17 @@
 //! The files of the cache. The first task that needs a missing file downloads it; others wait for the result,
 //! including an error. If the first task is cancelled, the next one takes over.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::fs;
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+
+use super::index::Index;
+use super::message::{
+    CacheAnswer, CacheKey, CachedFile, Download, DownloadOutcome, FetcherMessage, UnlistedFile,
+};
+use crate::host::actor::{Address, Responder, respond};
 
 /// Prefix of all files of the cache. Other files in its directory are not touched.
 const PREFIX: &str = "meseta-fetched-";
@@ -135,15 +144,3 @@ impl Cache {
         self.directory.join(format!("{PREFIX}{number}"))
     }
 }
-
-use std::collections::{BTreeMap, VecDeque};
-use std::fs;
-use std::io;
-use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
-
-use super::index::Index;
-use super::message::{
-    CacheAnswer, CacheKey, CachedFile, Download, DownloadOutcome, FetcherMessage, UnlistedFile,
-};
-use crate::host::actor::{Address, Responder, respond};

@@ -1,8 +1,23 @@
 //! The task that fetches the URIs of one container.
 
-use super::job::Target;
+use std::fs::File;
+use std::io;
 use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::Arc;
+
 use tokio::sync::oneshot;
+
+use super::job::{Content, Job, JobError, Limits, Target};
+use super::message::{
+    CacheAnswer, CacheKey, CachedFile, Download, DownloadOutcome, FetchError, FetchRequest, FetcherMessage,
+};
+use super::settings::FetcherSettings;
+use super::slots::FrameworkSlots;
+use super::uri::FetchItem;
+use crate::host::actor::{ActorStopped, Address};
+use crate::host::disk_space::OtherCache;
+use crate::host::threads::on_thread;
 
 /// One request, with everything that its task needs.
 pub(super) struct Fetch {
@@ -145,22 +160,3 @@ pub(super) fn unused_files(address: &Address<FetcherMessage>) -> OtherCache {
         address.ask_blocking(FetcherMessage::EvictUnused).is_ok_and(|files| !files.is_empty())
     })
 }
-
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
-use std::sync::Arc;
-
-use tokio::sync::oneshot;
-
-use super::job::{Content, Job, JobError, Limits, Target};
-use super::message::{
-    CacheAnswer, CacheKey, CachedFile, Download, DownloadOutcome, FetchError, FetchRequest, FetcherMessage,
-};
-use super::settings::FetcherSettings;
-use super::slots::FrameworkSlots;
-use super::uri::FetchItem;
-use crate::host::actor::{ActorStopped, Address};
-use crate::host::disk_space::OtherCache;
-use crate::host::threads::on_thread;

@@ -1,5 +1,15 @@
 //! The messages of the fetcher's actor.
 
+use std::fmt;
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+
+use protocol::{FrameworkId, Uri};
+
+use super::uri::{Source, redact};
+use crate::host::actor::{DropNotice, Responder};
+
 /// Reason why a URI cannot be fetched. Reported to the framework.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot fetch '{uri}': {reason}")]
@@ -128,13 +138,3 @@ impl Drop for UnlistedFile {
         }
     }
 }
-
-use std::fmt;
-use std::fs;
-use std::io;
-use std::path::PathBuf;
-
-use protocol::{FrameworkId, Uri};
-
-use super::uri::{Source, redact};
-use crate::host::actor::{DropNotice, Responder};

@@ -29,7 +29,3 @@ mod uri;
 pub use actor::{Fetcher, FetcherActor};
 pub use message::{FetchError, FetchRequest};
 pub use settings::FetcherSettings;
-
-pub use actor::{Fetcher, FetcherActor};
-pub use message::{FetchError, FetchRequest};
-pub use settings::FetcherSettings;

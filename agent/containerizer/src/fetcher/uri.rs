@@ -7,14 +7,16 @@ use std::path::{Path, PathBuf};
 use protocol::Uri;
 use serde::{Deserialize, Serialize};
 
+use crate::launch::logger::layout;
+
 /// Maximum length of a URI in a message, in bytes.
 const MAX_MESSAGE_BYTES: usize = 512;
 const SHA256_FRAGMENT: &str = "#sha256=";
 const INLINE_PREFIX: &str = "data:;base64,";
 /// Maximum length of inline content in base64. It is passed in an environment variable, which Linux limits to 128 KiB.
 const MAX_INLINE_BYTES: usize = 96 << 10;
-/// Output files of the task in the sandbox, which a fetched file must not replace.
-pub(super) const TASK_OUTPUT_FILES: [&str; 2] = ["stdout", "stderr"];
+/// Output files of the task in the sandbox.
+const TASK_OUTPUT_FILES: [&str; 2] = ["stdout", "stderr"];
 
 /// The endings of the names of archives. The first match counts.
 const ARCHIVE_ENDINGS: [(&str, Archive); 9] = [
@@ -121,7 +123,7 @@ impl FetchItem {
         if name.starts_with('/') || parts.clone().any(|part| part == "..") || name.contains('\0') {
             return Err(UriError::OutsideSandbox { name: name.to_string() });
         }
-        if parts.clone().count() == 1 && TASK_OUTPUT_FILES.contains(&first) {
+        if is_task_output(first.as_bytes(), parts.clone().count()) {
             return Err(UriError::Reserved { first: first.to_string() });
         }
         let handling = if uri.executable {
@@ -211,6 +213,13 @@ pub(super) fn redact(value: &str) -> String {
     text
 }
 
+/// Returns whether a path in the sandbox, given by its first component and its number of components, belongs to
+/// the task's output, which a fetched file must not replace.
+pub(super) fn is_task_output(first: &[u8], components: usize) -> bool {
+    first == layout::DIRECTORY.as_bytes()
+        || (components == 1 && TASK_OUTPUT_FILES.iter().any(|name| name.as_bytes() == first))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -249,13 +258,15 @@ mod tests {
             ("file://a", "file:///path"),
             ("../a", "without '..'"),
             ("/a/stdout", "task's output"),
+            ("/a/.meseta-output", "task's output"),
             (&format!("/a/b{sum}"), "64 hexadecimal"),
         ] {
             let error = parse(value).unwrap_err().to_string();
             assert!(error.contains(part), "{value}: {error}");
         }
         assert!(FetchItem::parse(&uri("a"), None).unwrap_err().to_string().contains("--frameworks_home"));
-        for name in ["../a", "/a", "a/../../b", "./stderr", "."] {
+        for name in ["../a", "/a", "a/../../b", "./stderr", ".", ".meseta-output/x", "./.meseta-output//a/b"]
+        {
             let uri = Uri { output_file: Some(name.into()), ..uri("/a") };
             assert!(FetchItem::parse(&uri, None).is_err(), "{name}");
         }

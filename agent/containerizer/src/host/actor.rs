@@ -5,11 +5,18 @@
 //! work, which reports back with another message. So a full mailbox always empties, and the actors cannot
 //! deadlock.
 
-use libactor::actix::Actor;
-use libactor::{Context, LocalAddress, LocalSendError, Node, SpawnError};
 use std::collections::VecDeque;
+use std::fmt;
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use libactor::actix::Actor;
+use libactor::sync::lock;
+use libactor::{Context, LocalAddress, LocalSendError, Node, SpawnError};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+
+use super::threads::on_thread;
 
 /// Capacity of each mailbox, in messages. Not in Mesos.
 const MAILBOX_CAPACITY: usize = 1024;
@@ -267,17 +274,3 @@ mod tests {
         assert_eq!(address.ask(Note::Read).await, Err(ActorStopped));
     }
 }
-
-use std::collections::VecDeque;
-use std::fmt;
-use std::io;
-use std::sync::{Arc, Mutex};
-
-use libactor::actix::Actor;
-use libactor::sync::lock;
-use libactor::{Context, LocalAddress, LocalSendError, Node, SpawnError};
-use prost::Message;
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
-
-use super::threads::on_thread;

@@ -55,8 +55,8 @@ mod debug {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicU64, Ordering};
 
+    use super::ALL;
     use crate::host::os;
-    use agent::ALL;
 
     /// The crash that `MESETA_DIE_AT` requests.
     struct Crash {

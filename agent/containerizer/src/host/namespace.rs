@@ -64,7 +64,5 @@ pub(crate) fn create_user_namespace(users: &str, groups: &str) -> io::Result<Fil
 }
 
 pub(crate) fn in_namespace(network: &File, work: impl FnOnce() -> io::Result<()> + Send) -> io::Result<()> {
-    namespace::on_own_thread(|| {
-        setns(network, CloneFlags::CLONE_NEWNET).map_err(io::Error::from).and_then(|()| work())
-    })
+    on_own_thread(|| setns(network, CloneFlags::CLONE_NEWNET).map_err(io::Error::from).and_then(|()| work()))
 }

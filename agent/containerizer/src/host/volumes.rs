@@ -19,7 +19,7 @@ use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
 use super::account::Account;
 use super::context::{During, StepError};
 use super::nofollow::{self, Create};
-use crate::sandbox_gc;
+use super::remove;
 
 /// Access mode of a volume: its user and that user's group can read it, users of other tasks cannot. Mesos lets everybody
 /// read it.
@@ -198,7 +198,7 @@ fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
             changed => changed?,
         }
-        return sandbox_gc::empty(&directory.root);
+        return remove::empty(&directory.root);
     }
     // Parents are opened first, so that no symbolic link is followed.
     match directory.open(Create::Nothing) {
@@ -225,7 +225,7 @@ pub fn delete_erased(work_dir: &Path, total: &Resources) {
     for root in disks.chain([work_dir.to_owned()]) {
         let erased = root.join(ERASED);
         if erased.is_dir()
-            && let Err(error) = sandbox_gc::empty(&erased)
+            && let Err(error) = remove::empty(&erased)
         {
             tracing::warn!(path = %erased.display(), %error, "failed to delete the files of erased volumes; the next start of the agent tries again");
         }

@@ -64,7 +64,7 @@ const KINDS: &[IsolatorKind] = &[
         let cpus = flags.cpus.is_some().then_some("--cgroups_cpuset_cpus");
         cpus.or(flags.pin.then_some("--cgroups_cpuset_pin"))
     }),
-    kind(NAME, &["gpu"], always, gpu::create),
+    kind(NAME, &["gpu"], always, gpu::isolator::create),
     kind("namespaces/pid", &[], never, PidNamespace::create),
     kind("namespaces/ipc", &[], always, IpcNamespace::create),
     kind("filesystem/linux", &[], always, FilesystemIsolator::create),

@@ -6,7 +6,6 @@ use protocol::Ranges;
 
 use super::capability_set::CapabilitySet;
 use super::gpu;
-use super::isolator::Isolator;
 use crate::host::extension::Plugin;
 use crate::plan::DeviceRule;
 

@@ -34,7 +34,6 @@
 //! that signal when the *thread* that forked the process exits, and threads of the agent come and go.
 //! Executors detect the exit of their agent by their connection to it.
 
-mod baseline;
 pub(crate) mod child;
 mod confinement;
 mod credentials;
@@ -64,7 +63,6 @@ use monitor::{FailureFlag, Surroundings};
 use output::PipeEnds;
 use server::{ProcessKind, Served};
 
-pub use baseline::baseline;
 pub use zygote::Zygote;
 
 /// Arguments of the command executor that [`launch_main`] runs.
@@ -93,7 +91,7 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     let pipes = match kind {
         ProcessKind::Logger => {
             drop((null, mounts));
-            logger::main(stream)
+            logger::process::main(stream)
         }
         ProcessKind::Session => None,
         ProcessKind::Main | ProcessKind::Monitor => match PipeEnds::receive(&stream) {

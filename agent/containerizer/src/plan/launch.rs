@@ -2,10 +2,8 @@
 //! provisioner add to it.
 
 use std::fmt;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use nix::mount::mount;
 use protocol::Command;
 use serde::{Deserialize, Serialize};
 

@@ -13,13 +13,13 @@ use libactor::sync::lock;
 use protocol::wire::v1::NetworkInfo;
 use protocol::{ContainerId, Resources};
 
+use super::docker;
 use super::docker::daemon::{DockerDaemon, first_process};
 use super::image::store::catalog::{ImageLease, StoredImage};
 use super::image::store::handle::ImageStore;
 use super::image::top_layer::TopLayers;
 use super::plugins::VolumePlugins;
 use super::settings::{ProvisionerConfig, ProvisionerSettings};
-use super::{docker, release};
 use crate::host::context::{During, StepError};
 use crate::host::files::{self, with_executor_socket};
 use crate::host::namespace::{ID_COUNT, create_empty_mounts, create_user_namespace};
@@ -218,7 +218,7 @@ impl Provisioner {
             if !proxy_runs() {
                 return Ok(());
             }
-            tokio::time::sleep(release::FIRST_RETRY).await;
+            tokio::time::sleep(FIRST_RETRY).await;
         }
         let limits =
             docker::description::limits(resources, Default::default(), &self.config.isolation.cgroups);
@@ -238,7 +238,7 @@ impl Provisioner {
         let connect = |path: String| {
             Path::new(&path)
                 .exists()
-                .then(|| crate::host::http::connect_unix(Path::new(&path), release::FIRST_RETRY))
+                .then(|| crate::host::http::connect_unix(Path::new(&path), FIRST_RETRY))
                 .transpose()
         };
         let connected = on_thread(move || {

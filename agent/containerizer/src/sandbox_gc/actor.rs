@@ -1,9 +1,19 @@
 //! The actor that knows all runs, and removes their sandboxes one at a time.
 
-use super::work_dir;
-use crate::host::remove;
-use libactor::Gauge;
 use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use libactor::{Clock, Gauge, Node, Time};
+use protocol::ContainerId;
+
+use super::policy::{Millionths, Policy, Removal};
+use super::settings::SandboxGcSettings;
+use super::work_dir::{self, FoundSandbox, ParentsLock};
+use crate::host::actor::{Address, Responder, Service, respond};
+use crate::host::remove;
 
 /// Minimum age of a sandbox that is removed only to restore the headroom: clients may still be reading its
 /// output. Not in Mesos.
@@ -279,19 +289,3 @@ impl GcActor {
         self.start_turn();
     }
 }
-
-use std::collections::{BTreeSet, VecDeque};
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
-
-use libactor::{Clock, Gauge, Node, Time};
-use prost::Message;
-use protocol::ContainerId;
-
-use super::policy::{Millionths, Policy, Removal};
-use super::settings::SandboxGcSettings;
-use super::work_dir::{self, FoundSandbox, ParentsLock};
-use crate::host::actor::{Address, Responder, Service, respond};
-use crate::host::remove;

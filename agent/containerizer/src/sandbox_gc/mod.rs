@@ -16,6 +16,16 @@ pub(crate) mod settings;
 mod tests;
 mod work_dir;
 
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use libactor::{Clock, Node, SpawnError};
+use protocol::ContainerId;
+
+use crate::host::actor::Address;
+use actor::{GcActor, GcMessage, Goal};
+use policy::Millionths;
+
 pub use reclaim::Reclaimer;
 pub use settings::SandboxGcSettings;
 
@@ -90,16 +100,3 @@ async fn collect_periodically(address: Address<GcMessage>, clock: Clock, interva
         clock.sleep(interval).await;
     }
 }
-
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-use libactor::{Clock, Node, SpawnError};
-use protocol::ContainerId;
-
-use crate::host::actor::Address;
-use actor::{GcActor, GcMessage, Goal};
-use policy::Millionths;
-
-pub use reclaim::Reclaimer;
-pub use settings::SandboxGcSettings;

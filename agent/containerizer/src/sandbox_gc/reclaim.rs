@@ -1,6 +1,12 @@
 //! Removes sandboxes at once, for work that needs their space.
 
 use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use super::actor::{GcMessage, Goal};
+use super::work_dir::ParentsLock;
+use crate::host::actor::Address;
 
 /// Lets the containerizer remove the sandboxes of completed runs. Clones refer to the same collector, and remove
 /// nothing until that has started.
@@ -57,11 +63,3 @@ impl Reclaimer {
         }
     }
 }
-
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
-
-use super::actor::{GcMessage, Goal};
-use super::work_dir::ParentsLock;
-use crate::host::actor::Address;

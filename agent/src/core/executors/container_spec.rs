@@ -9,7 +9,7 @@ use protocol::notation::Span;
 use protocol::resources::Scalar;
 use protocol::{
     Carried, Command, CommandInfo, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Resource,
-    Resources, Role, TaskInfo, TaskStatus, wire,
+    ResourceLimits, Resources, Role, TaskInfo, TaskStatus, wire,
 };
 use wire::v1::NetworkInfo;
 use wire::v1::network_info::{IpAddress, Protocol};
@@ -45,14 +45,18 @@ impl Agent {
         let tasks = work.iter().flat_map(TaskOrGroup::tasks).map(|task| &task.resources);
         let resources = tasks.chain([&info.resources]).sum();
         let environment = self.environment(framework_id, info, first, container_id);
-        let container = match &first.executor {
-            Some(_) => info.read_unread().container,
-            None => first.read_unread().container,
+        let (container, task_limits) = if first.executor.is_some() {
+            (info.read_unread().container, Default::default())
+        } else {
+            let details = first.read_unread();
+            (details.container, details.limits)
         };
-        let (mut executor, mut limits) = (info.clone(), Default::default());
+        let mut executor = info.clone();
+        let mut limits = ResourceLimits::default();
         if let (None, Some(command)) = (&first.executor, &first.command) {
             // The executor of a command task needs its share too.
-            limits = first.limits().raised_by(&info.resources);
+            let requested = ResourceLimits::from_wire(&task_limits, &first.resources).unwrap_or_default();
+            limits = requested.raised_by(&info.resources);
             // For sessions, which have the variables of the task.
             executor.command.environment.clone_from(&command.environment);
             executor.command.secrets.clone_from(&command.secrets);

@@ -1,8 +1,6 @@
-//! Runs of executors: calls, launch results and exits.
+//! Runs of executors: calls, launch results, resource limits and exits.
 
-mod container_resources;
 mod container_spec;
-mod http_calls;
 mod resource_sum;
 mod shutdown;
 mod subscription;
@@ -20,9 +18,8 @@ use crate::core::tasks::NEVER_STARTED_STATUS;
 use crate::core::{ContainerEnd, Output};
 
 pub(in crate::core) use container_spec::{add_container_status, add_limitation, command_executor_info};
-pub(in crate::core) use http_calls::Caller;
 pub use resource_sum::ResourceSum;
-pub(in crate::core) use subscription::Unacknowledged;
+pub(in crate::core) use subscription::{Caller, Unacknowledged};
 
 /// Exit status that [`ExecutorExited`](protocol::messages::AgentCall::ExecutorExited) carries if the real one is
 /// unknown. Source: Mesos.
@@ -304,6 +301,42 @@ impl Agent {
         executor_id: &ExecutorId,
     ) -> Option<&Executor> {
         self.frameworks.get(framework_id)?.executors.get(executor_id)
+    }
+
+    /// Updates the resource limits of a custom executor's container if they have changed. During a launch, this is
+    /// postponed until the container is running.
+    pub(in crate::core) fn update_container_resources(
+        &mut self,
+        container_id: &ContainerId,
+        out: &mut Vec<Output>,
+    ) {
+        let Some((framework_id, executor_id)) = self.containers.get(container_id) else { return };
+        let executor = &self.frameworks[framework_id].executors[executor_id];
+        if executor.command_executor || executor.os_pid.is_none() {
+            return;
+        }
+        let resources = executor.task_resources.total().clone() + executor.info.resources.clone();
+        if let Some(executor) = self.executor_mut(container_id)
+            && executor.container_resources != resources
+        {
+            executor.container_resources = resources.clone();
+            out.push(Output::UpdateContainer { container_id: container_id.clone(), resources });
+        }
+    }
+
+    /// Updates the resource limits of an executor's container after one of its tasks has terminated.
+    pub(in crate::core) fn update_container_of_task(
+        &mut self,
+        framework_id: &FrameworkId,
+        task_id: &TaskId,
+        out: &mut Vec<Output>,
+    ) {
+        let Some(framework) = self.frameworks.get(framework_id) else { return };
+        let executor =
+            framework.tasks.get(task_id).and_then(|task| framework.executors.get(&task.executor_id));
+        if let Some(container_id) = executor.map(|executor| executor.container_id.clone()) {
+            self.update_container_resources(&container_id, out);
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Subscriptions of executors: over HTTP streams, and from actors.
+//! Subscriptions of executors, over HTTP streams and from actors, and their calls over HTTP. Such a call does not
+//! name a container, so it refers to the current run of the executor.
 //!
 //! When an actor exits, its executor has usually ended too. When a stream is closed, the executor may still be running
 //! and may subscribe again, reporting the updates that the agent has not acknowledged. The actor of an executor whose
@@ -15,13 +16,13 @@
 use std::time::Duration;
 
 use libactor::{Pid, Time};
-use protocol::messages::ExecutorEvent;
+use protocol::messages::{ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
-use protocol::{ContainerId, Reason, StatusUpdate, TaskInfo};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, StatusUpdate, TaskInfo, TaskState, TaskStatus};
 
-use crate::core::Output;
 use crate::core::limits::EXECUTOR_HEARTBEAT_INTERVAL;
 use crate::core::state::{Agent, ExecutorState, Timer};
+use crate::core::{Output, Rejection};
 
 /// Tasks and updates that an executor lists when it subscribes, because the agent has not acknowledged them.
 #[derive(Clone, Debug)]
@@ -29,6 +30,16 @@ pub(in crate::core) struct Unacknowledged {
     pub(in crate::core) tasks: Vec<TaskInfo>,
     pub(in crate::core) updates: Vec<StatusUpdate>,
 }
+
+/// The executor that a client claims to be, with the stream for its events if it subscribes.
+#[derive(Clone, Debug)]
+pub(in crate::core) struct Caller {
+    pub(in crate::core) framework_id: FrameworkId,
+    pub(in crate::core) executor_id: ExecutorId,
+    pub(in crate::core) stream: Option<Pid>,
+}
+
+type HttpRejection = (Rejection, String);
 
 impl Agent {
     /// Checks whether a subscription is allowed.
@@ -261,4 +272,99 @@ impl Agent {
             self.timers.cancel(&timer);
         }
     }
+
+    /// Validates a call and returns the container of the caller. The order of the checks and the messages are those of
+    /// Mesos.
+    pub(in crate::core) fn validate_http_call(
+        &self,
+        caller: &Caller,
+        call: &ExecutorCallKind,
+    ) -> Result<ContainerId, HttpRejection> {
+        if let ExecutorCallKind::Update(status) = call {
+            validate_update(caller, status)
+                .map_err(|problem| invalid(&format!("Failed to validate Executor::Call: {problem}")))?;
+        }
+        if self.id.is_none() || self.recovery.is_some() {
+            return Err((Rejection::Unavailable, "Agent has not finished recovery".into()));
+        }
+        let framework = self.frameworks.get(&caller.framework_id);
+        let framework = framework.ok_or_else(|| invalid("Framework cannot be found"))?;
+        let executor = framework.executors.get(&caller.executor_id);
+        let executor = executor.ok_or_else(|| invalid("Executor cannot be found"))?;
+        match call {
+            ExecutorCallKind::Subscribe { .. } => {
+                let stream = caller.stream.as_ref().filter(|pid| pid.stream_id().is_some());
+                let stream = stream.ok_or_else(|| invalid("A subscription needs a stream for its events"))?;
+                self.check_subscription(stream, &executor.container_id).map_err(forbidden)?;
+            }
+            ExecutorCallKind::Heartbeat => {}
+            ExecutorCallKind::Update(_) | ExecutorCallKind::Message(_) => {
+                if executor.state == ExecutorState::Registering {
+                    return Err(forbidden("Executor is not subscribed"));
+                }
+                if executor.state.pid().is_some_and(|pid| pid.stream_id().is_none()) {
+                    return Err(forbidden("Executor is not connected via HTTP"));
+                }
+            }
+        }
+        Ok(executor.container_id.clone())
+    }
+
+    /// Executes a valid call.
+    pub(in crate::core) fn dispatch_http_call(
+        &mut self,
+        now: Time,
+        caller: Caller,
+        container_id: &ContainerId,
+        call: ExecutorCallKind,
+        out: &mut Vec<Output>,
+    ) {
+        match (call, caller.stream) {
+            (ExecutorCallKind::Subscribe { tasks, updates }, Some(stream)) => {
+                self.subscribe(now, stream, container_id, Unacknowledged { tasks, updates }, out);
+            }
+            (ExecutorCallKind::Subscribe { .. }, None) | (ExecutorCallKind::Heartbeat, _) => {}
+            (ExecutorCallKind::Update(status), _) => {
+                self.handle_status_update(now, container_id, status, out)
+            }
+            (ExecutorCallKind::Message(data), _) => {
+                self.message_to_framework(caller.framework_id, caller.executor_id, data, out);
+            }
+        }
+    }
+}
+
+fn invalid(message: &str) -> HttpRejection {
+    (Rejection::Invalid, message.to_owned())
+}
+
+fn forbidden(message: &str) -> HttpRejection {
+    (Rejection::Forbidden, message.to_owned())
+}
+
+/// Checks that need no knowledge of the executor. Source: Mesos.
+fn validate_update(caller: &Caller, status: &TaskStatus) -> Result<(), String> {
+    if status.uuid.is_none() {
+        return Err("Expecting 'uuid' to be present".into());
+    }
+    let executor_id = &caller.executor_id;
+    if let Some(named) = status.executor_id.as_ref().filter(|named| *named != executor_id) {
+        return Err(format!(
+            "ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {named}"
+        ));
+    }
+    if status.source != protocol::Source::Executor {
+        return Err(format!(
+            "Received Call from executor {executor_id} of framework {} with invalid source, expecting \
+             'SOURCE_EXECUTOR'",
+            caller.framework_id
+        ));
+    }
+    if status.state == TaskState::Staging {
+        return Err(format!(
+            "Received TASK_STAGING from executor {executor_id} of framework {} which is not allowed",
+            caller.framework_id
+        ));
+    }
+    Ok(())
 }

@@ -10,7 +10,6 @@
 //! restart. Directories are changed one operation at a time, each after the previous change is durable. Containers that
 //! need a pending volume are launched after it. So a repeated step never finds the files of a task.
 
-mod combine;
 mod volumes;
 
 pub(in crate::core) use protocol::resources::created::changed;
@@ -20,6 +19,8 @@ use std::time::Duration;
 
 use libactor::Time;
 use protocol::messages::{AgentCall, AgentOperation, OperationOutcome, OperationResult};
+use protocol::resources::Resource;
+use protocol::resources::created::combine;
 use protocol::{ResourceChange, Resources, Uuid};
 
 use crate::core::checkpoint::{Record, RecordKey, ResourcesRecord, VolumeChange};
@@ -211,6 +212,87 @@ impl Agent {
         }
         for held in &self.operations.held_launches {
             assert!(self.waits_for_volumes(&held.resources), "a launch waits only for pending volumes");
+        }
+    }
+
+    /// Returns the total resources of the agent for new configured ones. Reservations and volumes without room remain
+    /// recorded, and return with their resources.
+    pub(in crate::core) fn combine_resources(
+        &mut self,
+        configured: Resources,
+        existing: Resources,
+    ) -> Resources {
+        let (total, missing) = combine(configured, existing + std::mem::take(&mut self.operations.missing));
+        for volume in missing.iter().filter(|one| one.volume().is_some()) {
+            tracing::error!(
+                volume = %volume,
+                "persistent volume is missing: its disk is not in --resources, or has another size. Its data is kept; restore the disk \
+                 and start the agent again"
+            );
+        }
+        let reserved = missing.filtered(|one| one.volume().is_none());
+        if !reserved.is_empty() {
+            tracing::warn!(reserved = %reserved, "reservations are suspended: --resources has no room for them");
+        }
+        self.operations.missing = missing;
+        total
+    }
+
+    /// Checks that new volumes have other IDs than those on missing disks.
+    fn check_missing_volumes(&self, volumes: &Resources) -> Result<(), String> {
+        let missing =
+            |volume: &&Resource| self.operations.missing.iter().any(|one| is_same_volume(one, volume));
+        match volumes.iter().find(missing) {
+            Some(volume) => Err(format!(
+                "the persistent volume {volume} exists on a disk that is missing at present; use another ID"
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Whether two resources are the same persistent volume, whatever its size. The IDs of a role are unique.
+fn is_same_volume(a: &Resource, b: &Resource) -> bool {
+    let ids = a.volume().zip(b.volume());
+    ids.is_some_and(|(a, b)| a.id == b.id) && a.role_name() == b.role_name()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_apply_to_configured_resources_with_room_for_them() {
+        for (configured, existing, total, missing) in [
+            ("cpus:4;mem:64", "cpus(db, DYNAMIC):1", "cpus:3;cpus(db, DYNAMIC):1;mem:64", ""),
+            ("cpus:1;mem:64", "cpus(db, DYNAMIC):2", "cpus:1;mem:64", "cpus(db, DYNAMIC):2"),
+            (
+                "disk:4",
+                "disk(db, DYNAMIC):1;disk(db, DYNAMIC)[a:p]:4",
+                "disk(db, DYNAMIC)[a:p]:4",
+                "disk(db, DYNAMIC):1",
+            ),
+            ("disk(db):9", "disk(db)[a:p]:4", "disk(db):5;disk(db)[a:p]:4", ""),
+            (
+                "disk:9",
+                "disk(db, DYNAMIC):1;disk(db, DYNAMIC)[a:p]:4",
+                "disk:4;disk(db, DYNAMIC):1;disk(db, DYNAMIC)[a:p]:4",
+                "",
+            ),
+            ("disk:9", "disk(db, DYNAMIC)[MOUNT:/m,a:p]:4", "disk:9", "disk(db, DYNAMIC)[MOUNT:/m,a:p]:4"),
+            (
+                "disk[MOUNT:/m]:4",
+                "disk(db, DYNAMIC)[MOUNT:/m,a:p]:4",
+                "disk(db, DYNAMIC)[MOUNT:/m,a:p]:4",
+                "",
+            ),
+        ] {
+            let parse = |text: &str| text.parse::<Resources>().unwrap();
+            assert_eq!(
+                combine(parse(configured), parse(existing)),
+                (parse(total), parse(missing)),
+                "{existing}"
+            );
         }
     }
 }

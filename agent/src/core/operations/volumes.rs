@@ -4,7 +4,7 @@ use libactor::Time;
 use protocol::messages::{OperationOutcome, OperationResult};
 use protocol::{ResourceChange, Resources, Uuid};
 
-use super::combine::is_same_volume;
+use super::is_same_volume;
 use crate::core::checkpoint::{ResourcesRecord, VolumeChange, VolumeChangeKind};
 use crate::core::state::{Agent, Executor, ExecutorState};
 use crate::core::{ContainerSpec, Output};

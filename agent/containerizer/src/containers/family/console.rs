@@ -1,6 +1,6 @@
 //! Input and output of sessions and terminals. Data moves only as fast as its receivers read.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};

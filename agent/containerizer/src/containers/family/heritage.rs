@@ -32,32 +32,32 @@ pub(crate) enum RootKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SharedMount {
     pub(crate) target: PathBuf,
-    checks_access: bool,
-    maps_owners: bool,
+    pub(crate) checks_access: bool,
+    pub(crate) maps_owners: bool,
 }
 
 /// Part of the record of a container. Contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Heritage {
     pub(crate) origin: ContainerOrigin,
-    pub(super) is_default_executor: bool,
+    pub(crate) is_default_executor: bool,
     /// The child of the monitor, if the main process is one.
     pub(crate) first_process: Option<i32>,
     /// Whether the command is a child of the first process.
-    pub(super) has_init: bool,
-    pub(super) terminal: Option<TerminalSize>,
+    pub(crate) has_init: bool,
+    pub(crate) terminal: Option<TerminalSize>,
     /// Whether it may use more than its resources.
-    has_limits: bool,
+    pub(crate) has_limits: bool,
     /// The steps of its launch that apply to each further process.
-    pub(super) plan: LaunchPlan,
-    pub(super) root: RootKind,
-    volumes: Vec<SharedMount>,
+    pub(crate) plan: LaunchPlan,
+    pub(crate) root: RootKind,
+    pub(crate) volumes: Vec<SharedMount>,
     /// Paths of persistent volumes that belong to single tasks. The other tasks do not inherit them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    task_volumes: Vec<PathBuf>,
-    pub(super) environment: Vec<(String, String)>,
+    pub(crate) task_volumes: Vec<PathBuf>,
+    pub(crate) environment: Vec<(String, String)>,
     /// Names of its variables with secret values.
-    pub(super) secrets: Vec<String>,
+    pub(crate) secrets: Vec<String>,
 }
 
 impl Heritage {

@@ -1,7 +1,7 @@
 //! The agent's ends of the streams of sessions and terminals.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::sync::Mutex;
 

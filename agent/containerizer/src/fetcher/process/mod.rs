@@ -14,7 +14,7 @@ pub(crate) mod download;
 #[cfg(test)]
 mod malicious_archives;
 mod sandbox;
-pub(crate) mod unpack;
+mod unpack;
 
 use std::fs::File;
 use std::io::{self, Read, Write};

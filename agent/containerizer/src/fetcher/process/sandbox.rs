@@ -14,7 +14,7 @@ use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
 use nix::sys::stat::{Mode, SFlag, fchmod, fstatat, mkdirat};
 use nix::unistd::{UnlinkatFlags, linkat, symlinkat, unlinkat};
 
-use crate::fetcher::uri::TASK_OUTPUT_FILES;
+use crate::fetcher::uri::is_task_output;
 
 /// Maximum length of a path, in bytes. Source: Linux `PATH_MAX`.
 const MAX_PATH_BYTES: usize = 4096;
@@ -46,9 +46,7 @@ impl SandboxPath {
         if components.iter().any(|component| component == b"..") {
             return Err("the path contains '..'");
         }
-        if components.len() == 1
-            && TASK_OUTPUT_FILES.iter().any(|reserved| reserved.as_bytes() == components[0])
-        {
+        if components.first().is_some_and(|first| is_task_output(first, components.len())) {
             return Err("the file is the task's output");
         }
         Ok(Self(components))
@@ -188,10 +186,13 @@ mod tests {
         let components = |path: &str| SandboxPath::parse(path.as_bytes()).map(|path| path.0.len());
         assert_eq!(components("./a//b/./c/"), Ok(3));
         assert_eq!(components("./"), Ok(0));
-        for path in ["/a", "../a", "a/../b", "a\0b", "stdout", "./stderr"] {
+        for path in
+            ["/a", "../a", "a/../b", "a\0b", "stdout", "./stderr", ".meseta-output", "./.meseta-output/x"]
+        {
             assert!(components(path).is_err(), "{path}");
         }
         assert_eq!(components("a/stdout"), Ok(2));
+        assert_eq!(components("a/.meseta-output"), Ok(2));
         assert!(components(&"a/".repeat(3000)).is_err());
     }
 

@@ -228,6 +228,8 @@ fn format_cpus(cpus: &Cpus) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::isolation::settings::IsolationSettings;
     use crate::isolation::testing::isolator_context;
@@ -248,7 +250,7 @@ mod tests {
                 std::fs::write(isolator.cgroups.base.join(name).join("cpuset.cpus"), cpus).unwrap();
             }
             for name in order {
-                let (container_id, state) = (ContainerId::from(name), json!({ EXCLUSIVE: name == "own" }));
+                let (container_id, state) = (ContainerId::from(name), json!({ "own": name == "own" }));
                 let container = RecoveredContainer {
                     container_id: &container_id,
                     pid: 1,

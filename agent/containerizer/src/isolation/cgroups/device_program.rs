@@ -5,8 +5,6 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use nix::sys::stat::major;
-
 use super::bpf::{self, Instruction};
 use crate::plan::DeviceRule;
 

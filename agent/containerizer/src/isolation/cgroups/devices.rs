@@ -139,6 +139,7 @@ pub fn parse_allowed(paths: &str) -> Result<Vec<DeviceRule>, DeviceFlagError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::isolation::cgroups::bpf::Instruction;
 
     /// Interprets a program like the kernel.
     fn run(program: &[Instruction], kind: u32, major: u32, minor: u32) -> i32 {

@@ -93,7 +93,7 @@ impl LoggerSpec {
 }
 
 /// Makes this process a logger.
-pub(super) fn main(mut socket: UnixStream) -> ! {
+pub(crate) fn main(mut socket: UnixStream) -> ! {
     match Logger::prepare(&mut socket) {
         Ok(logger) => {
             drop(socket);

@@ -1,8 +1,13 @@
 //! The documents of Docker's Engine API, as far as the agent uses them. The daemon treats `null` like a missing field.
 
+use std::collections::BTreeMap;
+use std::io;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::provisioner::image::manifest::RuntimeDefaults;
 
 /// Converts a request for the HTTP client.
 pub(super) fn encode(request: &impl Serialize) -> io::Result<Value> {
@@ -283,12 +288,3 @@ pub(super) struct JoinedNetwork {
     #[serde(rename = "GlobalIPv6Address")]
     pub(super) global_ipv6_address: Option<String>,
 }
-
-use std::collections::BTreeMap;
-use std::io;
-
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-
-use crate::provisioner::image::manifest::RuntimeDefaults;

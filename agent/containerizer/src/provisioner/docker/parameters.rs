@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::api::{CreateRequest, DeviceMapping, Ulimit};
 use super::error::DockerError;
-use crate::provisioner::image::manifest::select;
 
 /// Selects a field of the request that creates a container.
 type Select<T> = fn(&mut CreateRequest) -> &mut Option<T>;

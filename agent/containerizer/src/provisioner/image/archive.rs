@@ -13,7 +13,6 @@ use super::layer::{clean, decompress, is_compressed};
 use super::manifest;
 use super::puller::Puller;
 use super::reference::{ImageName, normalize};
-use crate::fetcher::process::unpack::tar;
 use crate::host::http::read_document;
 
 /// Maximum number of files in an archive.

@@ -1,5 +1,7 @@
 //! Free space and inodes on the disk of the images.
 
+use crate::host::os::DiskSpace;
+
 /// Free space that a pull leaves, in bytes, so that no container is killed because of a full disk. Not in Mesos.
 const RESERVED_BYTES: u64 = 64 << 20;
 /// Free inodes that a pull leaves. Not in Mesos.
@@ -17,5 +19,3 @@ pub(super) fn shortage(disk: DiskSpace) -> Option<&'static str> {
         None
     }
 }
-
-use crate::host::os::DiskSpace;

@@ -4,7 +4,7 @@
 //! Symbolic links are created after all other entries, so that no entry is ever written through one. They may
 //! have any target, like those that the task creates itself.
 
-pub(crate) mod tar;
+mod tar;
 mod zip;
 
 use std::fs::File;

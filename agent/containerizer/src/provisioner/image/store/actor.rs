@@ -1,8 +1,28 @@
 //! The store's actor, which owns the catalog, and decides when pulls and changes of the store's files run.
 
-use super::garbage;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+use libactor::{Node, SpawnError};
 use tokio::sync::watch;
+
+use super::catalog::{Catalog, ImageLease, ImageRecord, ImageRequest, StoredImage};
+use super::directory::StoreDirectory;
+use super::garbage;
+use super::handle::ImageStore;
+use super::message::{Availability, GarbageScope, SharedPull, StoreMessage, Sweep};
+use crate::host::actor::{Address, DropNotice, Responder, Service, respond};
+use crate::host::context::During;
+use crate::host::disk_space::OtherCache;
+use crate::host::threads::on_thread;
+use crate::provisioner::image::error::PullError;
+use crate::provisioner::image::login::Logins;
+use crate::provisioner::image::progress::PullProgress;
+use crate::provisioner::image::puller::Puller;
+use crate::provisioner::image::settings::ImageSettings;
+use crate::sandbox_gc::reclaim::Reclaimer;
 
 /// Maximum number of images that are pulled at once. Not in Mesos.
 const MAX_PULLS: usize = 8;
@@ -264,28 +284,3 @@ fn run_pull(
     }
     outcome
 }
-
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::io;
-use std::path::Path;
-use std::sync::{Arc, Weak};
-
-use libactor::{Node, SpawnError};
-use prost::Message;
-use tokio::sync::watch;
-
-use super::catalog::{Catalog, ImageLease, ImageRecord, ImageRequest, StoredImage};
-use super::directory::StoreDirectory;
-use super::garbage;
-use super::handle::ImageStore;
-use super::message::{Availability, GarbageScope, SharedPull, StoreMessage, Sweep};
-use crate::host::actor::{Address, DropNotice, Responder, Service, respond};
-use crate::host::context::During;
-use crate::host::disk_space::OtherCache;
-use crate::host::threads::on_thread;
-use crate::provisioner::image::error::PullError;
-use crate::provisioner::image::login::Logins;
-use crate::provisioner::image::progress::PullProgress;
-use crate::provisioner::image::puller::Puller;
-use crate::provisioner::image::settings::ImageSettings;
-use crate::sandbox_gc::reclaim::Reclaimer;

@@ -1,6 +1,17 @@
 //! The files of the store. All methods except [`StoreDirectory::path`] may block.
 
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use libactor::sync::lock;
+
+use super::catalog::{ImageRecord, StoredImage};
 use crate::host::{files, remove};
+use crate::provisioner::image::settings::ImageSettings;
 
 /// A layer without files, because an overlay needs at least one.
 pub(crate) const EMPTY_LAYER: &str = "_empty";
@@ -127,14 +138,3 @@ impl StoreDirectory {
         Ok(())
     }
 }
-
-use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::time::Duration;
-
-use super::catalog::{ImageRecord, StoredImage};
-use crate::host::{files, remove};
-use crate::provisioner::image::settings::ImageSettings;

@@ -1,7 +1,18 @@
 //! Removes the images, layers and downloads that no container needs. The actor runs these functions on other
 //! threads.
 
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use super::directory::StoreDirectory;
+use super::handle::ImageStore;
+use super::message::{GarbageScope, StoreMessage};
+use crate::host::disk_space::OtherCache;
+use crate::host::os::DiskSpace;
+use crate::provisioner::image::reference::normalize;
 use crate::provisioner::image::room;
+use crate::sandbox_gc::reclaim::Reclaimer;
 
 /// Time for which the download of a cancelled pull can be continued, unless its space is needed. Not in Mesos.
 const DOWNLOAD_LIFETIME: Duration = Duration::from_secs(3600);
@@ -88,16 +99,3 @@ pub(super) fn make_room(
         )),
     }
 }
-
-use std::io;
-use std::path::Path;
-use std::time::Duration;
-
-use super::directory::StoreDirectory;
-use super::handle::ImageStore;
-use super::message::{GarbageScope, StoreMessage};
-use crate::host::disk_space::OtherCache;
-use crate::host::os::DiskSpace;
-use crate::provisioner::image::reference::normalize;
-use crate::provisioner::image::room;
-use crate::sandbox_gc::reclaim::Reclaimer;

@@ -1,7 +1,24 @@
 //! Requests to the image store.
 
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
 use protocol::wire::v1;
 use serde::Serialize;
+
+use super::catalog::{ImageLease, ImageRequest, ListedImage, StoredImage};
+use super::directory::StoreDirectory;
+use super::message::{Availability, GarbageScope, StoreMessage};
+use crate::host::actor::{ActorStopped, Address};
+use crate::host::disk_space::OtherCache;
+use crate::host::threads::on_thread;
+use crate::provisioner::image::error::PullError;
+use crate::provisioner::image::progress::PullProgress;
+use crate::provisioner::image::puller::LayerKeeper;
+use crate::provisioner::image::reference::normalize;
 
 /// Time between two updates of the progress of a pull.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
@@ -150,23 +167,3 @@ impl LayerKeeper for ImageStore {
         Self::make_room(self)
     }
 }
-
-use std::collections::BTreeSet;
-use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
-
-use protocol::wire::v1;
-use serde::Serialize;
-
-use super::catalog::{ImageLease, ImageRequest, ListedImage, StoredImage};
-use super::directory::StoreDirectory;
-use super::message::{Availability, GarbageScope, StoreMessage};
-use crate::host::actor::{ActorStopped, Address};
-use crate::host::disk_space::OtherCache;
-use crate::host::threads::on_thread;
-use crate::provisioner::image::error::PullError;
-use crate::provisioner::image::progress::PullProgress;
-use crate::provisioner::image::puller::LayerKeeper;
-use crate::provisioner::image::reference::normalize;

@@ -1,6 +1,15 @@
 //! The messages of the image store's actor.
 
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, Weak};
+
 use tokio::sync::watch;
+
+use super::catalog::{ImageLease, ImageRecord, ImageRequest, ListedImage, StoredImage};
+use crate::host::actor::{DropNotice, Responder};
+use crate::provisioner::image::error::PullError;
+use crate::provisioner::image::progress::PullProgress;
 
 /// Requests to the store, and the reports of its threads.
 pub(super) enum StoreMessage {
@@ -85,14 +94,3 @@ pub(super) struct Sweep {
     pub(super) needed: BTreeSet<String>,
     pub(super) _end: DropNotice<StoreMessage>,
 }
-
-use std::collections::BTreeSet;
-use std::io;
-use std::sync::{Arc, Weak};
-
-use tokio::sync::watch;
-
-use super::catalog::{ImageLease, ImageRecord, ImageRequest, ListedImage, StoredImage};
-use crate::host::actor::{DropNotice, Responder};
-use crate::provisioner::image::error::PullError;
-use crate::provisioner::image::progress::PullProgress;
