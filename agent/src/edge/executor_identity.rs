@@ -1,10 +1,11 @@
 //! Checks that an executor speaks for itself only.
 
-use std::os::unix::fs::MetadataExt;
 
 use access::messages::{EXECUTOR, LOCAL_USER};
 use containerizer::host::account::Account;
+use linux::task_dir::TaskDir;
 use libactor::Identity;
+use linux::task_dir::TaskDir;
 use libactor::http::StatusCode;
 use protocol::messages::ExecutorCall;
 use protocol::{ExecutorId, FrameworkId};
@@ -82,9 +83,9 @@ async fn is_in_container(
 
 /// Returns the ID that the user of an executor has on the host.
 async fn user_of(api: &Api, executor: &Executor) -> Option<u32> {
-    let sandbox = std::fs::metadata(api.work_dir.join(&executor.sandbox)).ok()?;
+    let sandbox = TaskDir::open(&api.work_dir.join(&executor.sandbox)).ok()?.status().ok()?;
     if !containerizer::is_guarded(&sandbox) {
-        return Some(sandbox.uid());
+        return Some(sandbox.uid);
     }
     let Some(name) = api.containers.as_ref()?.find(&executor.container_id).ok()?.origin.user.clone() else {
         return Some(0);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use containerizer::host::crash_points;
 use libactor::Pid;
@@ -40,7 +40,7 @@ struct Connection {
 
 impl Connection {
     fn sender(&self) -> MutexGuard<'_, PipeSender> {
-        self.sender.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.sender)
     }
 }
 
@@ -51,7 +51,7 @@ impl Pipes {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Pid, Arc<Connection>>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.connections)
     }
 
     /// Starts to receive the calls of an executor. Must be called on a tokio runtime.

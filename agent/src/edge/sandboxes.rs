@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use containerizer::host::sandbox_mounts;
 use containerizer::launch::logger::layout::DIRECTORY;
@@ -127,7 +127,7 @@ impl Sandboxes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Runs> {
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.runs)
     }
 }
 

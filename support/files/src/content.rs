@@ -1,16 +1,14 @@
 //! Reads files, either in parts or as a stream.
 
 use std::fs::File;
-use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use nix::sys::stat::{SFlag, fstat};
+use linux::task_dir::{FileKind, Resolver, TaskDir};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use super::beneath::{ResolveMethod, Root, kind, open_file, system};
 use super::limits::{CHUNK_BYTES, READ_BYTES};
 use super::roots::ResolvedPath;
 use super::{Files, FilesError};
@@ -34,43 +32,32 @@ pub(super) struct Opened {
 }
 
 /// Opens a regular file. `doing` describes the operation in the error for a directory.
-pub(super) fn open(found: &ResolvedPath, way: ResolveMethod, doing: &str) -> Result<Opened, FilesError> {
-    let failed = |error| FilesError::system(&found.path, error);
-    let root = Root::open(found.root.clone(), way).map_err(failed)?;
-    let handle = found.open_handle(&root).map_err(failed)?;
-    match kind(&fstat(&handle).map_err(failed)?) {
-        SFlag::S_IFREG => {}
-        SFlag::S_IFDIR => return Err(FilesError::Invalid(format!("Cannot {doing} a directory."))),
-        _ => {
-            let path = &found.path;
-            return Err(FilesError::Rejected(format!("'{path}' is neither a regular file nor a directory.")));
-        }
+pub(super) fn open(found: &ResolvedPath, resolver: Resolver, doing: &str) -> Result<Opened, FilesError> {
+    let failed = |error| FilesError::system(&found.path, &error);
+    let located = found.locate_root(resolver).and_then(|root| found.locate_in(&root)).map_err(failed)?;
+    let status = located.status().map_err(failed)?;
+    match status.kind {
+        FileKind::RegularFile => Ok(Opened { file: located.read().map_err(failed)?, size: status.size }),
+        FileKind::Directory => Err(FilesError::Invalid(format!("Cannot {doing} a directory."))),
+        _ => Err(FilesError::Rejected(format!("'{}' is neither a regular file nor a directory.", found.path))),
     }
-    let file = open_file(&handle).map_err(failed)?;
-    let size = file.metadata().map_err(|error| failed(system(error)))?.len();
-    Ok(Opened { file, size })
 }
 
-/// Returns a handle of a directory.
-pub(super) fn locate_directory(found: &ResolvedPath) -> Result<OwnedFd, FilesError> {
-    let failed = |error| FilesError::system(&found.path, error);
-    let root = Root::open(found.root.clone(), ResolveMethod::Kernel).map_err(failed)?;
-    let handle = found.open_handle(&root).map_err(failed)?;
-    if kind(&fstat(&handle).map_err(failed)?) != SFlag::S_IFDIR {
-        return Err(FilesError::NotFound);
-    }
-    Ok(handle)
+/// Opens a directory. Any other file counts as missing.
+pub(super) fn locate_directory(found: &ResolvedPath) -> Result<TaskDir, FilesError> {
+    let located = found.locate_root(Resolver::Kernel).and_then(|root| found.locate_in(&root)?.into_directory());
+    located.map_err(|error| FilesError::system(&found.path, &error))
 }
 
 /// Reads a part of a file. Without an offset, returns only the size.
 pub(super) fn read(
     found: &ResolvedPath,
-    way: ResolveMethod,
+    resolver: Resolver,
     offset: Option<u64>,
     length: Option<u64>,
 ) -> Result<ReadFile, FilesError> {
     let length = usize::try_from(length.unwrap_or(u64::MAX)).unwrap_or(READ_BYTES).min(READ_BYTES);
-    let Opened { file, size } = open(found, way, "read")?;
+    let Opened { file, size } = open(found, resolver, "read")?;
     let offset = offset.unwrap_or(size);
     if offset >= size {
         return Ok(ReadFile { offset, size, data: Bytes::new() });

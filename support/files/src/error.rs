@@ -52,7 +52,8 @@ impl FilesError {
     }
 
     /// Converts an error of the operating system.
-    pub(super) fn system(path: &str, error: Errno) -> Self {
+    pub(super) fn system(path: &str, error: &std::io::Error) -> Self {
+        let error = error.raw_os_error().map_or(Errno::EIO, Errno::from_raw);
         match error {
             Errno::ENOENT | Errno::ENOTDIR => Self::NotFound,
             Errno::EXDEV | Errno::ELOOP => Self::outside(path),

@@ -14,7 +14,7 @@
 //! | a symbolic link that stays beneath the root, also by its absolute path | its target |
 //!
 //! A user who can write beneath a root decides what others read there, but cannot expose any other file: see
-//! the notes in `beneath.rs`. The one exception is a hard link to a file that this user cannot read, which
+//! [`linux::task_dir`]. The one exception is a hard link to a file that this user cannot read, which
 //! Linux prevents (`fs.protected_hardlinks`).
 //!
 //! A name that is not valid UTF-8 is shown with its invalid bytes as `%XX`, and can be requested like that.
@@ -23,7 +23,6 @@
 //!
 //! Source: `files/files.hpp` and the `/files` endpoints of Mesos.
 
-mod beneath;
 mod content;
 mod error;
 mod http;
@@ -35,10 +34,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
+use linux::task_dir::{Resolver, TaskDir};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -47,18 +46,20 @@ pub use error::{AttachError, FilesError};
 pub use http::{Endpoint, ReadQuery, install, install_in};
 pub use list::FileInfo;
 
-use beneath::ResolveMethod;
 use libactor::sync::{read, write};
 use limits::{DOWNLOADS, THREADS, TIMEOUT};
 use roots::{ResolvedPath, Roots};
 
 /// The attached files of a node. Clones refer to the same set.
 #[derive(Clone, Debug)]
-pub struct Files(Arc<Shared>, Option<Redirect>);
+pub struct Files {
+    shared: Arc<Shared>,
+    redirect: Option<Redirect>,
+}
 
 /// Takes an attached real path and a requested path below it. Returns the path below it that is served instead, or the reason
 /// why none is. May block.
-pub type Redirect = fn(&Path, &str) -> Result<String, String>;
+pub type Redirect = fn(&Path, &str) -> Result<String, FilesError>;
 
 #[derive(Debug)]
 struct Shared {
@@ -87,21 +88,19 @@ impl Files {
     }
 
     fn create(hidden_name: Option<&'static str>) -> Self {
-        Self(
-            Arc::new(Shared {
-                hidden_name,
-                roots: RwLock::default(),
-                threads: Arc::new(Semaphore::new(THREADS)),
-                downloads: Arc::new(Semaphore::new(DOWNLOADS)),
-            }),
-            None,
-        )
+        let shared = Shared {
+            hidden_name,
+            roots: RwLock::default(),
+            threads: Arc::new(Semaphore::new(THREADS)),
+            downloads: Arc::new(Semaphore::new(DOWNLOADS)),
+        };
+        Self { shared: Arc::new(shared), redirect: None }
     }
 
     /// Passes the path of each request to a function first. Its result cannot lead outside of the attached directory.
     #[must_use]
     pub fn with_redirects(self, redirect: Redirect) -> Self {
-        Self(self.0, Some(redirect))
+        Self { redirect: Some(redirect), ..self }
     }
 
     /// Attaches a file or directory and replaces what was attached at the virtual path. Symbolic links in the
@@ -116,7 +115,7 @@ impl Files {
             let path = real.to_string_lossy().into_owned();
             AttachError::NoSuchPath { path, error }
         })?;
-        write(&self.0.roots).attach(virtual_path, path)
+        write(&self.shared.roots).attach(virtual_path, path)
     }
 
     /// Attaches a real path that contains no symbolic links, without accessing the file system.
@@ -124,12 +123,12 @@ impl Files {
     /// # Errors
     /// The virtual path is invalid, or there are too many attachments.
     pub fn attach_known(&self, virtual_path: &str, real: PathBuf) -> Result<(), AttachError> {
-        write(&self.0.roots).attach(virtual_path, real)
+        write(&self.shared.roots).attach(virtual_path, real)
     }
 
     /// Detaches a virtual path. Downloads in progress continue. Returns whether it was attached.
     pub fn detach(&self, virtual_path: &str) -> bool {
-        write(&self.0.roots).detach(virtual_path)
+        write(&self.shared.roots).detach(virtual_path)
     }
 
     /// Returns the entries of a directory, sorted by path, or an empty list for a file.
@@ -137,18 +136,18 @@ impl Files {
     /// # Errors
     /// The path does not exist, is not accessible, or has too many entries.
     pub async fn browse(&self, path: &str) -> Result<Vec<FileInfo>, FilesError> {
-        let hidden_name = self.0.hidden_name;
+        let hidden_name = self.shared.hidden_name;
         self.access(self.find(path)?, move |found| list::visible(found, hidden_name)).await
     }
 
-    /// Calls a function with a directory on a blocking thread. The descriptor only locates the directory (`O_PATH`).
+    /// Calls a function with a directory on a blocking thread.
     ///
     /// # Errors
     /// The path does not exist, is not accessible, or is not a directory, or the function fails.
     pub async fn in_directory<T: Send + 'static>(
         &self,
         path: &str,
-        work: impl FnOnce(&OwnedFd) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&TaskDir) -> io::Result<T> + Send + 'static,
     ) -> Result<T, FilesError> {
         self.access(self.find(path)?, move |found| {
             let directory = content::locate_directory(found)?;
@@ -169,7 +168,7 @@ impl Files {
         length: Option<u64>,
     ) -> Result<ReadFile, FilesError> {
         let found = self.find(path)?;
-        self.access(found, move |found| content::read(found, ResolveMethod::Kernel, offset, length)).await
+        self.access(found, move |found| content::read(found, Resolver::Kernel, offset, length)).await
     }
 
     /// Opens a file for sending.
@@ -178,14 +177,14 @@ impl Files {
     /// The path does not exist, is not accessible, or is not a regular file, or there are too many downloads.
     pub async fn download(&self, path: &str) -> Result<Download, FilesError> {
         let found = self.find(path)?;
-        let place = self.0.downloads.clone().try_acquire_owned().map_err(|_| {
+        let place = self.shared.downloads.clone().try_acquire_owned().map_err(|_| {
             FilesError::Busy(format!(
                 "The maximum of {DOWNLOADS} concurrent downloads is reached: try again later."
             ))
         })?;
         let files = self.clone();
         self.access(found, move |found| {
-            let opened = content::open(found, ResolveMethod::Kernel, "download")?;
+            let opened = content::open(found, Resolver::Kernel, "download")?;
             Ok(Download::new(files, place, found, opened))
         })
         .await
@@ -193,11 +192,11 @@ impl Files {
 
     /// Returns the real paths by virtual path.
     pub fn debug(&self) -> BTreeMap<String, String> {
-        read(&self.0.roots).all()
+        read(&self.shared.roots).all()
     }
 
     fn find(&self, path: &str) -> Result<ResolvedPath, FilesError> {
-        read(&self.0.roots).find(path)
+        read(&self.shared.roots).find(path)
     }
 
     /// Redirects a path, and works with it on a blocking thread.
@@ -206,10 +205,10 @@ impl Files {
         mut found: ResolvedPath,
         work: impl FnOnce(&ResolvedPath) -> Result<T, FilesError> + Send + 'static,
     ) -> Result<T, FilesError> {
-        let redirect = self.1;
+        let redirect = self.redirect;
         self.run_blocking(move || {
             if let Some(redirect) = redirect {
-                found.rest = redirect(&found.root, &found.rest).map_err(FilesError::Rejected)?;
+                found.rest = redirect(&found.root, &found.rest)?;
             }
             work(&found)
         })
@@ -222,7 +221,7 @@ impl Files {
         &self,
         work: impl FnOnce() -> Result<T, FilesError> + Send + 'static,
     ) -> Result<T, FilesError> {
-        let threads = self.0.threads.clone();
+        let threads = self.shared.threads.clone();
         let done = async {
             let turn = threads.acquire_owned().await.expect("the semaphore is never closed");
             let thread = tokio::task::spawn_blocking(move || {

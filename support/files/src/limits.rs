@@ -21,12 +21,6 @@ pub const LISTED_LINKS: usize = 1000;
 /// Maximum number of users, and of groups, whose names are looked up for one list; further ones are shown by
 /// number. Each may take a request to a directory service.
 pub const LISTED_OWNERS: usize = 256;
-/// Maximum number of symbolic links in the resolution of one path: as in Linux.
-pub const LINKS: usize = 40;
-/// Maximum depth of open directories in the resolution of one path, where the kernel does not resolve it.
-pub const DEPTH: usize = 128;
-/// Maximum number of retries after a concurrent rename.
-pub const RETRIES: usize = 8;
 /// Maximum number of threads that read files: more would not make disks faster.
 pub const THREADS: usize = 8;
 /// Timeout for opening a file, including the wait for a thread. Limits the delay that a hanging file system

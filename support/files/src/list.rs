@@ -1,19 +1,15 @@
 //! Lists of directory entries.
 
 use std::collections::BTreeMap;
-use std::ffi::{CStr, OsStr};
-use std::os::fd::OwnedFd;
+use std::ffi::OsStr;
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use nix::dir::Dir;
-use nix::errno::Errno;
-use nix::fcntl::AtFlags;
-use nix::sys::stat::{FileStat, SFlag, fstat, fstatat};
+use linux::task_dir::{FileKind, FileStatus, Resolver, TaskDir, TaskFile};
 use nix::unistd::{Gid, Group, Uid, User};
 
 use super::FilesError;
-use super::beneath::{ResolveMethod, Root, kind, open_directory};
 use super::limits::{LISTED_BYTES, LISTED_ENTRIES, LISTED_LINKS, LISTED_OWNERS};
 use super::roots::ResolvedPath;
 use libactor::http::escape_invalid;
@@ -40,13 +36,13 @@ pub struct FileInfo {
 impl FileInfo {
     /// Returns type and permissions in the form of `ls`: `-rw-r--r--`.
     pub fn mode_text(&self) -> String {
-        let kind = match SFlag::from_bits_truncate(self.mode & SFlag::S_IFMT.bits()) {
-            SFlag::S_IFDIR => 'd',
-            SFlag::S_IFLNK => 'l',
-            SFlag::S_IFCHR => 'c',
-            SFlag::S_IFBLK => 'b',
-            SFlag::S_IFIFO => 'p',
-            SFlag::S_IFSOCK => 's',
+        let kind = match FileKind::from_raw_mode(self.mode) {
+            FileKind::Directory => 'd',
+            FileKind::Symlink => 'l',
+            FileKind::CharacterDevice => 'c',
+            FileKind::BlockDevice => 'b',
+            FileKind::Fifo => 'p',
+            FileKind::Socket => 's',
             _ => '-',
         };
         let bits = (0..9).rev().zip("rwxrwxrwx".chars());
@@ -58,13 +54,13 @@ impl FileInfo {
 /// Returns the entries of a directory, sorted by path, or an empty list for other files.
 ///
 /// A symbolic link is shown as its target. If the target is missing or outside, the link itself is shown.
-pub(super) fn list(found: &ResolvedPath, way: ResolveMethod) -> Result<Vec<FileInfo>, FilesError> {
-    list_within(found, way, ListLimits { entries: LISTED_ENTRIES, bytes: LISTED_BYTES, links: LISTED_LINKS })
+pub(super) fn list(found: &ResolvedPath, resolver: Resolver) -> Result<Vec<FileInfo>, FilesError> {
+    list_within(found, resolver, ListLimits { entries: LISTED_ENTRIES, bytes: LISTED_BYTES, links: LISTED_LINKS })
 }
 
 /// Returns the entries of a directory, except one with the hidden name.
 pub(super) fn visible(found: &ResolvedPath, hidden_name: Option<&str>) -> Result<Vec<FileInfo>, FilesError> {
-    let mut infos = list(found, ResolveMethod::Kernel)?;
+    let mut infos = list(found, Resolver::Kernel)?;
     infos.retain(|info| info.path.rsplit('/').next() != hidden_name);
     Ok(infos)
 }
@@ -79,29 +75,24 @@ pub(super) struct ListLimits {
 
 pub(super) fn list_within(
     found: &ResolvedPath,
-    way: ResolveMethod,
+    resolver: Resolver,
     bounds: ListLimits,
 ) -> Result<Vec<FileInfo>, FilesError> {
-    let failed = |error| FilesError::system(&found.path, error);
-    let root = Root::open(found.root.clone(), way).map_err(failed)?;
-    let handle = found.open_handle(&root).map_err(failed)?;
-    if kind(&fstat(&handle).map_err(failed)?) != SFlag::S_IFDIR {
-        return Ok(Vec::new());
-    }
-    let mut directory = open_directory(&handle).and_then(Dir::from_fd).map_err(failed)?;
-    let mut list = List { root, found, directory: handle, owners: Owners::default(), links: bounds.links };
+    let failed = |error| FilesError::system(&found.path, &error);
+    let root = found.locate_root(resolver).map_err(failed)?;
+    let directory = match found.locate_in(&root).map_err(failed)?.into_directory() {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => return Ok(Vec::new()),
+        directory => directory.map_err(failed)?,
+    };
+    let names = directory.names().map_err(failed)?;
+    let mut list = List { root, found, directory, owners: Owners::default(), links: bounds.links };
     let mut infos = Vec::new();
     let mut bytes = 0;
-    for entry in directory.iter() {
-        let entry = entry.map_err(failed)?;
-        let name = entry.file_name();
-        if matches!(name.to_bytes(), b"." | b"..") {
-            continue;
-        }
-        let info = match list.info(name) {
+    for name in names {
+        let info = match list.info(&name.map_err(failed)?) {
             Ok(info) => info,
             // The entry was removed in the meantime.
-            Err(Errno::ENOENT) => continue,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(failed(error)),
         };
         bytes += info.path.len();
@@ -119,26 +110,26 @@ pub(super) fn list_within(
 
 /// A list under construction.
 struct List<'a> {
-    root: Root,
+    root: TaskFile,
     found: &'a ResolvedPath,
-    directory: OwnedFd,
+    directory: TaskDir,
     owners: Owners,
     /// Number of links that may still be followed.
     links: usize,
 }
 
 impl List<'_> {
-    fn info(&mut self, name: &CStr) -> Result<FileInfo, Errno> {
-        let mut stat = fstatat(&self.directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
-        if kind(&stat) == SFlag::S_IFLNK && self.links > 0 {
+    fn info(&mut self, name: &OsStr) -> io::Result<FileInfo> {
+        let mut status = self.directory.status_of(name)?;
+        if status.kind == FileKind::Symlink && self.links > 0 {
             self.links -= 1;
-            let path = Path::new(&self.found.rest).join(OsStr::from_bytes(name.to_bytes()));
-            if let Ok(target) = self.root.find(&path).and_then(|handle| fstat(&handle)) {
-                stat = target;
+            let path = Path::new(&self.found.rest).join(name);
+            if let Ok(target) = self.root.resolve_beneath(&path, &self.found.root).and_then(|file| file.status()) {
+                status = target;
             }
         }
-        let path = format!("{}/{}", self.found.path, escape_invalid(name.to_bytes()));
-        Ok(self.owners.info(path, &stat))
+        let path = format!("{}/{}", self.found.path, escape_invalid(name.as_bytes()));
+        Ok(self.owners.info(path, &status))
     }
 }
 
@@ -150,20 +141,17 @@ struct Owners {
 }
 
 impl Owners {
-    #[allow(clippy::unnecessary_cast, reason = "the types of these fields depend on the processor")]
-    fn info(&mut self, path: String, stat: &FileStat) -> FileInfo {
+    fn info(&mut self, path: String, status: &FileStatus) -> FileInfo {
         let user = |id| User::from_uid(Uid::from_raw(id)).ok().flatten().map(|user| user.name);
         let group = |id| Group::from_gid(Gid::from_raw(id)).ok().flatten().map(|group| group.name);
         FileInfo {
             path,
-            nlink: stat.st_nlink as u64,
-            size: u64::try_from(stat.st_size).unwrap_or(0),
-            mtime: (stat.st_mtime as i64)
-                .saturating_mul(1_000_000_000)
-                .saturating_add(stat.st_mtime_nsec as i64),
-            mode: stat.st_mode,
-            uid: name(&mut self.users, stat.st_uid, user),
-            gid: name(&mut self.groups, stat.st_gid, group),
+            nlink: status.links,
+            size: status.size,
+            mtime: status.modified_nanos,
+            mode: status.kind.as_raw_mode() | status.mode,
+            uid: name(&mut self.users, status.uid, user),
+            gid: name(&mut self.groups, status.gid, group),
         }
     }
 }

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::os::fd::OwnedFd;
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use nix::errno::Errno;
+use linux::task_dir::{Resolver, TaskFile};
 
-use super::beneath::Root;
 use super::limits::{ATTACHMENTS, PATH_BYTES};
 use super::{AttachError, FilesError};
 use libactor::http::unescape_invalid;
@@ -29,13 +28,19 @@ pub(super) struct ResolvedPath {
 }
 
 impl ResolvedPath {
-    /// Returns a handle of the file. If there is none with this name, `%XX` in it may stand for bytes that are not
-    /// valid UTF-8.
-    pub(super) fn open_handle(&self, root: &Root) -> Result<OwnedFd, Errno> {
-        match root.find(Path::new(&self.rest)) {
-            Err(Errno::ENOENT) if self.rest.contains('%') => {
+    /// Locates the root. Its path had no symbolic link when it was attached. If it has one now, the root has
+    /// been replaced, which is an error.
+    pub(super) fn locate_root(&self, resolver: Resolver) -> io::Result<TaskFile> {
+        TaskFile::locate_with(&self.root, resolver)
+    }
+
+    /// Locates the file. If there is none with this name, `%XX` in it may stand for bytes that are not valid
+    /// UTF-8.
+    pub(super) fn locate_in(&self, root: &TaskFile) -> io::Result<TaskFile> {
+        match root.resolve_beneath(Path::new(&self.rest), &self.root) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && self.rest.contains('%') => {
                 let decoded = unescape_invalid(&self.rest);
-                root.find(Path::new(OsStr::from_bytes(&decoded)))
+                root.resolve_beneath(Path::new(OsStr::from_bytes(&decoded)), &self.root)
             }
             found => found,
         }

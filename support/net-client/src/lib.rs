@@ -3,18 +3,22 @@
 //! | module | content |
 //! |---|---|
 //! | [`blocking`] | HTTP for code that has its own thread: commands, downloads, registries |
-//! | [`http`] | asynchronous HTTP requests to an address: health checks, the search for masters of Mesos |
-//! | [`grpc`] | unary gRPC calls: health checks, CSI plugins |
+//! | `http` | asynchronous HTTP requests to an address: health checks, the search for masters of Mesos |
+//! | `grpc` | unary gRPC calls: health checks, CSI plugins |
+//!
+//! `http` and `grpc` need the feature `async`.
 
 pub mod blocking;
+#[cfg(feature = "async")]
 pub mod grpc;
+#[cfg(feature = "async")]
 pub mod http;
+#[cfg(feature = "async")]
 mod unverified_tls;
 
-use std::error::Error;
-
 /// Returns the innermost source of an error. The outer errors of hyper and tonic only name a category.
-fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+#[cfg(feature = "async")]
+fn root_cause<'a>(mut error: &'a (dyn std::error::Error + 'static)) -> &'a (dyn std::error::Error + 'static) {
     while let Some(source) = error.source() {
         error = source;
     }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use net_client::blocking::CERTIFICATES_VARIABLE;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
@@ -179,5 +180,3 @@ impl Source {
     }
 }
 
-/// Environment variable with the path of trusted certificates. Source: OpenSSL.
-pub(in crate::fetcher) const CERTIFICATES_VARIABLE: &str = "SSL_CERT_FILE";

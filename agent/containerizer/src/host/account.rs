@@ -5,9 +5,9 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use linux::task_dir::TaskDir;
 use nix::unistd::{self, Gid, Uid, User};
 
-use super::nofollow;
 use crate::plan::UserIds;
 
 /// Why the agent cannot run something as a user.
@@ -75,9 +75,14 @@ impl Account {
         Ok(unistd::fchown(file, Some(self.uid), Some(self.gid))?)
     }
 
+    /// Makes the user the owner of an open directory.
+    pub(crate) fn take_over(&self, directory: &TaskDir) -> io::Result<()> {
+        directory.set_owner(self.uid.as_raw(), Some(self.gid.as_raw()))
+    }
+
     /// Makes the user the owner of a directory. Fails if the path is a symbolic link.
     pub(crate) fn chown_directory(&self, path: &Path) -> io::Result<()> {
-        self.chown(&nofollow::open_real_directory(path)?)
+        self.take_over(&TaskDir::open(path)?)
     }
 
     /// Calls a function with the user's access to files. The process must be root and have no other threads.

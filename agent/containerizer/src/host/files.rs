@@ -1,30 +1,38 @@
 //! Files and directories in which the containerizer has its state.
+//!
+//! These functions follow links, so no task may control a directory on their paths. For sandboxes, volumes and
+//! layers, use [`TaskDir`].
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::DirBuilderExt;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
+use linux::task_dir::{self, TaskDir, TaskFile};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::nofollow;
 
 /// Creates a directory, and those above it, that only the agent can enter.
 pub(crate) fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Removes a file, or a directory with its contents. A missing path is not an error.
+/// Locates any file of the host without opening it, and follows links.
+pub(crate) fn locate(path: &Path) -> io::Result<TaskFile> {
+    let file = File::options().read(true).custom_flags(nix::libc::O_PATH).open(path)?;
+    Ok(OwnedFd::from(file).into())
+}
+
+/// Removes a file, or a directory whose contents a task may control. A missing path is not an error.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::IsADirectory => {
-            crate::host::remove::empty(path).and_then(|()| fs::remove_dir(path))
-        }
-        removed => removed,
-    }
+    task_dir::remove_tree(path, &mut || true)
+}
+
+/// Removes the contents of a directory, which a task may control.
+pub(crate) fn empty(path: &Path) -> io::Result<()> {
+    TaskDir::open(path)?.clear()
 }
 
 /// Returns the sorted names in a directory, or none if it is missing.
@@ -53,13 +61,7 @@ pub(crate) fn read_optional<T: DeserializeOwned>(path: &Path) -> io::Result<Opti
 
 /// Replaces a document atomically and durably.
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(&serde_json::to_vec(value)?)?;
-    file.sync_all()?;
-    fs::rename(new, path)?;
-    // The directory may be new too.
-    path.ancestors().skip(1).take(2).try_for_each(|directory| File::open(directory)?.sync_all())
+    linux::durable::replace(path, &serde_json::to_vec(value)?)
 }
 
 /// Returns whether a name from a framework is safe as one component of a path.
@@ -73,8 +75,8 @@ pub(crate) fn with_executor_socket<T>(
     directory: &Path,
     call: impl FnOnce(String) -> io::Result<T>,
 ) -> io::Result<T> {
-    let directory = nofollow::open_directory(directory)?;
-    call(format!("/proc/self/fd/{}/{}", directory.as_raw_fd(), executor_socket()))
+    let directory = TaskDir::open_trusted(directory)?;
+    call(format!("/proc/self/fd/{}/{}", directory.as_fd().as_raw_fd(), executor_socket()))
 }
 
 pub(crate) fn executor_socket() -> String {

@@ -6,23 +6,35 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use net_client::blocking::{HttpOptions, Timeouts, system_tls};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
 use nix::unistd::setfsuid;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
-use ureq::tls::TlsConfig;
-use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
 };
 
 use super::namespace::NOBODY;
 use super::retry::Trouble;
-use crate::fetcher::process::download::trusted_certificates;
 
 /// Maximum size of a document that is read into memory, in bytes. Source: twice the limit of registries for manifests.
 pub(crate) const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
 /// Maximum length of an error message of a server, in characters.
 const MAX_ERROR_CHARS: usize = 500;
+/// Maximum number of redirects that lead to a document or a layer.
+const MAX_REDIRECTS: u32 = 10;
+
+/// The body of a failed request. Each kind of server has its own field for the message.
+#[derive(Default, Deserialize)]
+struct FailureBody {
+    /// Set by Docker, and within the `errors` of a registry.
+    message: Option<String>,
+    errors: Option<Vec<Self>>,
+    #[serde(rename = "Err")]
+    of_plugin: Option<String>,
+}
 
 /// A response with any status.
 pub(crate) struct Reply(http::Response<ureq::Body>);
@@ -51,8 +63,13 @@ impl Reply {
 
     /// Returns the body as JSON, or null if it is empty.
     pub(crate) fn json(self) -> io::Result<Value> {
+        self.decode()
+    }
+
+    /// Decodes the body as JSON. An empty body gives the default value.
+    pub(crate) fn decode<T: DeserializeOwned + Default>(self) -> io::Result<T> {
         let bytes = read_document(self.into_reader())?;
-        Ok(if bytes.is_empty() { Value::Null } else { serde_json::from_slice(&bytes)? })
+        Ok(if bytes.is_empty() { T::default() } else { serde_json::from_slice(&bytes)? })
     }
 
     /// Turns the response of an overloaded or failing server into a passing error.
@@ -72,12 +89,11 @@ impl Reply {
             401 | 403 => io::ErrorKind::PermissionDenied,
             _ => io::ErrorKind::Other,
         };
-        let body = self.json().unwrap_or_default();
-        let message = [&body["message"], &body["errors"][0]["message"], &body["Err"]]
-            .into_iter()
-            .find_map(Value::as_str);
+        let body: FailureBody = self.decode().unwrap_or_default();
+        let of_registry = body.errors.into_iter().flatten().next().and_then(|error| error.message);
+        let message = body.message.or(of_registry).or(body.of_plugin);
         let message: String =
-            message.unwrap_or("the request has failed").chars().take(MAX_ERROR_CHARS).collect();
+            message.as_deref().unwrap_or("the request has failed").chars().take(MAX_ERROR_CHARS).collect();
         Err(io::Error::new(kind, format!("{message} ({status})")))
     }
 }
@@ -93,9 +109,9 @@ pub(crate) fn read_document(reader: impl Read) -> io::Result<Vec<u8>> {
 
 /// Escapes a value for the query of a URL.
 pub(crate) fn escape(value: &str) -> String {
-    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
+    let escape = |byte: u8| {
+        let is_safe = byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        if is_safe { char::from(byte).to_string() } else { format!("%{byte:02X}") }
     };
     value.bytes().map(escape).collect()
 }
@@ -106,18 +122,13 @@ pub(crate) struct WebClient(ureq::Agent);
 impl WebClient {
     /// Creates a client that uses the proxies of the agent's environment, unless it is `direct`.
     pub(crate) fn new(stall_timeout: Duration, direct: bool) -> io::Result<Self> {
-        let roots = trusted_certificates().map_err(io::Error::other)?;
-        let config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .max_idle_connections(0)
-            .user_agent(concat!("meseta/", env!("CARGO_PKG_VERSION")))
-            .proxy(ureq::Proxy::try_from_env().filter(|_| !direct))
-            .timeout_resolve(Some(stall_timeout))
-            .timeout_connect(Some(stall_timeout))
-            .timeout_recv_response(Some(stall_timeout))
-            .timeout_per_read(Some(stall_timeout))
-            .tls_config(TlsConfig::builder().root_certs(roots).build());
-        Ok(Self(ureq::Agent::new_with_config(config.build())))
+        let options = HttpOptions {
+            max_redirects: MAX_REDIRECTS,
+            uses_proxies: !direct,
+            tls: Some(system_tls().map_err(io::Error::other)?),
+            ..HttpOptions::new(Timeouts::Stall(stall_timeout))
+        };
+        Ok(Self(options.agent()))
     }
 
     /// Sends a request and follows redirects, which get no `Authorization`.
@@ -175,9 +186,7 @@ impl SocketClient {
         headers: &[(&str, &str)],
         body: &Value,
     ) -> io::Result<Reply> {
-        let config =
-            ureq::Agent::config_builder().http_status_as_error(false).proxy(None).max_redirects(0).build();
-        let client = ureq::Agent::with_parts(config, self.clone(), DefaultResolver::default());
+        let client = HttpOptions::new(Timeouts::OfConnector).agent_with_connector(self.clone());
         let request = http::Request::builder().method(method).uri(format!("http://127.0.0.1{path}"));
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let response = match method {

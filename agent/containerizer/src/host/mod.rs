@@ -6,7 +6,7 @@
 //! | `process_tree`, `owner` | finds and kills the processes of a container, and tells them from those of other agents |
 //! | `usage` | reads the resource usage of processes and cgroups |
 //! | `namespace`, `overlay`, `terminal` | namespaces without a process, mounts of image layers, and pseudo-terminals |
-//! | `files`, `nofollow`, `remove` | the agent's own records, and paths that a task controls |
+//! | `files` | the agent's own records; for paths that a task controls, see [`linux::task_dir`] |
 //! | [`sandbox_mounts`], `sandbox_end` | extended attributes of sandboxes |
 //! | [`volumes`] | directories of persistent volumes |
 //! | [`disk_space`], `descriptors` | free space and free file descriptors |
@@ -26,12 +26,10 @@ pub mod extension;
 pub(crate) mod files;
 pub(crate) mod http;
 pub(crate) mod namespace;
-pub(crate) mod nofollow;
 pub mod os;
 mod overlay;
 pub(crate) mod owner;
 pub(crate) mod process_tree;
-pub(crate) mod remove;
 pub(crate) mod retry;
 pub(crate) mod sandbox_end;
 pub mod sandbox_mounts;

@@ -3,15 +3,15 @@
 use std::ffi::{CStr, CString};
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use linux::task_dir::TaskDir;
 use nix::mount::{MsFlags, mount};
-use nix::unistd::{UnlinkatFlags, unlinkat};
 
 use super::syscalls::{MOUNT_NODEV, NewFileSystem};
-use super::{files, nofollow};
+use super::files;
 use crate::plan::Overlay;
 
 /// Options of all overlays. Without `volatile`, the end of each container would sync the whole disk.
@@ -26,12 +26,10 @@ impl Overlay {
     /// One of them has further files, or the overlay was never mounted.
     pub(crate) fn remove_unchanged(directory: &Path, changes: &Path) -> io::Result<()> {
         fs::remove_dir(changes)?;
-        let (base, mark) = (nofollow::open_directory(directory)?, Path::new("work/incompat/volatile/dirty"));
-        unlinkat(&base, mark, UnlinkatFlags::NoRemoveDir)?;
-        mark.ancestors()
-            .skip(1)
-            .take(3)
-            .try_for_each(|path| unlinkat(&base, path, UnlinkatFlags::RemoveDir))?;
+        let base = TaskDir::open(directory)?;
+        let mark = Path::new("work/incompat/volatile/dirty");
+        base.remove_file(mark)?;
+        mark.ancestors().skip(1).take(3).try_for_each(|path| base.remove_directory(path))?;
         fs::remove_dir(directory)
     }
 
@@ -52,12 +50,12 @@ impl Overlay {
     /// Creates the directories and mounts the overlay. The caller must have its own mount namespace, and loses its working
     /// directory.
     pub(crate) fn mount(&self) -> io::Result<()> {
-        let [upper, work] = self.create_directories()?.map(|path| nofollow::open_directory(&path));
+        let [upper, work] = self.create_directories()?.map(|path| TaskDir::open(&path));
         let directories = [upper?, work?];
         // The options must fit into one page, and paths in them must not contain commas or colons.
         std::env::set_current_dir(&self.store)?;
         let [upper, work] =
-            directories.each_ref().map(|one| format!("/proc/thread-self/fd/{}", one.as_raw_fd()));
+            directories.each_ref().map(|one| format!("/proc/thread-self/fd/{}", one.as_fd().as_raw_fd()));
         let lower = Vec::from_iter(self.layers.iter().rev().map(String::as_str)).join(":");
         let mut options = format!("lowerdir={lower},upperdir={upper},workdir={work}");
         for (name, value) in OPTIONS {

@@ -8,8 +8,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use libactor::Clock;
 
-use crate::fetcher::process::download::kind_of;
-
 /// Default for the sum of the pauses between attempts that make no progress. Not in Mesos.
 pub(crate) const RETRY_TIME: Duration = Duration::from_secs(120);
 /// Pause after the first failed attempt.
@@ -163,6 +161,20 @@ impl Retries {
         }
         self.paused += pause;
         Ok(pause)
+    }
+}
+
+/// Returns the kind of an error, also for those errors of the HTTP client that have none.
+fn kind_of(error: &io::Error) -> ErrorKind {
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<ureq::Error>()) {
+        Some(ureq::Error::Timeout(_)) => ErrorKind::TimedOut,
+        Some(
+            ureq::Error::HostNotFound | ureq::Error::ConnectionFailed | ureq::Error::ConnectProxyFailed(_),
+        ) => ErrorKind::HostUnreachable,
+        Some(_) => ErrorKind::Other,
+        // The standard library reports failures of name resolution only by this text.
+        None if error.to_string().starts_with("failed to lookup address") => ErrorKind::HostUnreachable,
+        None => error.kind(),
     }
 }
 

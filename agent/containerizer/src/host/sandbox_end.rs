@@ -5,14 +5,12 @@
 
 use std::ffi::CStr;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
-use std::path::Path;
 use std::time::Duration;
 
 use libactor::Time;
+use linux::task_dir::TaskDir;
 
-use super::nofollow::open_real_directory;
-use super::{os, syscalls};
+use super::os;
 
 /// Tasks of other users cannot set the attribute of root.
 fn attribute() -> &'static CStr {
@@ -20,21 +18,16 @@ fn attribute() -> &'static CStr {
 }
 
 /// Records the end of a container, or with `None`, that a new one uses its sandbox.
-pub(crate) fn record(sandbox: &Path, end: Option<Time>) -> io::Result<()> {
+pub(crate) fn record(sandbox: &TaskDir, end: Option<Time>) -> io::Result<()> {
     let text = end.map(|end| end.as_nanos().to_string()).unwrap_or_default();
-    match syscalls::set_attribute(open_real_directory(sandbox)?.as_fd(), attribute(), text.as_bytes()) {
+    match sandbox.set_attribute(attribute(), text.as_bytes()) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
         set => set,
     }
 }
 
 /// Returns `None` unless the directory is the sandbox of a nested container that has ended.
-pub(crate) fn read(directory: BorrowedFd<'_>) -> Option<Time> {
-    let text = String::from_utf8(syscalls::attribute(directory, attribute())?).ok()?;
+pub(crate) fn read(directory: &TaskDir) -> Option<Time> {
+    let text = String::from_utf8(directory.attribute(attribute())?).ok()?;
     Some(Time::default() + Duration::from_nanos(text.parse().ok()?))
-}
-
-/// Works like [`read`], with a path.
-pub(crate) fn read_at(sandbox: &Path) -> Option<Time> {
-    read(open_real_directory(sandbox).ok()?.as_fd())
 }

@@ -6,16 +6,13 @@
 //! A volume that is a directory of the executor's sandbox is read from there. All others are refused: whoever may read logs must
 //! not also get secrets, or the files of a database.
 
-use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::readlinkat;
+use files::FilesError;
+use linux::task_dir::TaskDir;
 use serde::{Deserialize, Serialize};
 
-use super::nofollow::{self, Create};
-use super::syscalls;
 use crate::plan::Mount;
 
 /// Only root can set attributes with this prefix, and only an agent of root mounts anything.
@@ -51,7 +48,7 @@ pub(crate) fn record(sandbox: &Path, inside: &Path, mounts: &[Mount]) -> io::Res
     if table.is_empty() {
         return Ok(());
     }
-    syscalls::set_attribute(File::open(sandbox)?.as_fd(), ATTRIBUTE, &serde_json::to_vec(&table)?)
+    TaskDir::open(sandbox)?.set_attribute(ATTRIBUTE, &serde_json::to_vec(&table)?)
 }
 
 /// Returns the path at which the agent finds what the containers see at `path`. Both are relative to the sandbox `root`.
@@ -59,9 +56,9 @@ pub(crate) fn record(sandbox: &Path, inside: &Path, mounts: &[Mount]) -> io::Res
 ///
 /// # Errors
 /// The path is in a volume from outside of the sandbox.
-pub fn resolve(root: &Path, path: &str) -> Result<String, String> {
-    // The request itself reports that.
-    let Ok(root) = nofollow::open_directory(root) else { return Ok(path.to_owned()) };
+pub fn resolve(root: &Path, path: &str) -> Result<String, FilesError> {
+    // If the sandbox cannot be opened, the request itself reports that.
+    let Ok(root) = TaskDir::open(root) else { return Ok(path.to_owned()) };
     let nested = of_pod_task(&root, Path::new(path));
     let (mut sandbox, mut rest) = split(nested.as_deref().unwrap_or(Path::new(path)));
     let mut resolved = path.to_owned();
@@ -74,10 +71,10 @@ pub fn resolve(root: &Path, path: &str) -> Result<String, String> {
         match found {
             None => return Ok(resolved),
             Some((point, MountSource::Outside, _)) => {
-                return Err(format!(
+                return Err(FilesError::Rejected(format!(
                     "'{}' is a volume that is not part of the sandbox. Read it with 'meseta exec'.",
                     point.display()
-                ));
+                )));
             }
             Some((_, MountSource::Own(source), below)) => return Ok(text([&sandbox, source, below])),
             Some((_, MountSource::Parent(source), below)) => {
@@ -96,10 +93,9 @@ fn text<const N: usize>(parts: [&Path; N]) -> String {
 }
 
 /// Follows the link `tasks/<task ID>`, which the default executor creates for the sandbox of each task.
-fn of_pod_task(root: &OwnedFd, path: &Path) -> Option<PathBuf> {
+fn of_pod_task(root: &TaskDir, path: &Path) -> Option<PathBuf> {
     let mut names = path.strip_prefix("tasks").ok()?.iter();
-    let tasks = nofollow::open_below(root, Path::new("tasks"), Create::Nothing).ok()?;
-    let target = PathBuf::from(readlinkat(tasks, names.next()?).ok()?);
+    let target = root.read_link(Path::new("tasks").join(names.next()?)).ok()?;
     Some(target.strip_prefix("..").ok()?.join(names.as_path()))
 }
 
@@ -115,9 +111,6 @@ fn split(mut path: &Path) -> (PathBuf, PathBuf) {
     (sandbox, path.to_owned())
 }
 
-fn table(root: &OwnedFd, sandbox: &Path) -> Option<MountTable> {
-    let handle = nofollow::open_below(root, sandbox, Create::Nothing).ok()?;
-    // The trailing dot fails for a FIFO, which would block.
-    let directory = File::open(format!("/proc/self/fd/{}/.", handle.as_raw_fd())).ok()?;
-    serde_json::from_slice(&syscalls::attribute(directory.as_fd(), ATTRIBUTE)?).ok()
+fn table(root: &TaskDir, sandbox: &Path) -> Option<MountTable> {
+    serde_json::from_slice(&root.directory(sandbox).ok()?.attribute(ATTRIBUTE)?).ok()
 }

@@ -32,8 +32,6 @@ pub(crate) const MOUNT_NODEV: u64 = 0x4;
 pub(crate) const MOUNT_NOEXEC: u64 = 0x8;
 const MOUNT_IDMAP: u64 = 0x10_0000;
 
-/// Maximum length of an extended attribute that is read, in bytes. Not in Mesos.
-const MAX_ATTRIBUTE_BYTES: usize = 4096;
 
 /// `PIDFD_GET_INFO` of `linux/pidfd.h`, with the size of the first version of `struct pidfd_info`.
 const PIDFD_GET_INFO: c_ulong = 0xc040_ff0b;
@@ -452,16 +450,6 @@ pub(crate) fn new_session_keyring() -> io::Result<()> {
     // SAFETY: a null name creates an anonymous keyring.
     checked(unsafe { libc::syscall(libc::SYS_keyctl, libc::KEYCTL_JOIN_SESSION_KEYRING as c_long, null) })
         .map(drop)
-}
-
-/// Returns an extended attribute of a file, or `None` if it is absent or the file system has none.
-pub(crate) fn attribute(file: BorrowedFd<'_>, name: &CStr) -> Option<Vec<u8>> {
-    let mut value = vec![0_u8; MAX_ATTRIBUTE_BYTES];
-    // SAFETY: `value` has the length that is passed, and outlives the call.
-    let length =
-        unsafe { libc::fgetxattr(file.as_raw_fd(), name.as_ptr(), value.as_mut_ptr().cast(), value.len()) };
-    value.truncate(usize::try_from(length).ok()?);
-    Some(value)
 }
 
 /// Sets an extended attribute of a file.

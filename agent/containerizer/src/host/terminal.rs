@@ -3,20 +3,21 @@
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
+use linux::task_dir::{Create, TaskDir};
 use nix::fcntl::OFlag;
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 use protocol::wire::v1::TtyInfo;
 use serde::{Deserialize, Serialize};
 
-use super::nofollow::{self, Create};
 use super::syscalls;
 
 /// Device number of `ptmx`. Source: Linux, `devices.txt`.
-const MULTIPLEXER: u64 = nix::sys::stat::makedev(5, 2);
+const MULTIPLEXER_MAJOR: u32 = 5;
+const MULTIPLEXER_MINOR: u32 = 2;
 
 /// Size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,31 +37,28 @@ impl From<TtyInfo> for TerminalSize {
 /// Creates a terminal. Returns its master, which does not block, and the device for the container. If the process
 /// `neighbor` has terminals of its own, the new one is among them, so that programs there find its name.
 pub(crate) fn open(size: TerminalSize, neighbor: Option<i32>) -> io::Result<(File, OwnedFd)> {
-    let flags = (OFlag::O_NOCTTY | OFlag::O_NONBLOCK).bits();
-    let open = |path: &Path| File::options().read(true).write(true).custom_flags(flags).open(path);
-    let inside = neighbor.and_then(multiplexer_of).and_then(|device| open(&path_of(&device)).ok());
-    let master = inside.map_or_else(|| open(Path::new("/dev/ptmx")), Ok)?;
+    let inside = neighbor.and_then(|pid| open_multiplexer_of(pid).ok());
+    let master = inside.map_or_else(open_multiplexer_of_host, Ok)?;
     syscalls::resize_terminal(master.as_fd(), size.rows, size.columns)?;
     let device = syscalls::open_terminal_device(master.as_fd())?;
     Ok((master, device))
 }
 
-fn multiplexer_of(pid: i32) -> Option<File> {
-    let root = nofollow::open_directory(Path::new(&format!("/proc/{pid}/root"))).ok()?;
-    let device = File::from(nofollow::open_below(&root, Path::new("dev/pts/ptmx"), Create::Nothing).ok()?);
-    let about = device.metadata().ok()?;
-    (about.file_type().is_char_device() && about.rdev() == MULTIPLEXER).then_some(device)
+fn open_multiplexer_of_host() -> io::Result<File> {
+    let flags = (OFlag::O_NOCTTY | OFlag::O_NONBLOCK).bits();
+    File::options().read(true).write(true).custom_flags(flags).open("/dev/ptmx")
 }
 
-fn path_of(file: &impl AsRawFd) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+fn open_multiplexer_of(pid: i32) -> io::Result<File> {
+    let root = TaskDir::open_trusted(Path::new(&format!("/proc/{pid}/root")))?;
+    root.resolve("dev/pts/ptmx", Create::Nothing)?.open_device(MULTIPLEXER_MAJOR, MULTIPLEXER_MINOR)
 }
 
 /// Calls a function with another path to the same socket, because the kernel accepts only about 100 bytes.
 pub fn with_short_path<T>(socket: &Path, call: impl FnOnce(PathBuf) -> io::Result<T>) -> io::Result<T> {
     let (directory, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
-    let directory = nofollow::open_directory(directory)?;
-    call(path_of(&directory).join(name))
+    let directory = TaskDir::open_trusted(directory)?;
+    call(Path::new("/proc/self/fd").join(directory.as_fd().as_raw_fd().to_string()).join(name))
 }
 
 /// Sends a short message with at most three descriptors.

@@ -8,18 +8,14 @@
 //!
 //! Source: Mesos `getPersistentVolumePath`. As there, a slash in the role becomes a space, which no role contains.
 
-use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use linux::task_dir::{Create, TaskDir};
 use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
 
 use super::account::Account;
 use super::context::{During, StepError};
-use super::nofollow::{self, Create};
-use super::remove;
 
 /// Access mode of a volume: its user and that user's group can read it, users of other tasks cannot. Mesos lets everybody
 /// read it.
@@ -58,41 +54,37 @@ impl VolumeDirectory {
     }
 
     pub(crate) fn path(&self) -> PathBuf {
-        match self.below.as_os_str().is_empty() {
-            true => self.root.clone(),
-            false => self.root.join(&self.below),
-        }
+        if self.is_whole_disk() { self.root.clone() } else { self.root.join(&self.below) }
     }
 
-    /// Opens the directory. Does not follow symbolic links below the root.
-    fn open(&self, create: Create) -> io::Result<OwnedFd> {
-        let root = nofollow::open_directory(&self.root)?;
-        if self.below.as_os_str().is_empty() {
-            Ok(root)
-        } else {
-            nofollow::open_below(&root, &self.below, create)
-        }
+    fn is_whole_disk(&self) -> bool {
+        self.below.as_os_str().is_empty()
+    }
+
+    /// Opens the root, whose path the operator has chosen.
+    fn open_root(&self) -> io::Result<TaskDir> {
+        TaskDir::open_trusted(&self.root)
     }
 
     /// Lets all users pass the directories above the volume, so that they can follow a link to it.
     pub(crate) fn open_parents(&self) -> io::Result<()> {
-        let mut parents = self.below.ancestors().skip(1).filter(|parent| *parent != Path::new(""));
-        parents.try_for_each(|parent| {
-            let opened =
-                nofollow::open_below(&nofollow::open_directory(&self.root)?, parent, Create::Nothing)?;
-            let path = format!("/proc/self/fd/{}", opened.as_raw_fd());
-            fs::set_permissions(&path, fs::Permissions::from_mode(fs::metadata(&path)?.mode() | 0o011))
-        })
+        let root = self.open_root()?;
+        for parent in self.below.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
+            let parent = root.directory(parent)?;
+            parent.set_mode(parent.status()?.mode | 0o011)?;
+        }
+        Ok(())
     }
 
     /// Lets only the agent reach the volumes of this role on the host. An image may give them IDs that all images share.
     pub(crate) fn close_parent(&self) -> io::Result<()> {
         let Some(parent) = self.below.parent() else { return Ok(()) };
-        let opened = nofollow::open_below(&nofollow::open_directory(&self.root)?, parent, Create::Nothing)?;
-        fs::set_permissions(
-            format!("/proc/self/fd/{}", opened.as_raw_fd()),
-            fs::Permissions::from_mode(0o700),
-        )
+        self.open_root()?.directory(parent)?.set_mode(0o700)
+    }
+
+    /// Makes the name of the volume and those of the directories above it durable.
+    fn sync_parents(&self, root: &TaskDir) -> io::Result<()> {
+        self.below.ancestors().skip(1).try_for_each(|parent| root.directory(parent)?.sync())
     }
 
     /// Makes the user of a container the owner of the volume, as Mesos does before each use. Files in it keep theirs.
@@ -108,13 +100,12 @@ impl VolumeDirectory {
         user: Option<&Account>,
     ) -> Result<(), VolumeError> {
         let prepare = || {
-            let opened = self.open(Create::Nothing)?;
-            let directory = File::open(format!("/proc/self/fd/{}", opened.as_raw_fd()))?;
-            let owner = directory.metadata()?.uid();
+            let directory = self.open_root()?.directory(&self.below)?;
+            let owner = directory.status()?.uid;
             if owner != 0 && (shared || (has_image && nix::unistd::User::from_uid(owner.into())?.is_none())) {
                 return Ok(());
             }
-            user.map_or(Ok(()), |user| user.chown(&directory))
+            user.map_or(Ok(()), |user| user.take_over(&directory))
         };
         let path = self.path();
         let prepared: io::Result<()> = prepare();
@@ -157,23 +148,18 @@ pub fn create(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
 }
 
 fn create_directory(directory: &VolumeDirectory) -> io::Result<()> {
-    let opened = directory.open(Create::Directories)?;
-    if directory.below.as_os_str().is_empty() {
-        return Ok(()); // The operator has chosen its mode.
+    let root = directory.open_root()?;
+    if directory.is_whole_disk() {
+        // The operator has chosen its mode.
+        return Ok(());
     }
-    let path = format!("/proc/self/fd/{}", opened.as_raw_fd());
-    if fs::read_dir(&path)?.next().is_some() {
+    let volume = root.resolve(&directory.below, Create::Directories)?.into_directory()?;
+    if volume.names()?.next().is_some() {
         let error = "it contains files of an unknown volume; move or delete them, or use another ID";
         return Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, error));
     }
-    fs::set_permissions(&path, fs::Permissions::from_mode(VOLUME_MODE))?;
-    sync_parents(&directory.root, &directory.path())
-}
-
-/// Makes the names of directories below a root durable.
-fn sync_parents(root: &Path, path: &Path) -> io::Result<()> {
-    let parents = path.ancestors().skip(1).take_while(|parent| parent.starts_with(root));
-    parents.map(File::open).try_for_each(|parent| parent?.sync_all())
+    volume.set_mode(VOLUME_MODE)?;
+    directory.sync_parents(&root)
 }
 
 /// Erases volumes. Their files may be deleted later by [`delete_erased`]. May block.
@@ -191,29 +177,27 @@ pub fn erase(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
 }
 
 fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io::Result<()> {
-    if directory.below.as_os_str().is_empty() {
+    let root = directory.open_root()?;
+    if directory.is_whole_disk() {
         // The next volume must not belong to the user of this one.
-        match std::os::unix::fs::chown(&directory.root, Some(0), Some(0)) {
+        match root.set_owner(0, Some(0)) {
             // Then the agent has never changed the owner either.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
             changed => changed?,
         }
-        return remove::empty(&directory.root);
+        return root.clear();
     }
-    // Parents are opened first, so that no symbolic link is followed.
-    match directory.open(Create::Nothing) {
-        // Erased before a restart.
-        Err(error) if error.kind() == io::ErrorKind::NotFound && directory.root.is_dir() => return Ok(()),
-        opened => drop(opened?),
+    match root.resolve(&directory.below, Create::Nothing) {
+        // The volume was erased before a restart.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        found => drop(found?),
     }
-    let root = nofollow::open_directory(&directory.root)?;
-    nofollow::open_below(&root, Path::new(ERASED), Create::Directories)?;
-    let erased = directory.root.join(ERASED);
-    // A volume with the same ID may still be there.
-    let free = |number: &u32| !erased.join(format!("{}.{number}", volume.id)).exists();
-    let number = (0..).find(free).unwrap_or_default();
-    fs::rename(directory.path(), erased.join(format!("{}.{number}", volume.id)))?;
-    sync_parents(&directory.root, &directory.path())
+    let erased = root.resolve(ERASED, Create::Directories)?.into_directory()?;
+    // An erased volume with the same ID may still be there.
+    let mut names = (0_u32..).map(|number| format!("{}.{number}", volume.id));
+    let name = names.find(|name| erased.status_of(name).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
+    root.rename(&directory.below, Path::new(ERASED).join(name))?;
+    directory.sync_parents(&root)
 }
 
 /// Deletes the files of erased volumes on the disks that these resources contain. May take long.
@@ -223,17 +207,20 @@ pub fn delete_erased(work_dir: &Path, total: &Resources) {
         DiskSource::Mount { .. } => None,
     });
     for root in disks.chain([work_dir.to_owned()]) {
-        let erased = root.join(ERASED);
-        if erased.is_dir()
-            && let Err(error) = remove::empty(&erased)
+        let deleted = TaskDir::open_trusted(&root).and_then(|root| root.directory(ERASED)?.clear());
+        if let Err(error) = deleted
+            && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(path = %erased.display(), %error, "failed to delete the files of erased volumes; the next start of the agent tries again");
+            tracing::warn!(path = %root.join(ERASED).display(), %error, "failed to delete the files of erased volumes; the next start of the agent tries again");
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
     use std::os::unix::fs::symlink;
 
     use super::*;

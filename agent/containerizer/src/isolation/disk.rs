@@ -5,17 +5,13 @@
 //! links, does not enter mounts, and counts a file with several hard links once. It skips the sandboxes of
 //! nested containers that have ended.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use nix::dir::{Dir, OwningIter};
-use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
-use nix::sys::stat::{FileStat, Mode, SFlag, fstat, fstatat};
+use linux::task_dir::{MAX_OPEN_DEPTH, MAX_QUEUED_DIRECTORIES, TaskDir, TreeUsage};
 use protocol::{ContainerId, Reason, Resource, Resources};
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -29,18 +25,8 @@ use crate::plan::{LaunchPlan, Limitation, Usage};
 
 pub use super::settings::DiskSettings;
 
-/// Number of files between two pauses of a scan, and length of a pause. Limits a scan to a fifth of a core.
-/// Not in Mesos.
-const FILES_PER_PAUSE: usize = 2000;
+/// Length of the pause after every 2,000 files. Limits a scan to a fifth of a core. Not in Mesos.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Maximum depth up to which a scan keeps all parent directories open, and maximum number of deeper
-/// directories that are queued to be scanned on their own. Not in Mesos.
-const MAX_DEPTH: usize = 64;
-const MAX_DEEP: usize = 256;
-/// Maximum number of files with several hard links that one scan remembers.
-const MAX_LINKED: usize = 1_000_000;
-const DIRECTORY: OFlag =
-    OFlag::O_RDONLY.union(OFlag::O_DIRECTORY).union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 
 /// Measures and limits the disk usage of sandboxes.
 pub struct DiskIsolator {
@@ -116,7 +102,8 @@ impl Isolator for DiskIsolator {
 
     fn usage(&self, container_id: &ContainerId, usage: &mut Usage) {
         if let Some(sandbox) = self.inner.lock().get(container_id) {
-            (usage.disk_used_bytes, usage.disk_limit_bytes) = (sandbox.used_bytes, sandbox.limit_bytes);
+            usage.disk_used_bytes = sandbox.used_bytes;
+            usage.disk_limit_bytes = sandbox.limit_bytes;
         }
     }
 
@@ -128,14 +115,14 @@ impl Isolator for DiskIsolator {
 
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Sandbox>> {
-        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.containers)
     }
 
     fn scan(&self, pacer: &Pacer) {
         let all: Vec<(ContainerId, PathBuf)> =
             self.lock().iter().map(|(id, sandbox)| (id.clone(), sandbox.path.clone())).collect();
         for (container_id, path) in all {
-            let Used { bytes: used, incomplete, .. } = match usage(&path, pacer) {
+            let TreeUsage { bytes: mut used, mut incomplete, .. } = match usage(&path, pacer) {
                 Ok(used) => used,
                 // The container may have terminated, and its sandbox may have been removed.
                 Err(error) => {
@@ -144,10 +131,10 @@ impl Inner {
                 }
             };
             // Only containers with an image have changes to it.
-            let (mut used, mut incomplete) = (used, incomplete);
             for directory in directories(&self.work_dir, &container_id) {
                 let changes = usage(&directory, pacer).unwrap_or_default();
-                (used, incomplete) = (used + changes.bytes, incomplete || changes.incomplete);
+                used += changes.bytes;
+                incomplete |= changes.incomplete;
             }
             let mut containers = self.lock();
             let Some(sandbox) = containers.get_mut(&container_id) else { continue };
@@ -164,19 +151,21 @@ impl Inner {
 /// Describes why a container exceeds its limit. Returns `None` if it does not.
 fn limitation(used: u64, incomplete: bool, limit: u64) -> Option<Limitation> {
     let megabytes = |bytes: u64| format!("{:.1} MB", bytes as f64 / f64::from(1 << 20));
-    let message = match (used > limit, incomplete) {
-        (true, _) => format!(
+    let message = if used > limit {
+        format!(
             "Disk usage ({}) exceeds quota ({}): request more of the resource 'disk', or write less to the sandbox",
             megabytes(used),
             megabytes(limit)
-        ),
+        )
+    } else if incomplete {
         // Otherwise a task could evade its limit by writing to a deep directory.
-        (false, true) => format!(
-            "Cannot enforce the disk quota ({}): more than {MAX_DEEP} directories of the sandbox are more than \
-              {MAX_DEPTH} levels deep; create fewer of them",
+        format!(
+            "Cannot enforce the disk quota ({}): more than {MAX_QUEUED_DIRECTORIES} directories of the sandbox are more than \
+              {MAX_OPEN_DEPTH} levels deep; create fewer of them",
             megabytes(limit)
-        ),
-        (false, false) => return None,
+        )
+    } else {
+        return None;
     };
     let millis = u64::try_from(u128::from(used) * 1000 / (1 << 20)).unwrap_or(u64::MAX);
     let disk = Resource::scalar("disk", protocol::Scalar::from_millis(millis));
@@ -184,113 +173,15 @@ fn limitation(used: u64, incomplete: bool, limit: u64) -> Option<Limitation> {
     Some(Limitation { reason, message, resources: Resources::from_iter([disk]) })
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Used {
-    pub(crate) bytes: u64,
-    pub(crate) inodes: u64,
-    /// Whether some directories were not scanned, so that the actual usage may be higher.
-    incomplete: bool,
-}
-
 /// Returns the disk usage of a directory tree, without pauses.
-pub(crate) fn measure(path: &Path) -> io::Result<Used> {
+pub(crate) fn measure(path: &Path) -> io::Result<TreeUsage> {
     usage(path, &Pacer::Urgent)
 }
 
-/// Measures the disk usage of a directory tree. Files that are removed during the scan do not count.
-fn usage(path: &Path, pacer: &Pacer) -> io::Result<Used> {
-    let root = openat(AT_FDCWD, path, DIRECTORY, Mode::empty())?;
-    let metadata = fstat(&root)?;
-    let mut walk = Walk {
-        device: metadata.st_dev,
-        used: Used { bytes: size(&metadata), inodes: 1, incomplete: false },
-        linked: HashSet::new(),
-        deep: vec![root],
-        scanned: 0,
-    };
-    while let Some(top) = walk.deep.pop() {
-        walk.scan_tree(top, pacer)?;
-    }
-    Ok(walk.used)
-}
-
-struct Walk {
-    device: u64,
-    used: Used,
-    /// Inodes with several hard links that have been counted.
-    linked: HashSet<u64>,
-    /// Directories that are too deep to keep all their parents open, queued to be scanned.
-    deep: Vec<OwnedFd>,
-    scanned: usize,
-}
-
-impl Walk {
-    fn scan_tree(&mut self, top: OwnedFd, pacer: &Pacer) -> io::Result<()> {
-        let mut stack = Vec::from_iter(open_listing(top)?);
-        while let Some((directory, listing)) = stack.last_mut() {
-            let entry = match listing.next() {
-                Some(Ok(entry)) => entry,
-                // The end of the directory, or it has been removed.
-                None | Some(Err(Errno::ENOENT)) => {
-                    stack.pop();
-                    continue;
-                }
-                Some(Err(error)) => return Err(error.into()),
-            };
-            let name = entry.file_name();
-            if matches!(name.to_bytes(), b"." | b"..") {
-                continue;
-            }
-            self.scanned += 1;
-            if self.scanned.is_multiple_of(FILES_PER_PAUSE) && !pacer.pause(PAUSE) {
-                return Err(io::Error::other("the agent is shutting down"));
-            }
-            let Ok(metadata) = fstatat(&*directory, name, AtFlags::AT_SYMLINK_NOFOLLOW) else { continue };
-            if metadata.st_dev != self.device || self.is_counted(&metadata) {
-                continue;
-            }
-            self.used.bytes += size(&metadata);
-            self.used.inodes += 1;
-            if !is_directory(&metadata) {
-                continue;
-            }
-            let Ok(below) = openat(&*directory, name, DIRECTORY, Mode::empty()) else { continue };
-            if sandbox_end::read(below.as_fd()).is_some() {
-                continue;
-            }
-            if stack.len() < MAX_DEPTH {
-                stack.extend(open_listing(below)?);
-            } else if self.deep.len() < MAX_DEEP {
-                self.deep.push(below);
-            } else {
-                self.used.incomplete = true;
-            }
-        }
-        Ok(())
-    }
-
-    fn is_counted(&mut self, metadata: &FileStat) -> bool {
-        let several = metadata.st_nlink > 1 && !is_directory(metadata) && self.linked.len() < MAX_LINKED;
-        several && !self.linked.insert(metadata.st_ino)
-    }
-}
-
-/// Opens a directory for listing. Returns `None` if it has been removed.
-fn open_listing(directory: OwnedFd) -> io::Result<Option<(OwnedFd, OwningIter)>> {
-    match openat(&directory, ".", DIRECTORY, Mode::empty()).and_then(Dir::from_fd) {
-        Ok(listing) => Ok(Some((directory, listing.into_iter()))),
-        Err(Errno::ENOENT) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
-}
-
-fn size(metadata: &FileStat) -> u64 {
-    // POSIX defines the unit as 512 bytes.
-    u64::try_from(metadata.st_blocks).unwrap_or_default() * 512
-}
-
-fn is_directory(metadata: &FileStat) -> bool {
-    SFlag::from_bits_truncate(metadata.st_mode & SFlag::S_IFMT.bits()) == SFlag::S_IFDIR
+/// Measures the disk usage of a directory tree. Fails if the agent is shutting down.
+fn usage(path: &Path, pacer: &Pacer) -> io::Result<TreeUsage> {
+    let has_ended = |directory: &TaskDir| sandbox_end::read(directory).is_some();
+    TaskDir::open(path)?.measure(&has_ended, &mut || pacer.pause(PAUSE))
 }
 
 #[cfg(test)]
@@ -362,25 +253,17 @@ mod tests {
         }
         drop(stop);
         busy.join().unwrap();
-        // A directory may also be removed after it was opened.
-        let removed = temp.path().join("gone");
-        fs::create_dir(&removed).unwrap();
-        let top = openat(AT_FDCWD, &removed, DIRECTORY, Mode::empty()).unwrap();
-        fs::remove_dir(&removed).unwrap();
-        assert!(open_listing(top).unwrap().is_none_or(|(_, mut listing)| {
-            listing.next().is_none_or(|entry| matches!(entry, Err(Errno::ENOENT)) || entry.is_ok())
-        }));
     }
 
     #[test]
     fn usage_that_cannot_be_measured_exceeds_the_limit() {
         let temp = tempfile::tempdir().unwrap();
         let mut directory = temp.path().to_owned();
-        for _ in 1..MAX_DEPTH {
+        for _ in 1..MAX_OPEN_DEPTH {
             directory.push("d");
         }
         // Exceeds the queue by one directory. Each directory has a subdirectory.
-        for number in 0..=MAX_DEEP {
+        for number in 0..=MAX_QUEUED_DIRECTORIES {
             fs::create_dir_all(directory.join(format!("{number}/below"))).unwrap();
         }
         assert!(usage(temp.path(), &Pacer::Urgent).unwrap().incomplete);

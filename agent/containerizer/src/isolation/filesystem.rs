@@ -1,12 +1,10 @@
 //! `filesystem/linux`: volumes, persistent volumes, and a private `/tmp`.
 
-use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use linux::task_dir::{Create, TaskDir, TaskFile};
 use protocol::ContainerId;
 use protocol::resources::PersistentVolume;
 use protocol::wire::v1;
@@ -16,8 +14,8 @@ use serde_json::Value;
 use super::error::{IsolationError, UnsupportedError, VolumeSetupError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use super::parent_paths;
+use crate::host::account::Account;
 use crate::host::context::During;
-use crate::host::nofollow::{self, Create};
 use crate::host::os;
 use crate::host::volumes::{self, VolumeDirectory};
 use crate::plan::{LaunchPlan, Mount, SecretContent};
@@ -54,7 +52,7 @@ impl FilesystemIsolator {
         match mount
             .source
             .as_ref()
-            .filter(|source| rejects_links && nofollow::open_without_links(source).is_err())
+            .filter(|source| rejects_links && TaskFile::locate(source).is_err())
         {
             Some(source) => Err(VolumeSetupError::LinkInHostPath { path: source.clone() }),
             None => Ok(Mount { rejects_links, ..mount }),
@@ -113,16 +111,14 @@ fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
 
 /// Adds mounts that replace `/tmp` and `/var/tmp` by directories in the sandbox.
 fn private_tmp(sandbox: &Path, plan: &mut LaunchPlan) -> io::Result<()> {
-    let base = nofollow::open_directory(sandbox)?;
+    let base = TaskDir::open(sandbox)?;
     for (shared, private) in SHARED_DIRECTORIES.iter().filter(|(shared, _)| Path::new(shared).is_dir()) {
-        let directory = nofollow::open_below(&base, Path::new(private), Create::Directories)?;
-        let path = format!("/proc/self/fd/{}", directory.as_raw_fd());
-        if !std::fs::metadata(&path)?.is_dir() {
+        let Ok(directory) = base.resolve(private, Create::Directories)?.into_directory() else {
             // A fetched file has this name.
             let error = format!("'{private}' in the sandbox is not a directory");
             return Err(io::Error::new(io::ErrorKind::NotADirectory, error));
-        }
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o1777))?;
+        };
+        directory.set_mode(0o1777)?;
         plan.mounts.push(Mount {
             source: Some(sandbox.join(private)),
             target: PathBuf::from(shared),
@@ -242,32 +238,32 @@ fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf
     let absolute = resolve(path, container.sandbox)?;
     let below = absolute.strip_prefix(container.sandbox).map_err(io::Error::other)?;
     let owner = container.user()?;
-    let create = || {
-        let base = nofollow::open_directory(container.sandbox)?;
-        match nofollow::open_below(&base, below, Create::Nothing) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            found => return found.map(drop),
-        }
-        let mut current = base;
-        for part in below.components() {
-            let part = Path::new(part.as_os_str());
-            match nofollow::open_below(&current, part, Create::Nothing) {
-                Ok(next) => current = next,
-                Err(_) => {
-                    current = nofollow::open_below(&current, part, Create::Directories)?;
-                    let directory = File::open(format!("/proc/self/fd/{}/.", current.as_raw_fd()))?;
-                    // The umask of the agent would lock out tasks of a pod that have other users.
-                    directory.set_permissions(std::fs::Permissions::from_mode(0o755))?;
-                    if let Some(owner) = &owner {
-                        owner.chown(&directory)?;
-                    }
-                }
-            }
-        }
-        Ok(())
-    };
-    create().during(format_args!("'{path}' in the sandbox"))?;
+    create_for(owner.as_ref(), container.sandbox, below).during(format_args!("'{path}' in the sandbox"))?;
     Ok(absolute)
+}
+
+/// Creates the missing directories of a path in a sandbox, and gives them to a user.
+fn create_for(owner: Option<&Account>, sandbox: &Path, below: &Path) -> io::Result<()> {
+    let mut current = TaskDir::open(sandbox)?;
+    match current.resolve(below, Create::Nothing) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        found => return found.map(drop),
+    }
+    for name in below {
+        current = match current.directory(name) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let new = current.resolve(name, Create::Directories)?.into_directory()?;
+                // The umask of the agent would lock out tasks of a pod that have other users.
+                new.set_mode(0o755)?;
+                if let Some(owner) = owner {
+                    owner.take_over(&new)?;
+                }
+                new
+            }
+            existing => existing?,
+        };
+    }
+    Ok(())
 }
 
 /// Resolves a path of the container: absolute, or relative to its sandbox.

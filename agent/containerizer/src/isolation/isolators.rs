@@ -1,7 +1,7 @@
 //! All isolators by name, and which of them `--isolation` enables.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use libactor::sync::lock;
 use protocol::wire::v1::ContainerStatus;
@@ -213,7 +213,7 @@ impl Isolators {
     /// Returns the isolators of a container.
     fn of(&self, container_id: &ContainerId) -> impl DoubleEndedIterator<Item = &Arc<dyn Isolator>> {
         let recovered = !self.retired.is_empty()
-            && self.recovered.lock().unwrap_or_else(PoisonError::into_inner).contains(container_id);
+            && lock(&self.recovered).contains(container_id);
         let retired = if recovered { &self.retired[..] } else { &[] };
         let exempt = lock(&self.exemptions).get(container_id).cloned().unwrap_or_default();
         let all = self.enabled.iter().chain(retired);
@@ -271,7 +271,7 @@ impl Isolators {
     /// That of the first isolator that failed.
     pub fn recover(&self, container: &RecoveredContainer<'_>, states: &States) -> Result<(), IsolationError> {
         let container_id = container.container_id.clone();
-        self.recovered.lock().unwrap_or_else(PoisonError::into_inner).insert(container_id);
+        lock(&self.recovered).insert(container_id);
         let mut outcome = Ok(());
         for isolator in self.of(container.container_id) {
             let state = states.get(isolator.name()).unwrap_or(&Value::Null);
@@ -312,7 +312,7 @@ impl Isolators {
         });
         let failures = failures.collect();
         lock(&self.exemptions).remove(container_id);
-        self.recovered.lock().unwrap_or_else(PoisonError::into_inner).remove(container_id);
+        lock(&self.recovered).remove(container_id);
         failures
     }
 }

@@ -1,8 +1,6 @@
 //! `filesystem/posix`: symbolic links to persistent volumes, for agents that cannot mount file systems.
 
-use std::fs;
 use std::io;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,7 +10,7 @@ use serde_json::Value;
 
 use super::error::{IsolationError, UnsupportedError, VolumeSetupError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
-use super::parent_paths::{find_link, is_single_name};
+use super::parent_paths::{ensure_link, find_link, is_single_name};
 use crate::host::volumes::{self, VolumeDirectory};
 use crate::plan::LaunchPlan;
 
@@ -82,15 +80,7 @@ fn link(
     if user.is_some() {
         directory.open_parents()?;
     }
-    let link = container.sandbox.join(name);
-    match symlink(directory.path(), &link) {
-        // An interrupted launch is repeated in the same sandbox.
-        Err(error)
-            if error.kind() == io::ErrorKind::AlreadyExists
-                && fs::read_link(&link).is_ok_and(|target| target == directory.path()) =>
-        {
-            Ok(())
-        }
+    match ensure_link(container.sandbox, name, &directory.path()) {
         // Each task of a pod links its own volumes, so they may use the same path.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && container.holds_for_task(volume) => {
             Ok(())
@@ -107,7 +97,7 @@ pub(crate) fn share<'a>(
 ) -> io::Result<()> {
     for name in names {
         if let Some(source) = find_link(parent_sandbox, name) {
-            match symlink(source, sandbox.join(name)) {
+            match ensure_link(sandbox, name, &source) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 linked => linked?,
             }

@@ -1,18 +1,15 @@
 //! Volumes in the sandbox of a parent container, through which the tasks of a pod share files.
 
-use std::fs::{self, Permissions};
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
+use linux::task_dir::{Create, TaskDir};
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::source::sandbox_path;
 
 use super::error::VolumeSetupError;
 use super::isolator::NewContainer;
 use crate::host::context::During;
-use crate::host::nofollow::{self, Create};
 use crate::host::sandbox_mounts::CONTAINERS;
 
 /// Returns the path that a volume names in the sandbox of the parent, or `None` for other volumes.
@@ -36,17 +33,13 @@ pub(super) fn prepare(
         return Err(VolumeSetupError::OutsideParent);
     }
     let create = |below: &Path, mode| {
-        let base = nofollow::open_directory(sandbox)?;
-        match nofollow::open_below(&base, below, Create::Nothing) {
+        let base = TaskDir::open(sandbox)?;
+        match base.resolve(below, Create::Nothing) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             found => return found.map(drop),
         }
-        let directory = nofollow::open_below(&base, below, Create::Directories)?;
-        // The tasks of a pod may have different users. The trailing dot fails if a task has put a file there.
-        fs::set_permissions(
-            format!("/proc/self/fd/{}/.", directory.as_raw_fd()),
-            Permissions::from_mode(mode),
-        )
+        // The tasks of a pod may have different users.
+        base.resolve(below, Create::Directories)?.into_directory()?.set_mode(mode)
     };
     // The tasks of a pod start at the same time.
     static CREATING: std::sync::Mutex<()> = std::sync::Mutex::new(());
@@ -76,9 +69,9 @@ pub(super) fn link_all(container: &NewContainer<'_>) -> Result<(), VolumeSetupEr
             Some(link) => link,
             None => prepare(path, container)?.1,
         };
-        let link = container.sandbox.join(&volume.container_path);
-        if link != source && !fs::read_link(&link).is_ok_and(|target| target == source) {
-            let linked = std::os::unix::fs::symlink(source, link);
+        let name = Path::new(&volume.container_path);
+        if container.sandbox.join(name) != source {
+            let linked = ensure_link(container.sandbox, name, &source);
             linked.during(format_args!("cannot link the volume '{}'", volume.container_path))?;
         }
     }
@@ -92,5 +85,16 @@ pub(super) fn is_single_name(path: &Path) -> bool {
 
 /// Returns the absolute path of the link with this name in a sandbox, if there is one.
 pub(super) fn find_link(sandbox: &Path, name: &Path) -> Option<PathBuf> {
-    Some(sandbox.join(name)).filter(|link| is_single_name(name) && link.is_symlink())
+    let is_link = is_single_name(name) && TaskDir::open(sandbox).ok()?.read_link(name).is_ok();
+    is_link.then(|| sandbox.join(name))
+}
+
+/// Creates a link in a sandbox, unless it exists with this target: an interrupted launch is repeated in the
+/// same sandbox.
+pub(super) fn ensure_link(sandbox: &Path, name: &Path, target: &Path) -> io::Result<()> {
+    let sandbox = TaskDir::open(sandbox)?;
+    if sandbox.read_link(name).is_ok_and(|existing| existing == target) {
+        return Ok(());
+    }
+    sandbox.create_symlink(name, target)
 }

@@ -4,14 +4,14 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command as Process;
 
 use libactor::pipe;
-use nix::fcntl::{OFlag, ResolveFlag, openat};
+use linux::task_dir::{Mounts, TaskDir, TaskFile};
+use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::fchdir;
 use protocol::Command;
@@ -23,8 +23,8 @@ use super::init::Init;
 use super::monitor::Surroundings;
 use super::{credentials, mounts, root};
 use crate::host::account::Account;
-use crate::host::files::with_executor_socket;
-use crate::host::{nofollow, os, syscalls};
+use crate::host::files::{self, with_executor_socket};
+use crate::host::{os, syscalls};
 use crate::plan::LaunchSpec;
 
 /// Maximum size of a launch specification, in bytes. Larger than the arguments and environment that the
@@ -66,7 +66,7 @@ pub(super) fn prepare(
     let agent_directory = spec
         .agent_directory
         .as_deref()
-        .map(nofollow::open_directory)
+        .map(|path| files::locate(path).map(OwnedFd::from))
         .transpose()
         .map_err(LaunchError::Input)?;
     os::new_session().map_err(LaunchError::Session)?;
@@ -95,7 +95,7 @@ pub(super) fn prepare(
     }
     // The task chooses its mounts, so root uses the path of the sandbox only before them.
     let at_sandbox = |source| LaunchError::Sandbox { path: spec.sandbox.clone(), source };
-    let sandbox = nofollow::open_real_directory(&spec.sandbox).map_err(at_sandbox)?;
+    let sandbox = TaskDir::open(&spec.sandbox).map_err(at_sandbox)?;
     if let Some(directory) = &spec.session_directory {
         enter_parent(&surroundings, directory, &sandbox, image_user.as_ref()).map_err(LaunchError::Parent)?;
     } else {
@@ -181,15 +181,15 @@ pub(super) fn read_spec<T: DeserializeOwned>(stream: &mut UnixStream) -> Result<
 fn enter_parent(
     surroundings: &Surroundings,
     directory: &Path,
-    sandbox: &File,
+    sandbox: &TaskDir,
     image_user: Option<&Account>,
 ) -> io::Result<()> {
     let parent = surroundings.enter_mounts()?;
     let Some(user) = image_user else { return enter_sandbox(directory, sandbox) };
-    let opened = match user.with_access(|| root::open_inside(directory, ResolveFlag::empty())) {
+    let opened = match user.with_access(|| TaskDir::open_in_image(directory, Mounts::Enter)) {
         // An image may name a directory that its user cannot reach. The session gets the one that the task is in.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            openat(parent, "cwd", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?
+            TaskFile::from(openat(parent, "cwd", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?).into_directory()?
         }
         opened => opened?,
     };
@@ -197,10 +197,10 @@ fn enter_parent(
 }
 
 /// Makes a sandbox the working directory, with the volumes in it. `expected` was opened before the mounts changed.
-fn enter_sandbox(path: &Path, expected: &File) -> io::Result<()> {
-    let found = File::from(nofollow::open_directory(path)?);
-    let identity = |directory: &File| directory.metadata().map(|about| (about.dev(), about.ino()));
-    if identity(&found)? != identity(expected)? {
+fn enter_sandbox(path: &Path, expected: &TaskDir) -> io::Result<()> {
+    // The task's mounts may have changed where the path leads, so the result is compared instead.
+    let found = TaskDir::open_trusted(path)?;
+    if !found.status()?.is_same_file(&expected.status()?) {
         return Err(io::Error::other("a mount hides the sandbox; choose another path for it"));
     }
     Ok(fchdir(found)?)

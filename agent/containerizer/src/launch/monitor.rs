@@ -32,7 +32,7 @@ use super::output::PipeEnds;
 use super::switchboard::Switchboard;
 use crate::host::process_tree::identity;
 use crate::host::terminal::{self, TerminalSize};
-use crate::host::{nofollow, os, syscalls};
+use crate::host::{files, os, syscalls};
 
 /// Stored instead of an exit status if the launch has failed, also because the agent has exited.
 pub(crate) const NEVER_STARTED: &str = "never-started";
@@ -80,7 +80,7 @@ impl Surroundings {
 
     /// Joins the mounts of the parent container. Returns the directory of its process in `/proc`.
     pub(super) fn enter_mounts(&self) -> io::Result<OwnedFd> {
-        let parent = nofollow::open_directory(Path::new(&format!("/proc/{}", self.parent_pid)))?;
+        let parent = OwnedFd::from(files::locate(Path::new(&format!("/proc/{}", self.parent_pid)))?);
         let host_users = readlink("/proc/self/ns/user").ok();
         self.join(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)?;
         // In a user namespace of its own, the parent may have replaced the files that `su` trusts.

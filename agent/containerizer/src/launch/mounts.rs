@@ -9,6 +9,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
+use linux::task_dir::{Create, FileKind, TaskDir, TaskFile};
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns};
@@ -17,8 +18,7 @@ use nix::unistd::{AccessFlags, faccessat};
 use super::monitor::Surroundings;
 use super::secret_file;
 use crate::host::account::Account;
-use crate::host::nofollow::{self, Create};
-use crate::host::syscalls;
+use crate::host::{files, syscalls};
 use crate::plan::{LaunchPlan, Mount};
 
 /// Reason why a mount fails.
@@ -39,7 +39,7 @@ pub(super) enum MountError {
 }
 
 /// Directories below which symbolic links are not followed: the sandbox and earlier mounts.
-struct NoFollowBases(Vec<(PathBuf, OwnedFd)>);
+struct NoFollowBases(Vec<(PathBuf, TaskFile)>);
 
 /// Mounts everything that the plan contains, for a container of this user.
 pub(super) fn mount_all(
@@ -80,7 +80,7 @@ pub(super) fn mount_all(
                     if is_directory(&copy).map_err(failed)? { Create::Directories } else { Create::File };
                 let path_fd = open(create).map_err(failed)?;
                 syscalls::attach_mount(copy.as_fd(), path_fd.as_fd()).map_err(failed)?;
-                bases.0.push((request.target.clone(), copy));
+                bases.0.push((request.target.clone(), copy.into()));
             }
             None => open(Create::Directories)
                 .and_then(|point| mount_file_system(request, &point))
@@ -91,10 +91,7 @@ pub(super) fn mount_all(
 }
 
 /// Opens a path with the rights of a user, or else with those of the agent.
-pub(super) fn as_user(
-    user: Option<&Account>,
-    open: impl FnOnce() -> io::Result<OwnedFd>,
-) -> io::Result<OwnedFd> {
+fn as_user(user: Option<&Account>, open: impl FnOnce() -> io::Result<TaskFile>) -> io::Result<TaskFile> {
     match user {
         Some(user) => user.with_access(open),
         None => open(),
@@ -139,9 +136,9 @@ fn clone_from_parent(
         let path_fd = as_user(user, || match path.strip_prefix(sandbox) {
             // The path may be new in a volume of the parent.
             Ok(below) => {
-                nofollow::open_below(&nofollow::open_directory(sandbox)?, below, Create::Directories)
+                TaskDir::open_trusted(sandbox)?.resolve(below, Create::Directories)
             }
-            Err(_) => nofollow::open_path(path),
+            Err(_) => files::locate(path),
         })?;
         let path_fd = open_subpath(request, path_fd, user)?;
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
@@ -166,12 +163,11 @@ fn clone_source(
     let (None, Some(path)) = (&request.kind, &request.source) else { return Ok(None) };
     let copy = || {
         let checked = user.filter(|_| request.checks_access);
-        let open = || match request.rejects_links {
-            true => nofollow::open_without_links(path),
-            false => bases.open(path, Create::Nothing),
-        };
+        let open = || if request.rejects_links { TaskFile::locate(path) } else { bases.open(path, Create::Nothing) };
         let path_fd = open_subpath(request, as_user(checked, open)?, user)?;
-        checked.iter().try_for_each(|user| user.with_access(|| check_access(&path_fd, request.read_only)))?;
+        if let Some(user) = checked {
+            user.with_access(|| check_access(&path_fd, request.read_only))?;
+        }
         let copy = syscalls::clone_mount(path_fd.as_fd())?;
         let (flags, _) = options(request);
         // The source may be a shared mount of the host, which must not receive the mounts below this one.
@@ -182,16 +178,16 @@ fn clone_source(
 }
 
 /// Opens the part of a source that is mounted. Tasks control its content.
-fn open_subpath(request: &Mount, source: OwnedFd, user: Option<&Account>) -> io::Result<OwnedFd> {
+fn open_subpath(request: &Mount, source: TaskFile, user: Option<&Account>) -> io::Result<TaskFile> {
     let Some(subpath) = &request.subpath else { return Ok(source) };
     let create = if request.read_only { Create::Nothing } else { Create::Directories };
-    as_user(user, || nofollow::open_below(&source, subpath, create))
+    as_user(user, || source.resolve(subpath, create))
 }
 
 /// Checks whether the effective user can read an open path, and write to it unless the mount is read-only.
-fn check_access(path_fd: &OwnedFd, read_only: bool) -> io::Result<()> {
+fn check_access(path_fd: &TaskFile, read_only: bool) -> io::Result<()> {
     let wanted = if read_only { AccessFlags::R_OK } else { AccessFlags::R_OK | AccessFlags::W_OK };
-    let path = format!("/proc/self/fd/{}", path_fd.as_raw_fd());
+    let path = format!("/proc/self/fd/{}", path_fd.as_fd().as_raw_fd());
     faccessat(AT_FDCWD, path.as_str(), wanted, AtFlags::AT_EACCESS).map_err(|error| {
         let kind = if read_only { "read it" } else { "write to it; mount it read-only" };
         io::Error::new(io::Error::from(error).kind(), format!("the user of the container cannot {kind}"))
@@ -199,9 +195,9 @@ fn check_access(path_fd: &OwnedFd, read_only: bool) -> io::Result<()> {
 }
 
 /// Mounts a file system other than a bind mount.
-fn mount_file_system(request: &Mount, path_fd: &OwnedFd) -> io::Result<()> {
+fn mount_file_system(request: &Mount, path_fd: &TaskFile) -> io::Result<()> {
     let (flags, data) = options(request);
-    let at = format!("/proc/self/fd/{}", path_fd.as_raw_fd());
+    let at = format!("/proc/self/fd/{}", path_fd.as_fd().as_raw_fd());
     let name = request.source.as_deref().unwrap_or(Path::new("none"));
     Ok(mount(Some(name), at.as_str(), request.kind.as_deref(), flags, Some(data.as_str()))?)
 }
@@ -236,24 +232,24 @@ fn attributes(flags: MsFlags) -> u64 {
 impl NoFollowBases {
     fn of(sandbox: &Path) -> Result<Self, MountError> {
         let at_sandbox = |source| MountError::Source { path: sandbox.to_owned(), source };
-        Ok(Self(vec![(sandbox.to_owned(), nofollow::open_directory(sandbox).map_err(at_sandbox)?)]))
+        Ok(Self(vec![(sandbox.to_owned(), TaskDir::open(sandbox).map_err(at_sandbox)?.into())]))
     }
 
     /// Returns the base of a path and the rest. Later mounts hide earlier ones, so the latest match counts.
-    fn find<'a>(&self, path: &'a Path) -> Option<(&OwnedFd, &'a Path)> {
+    fn find<'a>(&self, path: &'a Path) -> Option<(&TaskFile, &'a Path)> {
         self.0.iter().rev().find_map(|(base, fd)| Some((fd, path.strip_prefix(base).ok()?)))
     }
 
     /// Opens a path. Below a base no symbolic link is followed, and missing components may be created; any
     /// other path must exist.
-    fn open(&self, path: &Path, create: Create) -> io::Result<OwnedFd> {
+    fn open(&self, path: &Path, create: Create) -> io::Result<TaskFile> {
         match self.find(path) {
-            Some((base, rest)) => nofollow::open_below(base, rest, create),
-            None => nofollow::open_path(path),
+            Some((base, rest)) => base.resolve(rest, create),
+            None => files::locate(path),
         }
     }
 }
 
 pub(super) fn is_directory(mount: &OwnedFd) -> io::Result<bool> {
-    Ok(File::from(mount.try_clone()?).metadata()?.is_dir())
+    Ok(TaskFile::from(mount.try_clone()?).status()?.kind == FileKind::Directory)
 }

@@ -13,12 +13,13 @@ use std::os::unix::fs::{PermissionsExt, fchown};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
+use linux::task_dir::TaskFile;
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifoat;
 
 use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, NewFileSystem};
-use crate::host::{nofollow, terminal};
+use crate::host::terminal;
 use crate::plan::LaunchPlan;
 
 /// Access mode of the pipes. Only the container can name them, and its programs may change their user.
@@ -114,7 +115,7 @@ impl PipeEnds {
     pub(super) fn show_in_proc(&self) -> io::Result<()> {
         let Some(names) = &self.names else { return Ok(()) };
         // A volume of the task may hide /proc. Then there is no such path that a script could use.
-        let Ok(point) = nofollow::open_without_links(Path::new("/proc/1/fd")) else { return Ok(()) };
+        let Ok(point) = TaskFile::locate(Path::new("/proc/1/fd")) else { return Ok(()) };
         syscalls::attach_mount(names.as_fd(), point.as_fd())
     }
 }

@@ -5,18 +5,16 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Component, Path};
 
-use nix::NixPath;
-use nix::dir::Dir;
-use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat, openat2};
+use linux::task_dir::{Create, Mounts, TaskDir, TaskFile};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod, umask};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
-use nix::unistd::{chroot, fchdir, fchownat, setfsgid, setfsuid, ttyname};
+use nix::unistd::{chroot, fchdir, setfsgid, setfsuid, ttyname};
 
 use super::confinement::OpenConfinement;
 use super::error::LaunchError;
@@ -25,7 +23,7 @@ use super::{inherited, mounts};
 use crate::host::account::Account;
 use crate::host::context::{During, StepError};
 use crate::host::namespace::{ID_COUNT, create_user_namespace, pivot};
-use crate::host::nofollow;
+use crate::host::files;
 use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, MOUNT_READ_ONLY};
 use crate::plan::{CGROUPS, DeviceFile, LaunchPlan, Mount, Overlay, hierarchy};
 
@@ -46,8 +44,6 @@ const LINKS: [(&str, &str); 5] = [
     ("stderr", "fd/2"),
     ("ptmx", "pts/ptmx"),
 ];
-/// Fetched files in deeper directories keep their owner.
-const MAX_SANDBOX_DEPTH: u32 = 128;
 const NO_PROGRAMS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
 const ONLY_DATA: MsFlags = NO_PROGRAMS.union(MsFlags::MS_NODEV);
 
@@ -71,7 +67,7 @@ pub(super) fn enter(
     let (Some(root), Some(user)) = (&plan.root, &plan.confinement.user) else { return Ok(()) };
     let container = &Account::from_numbers(user, root.overlay.first_id);
     let owners = &Owners { task, container, user_namespace: confinement.user_namespace.as_ref() };
-    hand_over(AT_FDCWD, sandbox, owners, MAX_SANDBOX_DEPTH)
+    hand_over(sandbox, owners)
         .during("cannot change the owner of the sandbox")?;
     let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container), surroundings)?;
     for (request, source) in plan.mounts.iter().zip(&sources) {
@@ -116,48 +112,21 @@ pub(super) fn enter(
     Ok(())
 }
 
-/// Opens a directory of the container that this process has entered. `RESOLVE_NO_XDEV` as `further` excludes the volumes.
-pub(super) fn open_inside(path: &Path, further: ResolveFlag) -> io::Result<OwnedFd> {
-    // The links in /proc lead root to the host, through sessions that are starting.
-    let how = OpenHow::new().resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS | further);
-    Ok(openat2(AT_FDCWD, path, how.flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC))?)
-}
-
 /// Opens the working directory. Root searches only the image itself, and the container's user the volumes.
-fn open_working_directory(path: &Path, user: &Account) -> io::Result<OwnedFd> {
-    let in_image = open_inside(path, ResolveFlag::RESOLVE_NO_XDEV);
-    in_image.or_else(|_| user.with_access(|| open_inside(path, ResolveFlag::empty())))
+fn open_working_directory(path: &Path, user: &Account) -> io::Result<TaskDir> {
+    let in_image = TaskDir::open_in_image(path, Mounts::Reject);
+    in_image.or_else(|_| user.with_access(|| TaskDir::open_in_image(path, Mounts::Enter)))
 }
 
 fn device(path: &Path) -> Option<u64> {
-    fs::metadata(path).ok().map(|about| about.dev())
+    Some(TaskDir::open(path).ok()?.status().ok()?.device)
 }
 
-fn open_unfollowed(directory: BorrowedFd<'_>, path: &(impl NixPath + ?Sized)) -> io::Result<File> {
-    Ok(openat(directory, path, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?.into())
-}
-
-/// Gives the files of the task's user in the sandbox to the user of the container. The former may rename them meanwhile.
-fn hand_over(
-    parent: BorrowedFd<'_>,
-    path: &(impl NixPath + ?Sized),
-    owners: &Owners<'_>,
-    depth: u32,
-) -> io::Result<()> {
-    let file = open_unfollowed(parent, path)?;
-    let (metadata, (uid, gid)) = (file.metadata()?, owners.container.ids());
-    if metadata.uid() != owners.task.map_or(0, |task| task.ids().0.as_raw()) {
-        return Ok(());
-    }
-    if metadata.is_dir() && depth > 0 {
-        for entry in Dir::openat(&file, ".", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty())? {
-            let entry = entry?;
-            if ![c".", c".."].contains(&entry.file_name()) {
-                hand_over(file.as_fd(), entry.file_name(), owners, depth - 1)?;
-            }
-        }
-    }
-    Ok(fchownat(&file, "", Some(uid), Some(gid), AtFlags::AT_EMPTY_PATH)?)
+/// Gives the files of the task's user in the sandbox to the user of the container.
+fn hand_over(sandbox: &Path, owners: &Owners<'_>) -> io::Result<()> {
+    let task_uid = owners.task.map_or(0, |task| task.ids().0.as_raw());
+    let (uid, gid) = owners.container.ids();
+    TaskDir::open(sandbox)?.change_owners(task_uid, uid.as_raw(), gid.as_raw())
 }
 
 /// Lets the user of the container access a volume as the user of the task would. Tasks of root see the IDs of a path of the
@@ -199,7 +168,7 @@ fn clone_terminal() -> io::Result<Option<OwnedFd>> {
     if !io::IsTerminal::is_terminal(&io::stdin()) {
         return Ok(None);
     }
-    syscalls::clone_single_mount(nofollow::open_path(&ttyname(io::stdin())?)?.as_fd()).map(Some)
+    syscalls::clone_single_mount(files::locate(&ttyname(io::stdin())?)?.as_fd()).map(Some)
 }
 
 /// Mounts the image as the root of a mount namespace that has no other file system.
@@ -213,7 +182,7 @@ fn change_root(overlay: &Overlay, empty_mounts: Option<&Path>) -> Result<(), Ste
         setns(File::open(empty_mounts)?, CloneFlags::CLONE_NEWNS)?;
         unshare(CloneFlags::CLONE_NEWNS)?;
         // `pivot_root` has removed the host from this namespace already. Another call would visit all threads of the host.
-        syscalls::attach_mount(image.as_fd(), nofollow::open_directory(Path::new("/"))?.as_fd())?;
+        syscalls::attach_mount(image.as_fd(), files::locate(Path::new("/"))?.as_fd())?;
         fchdir(&image)?;
         io::Result::Ok(chroot(".")?)
     };
@@ -237,8 +206,8 @@ fn make_read_only(target: &str, flags: MsFlags) -> io::Result<()> {
 
 /// Files that hide others. They are open, because volumes may be mounted at their paths.
 struct Masks {
-    null: OwnedFd,
-    empty_directory: OwnedFd,
+    null: TaskFile,
+    empty_directory: TaskFile,
 }
 
 /// Creates `/dev` with the standard devices and these further ones. Changes the working directory.
@@ -247,7 +216,7 @@ fn create_devices(further: &[DeviceFile]) -> io::Result<Masks> {
     // Absolute paths would pass the overlay each time.
     std::env::set_current_dir("/dev")?;
     ["pts", "shm"].into_iter().try_for_each(fs::create_dir)?;
-    let empty_directory = nofollow::open_path(Path::new("pts"))?;
+    let empty_directory = files::locate(Path::new("pts"))?;
     mount_new("devpts", "pts", NO_PROGRAMS, "newinstance,ptmxmode=0666,mode=0620")?;
     LINKS.iter().try_for_each(|(link, target)| symlink(target, link))?;
     further.iter().filter_map(|device| device.path.parent()).try_for_each(fs::create_dir_all)?;
@@ -269,7 +238,7 @@ fn create_devices(further: &[DeviceFile]) -> io::Result<Masks> {
         }
     }
     umask(mask);
-    Ok(Masks { null: nofollow::open_path(Path::new("null"))?, empty_directory })
+    Ok(Masks { null: files::locate(Path::new("null"))?, empty_directory })
 }
 
 /// Makes the cgroups of v1 readable. Returns a detached mount with the empty mount points of their hierarchies, if the host has one.
@@ -278,7 +247,7 @@ fn prepare_cgroups(plan: &LaunchPlan) -> io::Result<Option<OwnedFd>> {
         return Ok(None);
     }
     plan.cgroups.iter().try_for_each(make_readable)?;
-    let Ok(of_host) = nofollow::open_directory(Path::new(CGROUPS)) else { return Ok(None) };
+    let Ok(of_host) = files::locate(Path::new(CGROUPS)) else { return Ok(None) };
     if fstatfs(&of_host)?.filesystem_type() != TMPFS_MAGIC {
         return Ok(None);
     }
@@ -295,7 +264,7 @@ fn mount_sys(plan: &LaunchPlan, hierarchies: Option<OwnedFd>) -> io::Result<()> 
     if let Some(hierarchies) = hierarchies {
         return syscalls::attach_mount(
             hierarchies.as_fd(),
-            nofollow::open_directory(Path::new(CGROUPS))?.as_fd(),
+            files::locate(Path::new(CGROUPS))?.as_fd(),
         );
     }
     if !plan.cgroups.is_empty() {
@@ -333,7 +302,7 @@ fn mount_proc(masks: &Masks) -> io::Result<()> {
     READ_ONLY.map(Path::new).into_iter().try_for_each(|path| ignore_missing(bind(path, path)))?;
     mount_new("none", ".", ONLY_DATA | MsFlags::MS_REMOUNT | MsFlags::MS_BIND, "")?;
     let [null, empty] =
-        [&masks.null, &masks.empty_directory].map(|file| format!("self/fd/{}", file.as_raw_fd()));
+        [&masks.null, &masks.empty_directory].map(|file| format!("self/fd/{}", file.as_fd().as_raw_fd()));
     let hide = |path, mask: &str| {
         io::Result::Ok(mount(Some(mask), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
     };
@@ -351,12 +320,12 @@ fn attach(
 ) -> io::Result<()> {
     // Most mount points exist, and their paths are canonical already.
     let is_plain = request.target.components().all(|part| part != Component::ParentDir);
-    let (point, target) = match nofollow::open_without_links(&request.target) {
+    let (point, target) = match TaskFile::locate(&request.target) {
         Ok(point) if is_plain => (point, request.target.clone()),
         _ => {
             create(&request.target, source.as_ref().map_or(Ok(true), mounts::is_directory)?, owners, own)?;
             let target = fs::canonicalize(&request.target)?;
-            (nofollow::open_path(&target)?, target)
+            (TaskFile::locate(&target)?, target)
         }
     };
     if target == Path::new("/") || target.starts_with("/proc") {
@@ -382,34 +351,37 @@ fn attach(
 fn create(path: &Path, directory: bool, owners: &[(u32, u32)], own: Option<&[u64]>) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
     for part in missing.into_iter().rev() {
-        let make = || {
-            if directory || part != path { fs::create_dir(part) } else { File::create_new(part).map(drop) }
+        let (parent, name) = part.parent().zip(part.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+        // In a volume, a process of the host may change the path. So the device is that of the open parent.
+        let make = |is_root: bool| {
+            let parent = TaskDir::open_in_image(parent, Mounts::Enter)?;
+            let device = parent.status()?.device;
+            if is_root && own.is_some_and(|own| !own.contains(&device)) {
+                return Err(io::Error::from(io::ErrorKind::PermissionDenied));
+            }
+            if directory || part != path {
+                parent.create_directory(name, 0o777)?;
+            } else {
+                parent.create_file(name, 0o666)?;
+            }
+            Ok(parent)
         };
-        let make_as = |(uid, gid): &(u32, u32)| {
-            let own = (setfsgid((*gid).into()), setfsuid((*uid).into()));
-            let made = make();
-            setfsuid(own.1);
-            setfsgid(own.0);
+        let make_as = |&(uid, gid): &(u32, u32)| {
+            let own_gid = setfsgid(gid.into());
+            let own_uid = setfsuid(uid.into());
+            let made = make(uid == 0);
+            setfsuid(own_uid);
+            setfsgid(own_gid);
             made.is_ok()
         };
-        let may_use_root =
-            own.is_none_or(|own| part.parent().and_then(device).is_some_and(|one| own.contains(&one)));
-        if !owners.iter().filter(|(uid, _)| may_use_root || *uid != 0).any(make_as) {
-            if !may_use_root {
-                return Err(io::ErrorKind::PermissionDenied.into());
-            }
-            make()?;
-            // In a volume, a process of the host could have put another file in its place.
-            let made = open_unfollowed(AT_FDCWD, part)?;
-            if made.metadata()?.dev() == fs::metadata("/")?.dev() {
-                fchownat(
-                    &made,
-                    "",
-                    Some(owners[0].0.into()),
-                    Some(owners[0].1.into()),
-                    AtFlags::AT_EMPTY_PATH,
-                )?;
-            }
+        if owners.iter().any(make_as) {
+            continue;
+        }
+        let parent = make(true)?;
+        // In a volume, a process of the host could have put another file in its place.
+        if Some(parent.status()?.device) == device(Path::new("/")) {
+            let (uid, gid) = owners[0];
+            parent.resolve(name, Create::Nothing)?.set_owner(uid, Some(gid))?;
         }
     }
     Ok(())

@@ -3,17 +3,15 @@
 //! Each lies in a file system of its own, which the kernel releases with the mount namespace of the container: nothing has to be
 //! removed, and a restart of the agent changes nothing. The type is `ramfs`, because the kernel never writes it to a swap device.
 
-use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-use nix::fcntl::{OFlag, openat};
+use linux::task_dir::TaskDir;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sys::stat::Mode;
 
 use crate::host::account::Account;
-use crate::host::{nofollow, syscalls};
+use crate::host::syscalls;
 
 /// Creates a file that only this user can read, and nobody can write to. Returns its mount, which is attached nowhere.
 ///
@@ -28,9 +26,7 @@ pub(super) fn create(content: &[u8], user: Option<&Account>, sandbox: &Path) -> 
 }
 
 fn write(content: &[u8], user: Option<&Account>, directory: &Path) -> io::Result<OwnedFd> {
-    let directory = nofollow::open_directory(directory)?;
-    let new = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
-    let mut file = File::from(openat(&directory, "secret", new, Mode::S_IRUSR)?);
+    let mut file = TaskDir::open(directory)?.create_file("secret", 0o400)?;
     file.write_all(content)?;
     if let Some(user) = user {
         user.chown(&file)?;

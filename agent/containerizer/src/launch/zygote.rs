@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use nix::sys::socket::sockopt::ReceiveTimeout;
 use nix::sys::socket::{
@@ -84,7 +84,7 @@ impl Zygote {
         // A monitor creates the namespaces of its container itself.
         let flags = kind.flags() | if kind == ProcessKind::Main { clone_flags(plan) } else { CLONE_PARENT };
         let cgroup = cgroup.map(File::open).transpose().map_err(ZygoteError::Cgroup)?;
-        let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut process = libactor::sync::lock(&self.process);
         if let Some(current) = process.as_ref() {
             match current.fork(flags, cgroup.as_ref(), stream) {
                 // Replaces the launcher, so that a late reply is not mistaken for the reply to the next

@@ -13,7 +13,6 @@ use super::policy::{Millionths, Policy, Removal};
 use super::settings::SandboxGcSettings;
 use super::work_dir::{self, FoundSandbox, ParentsLock};
 use crate::host::actor::{Address, Responder, Service, respond};
-use crate::host::remove;
 
 /// Minimum age of a sandbox that is removed only to restore the headroom: clients may still be reading its
 /// output. Not in Mesos.
@@ -244,7 +243,7 @@ impl GcActor {
         let parents = self.parents.clone();
         let sandbox = removal.sandbox.clone();
         let work = move || {
-            remove::remove(&sandbox, &mut || !address.is_stopped())?;
+            linux::task_dir::remove_tree(&sandbox, &mut || !address.is_stopped())?;
             if let Some(runs) = sandbox.parent() {
                 work_dir::prune(&work_dir, runs, &parents);
             }

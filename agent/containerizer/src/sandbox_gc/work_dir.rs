@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use linux::task_dir::TaskDir;
 use libactor::Time;
 use protocol::ContainerId;
 
 use super::policy::Millionths;
-use crate::host::nofollow;
 use crate::host::os::DiskSpace;
 
 /// Returns the used share of the disk's bytes or inodes, whichever is larger.
@@ -27,8 +27,8 @@ fn directories(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 pub(super) fn record_end(sandbox: &Path, now: Time) {
-    let opened = nofollow::open_real_directory(sandbox);
-    let at = UNIX_EPOCH + Duration::from_nanos(now.as_nanos());
+    let opened = TaskDir::open(sandbox);
+    let at = Duration::from_nanos(now.as_nanos());
     match opened.and_then(|directory| directory.set_modified(at)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             tracing::debug!(sandbox = %sandbox.display(), %error, "cannot record the end of a run in its sandbox");

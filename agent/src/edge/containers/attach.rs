@@ -139,9 +139,9 @@ pub(super) async fn output(
         return Ok(stream_output(output, accept));
     }
     let files = sandboxes::files(None);
-    files
-        .attach("/sandbox", &container.sandbox)
-        .map_err(|error| ContainerCallError::Failed(error.to_string()))?;
+    let failed = |error: &dyn std::error::Error| ContainerCallError::Failed(error.to_string());
+    let sandbox = container.sandbox_without_links().map_err(|error| failed(&error))?;
+    files.attach_known("/sandbox", sandbox).map_err(|error| failed(&error))?;
     let (client, output) = mpsc::channel(1);
     for (stream, path) in [(data::Type::Stdout, "/sandbox/stdout"), (data::Type::Stderr, "/sandbox/stderr")] {
         let offset = files.read(path, None, None).await?.size;

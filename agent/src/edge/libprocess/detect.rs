@@ -6,9 +6,10 @@ use std::time::Duration;
 use libactor::detect::{self, Address, Leader};
 use libactor::libprocess::{is_same_host, is_trusted_listener};
 use libactor::{Node, Pid, SpawnError};
+use net_client::http::{self, Encryption, OpenResponse};
 use protocol::messages::MASTERS;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -16,7 +17,7 @@ use tokio::time::{sleep, timeout};
 const HEAD_START: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_RESPONSE_BYTES: u64 = 16 << 10;
+const MAX_RESPONSE_BYTES: usize = 16 << 10;
 
 /// The leading master, as it changes.
 #[derive(Debug)]
@@ -121,11 +122,12 @@ impl MasterSearch {
 
 /// Returns the leader that a master names, if this is a master of Mesos.
 async fn mesos_leader(master: SocketAddr) -> Option<SocketAddr> {
-    get(master, "/version")
-        .await
-        .filter(|page| page.contains("\"build_time\"") && !page.contains("meseta_version"))?;
-    let response = get(master, "/master/redirect").await?.to_ascii_lowercase();
-    let location = response.lines().find_map(|line| line.strip_prefix("location:"))?;
+    let page = get(master, "/version").await?.read(MAX_RESPONSE_BYTES).await.ok()?;
+    let version: MasterVersion = serde_json::from_slice(&page).ok()?;
+    if version.build_time.is_none() || version.meseta_version.is_some() {
+        return None;
+    }
+    let location = get(master, "/master/redirect").await?.location()?.to_ascii_lowercase();
     let leader: Address = location.split_once("//")?.1.trim().trim_end_matches('/').parse().ok()?;
     let addresses = detect::resolve(&leader).await.unwrap_or_default();
     // The name of the host may be unknown here, or stand for another address than that at which the master listens.
@@ -134,14 +136,13 @@ async fn mesos_leader(master: SocketAddr) -> Option<SocketAddr> {
     if is_own_host { Some(SocketAddr::new(master.ip(), leader.port)) } else { addresses.first().copied() }
 }
 
-/// Returns a response with its head.
-async fn get(server: SocketAddr, path: &str) -> Option<String> {
-    let mut stream = TcpStream::connect(server).await.ok()?;
-    stream
-        .write_all(format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n").as_bytes())
-        .await
-        .ok()?;
-    let mut response = String::new();
-    stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response).await.ok()?;
-    Some(response)
+/// The fields of `/version` by which the masters of Mesos differ from other servers.
+#[derive(Deserialize)]
+struct MasterVersion {
+    build_time: Option<IgnoredAny>,
+    meseta_version: Option<IgnoredAny>,
+}
+
+async fn get(server: SocketAddr, path: &str) -> Option<OpenResponse> {
+    http::get(server, Encryption::None, path, &[]).await.ok()
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::*;
 
 const SECRET: &str = "what nobody may see";
-const BOTH: [ResolveMethod; 2] = [ResolveMethod::Kernel, ResolveMethod::Names];
+const BOTH: [Resolver; 2] = [Resolver::Kernel, Resolver::Names];
 
 /// A directory with a root that is attached to `/r`, and a secret file beside it.
 struct Fixture {
@@ -45,12 +45,12 @@ impl Fixture {
         symlink(target, self.root().join(name)).unwrap();
     }
 
-    fn read(&self, path: &str, way: ResolveMethod) -> Result<String, FilesError> {
+    fn read(&self, path: &str, way: Resolver) -> Result<String, FilesError> {
         let piece = content::read(&self.files.find(path)?, way, Some(0), None)?;
         Ok(String::from_utf8(piece.data.to_vec()).unwrap())
     }
 
-    fn names(&self, path: &str, way: ResolveMethod) -> Result<Vec<String>, FilesError> {
+    fn names(&self, path: &str, way: Resolver) -> Result<Vec<String>, FilesError> {
         let infos = list::list(&self.files.find(path)?, way)?;
         Ok(infos.into_iter().map(|info| info.path).collect())
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use nix::sys::stat::Mode;
 use nix::unistd::{User, getuid, mkfifo};
 
-use super::limits::{CHUNK_BYTES, DEPTH, READ_BYTES};
+use super::limits::{CHUNK_BYTES, READ_BYTES};
 use super::*;
 
 #[test]
@@ -54,13 +54,13 @@ fn single_file_can_be_attached() {
 #[test]
 fn depth_of_open_directories_is_limited() {
     let fixture = fixture();
-    let deep = vec!["n"; DEPTH + 1].join("/");
+    let deep = vec!["n"; linux::task_dir::MAX_RESOLVED_DEPTH + 1].join("/");
     fs::create_dir_all(fixture.root().join(&deep)).unwrap();
     let path = format!("/r/{deep}");
-    assert_eq!(fixture.names(&path, ResolveMethod::Kernel), Ok(vec![]));
-    assert!(matches!(fixture.names(&path, ResolveMethod::Names), Err(FilesError::Invalid(_))));
+    assert_eq!(fixture.names(&path, Resolver::Kernel), Ok(vec![]));
+    assert!(matches!(fixture.names(&path, Resolver::Names), Err(FilesError::Invalid(_))));
     let long = format!("/r/{}", "n".repeat(300));
-    assert!(matches!(fixture.read(&long, ResolveMethod::Kernel), Err(FilesError::Invalid(_))));
+    assert!(matches!(fixture.read(&long, Resolver::Kernel), Err(FilesError::Invalid(_))));
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn lists_are_limited() {
     }
     let list = |entries, bytes, links| {
         let bounds = list::ListLimits { entries, bytes, links };
-        list::list_within(&fixture.files.find("/r/d").unwrap(), ResolveMethod::Kernel, bounds)
+        list::list_within(&fixture.files.find("/r/d").unwrap(), Resolver::Kernel, bounds)
     };
     // Ten links and the directory `e`.
     let bytes = "/r/d/0".len() * 11;
@@ -132,7 +132,7 @@ fn reads_are_limited_and_stop_at_the_end_of_the_file() {
     big.set_len(size).unwrap();
     big.write_all_at(b"end", size - 3).unwrap();
     let read = |offset, length| {
-        content::read(&fixture.files.find("/r/big").unwrap(), ResolveMethod::Kernel, offset, length).unwrap()
+        content::read(&fixture.files.find("/r/big").unwrap(), Resolver::Kernel, offset, length).unwrap()
     };
     for (offset, length, bytes) in [
         (None, None, 0),

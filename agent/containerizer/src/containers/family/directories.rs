@@ -5,22 +5,21 @@
 //! an ACL, but cannot rename the directory `containers`. The users of nested containers may only pass it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Permissions};
+use std::ffi::OsStr;
 use std::io;
-use std::os::fd::AsFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use libactor::sync::lock;
+use linux::task_dir::{FileStatus, TaskDir};
 use protocol::ContainerId;
 
 use super::origin::ContainerKind;
 use super::relative::Relative;
 use crate::host::account::Account;
 use crate::host::sandbox_mounts::CONTAINERS;
-use crate::host::{files, nofollow, os, sandbox_end, syscalls};
+use crate::host::{os, sandbox_end};
 
 const STICKY: u32 = 0o1000;
 /// Mode bits of a sticky directory whose group, or the users in its ACL, can write.
@@ -37,6 +36,32 @@ pub(super) fn path(base: &Path, id: &ContainerId, kind: ContainerKind) -> PathBu
     if kind == ContainerKind::Session { base.to_owned() } else { base.join(CONTAINERS).join(id.name()) }
 }
 
+impl Relative {
+    /// Returns the path of the sandbox, for readers that reject links. Those in the path of the work directory
+    /// are resolved. A link that a parent container has put into the path stays, so that it is rejected.
+    ///
+    /// # Errors
+    /// The sandbox of the outermost container does not exist.
+    pub fn sandbox_without_links(&self) -> io::Result<PathBuf> {
+        without_trusted_links(&self.sandbox, &self.id)
+    }
+}
+
+fn without_trusted_links(sandbox: &Path, id: &ContainerId) -> io::Result<PathBuf> {
+    let mut trusted = sandbox;
+    let mut level = id.parent();
+    while let Some(parent) = level {
+        let containers = trusted.parent().filter(|directory| directory.ends_with(CONTAINERS));
+        trusted = containers.and_then(Path::parent).unwrap_or(trusted);
+        level = parent.parent();
+    }
+    let below = sandbox.strip_prefix(trusted).map_err(io::Error::other)?;
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes above the outermost sandbox")]
+    let mut resolved = trusted.canonicalize()?;
+    resolved.extend(below);
+    Ok(resolved)
+}
+
 /// Creates the sandbox of a container, unless it exists. `user` is its user on the host, and `ancestors` are the containers
 /// above it.
 pub(super) fn create(new: &Relative, user: Option<&str>, ancestors: &[Arc<Relative>]) -> io::Result<()> {
@@ -49,41 +74,61 @@ pub(super) fn create(new: &Relative, user: Option<&str>, ancestors: &[Arc<Relati
     }
     let _exclusive = ancestors.first().map(|parent| lock(&parent.updating));
     let containers = new.sandbox.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    create_directory(containers, 0o755)?;
-    check_containers(containers)?;
-    create_directory(&new.sandbox, 0o750)?;
-    let sandbox = nofollow::open_real_directory(&new.sandbox)?;
-    if sandbox_end::read(sandbox.as_fd()).is_some() {
-        sandbox_end::record(&new.sandbox, None)
-    } else {
-        Ok(())
-    }
-}
-
-/// Checks that a directory for nested sandboxes is the agent's, and not one that the parent can change.
-pub(super) fn check_containers(containers: &Path) -> io::Result<()> {
-    let about = containers.symlink_metadata()?;
-    if !about.is_dir() || about.uid() != nix::unistd::geteuid().as_raw() || about.mode() & 0o022 != 0 {
-        return Err(io::Error::other(format!(
-            "the parent has a file of its own with the name '{CONTAINERS}'"
-        )));
+    let base = TaskDir::open_trusted(containers.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
+    create_directory(&base, last_name(containers)?, 0o755)?;
+    let containers = open_containers(containers)?;
+    let name = last_name(&new.sandbox)?;
+    create_directory(&containers, name, 0o750)?;
+    let sandbox = containers.directory(name)?;
+    if sandbox_end::read(&sandbox).is_some() {
+        sandbox_end::record(&sandbox, None)?;
     }
     Ok(())
 }
 
-fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
+/// The parent has created the name of the directory for nested sandboxes before the agent did.
+#[derive(Debug, thiserror::Error)]
+#[error("the parent has a file of its own with the name '{CONTAINERS}'")]
+struct ForeignContainers;
+
+/// Opens a directory for nested sandboxes, if it is the agent's, and not one that the parent can change.
+pub(super) fn open_containers(path: &Path) -> io::Result<TaskDir> {
+    let containers = match TaskDir::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
+            return Err(io::Error::other(ForeignContainers));
+        }
+        opened => opened?,
+    };
+    let status = containers.status()?;
+    if status.uid != nix::unistd::geteuid().as_raw() || status.mode & 0o022 != 0 {
+        return Err(io::Error::other(ForeignContainers));
+    }
+    Ok(containers)
+}
+
+/// Opens the sandbox of a nested or standalone container. After a failed launch, its path may lead through a
+/// link of the parent, which is an error.
+pub(super) fn open(sandbox: &Path) -> io::Result<TaskDir> {
+    open_containers(sandbox.parent().ok_or(io::ErrorKind::InvalidInput)?)?.directory(last_name(sandbox)?)
+}
+
+fn last_name(path: &Path) -> io::Result<&OsStr> {
+    Ok(path.file_name().ok_or(io::ErrorKind::InvalidInput)?)
+}
+
+fn create_directory(parent: &TaskDir, name: &OsStr, mode: u32) -> io::Result<()> {
     // Never with a wider mode: a default ACL of the parent's user overrides the umask.
-    match fs::DirBuilder::new().mode(mode).create(path) {
+    match parent.create_directory(name, mode) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        created => created.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))),
+        created => created?.set_mode(mode),
     }
 }
 
 /// Prevents the user of a sandbox from renaming files of root. The user `guest` may pass it, to reach a nested sandbox.
 fn guard(sandbox: &Path, guest: Option<u32>) -> io::Result<()> {
-    let directory = File::open(sandbox)?;
-    let about = directory.metadata()?;
-    let owner = Some(about.uid()).filter(|owner| *owner != 0);
+    let directory = TaskDir::open(sandbox)?;
+    let status = directory.status()?;
+    let owner = Some(status.uid).filter(|owner| *owner != 0);
     if owner.is_none() && guest.is_none() {
         return Ok(());
     }
@@ -91,30 +136,30 @@ fn guard(sandbox: &Path, guest: Option<u32>) -> io::Result<()> {
     if let Some(guest) = guest {
         users.entry(guest).or_insert(SEARCH);
     }
-    let mut mode = about.mode() | owner.map_or(0, |_| GUARDED);
+    let mut mode = status.mode | owner.map_or(0, |_| GUARDED);
     // First, so that the user never lacks access.
-    match syscalls::set_attribute(directory.as_fd(), ACL_ATTRIBUTE, &acl(&users)) {
+    match directory.set_attribute(ACL_ATTRIBUTE, &acl(&users)) {
         // The user then writes as a member of the directory's group, and all users can pass.
         Err(error) if error.kind() == io::ErrorKind::Unsupported => mode |= u32::from(guest.is_some()),
         set => set?,
     }
-    directory.set_permissions(Permissions::from_mode(mode))?;
+    directory.set_mode(mode)?;
     if owner.is_some() {
-        fchown(&directory, Some(0), None)?;
+        directory.set_owner(0, None)?;
         // The user may have changed the mode before the owner was changed.
-        directory.set_permissions(Permissions::from_mode(mode))?;
+        directory.set_mode(mode)?;
     }
     Ok(())
 }
 
 /// Returns whether root has taken a sandbox from its user, because it contains nested ones.
-pub fn is_guarded(sandbox: &fs::Metadata) -> bool {
-    sandbox.uid() == 0 && sandbox.mode() & STICKY != 0
+pub fn is_guarded(sandbox: &FileStatus) -> bool {
+    sandbox.uid == 0 && sandbox.mode & STICKY != 0
 }
 
 /// Returns the users in the ACL of a directory, with their permissions.
-fn named_users(directory: &File) -> BTreeMap<u32, u16> {
-    let encoded = syscalls::attribute(directory.as_fd(), ACL_ATTRIBUTE).unwrap_or_default();
+fn named_users(directory: &TaskDir) -> BTreeMap<u32, u16> {
+    let encoded = directory.attribute(ACL_ATTRIBUTE).unwrap_or_default();
     let decode = |mut entry: &[u8]| {
         let (tag, permissions, user) = (entry.get_u16_le(), entry.get_u16_le(), entry.get_u32_le());
         (tag == NAMED_USER).then_some((user, permissions))
@@ -139,5 +184,38 @@ fn acl(users: &BTreeMap<u32, u16>) -> Vec<u8> {
 
 /// Removes the sandbox of a container, if it has one of its own. May take long.
 pub(super) fn remove(relative: &Relative) -> io::Result<()> {
-    if relative.origin.kind == ContainerKind::Session { Ok(()) } else { files::remove(&relative.sandbox) }
+    if relative.origin.kind == ContainerKind::Session { Ok(()) } else { remove_sandbox(&relative.sandbox) }
+}
+
+fn remove_sandbox(sandbox: &Path) -> io::Result<()> {
+    let is_foreign = |error: &io::Error| error.get_ref().is_some_and(|inner| inner.is::<ForeignContainers>());
+    match open_containers(sandbox.parent().ok_or(io::ErrorKind::InvalidInput)?) {
+        Ok(containers) => containers.remove_tree(last_name(sandbox)?),
+        // The launch has failed before it created the sandbox.
+        Err(error) if error.kind() == io::ErrorKind::NotFound || is_foreign(&error) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn link_of_the_parent_does_not_lead_to_a_nested_sandbox() {
+        let temp = tempfile::tempdir().unwrap();
+        let victim = temp.path().join("outside/child");
+        let parent = temp.path().join("parent");
+        fs::create_dir_all(&victim).unwrap();
+        fs::create_dir(&parent).unwrap();
+        std::os::unix::fs::symlink("../outside", parent.join(CONTAINERS)).unwrap();
+        let sandbox = parent.join(CONTAINERS).join("child");
+        assert!(open(&sandbox).unwrap_err().to_string().contains("a file of its own"));
+        let served = without_trusted_links(&sandbox, &"parent.child".into()).unwrap();
+        assert!(linux::task_dir::TaskFile::locate(&served).is_err());
+        remove_sandbox(&sandbox).unwrap();
+        assert!(victim.exists());
+    }
 }

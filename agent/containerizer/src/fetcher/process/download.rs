@@ -4,39 +4,26 @@ use std::io::{self, ErrorKind, Read};
 
 use http::{HeaderValue, StatusCode};
 use ring::digest;
-use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
+use net_client::blocking::{HttpOptions, Timeouts, system_tls};
 
 use super::{BUFFER_BYTES, ProcessError, count_progress};
-use crate::fetcher::job::{CERTIFICATES_VARIABLE, Limits};
+use crate::fetcher::job::Limits;
 use crate::host::retry::{Retries, Trouble};
 
-/// Default paths of trusted certificates. If none exists, Mozilla's list is used, which the `webpki-roots`
-/// crate contains.
-const SYSTEM_CERTIFICATES: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// Maximum number of redirects. Not in Mesos.
 const MAX_REDIRECTS: u32 = 10;
 
 /// Sends the request. Returns a reader of the response body.
 pub(super) fn open(url: &str, limits: Limits) -> Result<Box<dyn Read>, ProcessError> {
-    let stall_timeout = limits.stall_timeout;
-    let config = ureq::Agent::config_builder()
-        .http_status_as_error(false)
-        .max_redirects(MAX_REDIRECTS)
-        // A reused connection may be closed by the server before it serves a redirect.
-        .max_idle_connections(0)
-        .user_agent(concat!("meseta/", env!("CARGO_PKG_VERSION")))
-        .proxy(ureq::Proxy::try_from_env())
-        .timeout_resolve(Some(stall_timeout))
-        .timeout_connect(Some(stall_timeout))
-        .timeout_recv_response(Some(stall_timeout))
-        .timeout_per_read(Some(stall_timeout));
-    // Always set, because a redirect may lead from `http` to `https`.
-    let config = config.tls_config(
-        TlsConfig::builder().root_certs(trusted_certificates().map_err(ProcessError::Http)?).build(),
-    );
+    let options = HttpOptions {
+        max_redirects: MAX_REDIRECTS,
+        uses_proxies: true,
+        // A redirect may lead from `http` to `https`, so every URL needs the certificates.
+        tls: Some(system_tls()?),
+        ..HttpOptions::new(Timeouts::Stall(limits.stall_timeout))
+    };
     let mut download = Download {
-        client: ureq::Agent::new_with_config(config.build()),
+        client: options.agent(),
         url: url.to_owned(),
         body: Box::new(io::empty()),
         version: None,
@@ -45,7 +32,7 @@ pub(super) fn open(url: &str, limits: Limits) -> Result<Box<dyn Read>, ProcessEr
         retries: Retries::new(limits.retry_time),
     };
     let connected = download.request().or_else(|error| download.recover(error));
-    connected.map_err(|error| ProcessError::Http(error.to_string()))?;
+    connected.map_err(ProcessError::Http)?;
     Ok(Box::new(download))
 }
 
@@ -152,39 +139,6 @@ impl Read for Download {
             }
         }
     }
-}
-
-/// Returns the kind of an error, also for those errors of the HTTP client that have none.
-pub(crate) fn kind_of(error: &io::Error) -> ErrorKind {
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<ureq::Error>()) {
-        Some(ureq::Error::Timeout(_)) => ErrorKind::TimedOut,
-        Some(
-            ureq::Error::HostNotFound | ureq::Error::ConnectionFailed | ureq::Error::ConnectProxyFailed(_),
-        ) => ErrorKind::HostUnreachable,
-        Some(_) => ErrorKind::Other,
-        // The standard library reports failures of name resolution only by this text.
-        None if error.to_string().starts_with("failed to lookup address") => ErrorKind::HostUnreachable,
-        None => error.kind(),
-    }
-}
-
-pub(crate) fn trusted_certificates() -> Result<RootCerts, String> {
-    let named = std::env::var(CERTIFICATES_VARIABLE).ok();
-    let text = match &named {
-        Some(path) => std::fs::read(path)
-            .map_err(|source| ProcessError::Read { path: path.into(), source }.to_string())?,
-        None => match SYSTEM_CERTIFICATES.iter().find_map(|path| std::fs::read(path).ok()) {
-            Some(text) => text,
-            None => return Ok(RootCerts::WebPki),
-        },
-    };
-    let certificates: Vec<Certificate<'static>> = parse_pem(&text)
-        .filter_map(|item| match item {
-            Ok(PemItem::Certificate(certificate)) => Some(certificate),
-            _ => None,
-        })
-        .collect();
-    Ok(RootCerts::from(certificates))
 }
 
 /// Reader that reports an incomplete body as an error, however the connection was closed.

@@ -10,7 +10,7 @@
 //! The process exits if there is no progress for too long, or if the agent has exited.
 
 mod budget;
-pub(crate) mod download;
+mod download;
 #[cfg(test)]
 mod malicious_archives;
 mod sandbox;
@@ -67,8 +67,10 @@ pub(super) enum ProcessError {
     Read { path: PathBuf, source: io::Error },
     #[error("{0} is not a regular file")]
     NotAFile(PathBuf),
-    #[error("{0}")]
-    Http(String),
+    #[error(transparent)]
+    Http(io::Error),
+    #[error(transparent)]
+    Certificates(#[from] net_client::blocking::CertificatesError),
     #[error("the transfer was interrupted: {0}")]
     Interrupted(io::Error),
     #[error("cannot create '{name}' in the sandbox: {source}")]
@@ -136,10 +138,10 @@ fn run() -> Result<Option<u64>, ProcessError> {
             let failed = |source| ProcessError::Sandbox { path: directory.clone(), source };
             let sandbox = Sandbox::open(directory).map_err(failed)?;
             if let Some(account) = &account {
-                account.chown_directory(directory).map_err(failed)?;
+                account.take_over(&sandbox.root).map_err(failed)?;
             }
             become_user(account)?;
-            let mut budget = Budget::new(job.limits.max_bytes, sandbox.as_fd());
+            let mut budget = Budget::new(job.limits.max_bytes, sandbox.root.as_fd());
             fetch_into_sandbox(&job, &sandbox, name, *handling, &mut budget)?;
             Ok(Some(budget.used()))
         }
@@ -189,7 +191,7 @@ pub fn extract(name: &str, file: File, sandbox: &Path, max_bytes: u64) -> io::Re
     let archive = crate::fetcher::uri::archive(name).ok_or(io::ErrorKind::Unsupported)?;
     let path = SandboxPath::parse(name.as_bytes()).map_err(io::Error::other)?;
     let sandbox = Sandbox::open(sandbox)?;
-    let mut budget = Budget::new(max_bytes, sandbox.as_fd());
+    let mut budget = Budget::new(max_bytes, sandbox.root.as_fd());
     unpack::unpack(archive, file, &path, &sandbox, &mut budget).map_err(io::Error::other)
 }
 
@@ -215,10 +217,10 @@ fn open_file(path: &Path) -> Result<File, ProcessError> {
     // Opening a FIFO or a terminal must not block.
     let flags = (OFlag::O_NONBLOCK | OFlag::O_NOCTTY).bits();
     let file = File::options().read(true).custom_flags(flags).open(path).map_err(failed)?;
-    match file.metadata().map_err(failed)?.is_file() {
-        true => Ok(file),
-        false => Err(ProcessError::NotAFile(path.to_owned())),
+    if !file.metadata().map_err(failed)?.is_file() {
+        return Err(ProcessError::NotAFile(path.to_owned()));
     }
+    Ok(file)
 }
 
 /// Copies the content, and verifies its checksum if there is one.
@@ -263,9 +265,11 @@ fn count_progress() {
 fn exit_without_progress(stall_timeout: Duration) {
     let parent = parent_id();
     std::thread::spawn(move || {
-        let (mut last, mut stalled) = (0, Duration::ZERO);
+        let mut last = 0;
+        let mut stalled = Duration::ZERO;
         loop {
-            std::thread::park_timeout(CHECK_INTERVAL);
+            #[expect(clippy::disallowed_methods, reason = "this watchdog has its own thread, and no node")]
+            std::thread::sleep(CHECK_INTERVAL);
             if parent_id() != parent {
                 std::process::exit(1);
             }

@@ -1,18 +1,15 @@
-//! Creates files in a sandbox, and nowhere else. Paths are resolved component by component from the open
-//! directory of the sandbox, without following symbolic links. An existing file is removed before a new one
-//! is created in its place, so that nothing is written through a link.
+//! Creates files in a sandbox, and nowhere else. An existing file is removed before a new one is created in its
+//! place, so that nothing is written through a link.
 
 use std::ffi::OsStr;
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 
-use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
-use nix::sys::stat::{Mode, SFlag, fchmod, fstatat, mkdirat};
-use nix::unistd::{UnlinkatFlags, linkat, symlinkat, unlinkat};
+use linux::task_dir::{Create, FileKind, TaskDir};
+use nix::libc::{EISDIR, ELOOP, ENOTDIR, EPERM};
 
 use crate::fetcher::uri::is_task_output;
 
@@ -68,43 +65,34 @@ impl SandboxPath {
 
 #[derive(Debug)]
 pub(super) struct Sandbox {
-    root: OwnedFd,
+    pub(super) root: TaskDir,
 }
-
-const DIRECTORY_FLAGS: OFlag =
-    OFlag::O_RDONLY.union(OFlag::O_DIRECTORY).union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 
 impl Sandbox {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self { root: openat(AT_FDCWD, path, DIRECTORY_FLAGS, Mode::empty())? })
-    }
-
-    pub(super) fn as_fd(&self) -> BorrowedFd<'_> {
-        self.root.as_fd()
+        Ok(Self { root: TaskDir::open(path)? })
     }
 
     /// Creates a file in the place of an existing one, and its missing parent directories.
     pub(super) fn create(&self, path: &SandboxPath, mode: u32) -> io::Result<File> {
-        let (parent, last) = self.parent(path, true)?;
-        remove_existing(&parent, last)?;
-        let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let file = openat(&parent, last, flags, Mode::S_IRUSR | Mode::S_IWUSR)?;
-        fchmod(&file, Mode::from_bits_truncate(mode & PERMISSION_BITS))?;
-        Ok(file.into())
+        let (parent, name) = self.parent(path, Create::Directories)?;
+        remove_existing(&parent, name)?;
+        let file = parent.create_file(name, 0o600)?;
+        file.set_permissions(Permissions::from_mode(mode & PERMISSION_BITS))?;
+        Ok(file)
     }
 
     /// Opens a regular file for reading.
     pub(super) fn open_file(&self, path: &SandboxPath) -> io::Result<File> {
-        let (parent, last) = self.parent(path, false)?;
-        let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK;
-        Ok(openat(&parent, last, flags, Mode::empty())?.into())
+        let (parent, name) = self.parent(path, Create::Nothing)?;
+        parent.read_file(name)
     }
 
     /// Removes a file that could not be completed. Errors are ignored: the sandbox of a failed launch may
     /// contain such files.
     pub(super) fn remove(&self, path: &SandboxPath) {
-        if let Ok((parent, last)) = self.parent(path, false) {
-            let _ = unlinkat(&parent, last, UnlinkatFlags::NoRemoveDir);
+        if let Ok((parent, name)) = self.parent(path, Create::Nothing) {
+            let _ = parent.remove_file(name);
         }
     }
 
@@ -113,67 +101,55 @@ impl Sandbox {
         if path.is_empty() {
             return Ok(());
         }
-        let (parent, last) = self.parent(path, true)?;
-        let directory = open_directory(&parent, last, true)?;
-        fchmod(&directory, Mode::from_bits_truncate((mode & PERMISSION_BITS) | 0o700))?;
-        Ok(())
+        self.directory(&path.0, Create::Directories)?.set_mode((mode & PERMISSION_BITS) | 0o700)
     }
 
     /// Creates a symbolic link. The target does not matter, because nothing here follows links.
     pub(super) fn create_symlink(&self, path: &SandboxPath, target: &[u8]) -> io::Result<()> {
-        let (parent, last) = self.parent(path, true)?;
-        remove_existing(&parent, last)?;
-        symlinkat(OsStr::from_bytes(target), &parent, last)?;
-        Ok(())
+        let (parent, name) = self.parent(path, Create::Directories)?;
+        remove_existing(&parent, name)?;
+        parent.create_symlink(name, Path::new(OsStr::from_bytes(target)))
     }
 
     /// Creates a hard link to a regular file of the sandbox.
     pub(super) fn create_hard_link(&self, path: &SandboxPath, target: &SandboxPath) -> io::Result<()> {
-        let (from, from_last) = self.parent(target, false)?;
-        let stat = fstatat(&from, from_last, AtFlags::AT_SYMLINK_NOFOLLOW)?;
-        if SFlag::from_bits_truncate(stat.st_mode & SFlag::S_IFMT.bits()) != SFlag::S_IFREG {
+        let (target_parent, target_name) = self.parent(target, Create::Nothing)?;
+        if target_parent.status_of(target_name)?.kind != FileKind::RegularFile {
             return Err(io::Error::other("the target of the hard link is not a regular file"));
         }
-        let (parent, last) = self.parent(path, true)?;
+        let (parent, name) = self.parent(path, Create::Directories)?;
         if path != target {
-            remove_existing(&parent, last)?;
-            linkat(&from, from_last, &parent, last, AtFlags::empty())?;
+            remove_existing(&parent, name)?;
+            target_parent.hard_link(target_name, &parent, name)?;
         }
         Ok(())
     }
 
     /// Opens the parent directory of a path. Returns it with the last component.
-    fn parent<'n>(&self, path: &'n SandboxPath, create: bool) -> io::Result<(OwnedFd, &'n [u8])> {
-        let (last, parent_directory) = path.0.split_last().ok_or(Errno::EISDIR)?;
-        let mut current = self.root.try_clone()?;
-        for component in parent_directory {
-            current = open_directory(&current, component, create)?;
-        }
-        Ok((current, last))
+    fn parent<'n>(&self, path: &'n SandboxPath, create: Create) -> io::Result<(TaskDir, &'n OsStr)> {
+        let (name, above) = path.0.split_last().ok_or(io::Error::from_raw_os_error(EISDIR))?;
+        Ok((self.directory(above, create)?, OsStr::from_bytes(name)))
     }
-}
 
-/// Opens a subdirectory.
-fn open_directory(parent_directory: &OwnedFd, component: &[u8], create: bool) -> io::Result<OwnedFd> {
-    match openat(parent_directory, component, DIRECTORY_FLAGS, Mode::empty()) {
-        Err(Errno::ENOENT) if create => {
-            mkdirat(parent_directory, component, Mode::from_bits_truncate(0o755))?;
-            Ok(openat(parent_directory, component, DIRECTORY_FLAGS, Mode::empty())?)
+    fn directory(&self, components: &[Vec<u8>], create: Create) -> io::Result<TaskDir> {
+        let path: PathBuf = components.iter().map(|name| OsStr::from_bytes(name)).collect();
+        match self.root.resolve(path, create).and_then(|found| found.into_directory()) {
+            Err(error) if matches!(error.raw_os_error(), Some(ELOOP | ENOTDIR)) => {
+                Err(io::Error::other("a file that is not a directory is in the way"))
+            }
+            opened => opened,
         }
-        // The error code depends on the kernel's version.
-        Err(Errno::ELOOP | Errno::ENOTDIR) => {
-            Err(io::Error::other("a file that is not a directory is in the way"))
-        }
-        other => Ok(other?),
     }
 }
 
 /// Removes an existing file, but not a directory.
-fn remove_existing(parent: &OwnedFd, last: &[u8]) -> io::Result<()> {
-    match unlinkat(parent, last, UnlinkatFlags::NoRemoveDir) {
-        Ok(()) | Err(Errno::ENOENT) => Ok(()),
-        Err(Errno::EISDIR | Errno::EPERM) => Err(io::Error::other("a directory is in the way")),
-        Err(error) => Err(error.into()),
+fn remove_existing(parent: &TaskDir, name: &OsStr) -> io::Result<()> {
+    match parent.remove_file(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) if matches!(error.raw_os_error(), Some(EISDIR | EPERM)) => {
+            Err(io::Error::other("a directory is in the way"))
+        }
+        removed => removed,
     }
 }
 

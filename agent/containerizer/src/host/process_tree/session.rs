@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use linux::procfs::{Environment, Matches, ProcessTable, Stat};
@@ -101,7 +101,7 @@ impl Sessions {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.state)
     }
 
     /// Removes a container whose main process has been reaped, and reaps its orphans.
@@ -244,7 +244,7 @@ impl Search<'_> {
 /// exits. `start` returns a value and the ID of the new process.
 pub(crate) fn start_awaited<T, E>(start: impl FnOnce() -> Result<(T, i32), E>) -> Result<T, E> {
     // Locked until the ID is known: `reap_orphans` must not run in between.
-    let mut awaited = AWAITED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut awaited = libactor::sync::lock(&AWAITED);
     let (value, pid) = start()?;
     awaited.insert(pid);
     Ok(value)
@@ -252,12 +252,12 @@ pub(crate) fn start_awaited<T, E>(start: impl FnOnce() -> Result<(T, i32), E>) -
 
 /// Registers a process that a previous agent process has started and that the caller will wait for.
 pub(crate) fn add_awaited(pid: i32) {
-    AWAITED.lock().unwrap_or_else(PoisonError::into_inner).insert(pid);
+    libactor::sync::lock(&AWAITED).insert(pid);
 }
 
 /// Removes a process that has been waited for.
 pub(crate) fn remove_awaited(pid: i32) {
-    AWAITED.lock().unwrap_or_else(PoisonError::into_inner).remove(&pid);
+    libactor::sync::lock(&AWAITED).remove(&pid);
 }
 
 /// Reaps orphans as they exit. Runs as long as the containerizer.
@@ -294,7 +294,7 @@ fn has_no_orphans() -> bool {
 }
 
 fn awaited() -> MutexGuard<'static, BTreeSet<i32>> {
-    AWAITED.lock().unwrap_or_else(PoisonError::into_inner)
+    libactor::sync::lock(&AWAITED)
 }
 
 fn own_session() -> Option<i32> {

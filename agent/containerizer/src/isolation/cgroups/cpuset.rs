@@ -2,7 +2,7 @@
 //! a whole number of CPUs gets exclusive ones, and all others share the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use protocol::{ContainerId, Resources};
 use serde::{Deserialize, Serialize};
@@ -62,7 +62,7 @@ impl CpusetIsolator {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Option<Cpus>>> {
-        self.assignments.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.assignments)
     }
 
     /// Chooses exclusive CPUs if the container requests a whole number and at least one CPU remains for the

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use protocol::{ContainerId, Limit, Resources, Scalar};
 use serde_json::Value;
@@ -130,7 +130,7 @@ fn check_swap_accounting(cgroups: &ControllerCgroups) -> Result<(), UnsupportedE
 
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, WatchedContainer>> {
-        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.containers)
     }
 
     /// Describes the memory usage of a container that has exceeded its limit.

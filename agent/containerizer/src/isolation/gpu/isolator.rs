@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc as channel};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc as channel};
 
 use protocol::resources::Resource;
 use protocol::{ContainerId, Reason, Resources};
@@ -79,11 +79,11 @@ pub(in super::super) fn create(context: &IsolatorContext) -> Result<Arc<dyn Isol
 
 impl Inner {
     pub(super) fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.pool)
     }
 
     fn killed(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Limitation>> {
-        self.killed.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.killed)
     }
 
     /// Requests that a container be killed because of its GPU.

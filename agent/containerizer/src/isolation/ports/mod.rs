@@ -12,7 +12,7 @@ mod sockets;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use protocol::resources::Value as ResourceValue;
@@ -122,7 +122,7 @@ impl Isolator for PortsIsolator {
 
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Listener>> {
-        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.containers)
     }
 
     fn scan(&self, pacer: &Pacer) {

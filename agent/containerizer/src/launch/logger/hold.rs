@@ -8,10 +8,11 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
+use linux::task_dir::TaskDir;
 use protocol::output::Stream;
 
 use super::layout::{ACKNOWLEDGED, Acknowledgement};
-use super::writer::create;
+use super::writer::FILE_MODE;
 
 /// Time for which a container waits for a reader that makes no request at all. A slow reader keeps making requests, and one
 /// that has exited must not block its task for ever.
@@ -26,8 +27,8 @@ pub(super) struct Hold {
 
 impl Hold {
     /// Creates the file to which the agent writes the acknowledgements.
-    pub(super) fn create(directory: &File) -> io::Result<Self> {
-        let file = create(directory, ACKNOWLEDGED)?;
+    pub(super) fn create(directory: &TaskDir) -> io::Result<Self> {
+        let file = directory.create_file(ACKNOWLEDGED, FILE_MODE)?;
         let latest = Acknowledgement::default();
         // Written now, so that later writes need no free block.
         file.write_all_at(&latest.encode(), 0)?;

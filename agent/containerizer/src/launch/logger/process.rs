@@ -17,6 +17,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::{Instant, SystemTime};
 
+use linux::task_dir::TaskDir;
 use nix::fcntl::{FcntlArg, OFlag, SpliceFFlags, fcntl, tee};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
@@ -31,7 +32,7 @@ use super::layout::DIRECTORY;
 use super::settings::LoggerSettings;
 use super::writer::{Now, OutputWriter};
 use crate::host::account::Account;
-use crate::host::{files, nofollow, os, syscalls};
+use crate::host::{os, syscalls};
 use crate::launch::child::{join_cgroups, read_spec};
 use crate::launch::credentials::{self, CredentialsError};
 use crate::launch::error::LaunchError;
@@ -255,12 +256,12 @@ fn create_files(
     user: Option<&Account>,
     image_user: Option<&Account>,
 ) -> io::Result<OutputWriter> {
-    let sandbox = nofollow::open_real_directory(&spec.sandbox)?;
+    let sandbox = TaskDir::open(&spec.sandbox)?;
     if let Some(user) = user {
-        user.chown(&sandbox)?;
+        user.take_over(&sandbox)?;
     }
     // An earlier container with the same ID may have had this sandbox.
-    files::remove(&spec.sandbox.join(DIRECTORY))?;
+    sandbox.remove_tree(DIRECTORY)?;
     let create = || OutputWriter::create(sandbox, &spec.settings, spec.is_attached);
     let writer = match user {
         Some(user) => user.with_access(create)?,

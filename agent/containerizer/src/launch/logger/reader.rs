@@ -5,14 +5,11 @@
 
 use std::fs::{File, TryLockError};
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 
 use files::ReadFile;
-use nix::dir::Dir;
-use nix::fcntl::{OFlag, openat};
-use nix::sys::stat::Mode;
+use linux::task_dir::TaskDir;
 use protocol::UnixTime;
 use protocol::output::{
     Cursor, MAX_PART_BYTES, MAX_PIECES, OutputPart, OutputRequest, OutputState, Piece, Stream,
@@ -22,7 +19,6 @@ use protocol::output::{
 use super::layout::{
     ACKNOWLEDGED, Acknowledgement, DIRECTORY, IndexRecord, OutputFile, index_name, segment_name,
 };
-use crate::host::nofollow;
 
 /// Maximum number of files in [`DIRECTORY`]: enough for 4,000 rotated files of each stream.
 const MAX_ENTRIES: usize = 1 << 14;
@@ -35,7 +31,7 @@ const MAX_LISTS: usize = 8;
 ///
 /// # Errors
 /// The file system fails, or the task has damaged the files.
-pub fn read_output(sandbox: &OwnedFd, request: &OutputRequest) -> io::Result<OutputPart> {
+pub fn read_output(sandbox: &TaskDir, request: &OutputRequest) -> io::Result<OutputPart> {
     let mut before = StoredOutput::take(sandbox)?;
     if request.attached {
         before.acknowledge(request.cursor)?;
@@ -73,7 +69,7 @@ pub fn read_output(sandbox: &OwnedFd, request: &OutputRequest) -> io::Result<Out
 /// # Errors
 /// As [`read_output`].
 pub fn read_stream(
-    sandbox: &OwnedFd,
+    sandbox: &TaskDir,
     stream: Stream,
     offset: Option<u64>,
     length: u64,
@@ -142,20 +138,19 @@ impl Span {
 /// The files of both streams, as they were found at one time.
 struct StoredOutput {
     /// [`DIRECTORY`]. Absent if no logger has created it.
-    directory: Option<Rc<File>>,
+    directory: Option<Rc<TaskDir>>,
     streams: [StreamReader; 2],
     state: OutputState,
 }
 
 impl StoredOutput {
-    fn take(sandbox: &OwnedFd) -> io::Result<Self> {
+    fn take(sandbox: &TaskDir) -> io::Result<Self> {
         // Opened before the list is read: if that has no segment yet, this file has not been rotated.
         let [stdout, stderr] = Stream::ALL.map(|stream| Segment::unindexed(sandbox, stream));
-        let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let directory = match openat(sandbox, DIRECTORY, flags, Mode::empty()) {
-            Ok(directory) => Some(Rc::new(File::from(directory))),
-            Err(nix::Error::ENOENT) => None,
-            Err(error) => return Err(error.into()),
+        let directory = match sandbox.directory(DIRECTORY) {
+            Ok(directory) => Some(Rc::new(directory)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
         };
         let reader = |stream, open| StreamReader {
             stream,
@@ -192,11 +187,8 @@ impl StoredOutput {
         let Some(directory) = self.directory.as_ref().filter(|_| self.state == OutputState::Open) else {
             return Ok(());
         };
-        let Some(file) = open_if_present(directory, ACKNOWLEDGED, OFlag::O_WRONLY)? else { return Ok(()) };
-        let about = file.metadata()?;
-        // The task must not make root write to a file that it has linked or moved here.
-        let is_own = about.uid() == directory.metadata()?.uid() && about.nlink() == 1;
-        if !is_own || about.len() != Acknowledgement::BYTES as u64 {
+        let Some(file) = if_present(directory.overwrite_file(ACKNOWLEDGED))? else { return Ok(()) };
+        if file.metadata()?.len() != Acknowledgement::BYTES as u64 {
             return Ok(());
         }
         let nonce =
@@ -233,15 +225,16 @@ impl StoredOutput {
     }
 }
 
-fn has_logger(directory: &File) -> io::Result<bool> {
-    match directory.try_lock_shared() {
-        Ok(()) => directory.unlock().map(|()| false),
+fn has_logger(directory: &TaskDir) -> io::Result<bool> {
+    let lock = directory.reopen()?;
+    match lock.try_lock_shared() {
+        Ok(()) => lock.unlock().map(|()| false),
         Err(TryLockError::WouldBlock | TryLockError::Error(_)) => Ok(true),
     }
 }
 
 /// Lists a directory until two lists are equal. A single list may lack a file and contain a newer one.
-fn stable_entries(directory: &File) -> io::Result<Vec<OutputFile>> {
+fn stable_entries(directory: &TaskDir) -> io::Result<Vec<OutputFile>> {
     let mut previous = entries(directory)?;
     for _ in 0..MAX_LISTS {
         let current = entries(directory)?;
@@ -253,21 +246,20 @@ fn stable_entries(directory: &File) -> io::Result<Vec<OutputFile>> {
     Ok(previous)
 }
 
-fn entries(directory: &File) -> io::Result<Vec<OutputFile>> {
+fn entries(directory: &TaskDir) -> io::Result<Vec<OutputFile>> {
     let mut found = Vec::new();
-    let listed = Dir::openat(directory, ".", OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())?;
-    for (number, entry) in listed.into_iter().enumerate() {
+    for (number, name) in directory.names()?.enumerate() {
         if number == MAX_ENTRIES {
             return Err(io::Error::other(format!("{DIRECTORY} has more than {MAX_ENTRIES} files")));
         }
-        found.extend(entry?.file_name().to_str().ok().and_then(OutputFile::parse));
+        found.extend(name?.to_str().and_then(OutputFile::parse));
     }
     Ok(found)
 }
 
-/// Opens a regular file. Returns `None` if the name is missing or belongs to anything else.
-fn open_if_present(directory: impl AsFd, name: &str, flags: OFlag) -> io::Result<Option<File>> {
-    match nofollow::open_regular(directory, name, flags) {
+/// Returns a file that was opened, or `None` if its name is missing or belongs to anything else.
+fn if_present(opened: io::Result<File>) -> io::Result<Option<File>> {
+    match opened {
         Ok(file) => Ok(Some(file)),
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidInput) => {
             Ok(None)
@@ -279,7 +271,7 @@ fn open_if_present(directory: impl AsFd, name: &str, flags: OFlag) -> io::Result
 /// Finds the bytes of one stream by their offsets.
 struct StreamReader {
     stream: Stream,
-    directory: Option<Rc<File>>,
+    directory: Option<Rc<TaskDir>>,
     /// Starts of the segments, in ascending order. If there is none, the file in the sandbox is `open`.
     starts: Vec<u64>,
     /// Absent until the logger has recorded the end.
@@ -408,16 +400,16 @@ struct Segment {
 }
 
 impl Segment {
-    fn open(directory: &File, stream: Stream, start: u64) -> io::Result<Option<Self>> {
+    fn open(directory: &TaskDir, stream: Stream, start: u64) -> io::Result<Option<Self>> {
         // In this order, because the logger removes the index last.
-        let index = open_if_present(directory, &index_name(stream, start), OFlag::O_RDONLY)?;
-        let data = open_if_present(directory, &segment_name(stream, start), OFlag::O_RDONLY)?;
+        let index = if_present(directory.read_file(index_name(stream, start)))?;
+        let data = if_present(directory.read_file(segment_name(stream, start)))?;
         data.map(|data| Self::new(start, data, index)).transpose()
     }
 
     /// Opens the file of a stream in the sandbox.
-    fn unindexed(sandbox: &OwnedFd, stream: Stream) -> io::Result<Option<Self>> {
-        let data = open_if_present(sandbox, stream.name(), OFlag::O_RDONLY)?;
+    fn unindexed(sandbox: &TaskDir, stream: Stream) -> io::Result<Option<Self>> {
+        let data = if_present(sandbox.read_file(stream.name()))?;
         data.map(|data| Self::new(0, data, None)).transpose()
     }
 

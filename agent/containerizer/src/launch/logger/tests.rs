@@ -4,6 +4,7 @@ use std::os::unix::fs::{FileExt, symlink};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use linux::task_dir::TaskDir;
 use protocol::UnixTime;
 use protocol::output::Stream::{self, Stderr, Stdout};
 use protocol::output::{Cursor, OutputPart, OutputRequest, OutputState};
@@ -14,7 +15,6 @@ use super::layout::{ACKNOWLEDGED, DIRECTORY};
 use super::reader::{read_output, read_stream};
 use super::settings::{LoggerSettings, MIN_BYTES};
 use super::writer::{Now, OutputWriter};
-use crate::host::nofollow;
 
 use proptest::prelude::*;
 
@@ -36,11 +36,11 @@ impl Sandbox {
             max_stderr_bytes: MIN_BYTES,
             max_rotated_files,
         };
-        OutputWriter::create(File::open(self.0.path()).unwrap(), &settings, is_attached).unwrap()
+        OutputWriter::create(TaskDir::open(self.0.path()).unwrap(), &settings, is_attached).unwrap()
     }
 
     fn read(&self, request: &OutputRequest) -> OutputPart {
-        read_output(&nofollow::open_directory(self.0.path()).unwrap(), request).unwrap()
+        read_output(&TaskDir::open(self.0.path()).unwrap(), request).unwrap()
     }
 
     /// Returns the output as text: each change of the stream starts with its name, and missing bytes are a number.
@@ -125,7 +125,7 @@ fn reader_that_is_behind_is_told_how_many_bytes_it_has_missed() {
         let missed = text.len() - sizes.iter().sum::<usize>();
         assert!(sandbox.transcript(everything()) == format!("<stdout>[{missed}]{}", &text[missed..]));
 
-        let directory = nofollow::open_directory(sandbox.0.path()).unwrap();
+        let directory = TaskDir::open(sandbox.0.path()).unwrap();
         let part = read_stream(&directory, Stdout, Some(3), 10).unwrap().unwrap();
         assert_eq!((part.offset, part.size), (missed as u64, text.len() as u64));
         assert_eq!(part.data, text[missed..][..10]);
@@ -319,7 +319,7 @@ proptest! {
         sandbox.writer(1, false).append(Stdout, b"one\ntwo\nthree\n", at(1));
         let index = File::options().write(true).open(sandbox.path(DIRECTORY).join("stdout.0.index")).unwrap();
         index.write_all_at(&Vec::from_iter(numbers.into_iter().flat_map(u64::to_le_bytes)), 0).unwrap();
-        let directory = nofollow::open_directory(sandbox.0.path()).unwrap();
+        let directory = TaskDir::open(sandbox.0.path()).unwrap();
         let cursor = Cursor { stdout: Some(offset), stderr: None };
         let request = OutputRequest { cursor, tail, since: since.map(UnixTime), length: Some(8), attached: false };
         if let Ok(part) = read_output(&directory, &request) {

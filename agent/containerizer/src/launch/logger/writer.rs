@@ -9,9 +9,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use nix::fcntl::{AtFlags, OFlag, openat, renameat};
-use nix::sys::stat::{Mode, mkdirat};
-use nix::unistd::{UnlinkatFlags, linkat, unlinkat};
+use linux::task_dir::TaskDir;
 use protocol::UnixTime;
 use protocol::output::Stream;
 
@@ -19,8 +17,9 @@ use super::hold::Hold;
 use super::layout::{DIRECTORY, IndexRecord, OutputFile, index_name, segment_name};
 use super::settings::LoggerSettings;
 use crate::host::account::Account;
-use crate::host::nofollow;
 
+/// Access mode of new files, less the umask.
+pub(super) const FILE_MODE: u32 = 0o666;
 /// Longest line that a rotation never cuts in two, in bytes, unless files are smaller than 16 such lines.
 const MAX_LINE_BYTES: u64 = 64 << 10;
 /// Output of one stream that arrives within this time shares a record, in nanoseconds.
@@ -49,9 +48,11 @@ pub(crate) struct OutputWriter {
 }
 
 struct Directories {
-    sandbox: File,
-    /// [`DIRECTORY`] in the sandbox, locked.
-    output: File,
+    sandbox: TaskDir,
+    /// [`DIRECTORY`] in the sandbox.
+    output: TaskDir,
+    /// Holds the lock on `output`, by which readers detect this logger.
+    _lock: File,
 }
 
 struct StreamWriter {
@@ -83,12 +84,11 @@ impl OutputWriter {
     ///
     /// # Errors
     /// One of them cannot be created, or the directory exists.
-    pub(crate) fn create(sandbox: File, settings: &LoggerSettings, is_attached: bool) -> io::Result<Self> {
-        mkdirat(&sandbox, DIRECTORY, Mode::from_bits_truncate(0o755))?;
-        let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let output = File::from(openat(&sandbox, DIRECTORY, flags, Mode::empty())?);
+    pub(crate) fn create(sandbox: TaskDir, settings: &LoggerSettings, is_attached: bool) -> io::Result<Self> {
+        let output = sandbox.create_directory(DIRECTORY, 0o755)?;
+        let lock = output.reopen()?;
         // Waits only for a reader that tests the lock. If the file system has no locks, readers cannot test it either.
-        let _ = output.lock();
+        let _ = lock.lock();
         for stream in Stream::ALL {
             ensure_file(&sandbox, stream.name())?;
         }
@@ -102,7 +102,7 @@ impl OutputWriter {
             rotated: VecDeque::new(),
         });
         Ok(Self {
-            directories: Directories { sandbox, output },
+            directories: Directories { sandbox, output, _lock: lock },
             streams,
             hold,
             is_finishing: false,
@@ -115,7 +115,7 @@ impl OutputWriter {
         if let Some(hold) = &self.hold {
             user.chown(&hold.file)?;
         }
-        user.chown(&self.directories.output)
+        user.take_over(&self.directories.output)
     }
 
     /// Appends bytes to a stream. Returns how many were accepted: fewer than all only while the reader of an attached
@@ -164,7 +164,7 @@ impl OutputWriter {
             writer.notice_changes(&self.directories)?;
         }
         let end = OutputFile::End { stdout: self.streams[0].offset, stderr: self.streams[1].offset };
-        create(&self.directories.output, &end.name()).map(drop)
+        self.directories.output.create_file(end.name(), FILE_MODE).map(drop)
     }
 }
 
@@ -272,7 +272,7 @@ impl StreamWriter {
         };
         for number in (0..self.max_rotated_files.min(self.rotated.len() as u64)).rev() {
             // Fails if the task has put something in the way. Readers of the output do not need these names.
-            let _ = renameat(&directories.sandbox, &*name(number), &directories.sandbox, &*name(number + 1));
+            let _ = directories.sandbox.rename(name(number), name(number + 1));
         }
     }
 
@@ -314,22 +314,22 @@ fn open_segment(
     start: u64,
     continues_file: bool,
 ) -> io::Result<Segment> {
-    let Directories { sandbox, output } = directories;
+    let Directories { sandbox, output, .. } = directories;
     let name = segment_name(stream, start);
     // First, because readers expect the index of each segment that they find.
-    let index = create(output, &index_name(stream, start))?;
+    let index = output.create_file(index_name(stream, start), FILE_MODE)?;
     let continued = || {
-        linkat(sandbox, stream.name(), output, &*name, AtFlags::empty())?;
-        let opened = nofollow::open_regular(output, &name, OFlag::O_WRONLY | OFlag::O_APPEND);
+        sandbox.hard_link(stream.name(), output, &name)?;
+        let opened = output.append_to_file(&name);
         opened.inspect_err(|_| remove(output, &name))
     };
     let data = match continues_file.then(continued) {
         Some(Ok(data)) => data,
         Some(Err(_)) | None => {
-            let data = create_with(output, &name, OFlag::O_WRONLY | OFlag::O_APPEND)?;
+            let data = output.create_file_to_append(&name, FILE_MODE)?;
             remove(sandbox, stream.name());
             // Fails if the task has put a directory there. Readers of the output do not need this name.
-            let _ = linkat(output, &*name, sandbox, stream.name(), AtFlags::empty());
+            let _ = output.hard_link(&name, sandbox, stream.name());
             data
         }
     };
@@ -344,30 +344,20 @@ fn remove_segment(directories: &Directories, stream: Stream, start: u64) {
 }
 
 /// Removes a file. That fails only if the task has removed or protected it, and the quota of the sandbox then applies.
-fn remove(directory: &File, name: &str) {
-    let _ = unlinkat(directory, name, UnlinkatFlags::NoRemoveDir);
+fn remove(directory: &TaskDir, name: &str) {
+    let _ = directory.remove_file(name);
 }
 
 /// Creates an output file, unless a regular file exists to which this user can write. The user may have had the sandbox
 /// before, and put a pipe or a link at its name.
-fn ensure_file(sandbox: &File, name: &str) -> io::Result<()> {
-    match create(sandbox, name) {
+fn ensure_file(sandbox: &TaskDir, name: &str) -> io::Result<()> {
+    match sandbox.create_file(name, FILE_MODE) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         created => return created.map(drop),
     }
-    if nofollow::open_regular(sandbox, name, OFlag::O_WRONLY).is_ok() {
+    if sandbox.append_to_file(name).is_ok() {
         return Ok(());
     }
-    unlinkat(sandbox, name, UnlinkatFlags::NoRemoveDir)?;
-    create(sandbox, name).map(drop)
-}
-
-/// Creates a file that does not exist yet, for reading and writing.
-pub(super) fn create(directory: &File, name: &str) -> io::Result<File> {
-    create_with(directory, name, OFlag::O_RDWR)
-}
-
-fn create_with(directory: &File, name: &str, flags: OFlag) -> io::Result<File> {
-    let flags = flags | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
-    Ok(openat(directory, name, flags, Mode::from_bits_truncate(0o666))?.into())
+    sandbox.remove_file(name)?;
+    sandbox.create_file(name, FILE_MODE).map(drop)
 }

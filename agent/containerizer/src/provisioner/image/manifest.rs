@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use nix::sys::signal::Signal;
+use oci_spec::image::{self as oci, Arch, Os, Platform};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -13,36 +14,52 @@ use crate::host::os::architecture;
 /// Maximum number of indexes that lead to a manifest.
 const MAX_INDEXES: usize = 4;
 
-/// Refers to a part of an image.
-#[derive(Clone, Debug, Deserialize)]
+/// A part of an image, with a digest that is safe in paths and URLs.
+#[derive(Clone, Debug)]
 pub(super) struct Descriptor {
     pub(super) digest: Digest,
+    /// Size of the part as it is stored, in bytes.
     pub(super) size: u64,
-    platform: Option<Platform>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-pub(super) struct Platform {
-    #[serde(default)]
-    os: String,
-    #[serde(default)]
-    architecture: String,
-    variant: Option<String>,
-}
+impl TryFrom<&oci::Descriptor> for Descriptor {
+    type Error = io::Error;
 
-impl Platform {
-    fn is_supported(&self) -> bool {
-        ["linux", ""].contains(&self.os.as_str())
-            && [architecture(), ""].contains(&self.architecture.as_str())
+    fn try_from(descriptor: &oci::Descriptor) -> io::Result<Self> {
+        let digest = Digest::try_from(descriptor.digest().to_string());
+        let digest = digest.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        Ok(Self { digest, size: descriptor.size() })
     }
 }
 
-/// A manifest, or an index of manifests.
+/// A manifest, or an index of manifests. Registries do not label them reliably, and tools write `null` for an
+/// image without layers, which [`oci::ImageManifest`] rejects.
 #[derive(Deserialize)]
 struct Manifest {
-    manifests: Option<Vec<Descriptor>>,
-    config: Option<Descriptor>,
-    layers: Option<Vec<Descriptor>>,
+    manifests: Option<Vec<oci::Descriptor>>,
+    config: Option<oci::Descriptor>,
+    layers: Option<Vec<oci::Descriptor>>,
+}
+
+/// The configuration of an image. Docker runs images that lack fields which [`oci::ImageConfiguration`]
+/// requires.
+#[derive(Deserialize)]
+struct Configuration {
+    os: Option<Os>,
+    architecture: Option<Arch>,
+    config: Option<RuntimeDefaults>,
+    rootfs: Option<RootFileSystem>,
+}
+
+#[derive(Deserialize)]
+struct RootFileSystem {
+    diff_ids: Option<Vec<Digest>>,
+}
+
+/// Returns whether an image runs on this host. One that names no system or architecture is assumed to do so.
+fn is_supported(os: Option<&Os>, architecture: Option<&Arch>) -> bool {
+    let is_system = os.is_none_or(|os| [Os::Linux, Os::from("")].contains(os));
+    is_system && architecture.is_none_or(|named| [Arch::default(), Arch::from("")].contains(named))
 }
 
 /// Follows indexes to the manifest for this host. Returns its configuration and its layers.
@@ -53,19 +70,22 @@ pub(crate) fn select(
     for _ in 0..=MAX_INDEXES {
         let manifest: Manifest = serde_json::from_slice(&document)?;
         if let Some(config) = manifest.config {
-            return Ok((config.digest, manifest.layers.unwrap_or_default()));
+            let layers = manifest.layers.iter().flatten().map(Descriptor::try_from);
+            return Ok((Descriptor::try_from(&config)?.digest, layers.collect::<io::Result<_>>()?));
         }
         let all = manifest.manifests.ok_or_else(|| {
             io::Error::other(
                 "its manifest is neither OCI nor Docker's schema 2; push the image with a newer tool",
             )
         })?;
-        let supported = all.iter().filter(|one| one.platform.as_ref().is_none_or(Platform::is_supported));
-        // The lowest variant runs on all CPUs of an architecture.
-        let chosen = supported.min_by_key(|one| {
-            (one.platform.is_none(), one.platform.as_ref().map(|platform| &platform.variant))
+        let supported = all.iter().filter(|one| {
+            let platform = one.platform().as_ref();
+            is_supported(platform.map(Platform::os), platform.map(Platform::architecture))
         });
-        let chosen = chosen.ok_or_else(other_platform)?;
+        // The lowest variant runs on all CPUs of an architecture.
+        let chosen =
+            supported.min_by_key(|one| (one.platform().is_none(), one.platform().as_ref().map(Platform::variant)));
+        let chosen = Descriptor::try_from(chosen.ok_or_else(other_platform)?)?;
         document = fetch(&chosen.digest)?;
         chosen.digest.verify(&Digest::of(&document))?;
     }
@@ -76,7 +96,8 @@ fn other_platform() -> io::Error {
     io::Error::other(format!("it is not built for linux/{}", architecture()))
 }
 
-/// Defaults for the process of a container. Tools write null for absent values.
+/// Defaults for the process of a container, as images, Docker and the records of the store have them. Tools
+/// write null for absent values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct RuntimeDefaults {
@@ -105,10 +126,60 @@ impl RuntimeDefaults {
 
 /// Parses a configuration. Also returns the digests of the uncompressed layers.
 pub(super) fn parse_config(bytes: &[u8]) -> io::Result<(RuntimeDefaults, Vec<Digest>)> {
-    let document: Value = serde_json::from_slice(bytes)?;
-    if !Platform::deserialize(&document)?.is_supported() {
+    let image: Configuration = serde_json::from_slice(bytes)?;
+    if !is_supported(image.os.as_ref(), image.architecture.as_ref()) {
         return Err(other_platform());
     }
-    let defaults = Option::deserialize(&document["config"])?.unwrap_or_default();
-    Ok((defaults, Option::deserialize(&document["rootfs"]["diff_ids"])?.unwrap_or_default()))
+    let layers = image.rootfs.and_then(|root| root.diff_ids).unwrap_or_default();
+    Ok((image.config.unwrap_or_default(), layers))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn descriptor(kind: &str, content: &str) -> Value {
+        let media_type = format!("application/vnd.docker.{kind}");
+        json!({"mediaType": media_type, "digest": Digest::of(content), "size": content.len()})
+    }
+
+    #[test]
+    fn manifest_for_this_host_is_selected_from_a_list_of_docker() {
+        let config = descriptor("container.image.v1+json", "{}");
+        let layers = [descriptor("image.rootfs.diff.tar.gzip", "layer")];
+        let manifest = json!({"schemaVersion": 2, "config": config, "layers": layers}).to_string();
+        let entry = |content: &str, platform: Value| {
+            let mut entry = descriptor("distribution.manifest.v2+json", content);
+            entry["platform"] = platform;
+            entry
+        };
+        let manifests = [
+            entry("attestation", json!({"os": "unknown", "architecture": "unknown"})),
+            entry("windows", json!({"os": "windows", "architecture": architecture(), "os.version": "10.0"})),
+            entry("newer", json!({"os": "linux", "architecture": architecture(), "variant": "v9"})),
+            entry(&manifest, json!({"os": "linux", "architecture": architecture()})),
+        ];
+        let list = json!({"schemaVersion": 2, "manifests": manifests}).to_string();
+        let (config, layers) = select(list.into(), |_| Ok(manifest.clone().into())).unwrap();
+        assert_eq!(config, Digest::of("{}"));
+        assert_eq!(Vec::from_iter(layers.into_iter().map(|layer| layer.digest)), [Digest::of("layer")]);
+    }
+
+    #[test]
+    fn documents_with_null_or_missing_fields_are_read() {
+        let manifest = json!({"config": descriptor("container.image.v1+json", "{}"), "layers": null});
+        assert!(select(manifest.to_string().into(), |_| unreachable!()).unwrap().1.is_empty());
+        for config in [json!({}), json!({"os": "", "config": null, "rootfs": {"diff_ids": null}})] {
+            assert_eq!(parse_config(config.to_string().as_bytes()).unwrap(), Default::default());
+        }
+        assert!(parse_config(br#"{"os": "windows"}"#).is_err());
+    }
+
+    #[test]
+    fn other_digests_than_sha256_are_rejected() {
+        let config = json!({"mediaType": "x", "digest": "other:abc", "size": 1});
+        assert!(select(json!({"config": config}).to_string().into(), |_| unreachable!()).is_err());
+    }
 }

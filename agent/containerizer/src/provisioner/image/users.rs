@@ -1,13 +1,12 @@
 //! Users and groups of an image. Its files are parsed here, because the C library would load code from the image.
 
-use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::path::Path;
+
+use linux::task_dir::TaskDir;
 
 use crate::host::http::read_document;
 use crate::host::namespace::ID_COUNT;
-use crate::host::nofollow::{self, Create};
 use crate::plan::UserIds;
 
 /// Reason why a container cannot run as a user of its image.
@@ -21,20 +20,15 @@ pub(crate) enum ImageUserError {
 
 /// Reads a regular file from the highest layer that has the path. Returns nothing if the image has no such file.
 pub(crate) fn read_file(store: &Path, layers: &[String], path: &str) -> io::Result<String> {
-    let store = nofollow::open_directory(store)?;
+    let store = TaskDir::open_trusted(store)?;
     for layer in layers.iter().rev() {
-        let found = match nofollow::open_below(&store, &Path::new(layer).join(path), Create::Nothing) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) if matches!(error.raw_os_error(), Some(nix::libc::ELOOP | nix::libc::ENOTDIR)) => {
-                break;
-            }
-            found => found?,
-        };
-        let path = format!("/proc/self/fd/{}", found.as_raw_fd());
-        if !fs::metadata(&path)?.is_file() {
-            break;
+        match store.read_file(Path::new(layer).join(path)) {
+            Ok(file) => return Ok(String::from_utf8_lossy(&read_document(file)?).into_owned()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            // A link, a whiteout or another special file hides the files of lower layers.
+            Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::NotADirectory) => break,
+            Err(error) => return Err(error),
         }
-        return Ok(String::from_utf8_lossy(&read_document(File::open(path)?)?).into_owned());
     }
     Ok(String::new())
 }

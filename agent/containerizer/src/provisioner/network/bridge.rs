@@ -6,7 +6,9 @@
 use std::fs::{self, File};
 use std::io;
 use std::net::Ipv4Addr;
+use std::os::fd::AsFd;
 
+use linux::netlink::route::{self, InterfacePair};
 use protocol::ContainerId;
 use protocol::wire::v1::NetworkInfo;
 
@@ -15,7 +17,7 @@ use super::nftables::{Chain, Term, replace_table};
 use super::request::protocol_name;
 use super::settings::NetworkSettings;
 use super::subnet::Subnet;
-use super::{conntrack, links};
+use super::conntrack;
 use crate::host::context::During;
 use crate::host::namespace::in_namespace;
 
@@ -50,8 +52,8 @@ fn prepare(subnet: Subnet) -> io::Result<String> {
         &name,
         &[(Chain::RAW, guards), (Chain::FORWARD, vec![unmapped]), (Chain::POSTROUTING, masqueraded)],
     )?;
-    links::add_bridge(&name, subnet.gateway())?;
-    links::add_address(&name, subnet.gateway(), subnet.prefix)?;
+    route::add_bridge(&name, subnet.gateway())?;
+    route::add_address(&name, subnet.gateway(), subnet.prefix)?;
     match fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1") {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         written => written?,
@@ -62,7 +64,7 @@ fn prepare(subnet: Subnet) -> io::Result<String> {
 
 /// Returns the largest MTU with which the packets of a container fit through every network of the host, such as a VPN.
 fn host_mtu() -> io::Result<u32> {
-    let all = links::with_addresses()?;
+    let all = route::interfaces_with_addresses()?;
     let outward = all.iter().filter(|link| link.is_connected && !link.name.starts_with(BRIDGE_PREFIX));
     Ok(outward.map(|link| link.mtu.min(u16::MAX.into())).min().unwrap_or(DEFAULT_MTU))
 }
@@ -88,22 +90,17 @@ pub(super) fn add(
             network: subnet.address,
             prefix: subnet.prefix,
         })?;
-        match links::add_pair(
-            &format!("veth-m{:08x}", address.to_bits()),
-            &bridge,
-            interface,
-            namespace,
-            address,
-            mtu,
-        ) {
+        let name = format!("veth-m{:08x}", address.to_bits());
+        let namespace = namespace.as_fd();
+        match route::add_pair(&InterfacePair { name: &name, bridge: &bridge, peer: interface, namespace, address, mtu }) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             added => break added.map(|()| address).during("cannot create the interface")?,
         }
     };
     let configure = || {
-        links::add_address(interface, address, subnet.prefix)?;
-        links::set_up(interface)?;
-        links::add_default_route(subnet.gateway())
+        route::add_address(interface, address, subnet.prefix)?;
+        route::set_up(interface)?;
+        route::add_default_route(subnet.gateway())
     };
     in_namespace(namespace, configure).during("cannot configure the interface")?;
     let rules = request.port_mappings.iter().map(|mapping| {
@@ -156,5 +153,5 @@ pub(super) fn remove(
     if let Some(added) = added {
         redirect_udp_clients(container_id, added);
     }
-    namespace.map_or(Ok(()), |namespace| in_namespace(namespace, || links::remove(interface)))
+    namespace.map_or(Ok(()), |namespace| in_namespace(namespace, || route::remove(interface)))
 }

@@ -8,11 +8,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
+use linux::netlink::{self, DUMP, Family, attribute, field, find, nested, route};
 use nix::libc;
-use nix::sys::socket::SockProtocol;
-
-use super::links;
-use super::netlink::{self, DUMP, attribute, field, find, nested};
 
 const IPCTNL_MSG_CT_GET: u16 = 1;
 const IPCTNL_MSG_CT_DELETE: u16 = 2;
@@ -62,18 +59,19 @@ pub(super) fn delete_udp_flows(ports: &BTreeSet<u16>) -> io::Result<()> {
     if ports.is_empty() {
         return Ok(());
     }
-    let own: BTreeSet<Ipv4Addr> = links::addresses()?.iter().map(|address| address.ip).collect();
+    let own: BTreeSet<Ipv4Addr> = route::addresses()?.iter().map(|address| address.ip).collect();
     let is_affected = |UdpFlow { destination, .. }: &UdpFlow| {
         ports.contains(&destination.port())
             && (destination.ip().is_loopback() || own.contains(destination.ip()))
     };
     let mut flows = Vec::new();
     let all = message(IPCTNL_MSG_CT_GET, DUMP, Vec::new());
-    netlink::query(SockProtocol::NetlinkNetFilter, &all, |body| {
+    netlink::query(Family::Netfilter, &all, |body| {
         flows.extend(UdpFlow::parse(body).filter(is_affected));
+        Ok(())
     })?;
     for flow in flows {
-        match netlink::request(SockProtocol::NetlinkNetFilter, &message(IPCTNL_MSG_CT_DELETE, 0, flow.key)) {
+        match netlink::request(Family::Netfilter, &message(IPCTNL_MSG_CT_DELETE, 0, flow.key)) {
             // The entry has expired meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             deleted => deleted?,

@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use linux::netlink::route;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
@@ -18,7 +19,7 @@ use super::dns::{self, NetworkMode};
 use super::error::NetworkError;
 use super::request::describe_address;
 use super::settings::NetworkSettings;
-use super::{bridge, links};
+use super::bridge;
 use crate::host::context::{During, StepError};
 use crate::host::{files, namespace};
 use crate::plan::layout::NAME_FILES;
@@ -53,7 +54,7 @@ impl ContainerNetwork<'_> {
         File::create(self.namespace())?;
         namespace::on_own_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
-            links::set_up("lo")?;
+            route::set_up("lo")?;
             // Capabilities in a user namespace do not apply to this network.
             fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
             fs::write("/proc/sys/net/ipv4/ping_group_range", format!("0 {}", i32::MAX))?;

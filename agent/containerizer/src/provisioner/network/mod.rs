@@ -1,4 +1,4 @@
-//! Networks of containers: those of CNI plugins (`cni`), and a built-in one (`bridge`, with `links`, `nftables`, `conntrack`, `netlink`).
+//! Networks of containers: those of CNI plugins (`cni`), and a built-in one (`bridge`, with `nftables` and `conntrack`).
 //!
 //! A network is recorded durably before it is added, and the record is removed after the network. So it is removed after every
 //! crash and reboot.
@@ -9,8 +9,6 @@ mod conntrack;
 pub(super) mod container;
 pub(super) mod dns;
 pub(super) mod error;
-mod links;
-mod netlink;
 mod nftables;
 pub(super) mod request;
 pub(super) mod settings;

@@ -5,10 +5,9 @@
 use std::io;
 use std::net::Ipv4Addr;
 
+use linux::netlink::{self, APPEND, CREATE, Family, attribute, nested, text};
 use nix::libc;
-use nix::sys::socket::SockProtocol;
 
-use super::netlink::{self, APPEND, CREATE, attribute, nested, text};
 use super::subnet::Subnet;
 
 /// The register that all comparisons use.
@@ -149,5 +148,5 @@ pub(super) fn replace_table(table: &str, chains: &[(Chain, Vec<Vec<Term<'_>>>)])
         }
     }
     batch.push(boundary(libc::NFNL_MSG_BATCH_END));
-    netlink::request(SockProtocol::NetlinkNetFilter, &batch.concat())
+    netlink::request(Family::Netfilter, &batch.concat())
 }

@@ -34,7 +34,7 @@ struct NodeCapability {
 }
 
 /// Mesos's `VolumeCapability` has the same encoding as that of CSI.
-#[derive(Message)]
+#[derive(Clone, Message)]
 struct StageRequest {
     #[prost(string, tag = "1")]
     volume_id: String,
@@ -117,7 +117,7 @@ impl CsiMount {
         let endpoint = info.endpoints.iter().find(|endpoint| endpoint.csi_service() == Service::NodeService);
         let endpoint = endpoint.ok_or(VolumePluginError::NoEndpoint)?;
         let socket = PathBuf::from(endpoint.endpoint.trim_start_matches("unix://"));
-        let reply: NodeCapabilities = grpc::call(&socket, "csi.v1.Node/NodeGetCapabilities", &())
+        let reply: NodeCapabilities = grpc::call(&socket, "csi.v1.Node/NodeGetCapabilities", ())
             .during("the CSI plugin has failed")?;
         let stages = reply.capabilities.iter().any(|capability| capability.rpc == Some(STAGES));
         let directory = info
@@ -135,13 +135,14 @@ impl CsiMount {
         })
     }
 
-    fn call(&self, method: &str, request: &impl Message) -> io::Result<()> {
+    fn call(&self, method: &str, request: impl Message + 'static) -> io::Result<()> {
         grpc::call(&self.socket, &format!("csi.v1.Node/{method}"), request)
     }
 
     /// Stages the volume, which plugins do only once, and publishes it. Returns its path.
     pub(super) fn publish(&self, volume: &StaticProvisioning, read_only: bool) -> io::Result<PathBuf> {
-        let (staging, own) = (self.directory.join("staging"), self.directory.join(&self.user));
+        let staging = self.directory.join("staging");
+        let own = self.directory.join(&self.user);
         let target = own.join("mount");
         files::create_private(if self.needs_target { &target } else { &own })?;
         let values = |secrets: &BTreeMap<String, v1::Secret>| {
@@ -159,13 +160,14 @@ impl CsiMount {
         };
         if self.stages {
             files::create_private(&staging)?;
-            self.call("NodeStageVolume", &stage)?;
+            self.call("NodeStageVolume", stage.clone())?;
         }
         let StageRequest { volume_id, staging_path, capability, context, .. } = stage;
-        let (target_path, secrets) = (text(&target), values(&volume.node_publish_secrets));
+        let target_path = text(&target);
+        let secrets = values(&volume.node_publish_secrets);
         self.call(
             "NodePublishVolume",
-            &PublishRequest { volume_id, staging_path, target_path, capability, read_only, secrets, context },
+            PublishRequest { volume_id, staging_path, target_path, capability, read_only, secrets, context },
         )?;
         Ok(target)
     }
@@ -174,7 +176,7 @@ impl CsiMount {
     pub(super) fn unpublish(&self) -> io::Result<()> {
         let undo = |method, path: PathBuf| {
             unless_missing(
-                self.call(method, &UndoRequest { volume_id: self.volume_id.clone(), path: text(&path) }),
+                self.call(method, UndoRequest { volume_id: self.volume_id.clone(), path: text(&path) }),
             )?;
             unless_missing(if path.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) })
         };

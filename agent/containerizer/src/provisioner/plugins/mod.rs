@@ -16,7 +16,6 @@ use protocol::ContainerId;
 use protocol::wire::v1::volume::source::{DockerVolume, Type};
 use protocol::wire::v1::volume::{Mode, Source};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use crate::host::context::{During, StepError};
 use crate::host::files;
@@ -32,12 +31,40 @@ const RECORD: &str = "volumes.json";
 enum PluginMount {
     Docker {
         socket: PathBuf,
-        /// Body of the calls `Mount` and `Unmount`.
-        request: Value,
+        request: MountRequest,
         /// Whether the plugin has confirmed the mount.
         mounted: bool,
     },
     Csi(CsiMount),
+}
+
+/// Body of the calls `Get` and `Create` of a Docker volume plugin.
+#[derive(Serialize)]
+struct VolumeRequest<'a> {
+    #[serde(rename = "Name")]
+    name: &'a str,
+    #[serde(rename = "Opts", skip_serializing_if = "Option::is_none")]
+    options: Option<BTreeMap<&'a str, &'a str>>,
+}
+
+/// Body of the calls `Mount` and `Unmount` of a Docker volume plugin.
+#[derive(Clone, Serialize, Deserialize)]
+struct MountRequest {
+    #[serde(rename = "Name")]
+    name: String,
+    /// Tells the uses of one volume apart.
+    #[serde(rename = "ID")]
+    user: String,
+}
+
+/// The reply of a Docker volume plugin to any call.
+#[derive(Default, Deserialize)]
+struct DriverReply {
+    /// Absent or empty after a success.
+    #[serde(rename = "Err")]
+    error: Option<String>,
+    #[serde(rename = "Mountpoint")]
+    mount_point: Option<PathBuf>,
 }
 
 /// Mounts and unmounts volumes. All methods may block.
@@ -62,7 +89,7 @@ impl VolumePlugins {
     }
 
     fn exclusively<T>(&self, volume: &Path, work: impl FnOnce() -> T) -> T {
-        let lock = || self.busy.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || libactor::sync::lock(&self.busy);
         self.call_ended
             .wait_while(lock(), |busy| busy.contains(volume))
             .unwrap_or_else(PoisonError::into_inner)
@@ -109,17 +136,9 @@ impl VolumePlugins {
                 Err(VolumePluginError::VolumeName)
             }
             (Type::DockerVolume, _, Some(volume)) => {
-                let (socket, request) =
-                    (docker_socket(volume.driver())?, json!({"Name": volume.name, "ID": user}));
-                call_docker(&socket, "Plugin.Activate", &Value::Null).during("cannot activate its driver")?;
-                if call_docker(&socket, "VolumeDriver.Get", &json!({"Name": volume.name})).is_err() {
-                    call_docker(
-                        &socket,
-                        "VolumeDriver.Create",
-                        &json!({"Name": volume.name, "Opts": driver_options(volume)}),
-                    )
-                    .during("its driver cannot create it")?;
-                }
+                let socket = docker_socket(volume.driver())?;
+                ensure_docker_volume(&socket, volume)?;
+                let request = MountRequest { name: volume.name.clone(), user };
                 record(&PluginMount::Docker {
                     socket: socket.clone(),
                     request: request.clone(),
@@ -128,9 +147,7 @@ impl VolumePlugins {
                 let reply =
                     call_docker(&socket, "VolumeDriver.Mount", &request).during("its driver has failed")?;
                 record(&PluginMount::Docker { socket, request, mounted: true })?;
-                reply["Mountpoint"]
-                    .as_str()
-                    .map(PathBuf::from)
+                reply.mount_point
                     .filter(|path| path.is_absolute())
                     .ok_or(VolumePluginError::NoMountPoint)
             }
@@ -194,10 +211,23 @@ fn docker_socket(driver: &str) -> Result<PathBuf, VolumePluginError> {
         .ok_or_else(|| VolumePluginError::MissingDriver { driver: driver.to_string() })
 }
 
-fn call_docker(socket: &Path, name: &str, body: &Value) -> io::Result<Value> {
-    let reply =
-        SocketClient { socket: socket.to_owned(), timeout: CALL_TIMEOUT }.post(&format!("/{name}"), body)?;
-    match reply["Err"].as_str() {
+/// Activates the driver of a volume, and creates the volume if the driver does not have it.
+fn ensure_docker_volume(socket: &Path, volume: &DockerVolume) -> Result<(), StepError> {
+    call_docker(socket, "Plugin.Activate", &()).during("cannot activate its driver")?;
+    let mut request = VolumeRequest { name: &volume.name, options: None };
+    if call_docker(socket, "VolumeDriver.Get", &request).is_err() {
+        request.options = Some(driver_options(volume));
+        call_docker(socket, "VolumeDriver.Create", &request).during("its driver cannot create it")?;
+    }
+    Ok(())
+}
+
+fn call_docker(socket: &Path, name: &str, body: &impl Serialize) -> io::Result<DriverReply> {
+    let client = SocketClient { socket: socket.to_owned(), timeout: CALL_TIMEOUT };
+    let reply: Option<DriverReply> =
+        client.send("POST", &format!("/{name}"), &[], &serde_json::to_value(body)?)?.decode()?;
+    let reply = reply.unwrap_or_default();
+    match reply.error.as_deref() {
         None | Some("") => Ok(reply),
         Some(error) => Err(io::Error::other(format!("{error:.500}"))),
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use libactor::sync::lock;
 
 use super::catalog::{ImageRecord, StoredImage};
-use crate::host::{files, remove};
+use crate::host::files;
 use crate::provisioner::image::settings::ImageSettings;
 
 /// A layer without files, because an overlay needs at least one.
@@ -92,7 +92,7 @@ impl StoreDirectory {
 
     /// Waits until all layers are durable.
     pub(super) fn sync(&self) -> io::Result<()> {
-        Ok(nix::unistd::syncfs(File::open(&self.root)?)?)
+        linux::durable::sync_file_system(&self.root)
     }
 
     pub(super) fn write_record(&self, record: &ImageRecord) -> io::Result<()> {
@@ -111,7 +111,7 @@ impl StoreDirectory {
 
     /// Removes everything in one of the store's directories.
     pub(super) fn empty(&self, name: &str) -> io::Result<()> {
-        remove::empty(&self.path(name))
+        files::empty(&self.path(name))
     }
 
     /// Moves the layers that are not needed to the trash, and their downloads of at least this age.
