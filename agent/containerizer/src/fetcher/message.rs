@@ -41,7 +41,7 @@ pub struct FetchRequest {
 }
 
 /// Requests to the fetcher, and the reports of its tasks.
-pub(super) enum FetcherMessage {
+pub(crate) enum FetcherMessage {
     /// Fetches the URIs of a container. The fetch is cancelled if its sender stops waiting.
     Fetch {
         request: FetchRequest,

@@ -21,7 +21,7 @@ const MULTIPLEXER_MINOR: u32 = 2;
 
 /// Size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TerminalSize {
+pub struct TerminalSize {
     pub(crate) rows: u16,
     pub(crate) columns: u16,
 }

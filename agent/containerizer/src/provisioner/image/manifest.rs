@@ -63,7 +63,7 @@ fn is_supported(os: Option<&Os>, architecture: Option<&Arch>) -> bool {
 }
 
 /// Follows indexes to the manifest for this host. Returns its configuration and its layers.
-pub(crate) fn select(
+pub(super) fn select(
     mut document: Vec<u8>,
     fetch: impl Fn(&Digest) -> io::Result<Vec<u8>>,
 ) -> io::Result<(Digest, Vec<Descriptor>)> {

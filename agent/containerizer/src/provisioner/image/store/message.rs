@@ -12,7 +12,7 @@ use crate::provisioner::image::error::PullError;
 use crate::provisioner::image::progress::PullProgress;
 
 /// Requests to the store, and the reports of its threads.
-pub(super) enum StoreMessage {
+pub(crate) enum StoreMessage {
     /// Requests an image, which is pulled if necessary.
     Get {
         request: ImageRequest,
