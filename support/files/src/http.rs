@@ -107,7 +107,7 @@ fn handler(files: Files, endpoint: Endpoint) -> impl Fn(HttpRequest) -> Answerin
 
 async fn browse(files: &Files, request: &HttpRequest) -> Result<HttpResponse, FilesError> {
     let found = files.find(path(request)?)?;
-    let hidden_name = files.0.hidden_name;
+    let hidden_name = files.shared.hidden_name;
     files
         .run_blocking(move || {
             let infos = list::visible(&found, hidden_name)?;
