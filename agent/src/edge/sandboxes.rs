@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use containerizer::host::sandbox_mounts;
+use containerizer::launch::logger::layout::DIRECTORY;
 use files::Files;
 use protocol::{ContainerId, ExecutorId, FrameworkId};
 
-use crate::containerizer::logger::layout::DIRECTORY;
-use crate::containerizer::sandbox_mounts;
 use crate::core::{Agent, ContainerSpec};
 use crate::shell::LOG_PATH;
 
@@ -127,7 +127,7 @@ impl Sandboxes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Runs> {
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.runs)
     }
 }
 

@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use containerizer::host::{crash_points, volumes};
 use protocol::Resources;
 
 use super::view::Feeder;
-use crate::containerizer::volumes;
 use crate::core::Input;
 use crate::core::checkpoint::{VolumeChange, VolumeChangeKind};
-use crate::crash_points;
 
 /// Changes volumes for the machine.
 #[derive(Debug)]
@@ -40,7 +39,7 @@ impl Volumes {
                     VolumeChangeKind::Erase => volumes::erase(&path, &changed),
                 };
                 crash_points::reached("volume-changed");
-                outcome
+                outcome.map_err(|error| error.to_string())
             });
             let outcome = work.await.unwrap_or_else(|error| Err(error.to_string()));
             // Fails only if the agent is terminating. The next process repeats the change.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative};
 use files::Files;
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, RequestStream, StatusCode};
 use protocol::ContainerId;
@@ -16,7 +17,6 @@ use protocol::wire::{self, Format, process_io, recordio};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative};
 use crate::edge::error_response::ErrorResponse;
 use crate::edge::limits::MAX_RECORD_BYTES;
 use crate::edge::{LARGE_BODIES, sandboxes};
@@ -139,9 +139,9 @@ pub(super) async fn output(
         return Ok(stream_output(output, accept));
     }
     let files = sandboxes::files(None);
-    files
-        .attach("/sandbox", &container.sandbox)
-        .map_err(|error| ContainerCallError::Failed(error.to_string()))?;
+    let failed = |error: &dyn std::error::Error| ContainerCallError::Failed(error.to_string());
+    let sandbox = container.sandbox_without_links().map_err(|error| failed(&error))?;
+    files.attach_known("/sandbox", sandbox).map_err(|error| failed(&error))?;
     let (client, output) = mpsc::channel(1);
     for (stream, path) in [(data::Type::Stdout, "/sandbox/stdout"), (data::Type::Stderr, "/sandbox/stderr")] {
         let offset = files.read(path, None, None).await?.size;

@@ -36,7 +36,7 @@ fn soft_limit(bytes: u64) -> Option<u64> {
     (reported.trim() == bytes.to_string()).then_some(bytes)
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn limits_are_set_and_updated() {
     let cfs = CgroupSettings { enable_cfs: true, pids_limit: Some(77), ..settings() };
@@ -64,14 +64,12 @@ async fn limits_are_set_and_updated() {
 #[ignore = "system test: needs root and cgroups"]
 fn tasks_may_use_more_than_they_request_up_to_their_limit() {
     const BOTH: &str = "cgroups/cpu,cgroups/mem";
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let amount = |units| Some(Limit::Amount(Scalar::from_units(units)));
     let limited = ResourceLimits { cpus: amount(2), mem: amount(128) };
     let infinite = ResourceLimits { cpus: Some(Limit::Infinite), mem: Some(Limit::Infinite) };
     let limits = |usage: &Usage| (usage.cpus_limit, usage.mem_limit_bytes, usage.mem_soft_limit_bytes);
     let expected = [(Some(2.0), Some(128 * MB), soft_limit(64 * MB)), (None, None, soft_limit(64 * MB))];
-    let first = runtime();
-    let (directory, containers) = first.block_on(async {
+    let (directory, containers) = libactor::run(async {
         // With CFS, a container without limits of its own could use half a CPU.
         let mut harness = CgroupHarness::new(BOTH, CgroupSettings { enable_cfs: true, ..settings() });
         let (mut containers, mut found) = (Vec::new(), Vec::new());
@@ -86,8 +84,7 @@ fn tasks_may_use_more_than_they_request_up_to_their_limit() {
         assert_eq!(found, expected);
         (harness.into_directory(), containers)
     });
-    drop(first);
-    runtime().block_on(async {
+    libactor::run(async {
         let requested = containers.iter().map(|container| container.0.clone()).collect();
         let (mut harness, _) = CgroupHarness::restart(directory, BOTH, settings(), requested).await;
         for (container, expected) in containers.iter().zip(expected) {
@@ -98,7 +95,7 @@ fn tasks_may_use_more_than_they_request_up_to_their_limit() {
     });
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn memory_limit_is_not_reduced_below_the_usage() {
     let cfs = CgroupSettings { enable_cfs: true, ..settings() };
@@ -120,7 +117,7 @@ async fn memory_limit_is_not_reduced_below_the_usage() {
     harness.close();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn cpu_is_shared_by_weight() {
     let one_cpu = CgroupSettings { cpus: Some("0".to_owned()), ..settings() };
@@ -151,7 +148,7 @@ async fn cpu_is_shared_by_weight() {
     harness.close();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn cpu_quota_is_enforced_on_an_idle_host() {
     let cfs = CgroupSettings { enable_cfs: true, ..settings() };
@@ -184,7 +181,7 @@ fn assert_memory_limitation(end: &ContainerEnd) -> String {
     limitation.message
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn container_that_exceeds_its_memory_limit_is_killed_alone() {
     let mut harness = CgroupHarness::new("cgroups/mem", settings());
@@ -204,7 +201,7 @@ async fn container_that_exceeds_its_memory_limit_is_killed_alone() {
     harness.close();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn fork_bomb_is_limited_and_does_not_affect_others() {
     let few = CgroupSettings { pids_limit: Some(40), ..settings() };
@@ -224,7 +221,7 @@ async fn fork_bomb_is_limited_and_does_not_affect_others() {
 /// A device without a driver on this host. Opening it fails with ENXIO if access is permitted.
 const DEVICE_WITHOUT_DRIVER: DeviceRule = DeviceRule { block: false, major: 195, minor: Some(7) };
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn device_files_are_denied_unless_allowed() {
     let allowed = CgroupSettings { allowed_devices: vec![DEVICE_WITHOUT_DRIVER], ..settings() };
@@ -247,7 +244,7 @@ async fn device_files_are_denied_unless_allowed() {
     }
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn exited_containers_leave_no_open_files() {
     let mut harness = CgroupHarness::new("cgroups/cpu,cgroups/mem,cgroups/pids", settings());
@@ -269,7 +266,7 @@ async fn exited_containers_leave_no_open_files() {
     harness.close();
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root, cgroups and two CPUs"]
 async fn whole_cpus_are_exclusive_and_the_others_are_shared() {
     assert!(std::thread::available_parallelism().unwrap().get() >= 2, "this test needs two CPUs");
@@ -299,9 +296,7 @@ async fn whole_cpus_are_exclusive_and_the_others_are_shared() {
 #[ignore = "system test: needs root and cgroups"]
 fn restarted_agent_restores_the_limits_of_its_containers() {
     const ALL: &str = "cgroups/cpu,cgroups/mem,cgroups/pids";
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let first = runtime();
-    let (directory, later, away, idle, go) = first.block_on(async {
+    let (directory, later, away, idle, go) = libactor::run(async {
         let mut harness = CgroupHarness::new(ALL, settings());
         let waits = "echo ready; while [ ! -e go ]; do sleep 0.1; done; tail /dev/zero; sleep 1000";
         let later = harness.start("later", "cpus:1;mem:64", waits).await;
@@ -314,9 +309,8 @@ fn restarted_agent_restores_the_limits_of_its_containers() {
         (harness.into_directory(), later, away, idle, go)
     });
     // The agent stops, with everything that it was doing.
-    drop(first);
     std::fs::write(go, "").unwrap();
-    runtime().block_on(async {
+    libactor::run(async {
         let exited = async {
             // Waits until the process is a zombie, which the previous agent process has not reaped.
             while std::fs::read_to_string(format!("/proc/{}/stat", away.1))
@@ -343,7 +337,7 @@ fn restarted_agent_restores_the_limits_of_its_containers() {
     });
 }
 
-#[tokio::test]
+#[libactor::test]
 #[ignore = "system test: needs root and cgroups"]
 async fn revocable_cpus_have_a_low_priority() {
     for (revocable_low_priority, expected) in [(true, ["20", "2"]), (false, ["2048", "200"])] {

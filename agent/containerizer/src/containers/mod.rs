@@ -1,0 +1,35 @@
+//! Containers as processes of this host, each with a sandbox, a logger, isolators and a process tree.
+//!
+//! ```text
+//! launch ─► start ──► supervise ──────────► teardown ─► Exited
+//!             │ failure  ▲   updates, kill      ▲
+//!             │          │                      │
+//!             └──────────│──────────────────────┘──────► Launched(Err)
+//! restart ─► recover ────┘ running: supervise; else: teardown
+//! ```
+//!
+//! The agent's `handle` sends each request as a `message` to the `actor`, which knows all live containers. The actor
+//! starts one task for each container, and reaches that task through its `control`. The tasks do their blocking work
+//! on other threads, with the isolators and the other parts in `shared`.
+
+mod actor;
+pub(crate) mod config;
+mod control;
+pub(crate) mod error;
+pub(crate) mod family;
+pub(crate) mod full_disk;
+pub(crate) mod handle;
+mod leftover;
+mod logger_process;
+mod main_process;
+mod message;
+mod meter;
+mod process_handle;
+mod provision;
+pub(crate) mod records;
+mod recover;
+mod sandbox;
+mod shared;
+mod start;
+mod supervise;
+mod teardown;

@@ -1,0 +1,31 @@
+//! Fetches the URIs of a command into the sandbox before the container starts.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `actor`, `message` | the fetcher's actor, which starts a task for each request, and its messages |
+//! | `cache`, `index` | files that several containers use; concurrent downloads of the same URI are combined |
+//! | `slots` | limits the number of concurrent fetcher processes |
+//! | `fetch` | the task that fetches the URIs of one container |
+//! | `uri` | parses a URI: its source, file name, archive format and checksum |
+//! | `job` | a job for the fetcher process, and that process as the agent sees it |
+//! | [`process`] | the fetcher process, `meseta fetch` |
+//!
+//! Each URI is fetched by a short-lived process that runs as the task's user, so that it can read what that
+//! user can read, and creates files that belong to that user. Archives are untrusted: their parsers run in
+//! that process too, with limits for memory and file sizes. The agent only waits for the process, and kills
+//! it if the launch is cancelled.
+
+pub(crate) mod actor;
+mod cache;
+mod fetch;
+mod index;
+mod job;
+pub(crate) mod message;
+pub mod process;
+pub(crate) mod settings;
+mod slots;
+mod uri;
+
+pub use actor::{Fetcher, FetcherActor};
+pub use message::{FetchError, FetchRequest};
+pub use settings::FetcherSettings;

@@ -1,0 +1,84 @@
+//! Files and directories in which the containerizer has its state.
+//!
+//! These functions follow links, so no task may control a directory on their paths. For sandboxes, volumes and
+//! layers, use [`TaskDir`].
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+
+use linux::task_dir::{self, TaskDir, TaskFile};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+
+/// Creates a directory, and those above it, that only the agent can enter.
+pub(crate) fn create_private(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Locates any file of the host without opening it, and follows links.
+pub(crate) fn locate(path: &Path) -> io::Result<TaskFile> {
+    let file = File::options().read(true).custom_flags(nix::libc::O_PATH).open(path)?;
+    Ok(OwnedFd::from(file).into())
+}
+
+/// Removes a file, or a directory whose contents a task may control. A missing path is not an error.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    task_dir::remove_tree(path, &mut || true)
+}
+
+/// Removes the contents of a directory, which a task may control.
+pub(crate) fn empty(path: &Path) -> io::Result<()> {
+    TaskDir::open(path)?.clear()
+}
+
+/// Returns the sorted names in a directory, or none if it is missing.
+pub(crate) fn names(directory: &Path) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.sort();
+    Ok(names)
+}
+
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
+    Ok(serde_json::from_slice(&fs::read(path)?)?)
+}
+
+/// Reads a document that may be missing.
+pub(crate) fn read_optional<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    match read_json(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Replaces a document atomically and durably.
+pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> io::Result<()> {
+    linux::durable::replace(path, &serde_json::to_vec(value)?)
+}
+
+/// Returns whether a name from a framework is safe as one component of a path.
+pub(crate) fn is_plain_name(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+/// Calls a function with a short path of the socket on which a container's executor waits for a restarted agent.
+pub(crate) fn with_executor_socket<T>(
+    directory: &Path,
+    call: impl FnOnce(String) -> io::Result<T>,
+) -> io::Result<T> {
+    let directory = TaskDir::open_trusted(directory)?;
+    call(format!("/proc/self/fd/{}/{}", directory.as_fd().as_raw_fd(), executor_socket()))
+}
+
+pub(crate) fn executor_socket() -> String {
+    format!("executor-{}", libactor::pipe::VERSION)
+}

@@ -1,0 +1,294 @@
+//! Directories of persistent volumes.
+//!
+//! | disk | directory of a volume |
+//! |---|---|
+//! | none: that of the work directory | `<work_dir>/volumes/roles/<role>/<ID>` |
+//! | `PATH` | `<root>/volumes/roles/<role>/<ID>` |
+//! | `MOUNT` | `<root>`, which belongs to one volume at a time |
+//!
+//! Source: Mesos `getPersistentVolumePath`. As there, a slash in the role becomes a space, which no role contains.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use linux::task_dir::{Create, TaskDir};
+use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
+
+use super::account::Account;
+use super::context::{During, StepError};
+
+/// Access mode of a volume: its user and that user's group can read it, users of other tasks cannot. Mesos lets everybody
+/// read it.
+const VOLUME_MODE: u32 = 0o750;
+/// Volumes below a disk's root.
+const VOLUMES: &str = "volumes/roles";
+/// Erased volumes below a disk's root, until their files are deleted.
+const ERASED: &str = "volumes/erased";
+
+/// The directory of a persistent volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct VolumeDirectory {
+    /// Root of the disk, or the work directory. The agent does not create it: it may be an unmounted disk.
+    root: PathBuf,
+    /// Relative to `root`. Empty for the root itself.
+    below: PathBuf,
+}
+
+/// Reason why a container cannot use a persistent volume.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VolumeError {
+    #[error("its directory {0} does not exist on the agent; is its disk mounted?")]
+    Missing(PathBuf),
+    #[error(transparent)]
+    Step(#[from] StepError),
+}
+
+impl VolumeDirectory {
+    fn of(work_dir: &Path, resource: &Resource, volume: &PersistentVolume) -> Self {
+        let name = || Path::new(VOLUMES).join(resource.role_name().replace('/', " ")).join(&volume.id);
+        match resource.disk.as_ref().and_then(|disk| disk.source.as_ref()) {
+            None => Self { root: work_dir.to_owned(), below: name() },
+            Some(DiskSource::Path { root }) => Self { root: work_dir.join(root), below: name() },
+            Some(DiskSource::Mount { root }) => Self { root: work_dir.join(root), below: PathBuf::new() },
+        }
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        if self.is_whole_disk() { self.root.clone() } else { self.root.join(&self.below) }
+    }
+
+    fn is_whole_disk(&self) -> bool {
+        self.below.as_os_str().is_empty()
+    }
+
+    /// Opens the root, whose path the operator has chosen.
+    fn open_root(&self) -> io::Result<TaskDir> {
+        TaskDir::open_trusted(&self.root)
+    }
+
+    /// Lets all users pass the directories above the volume, so that they can follow a link to it.
+    pub(crate) fn open_parents(&self) -> io::Result<()> {
+        let root = self.open_root()?;
+        for parent in self.below.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
+            let parent = root.directory(parent)?;
+            parent.set_mode(parent.status()?.mode | 0o011)?;
+        }
+        Ok(())
+    }
+
+    /// Lets only the agent reach the volumes of this role on the host. An image may give them IDs that all images share.
+    pub(crate) fn close_parent(&self) -> io::Result<()> {
+        let Some(parent) = self.below.parent() else { return Ok(()) };
+        self.open_root()?.directory(parent)?.set_mode(0o700)
+    }
+
+    /// Makes the name of the volume and those of the directories above it durable.
+    fn sync_parents(&self, root: &TaskDir) -> io::Result<()> {
+        self.below.ancestors().skip(1).try_for_each(|parent| root.directory(parent)?.sync())
+    }
+
+    /// Makes the user of a container the owner of the volume, as Mesos does before each use. Files in it keep theirs.
+    /// A shared volume is not taken from a user other than root, whose tasks may still run. For a container with an image, an owner
+    /// that the host does not know stays: an earlier run of the image has set it.
+    ///
+    /// # Errors
+    /// Names the directory. A missing one is never replaced by an empty one, because its data may return with a disk.
+    pub(crate) fn prepare_for(
+        &self,
+        shared: bool,
+        has_image: bool,
+        user: Option<&Account>,
+    ) -> Result<(), VolumeError> {
+        let prepare = || {
+            let directory = self.open_root()?.directory(&self.below)?;
+            let owner = directory.status()?.uid;
+            if owner != 0 && (shared || (has_image && nix::unistd::User::from_uid(owner.into())?.is_none())) {
+                return Ok(());
+            }
+            user.map_or(Ok(()), |user| user.take_over(&directory))
+        };
+        let path = self.path();
+        let prepared: io::Result<()> = prepare();
+        match prepared {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(VolumeError::Missing(path)),
+            prepared => Ok(prepared.during(path.display())?),
+        }
+    }
+}
+
+/// Returns the persistent volumes in these resources with their directories.
+pub(crate) fn all<'a>(
+    work_dir: &'a Path,
+    resources: &'a Resources,
+) -> impl Iterator<Item = (&'a PersistentVolume, VolumeDirectory)> {
+    let directory = |one: &'a Resource| {
+        let volume = one.volume()?;
+        Some((volume, VolumeDirectory::of(work_dir, one, volume)))
+    };
+    resources.iter().filter_map(directory)
+}
+
+/// Returns the paths at which a container has the persistent volumes in these resources.
+pub(crate) fn volume_paths(resources: &Resources) -> impl Iterator<Item = &Path> {
+    resources.iter().filter_map(|one| Some(Path::new(&one.volume()?.container_path)))
+}
+
+/// Creates the directories of new volumes. May block.
+///
+/// # Errors
+/// Names the volume and its directory.
+pub fn create(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
+    all(work_dir, volumes).try_for_each(|(volume, directory)| {
+        create_directory(&directory).during(format_args!(
+            "cannot create the persistent volume '{}' in {}",
+            volume.id,
+            directory.path().display()
+        ))
+    })
+}
+
+fn create_directory(directory: &VolumeDirectory) -> io::Result<()> {
+    let root = directory.open_root()?;
+    if directory.is_whole_disk() {
+        // The operator has chosen its mode.
+        return Ok(());
+    }
+    let volume = root.resolve(&directory.below, Create::Directories)?.into_directory()?;
+    if volume.names()?.next().is_some() {
+        let error = "it contains files of an unknown volume; move or delete them, or use another ID";
+        return Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, error));
+    }
+    volume.set_mode(VOLUME_MODE)?;
+    directory.sync_parents(&root)
+}
+
+/// Erases volumes. Their files may be deleted later by [`delete_erased`]. May block.
+///
+/// # Errors
+/// Names the volume and its directory.
+pub fn erase(work_dir: &Path, volumes: &Resources) -> Result<(), StepError> {
+    all(work_dir, volumes).try_for_each(|(volume, directory)| {
+        erase_directory(&directory, volume).during(format_args!(
+            "cannot erase the persistent volume '{}' in {}",
+            volume.id,
+            directory.path().display()
+        ))
+    })
+}
+
+fn erase_directory(directory: &VolumeDirectory, volume: &PersistentVolume) -> io::Result<()> {
+    let root = directory.open_root()?;
+    if directory.is_whole_disk() {
+        // The next volume must not belong to the user of this one.
+        match root.set_owner(0, Some(0)) {
+            // Then the agent has never changed the owner either.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            changed => changed?,
+        }
+        return root.clear();
+    }
+    match root.resolve(&directory.below, Create::Nothing) {
+        // The volume was erased before a restart.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        found => drop(found?),
+    }
+    let erased = root.resolve(ERASED, Create::Directories)?.into_directory()?;
+    // An erased volume with the same ID may still be there.
+    let mut names = (0_u32..).map(|number| format!("{}.{number}", volume.id));
+    let name = names.find(|name| erased.status_of(name).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
+    root.rename(&directory.below, Path::new(ERASED).join(name))?;
+    directory.sync_parents(&root)
+}
+
+/// Deletes the files of erased volumes on the disks that these resources contain. May take long.
+pub fn delete_erased(work_dir: &Path, total: &Resources) {
+    let disks = total.iter().filter_map(|one| match one.disk.as_ref()?.source.as_ref()? {
+        DiskSource::Path { root } => Some(work_dir.join(root)),
+        DiskSource::Mount { .. } => None,
+    });
+    for root in disks.chain([work_dir.to_owned()]) {
+        let deleted = TaskDir::open_trusted(&root).and_then(|root| root.directory(ERASED)?.clear());
+        if let Err(error) = deleted
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %root.join(ERASED).display(), %error, "failed to delete the files of erased volumes; the next start of the agent tries again");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    fn resources(text: &str) -> Resources {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn volumes_have_the_directories_of_mesos() {
+        let of = |text: &str| all(Path::new("/w"), &resources(text)).next().unwrap().1.path();
+        for (volume, path) in [
+            ("disk(db)[a:p]:1", "/w/volumes/roles/db/a"),
+            ("disk(a/b)[a:p]:1", "/w/volumes/roles/a b/a"),
+            ("disk(db)[PATH:/d,a:p]:1", "/d/volumes/roles/db/a"),
+            ("disk(db)[PATH:d,a:p]:1", "/w/d/volumes/roles/db/a"),
+            ("disk(db)[MOUNT:/m,a:p]:1", "/m"),
+        ] {
+            assert_eq!(of(volume), Path::new(path), "{volume}");
+        }
+    }
+
+    #[test]
+    fn erased_volumes_leave_nothing_and_others_remain() {
+        let temp = tempfile::tempdir().unwrap();
+        let (work_dir, mounted) = (temp.path().join("work"), temp.path().join("mounted"));
+        [&work_dir, &mounted].into_iter().for_each(|path| fs::create_dir(path).unwrap());
+        let mount = format!("disk(db)[MOUNT:{},m:p]:1", mounted.display());
+        for volumes in ["disk(db)[a:p]:1;disk(db)[b:p]:1", "disk(x)[a:p]:1", &mount] {
+            create(&work_dir, &resources(volumes)).unwrap();
+            // After a restart, the same work may be repeated.
+            create(&work_dir, &resources(volumes)).unwrap();
+            for (_, directory) in all(&work_dir, &resources(volumes)) {
+                fs::create_dir(directory.path().join("below")).unwrap();
+                fs::write(directory.path().join("below/file"), "data").unwrap();
+            }
+        }
+        let volume = work_dir.join("volumes/roles/db/a");
+        assert_eq!(fs::metadata(&volume).unwrap().permissions().mode() & 0o777, VOLUME_MODE);
+        let error = create(&work_dir, &resources("disk(db)[a:p]:1")).unwrap_err();
+        assert!(error.to_string().contains("contains files of an unknown volume"), "{error}");
+        std::os::unix::fs::chown(&mounted, crate::host::os::is_root().then_some(999), None).unwrap();
+        for erased in ["disk(db)[a:p]:1", &mount] {
+            erase(&work_dir, &resources(erased)).unwrap();
+            erase(&work_dir, &resources(erased)).unwrap();
+        }
+        assert!(!volume.exists() && mounted.read_dir().unwrap().next().is_none());
+        assert_eq!(mounted.metadata().unwrap().uid(), nix::unistd::geteuid().as_raw());
+        assert!(work_dir.join("volumes/roles/db/b/below/file").exists());
+        assert!(work_dir.join("volumes/roles/x/a/below/file").exists());
+        create(&work_dir, &resources("disk(db)[a:p]:1")).unwrap();
+        delete_erased(&work_dir, &Resources::new());
+        assert!(work_dir.join(ERASED).read_dir().unwrap().next().is_none() && volume.is_dir());
+    }
+
+    #[test]
+    fn symbolic_links_and_missing_disks_are_rejected() {
+        let temp = tempfile::tempdir().unwrap();
+        let outside = temp.path().join("outside");
+        fs::create_dir_all(outside.join("a")).unwrap();
+        fs::create_dir_all(temp.path().join(VOLUMES)).unwrap();
+        symlink(&outside, temp.path().join(VOLUMES).join("db")).unwrap();
+        let volume = resources("disk(db)[a:p]:1");
+        assert!(create(temp.path(), &volume).is_err() && erase(temp.path(), &volume).is_err());
+        assert!(outside.join("a").exists());
+        let missing = format!("disk(db)[PATH:{}/no,a:p]:1", temp.path().display());
+        for result in [create(temp.path(), &resources(&missing)), erase(temp.path(), &resources(&missing))] {
+            assert!(result.unwrap_err().to_string().contains("No such file or directory"));
+        }
+    }
+}

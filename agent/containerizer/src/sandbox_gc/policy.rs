@@ -1,0 +1,205 @@
+//! Decides which sandboxes are removed, and when.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use libactor::Time;
+use protocol::ContainerId;
+
+/// A share in millionths.
+pub(super) type Millionths = u64;
+const ONE: Millionths = 1_000_000;
+
+/// Running and completed runs, with their sandboxes.
+#[derive(Debug, Default)]
+pub(super) struct Policy {
+    delay: Duration,
+    headroom: Millionths,
+    /// Running runs and their sandboxes. `None` if a scan has yet to find the sandbox.
+    running: BTreeMap<ContainerId, Option<PathBuf>>,
+    completed: BTreeMap<ContainerId, CompletedRun>,
+    /// The completed runs in the order of their ends.
+    by_end: BTreeSet<(Time, ContainerId)>,
+}
+
+/// A sandbox that is to be removed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Removal {
+    pub(super) container_id: ContainerId,
+    pub(super) sandbox: PathBuf,
+}
+
+/// A completed run whose sandbox still exists.
+#[derive(Debug)]
+struct CompletedRun {
+    ended_at: Time,
+    /// When this agent process learned of it.
+    known_since: Time,
+    sandbox: PathBuf,
+}
+
+/// Minimum time that a sandbox is kept which a scan has found, unless the disk is full. Its age may be wrong,
+/// because the clock was set between the end of the run and the start of the agent. Not in Mesos.
+const MIN_RETENTION: Duration = Duration::from_secs(3600);
+
+impl Policy {
+    /// Creates a policy from `--gc_delay` and `--gc_disk_headroom`.
+    pub(super) fn new(delay: Duration, headroom: Millionths) -> Self {
+        Self { delay, headroom: headroom.min(ONE), ..Self::default() }
+    }
+
+    /// Returns how long a sandbox is kept at this disk usage. Source: Mesos's `slave.cpp`, `age`.
+    pub(super) fn max_age(&self, usage: Millionths) -> Duration {
+        let share = ONE.saturating_sub(self.headroom).saturating_sub(usage.min(ONE));
+        let nanos = self.delay.as_nanos() * u128::from(share) / u128::from(ONE);
+        Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+    }
+
+    /// Marks a run as running: it has started, or it continues after a restart of the agent.
+    pub(super) fn run_started(&mut self, container_id: ContainerId, sandbox: Option<PathBuf>) {
+        self.take_completed(&container_id);
+        self.running.insert(container_id, sandbox);
+    }
+
+    /// Marks a run as completed. Returns its sandbox, or `None` if the path is unknown and must be found by a scan.
+    pub(super) fn run_ended(&mut self, container_id: ContainerId, at: Time) -> Option<PathBuf> {
+        let sandbox = self.running.remove(&container_id)??;
+        let run = CompletedRun { ended_at: at, known_since: at, sandbox: sandbox.clone() };
+        self.add_completed(container_id, run);
+        Some(sandbox)
+    }
+
+    /// Adds a sandbox that a scan has found. If its run is not running, it counts as completed since the modification
+    /// time. A modification time in the future counts as now: the clock was ahead when the run ended.
+    pub(super) fn sandbox_found(
+        &mut self,
+        container_id: ContainerId,
+        sandbox: PathBuf,
+        modified: Time,
+        now: Time,
+    ) {
+        if let Some(path) = self.running.get_mut(&container_id) {
+            *path = Some(sandbox);
+            return;
+        }
+        if !self.completed.contains_key(&container_id) {
+            let run = CompletedRun { ended_at: now.locate(modified).min(now), known_since: now, sandbox };
+            self.add_completed(container_id, run);
+        }
+    }
+
+    fn add_completed(&mut self, container_id: ContainerId, run: CompletedRun) {
+        self.by_end.insert((run.ended_at, container_id.clone()));
+        self.completed.insert(container_id, run);
+    }
+
+    fn take_completed(&mut self, container_id: &ContainerId) -> Option<CompletedRun> {
+        let run = self.completed.remove(container_id)?;
+        self.by_end.remove(&(run.ended_at, container_id.clone()));
+        Some(run)
+    }
+
+    /// Returns the number of sandboxes that wait to be removed.
+    pub(super) fn pending(&self) -> usize {
+        self.completed.len()
+    }
+
+    /// Returns the oldest sandbox that exceeds the maximum age.
+    pub(super) fn due(&self, now: Time, usage: Millionths) -> Option<Removal> {
+        let max_age = self.max_age(usage);
+        self.older_than(now, max_age)
+            .find(|container_id| {
+                now.since(self.completed[*container_id].known_since) >= max_age.min(MIN_RETENTION)
+            })
+            .map(|container_id| self.removal(container_id))
+    }
+
+    /// Returns the oldest sandbox, if it has at least this age.
+    pub(super) fn oldest(&self, now: Time, min_age: Duration) -> Option<Removal> {
+        self.older_than(now, min_age).next().map(|container_id| self.removal(container_id))
+    }
+
+    /// Whether less of the disk is free than `--gc_disk_headroom` demands.
+    pub(super) fn lacks_headroom(&self, usage: Millionths) -> bool {
+        usage.saturating_add(self.headroom) >= ONE
+    }
+
+    fn older_than(&self, now: Time, age: Duration) -> impl Iterator<Item = &ContainerId> {
+        let old = self.by_end.iter().take_while(move |(ended_at, _)| now.since(*ended_at) >= age);
+        old.map(|(_, container_id)| container_id)
+    }
+
+    fn removal(&self, container_id: &ContainerId) -> Removal {
+        Removal { container_id: container_id.clone(), sandbox: self.completed[container_id].sandbox.clone() }
+    }
+
+    /// Forgets a sandbox that was removed.
+    pub(super) fn removed(&mut self, container_id: &ContainerId) {
+        self.take_completed(container_id);
+    }
+
+    /// Restarts the age of a sandbox that could not be removed, so that it is retried later.
+    pub(super) fn removal_failed(&mut self, container_id: &ContainerId, now: Time) {
+        if let Some(run) = self.take_completed(container_id) {
+            self.add_completed(container_id.clone(), CompletedRun { ended_at: now, ..run });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    fn removal(container_id: &str, sandbox: &str) -> Option<Removal> {
+        Some(Removal { container_id: container_id.into(), sandbox: sandbox.into() })
+    }
+
+    #[test]
+    fn fuller_disk_reduces_the_maximum_age() {
+        let policy = Policy::new(100 * HOUR, 100_000);
+        for (usage, hours) in [(0, 90), (500_000, 40), (900_000, 0), (1_000_000, 0), (u64::MAX, 0)] {
+            assert_eq!(policy.max_age(usage), hours * HOUR, "{usage}");
+        }
+        assert_eq!(Policy::new(HOUR, u64::MAX).max_age(0), Duration::ZERO);
+    }
+
+    #[test]
+    fn oldest_completed_sandbox_is_removed_first() {
+        let mut policy = Policy::new(10 * HOUR, 0);
+        let start = Time::default();
+        policy.sandbox_found("found".into(), "f".into(), start + HOUR, start + HOUR);
+        policy.run_started("a".into(), Some("x/a".into()));
+        policy.run_started("b".into(), None);
+        policy.sandbox_found("b".into(), "b".into(), start, start);
+        assert_eq!(policy.run_ended("a".into(), start + 2 * HOUR), Some("x/a".into()));
+        assert_eq!(policy.run_ended("unknown".into(), start), None);
+        assert_eq!(policy.pending(), 2);
+        assert_eq!(policy.due(start + 10 * HOUR, 0), None);
+        assert_eq!(policy.due(start + 12 * HOUR, 0), removal("found", "f"));
+        policy.removed(&"found".into());
+        assert_eq!(policy.due(start + 12 * HOUR, 0), removal("a", "x/a"));
+        policy.removal_failed(&"a".into(), start + 12 * HOUR);
+        assert_eq!(policy.due(start + 12 * HOUR, 0), None);
+        assert_eq!(policy.due(start + 12 * HOUR, 1_000_000), removal("a", "x/a"));
+        policy.run_started("a".into(), None);
+        assert_eq!(policy.due(start + 99 * HOUR, 1_000_000), None, "running sandboxes are never removed");
+    }
+
+    #[test]
+    fn wrong_clock_removes_no_sandbox_at_once() {
+        let mut policy = Policy::new(10 * HOUR, 0);
+        // The agent starts with a clock that is a thousand hours ahead.
+        let start = Time::default() + 1000 * HOUR;
+        policy.sandbox_found("a".into(), "a".into(), Time::default(), start);
+        assert_eq!(policy.due(start + HOUR / 2, 0), None);
+        assert!(policy.due(start + HOUR / 2, 1_000_000).is_some(), "the disk is full");
+        assert!(policy.due(start + HOUR, 0).is_some());
+        // The clock was ahead when the run ended, and is right now.
+        policy.removed(&"a".into());
+        policy.sandbox_found("b".into(), "b".into(), start + 1000 * HOUR, start);
+        assert!(policy.due(start + 10 * HOUR, 0).is_some(), "it is not kept for a thousand hours");
+    }
+}

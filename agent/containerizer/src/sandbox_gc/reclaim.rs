@@ -1,0 +1,65 @@
+//! Removes sandboxes at once, for work that needs their space.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use super::actor::{GcMessage, Goal};
+use super::work_dir::ParentsLock;
+use crate::host::actor::Address;
+
+/// Lets the containerizer remove the sandboxes of completed runs. Clones refer to the same collector, and remove
+/// nothing until that has started.
+#[derive(Clone, Debug, Default)]
+pub struct Reclaimer {
+    collector: Arc<OnceLock<Connection>>,
+    pub(super) parents: ParentsLock,
+}
+
+#[derive(Debug)]
+struct Connection {
+    address: Address<GcMessage>,
+    work_dir: PathBuf,
+}
+
+impl Reclaimer {
+    pub(super) fn connect(&self, address: Address<GcMessage>, work_dir: PathBuf) {
+        self.collector.get_or_init(|| Connection { address, work_dir });
+    }
+
+    /// Calls a function that creates a sandbox. Meanwhile the collector removes no empty directory above it. May
+    /// block.
+    pub(crate) fn while_creating<T>(&self, create: impl FnOnce() -> T) -> T {
+        let _shared = libactor::sync::read(&self.parents);
+        create()
+    }
+
+    /// Whether the sandboxes are on the file system of an existing path, so that their removal makes room there.
+    pub(crate) fn shares_disk_with(&self, path: &Path) -> bool {
+        let device = |path: &Path| path.metadata().map(|about| about.dev()).ok();
+        self.collector.get().is_some_and(|collector| device(&collector.work_dir) == device(path))
+    }
+
+    /// Removes sandboxes of any age, the oldest first, until `is_enough` holds or none is left. Returns whether it
+    /// holds then. May block.
+    pub(crate) fn make_room(&self, is_enough: impl Fn() -> bool + Send + Sync + 'static) -> bool {
+        if is_enough() {
+            return true;
+        }
+        let is_enough = Arc::new(is_enough);
+        self.collect(Goal::Room(is_enough.clone()));
+        is_enough()
+    }
+
+    /// Removes the oldest sandboxes while less of the disk is free than `--gc_disk_headroom`. May block.
+    pub(crate) fn restore_headroom(&self) {
+        self.collect(Goal::Headroom);
+    }
+
+    fn collect(&self, goal: Goal) {
+        if let Some(collector) = self.collector.get() {
+            // A collector that has stopped removes nothing, like one that has not started.
+            let _ = collector.address.ask_blocking(|done| GcMessage::Collect { goal, done });
+        }
+    }
+}
