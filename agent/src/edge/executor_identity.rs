@@ -3,7 +3,6 @@
 
 use access::messages::{EXECUTOR, LOCAL_USER};
 use containerizer::host::account::Account;
-use linux::task_dir::TaskDir;
 use libactor::Identity;
 use linux::task_dir::TaskDir;
 use libactor::http::StatusCode;

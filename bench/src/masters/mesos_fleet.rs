@@ -211,7 +211,7 @@ impl FleetMember {
             "SlaveRegisteredMessage" => {
                 lock(&self.info).id = Some(
                     unpack::<internal::SlaveRegisteredMessage>(&message.body)
-                        .map_err(DropReason::Invalid)?
+                        .map_err(|invalid| DropReason::Invalid(invalid.0))?
                         .slave_id
                         .into(),
                 );
@@ -221,7 +221,7 @@ impl FleetMember {
             "PingSlaveMessage" => self.send(&pack(&internal::PongSlaveMessage {})),
             "RunTaskMessage" => {
                 let internal::RunTaskMessage { framework, task, .. } =
-                    unpack(&message.body).map_err(DropReason::Invalid)?;
+                    unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
                 let agent_id = protocol::AgentId::from(task.agent_id);
                 let mut status = TaskStatus::new(task.task_id.into(), TaskState::Running, Source::Executor);
                 status.uuid = Some(Uuid::from_random(1));
@@ -238,7 +238,7 @@ impl FleetMember {
             }
             "ResourceOffersMessage" => {
                 for offer in unpack::<internal::ResourceOffersMessage>(&message.body)
-                    .map_err(DropReason::Invalid)?
+                    .map_err(|invalid| DropReason::Invalid(invalid.0))?
                     .offers
                 {
                     let tasks = tasks(&offer.agent_id.value, LAUNCHED_TASKS)
@@ -256,7 +256,7 @@ impl FleetMember {
             "StatusUpdateMessage" => {
                 let internal::StatusUpdate { framework_id, slave_id, status, uuid, .. } =
                     unpack::<internal::StatusUpdateMessage>(&message.body)
-                        .map_err(DropReason::Invalid)?
+                        .map_err(|invalid| DropReason::Invalid(invalid.0))?
                         .update;
                 let (slave_id, uuid) =
                     slave_id.zip(uuid).ok_or_else(|| DropReason::Invalid("a task has failed".to_owned()))?;

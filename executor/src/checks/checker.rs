@@ -31,8 +31,8 @@ impl TaskChecks {
         let health = unread.health_check.as_ref().map(convert::health_check).transpose();
         let general = unread.check.as_ref().map(convert::check).transpose();
         Ok(Self {
-            health: health.map_err(LaunchFailure::InvalidCheck)?,
-            general: general.map_err(LaunchFailure::InvalidCheck)?,
+            health: health.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
+            general: general.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
         })
     }
 

@@ -59,7 +59,7 @@ impl Master {
     ) -> Result<(), (RejectionKind, String)> {
         let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
         let owner = &framework.info.principal;
-        subject.check_principal(owner.as_deref()).map_err(|reason| (RejectionKind::Invalid, reason))?;
+        subject.check_principal(owner.as_deref()).map_err(|reason| (RejectionKind::Invalid, reason.0))?;
         if subject.level == Some(Level::Admin) {
             return Ok(());
         }

@@ -23,7 +23,7 @@ impl Master {
     ) {
         let valid = quotas.iter().try_for_each(|(role, quota)| self.validate_quota(role, quota));
         let allowed = valid
-            .map_err(|reason| (RejectionKind::Invalid, reason))
+            .map_err(|invalid| (RejectionKind::Invalid, invalid.0))
             .and_then(|()| self.check_quotas(&quotas, force))
             .map_err(|(kind, reason)| Response::Rejected(kind, format!("Invalid QuotaConfig: {reason}")))
             .and_then(|()| self.requests.check_limit(RequestKind::Quotas));

@@ -74,14 +74,14 @@ pub(crate) enum FetcherMessage {
 
 /// Identifies a file of the cache. Each user has files of its own, because it may be unable to read the source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct CacheKey {
+pub(crate) struct CacheKey {
     pub(super) user: Option<String>,
     pub(super) source: Source,
     pub(super) sha256: Option<String>,
 }
 
 /// The response to a [`FetcherMessage::Lookup`].
-pub(super) enum CacheAnswer {
+pub(crate) enum CacheAnswer {
     Cached(CachedFile),
     /// The receiver must download the file.
     Download(Download),
@@ -91,13 +91,13 @@ pub(super) enum CacheAnswer {
 }
 
 /// A file in the cache, which is not evicted while this value exists.
-pub(super) struct CachedFile {
+pub(crate) struct CachedFile {
     pub(super) path: PathBuf,
     pub(super) _release: DropNotice<FetcherMessage>,
 }
 
 /// The duty to download a file into the cache.
-pub(super) struct Download {
+pub(crate) struct Download {
     pub(super) number: u64,
     pub(super) file: UnlistedFile,
     pub(super) max_bytes: u64,
@@ -105,14 +105,14 @@ pub(super) struct Download {
 }
 
 /// How a [`Download`] has ended.
-pub(super) enum DownloadOutcome {
+pub(crate) enum DownloadOutcome {
     Complete { number: u64, file: UnlistedFile, bytes: u64 },
     NoRoom,
     Failed(String),
 }
 
 /// A file in the directory of the cache that the index does not list. Dropping it deletes the file.
-pub(super) struct UnlistedFile {
+pub(crate) struct UnlistedFile {
     pub(super) path: PathBuf,
     is_kept: bool,
 }

@@ -120,10 +120,11 @@ pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
 
 /// Size of a file system in one unit, and the part of it that unprivileged users can still use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Capacity {
-    pub(crate) free: u64,
+pub struct Capacity {
+    /// Amount that unprivileged users can still use.
+    pub free: u64,
     /// Zero if there is no limit, as for the inodes of btrfs.
-    pub(crate) total: u64,
+    pub total: u64,
 }
 
 impl Capacity {
@@ -141,13 +142,18 @@ impl Capacity {
 /// Space of a file system. Each file takes one inode, so many small files can fill a disk that has free bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    pub(crate) bytes: Capacity,
-    pub(crate) inodes: Capacity,
+    /// Space for the contents of files.
+    pub bytes: Capacity,
+    /// Number of files.
+    pub inodes: Capacity,
 }
 
 impl DiskSpace {
     /// Measures the file system of a path.
-    pub(crate) fn at(path: &Path) -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// The path does not exist or cannot be reached.
+    pub fn at(path: &Path) -> io::Result<Self> {
         Ok(statvfs(path)?.into())
     }
 

@@ -177,7 +177,7 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
     let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
     let image = ImageCommand { entrypoint, cmd, docker: provision.docker_type, stop_signal };
     match &mut launch.command {
-        Some(command) => *command = image.resolve(command).map_err(ProvisionError::NoProgram)?,
+        Some(command) => *command = image.resolve(command).map_err(|invalid| ProvisionError::NoProgram(invalid.0))?,
         None => launch.environment.push(json_variable(TaskRuntime::VARIABLE, &TaskRuntime::Image(image))?),
     }
     Ok(())

@@ -167,7 +167,7 @@ impl Agent {
             TaskOrGroup::Task(_) => Reason::TaskUnauthorized,
             TaskOrGroup::Group(_) => Reason::TaskGroupUnauthorized,
         };
-        checked.map_err(|message| TaskRejection { state: TaskState::Error, reason, message })
+        checked.map_err(|message| TaskRejection { state: TaskState::Error, reason, message: message.0 })
     }
 
     /// Records rejected tasks with a terminal update, until the framework has acknowledged it.

@@ -79,7 +79,7 @@ fn parts(kind: Type, call: &mut Call) -> Option<Result<(v1::ContainerId, Verb), 
         // Source of the messages: Mesos.
         Type::AttachContainerInput => call.attach_container_input.take().map(|call| {
             if call.r#type() != attach_container_input::Type::ContainerId {
-                return Err("Expecting 'attach_container_input.type' to be CONTAINER_ID".to_owned());
+                return Err("Expecting 'attach_container_input.type' to be CONTAINER_ID".into());
             }
             let id =
                 call.container_id.ok_or("Expecting 'attach_container_input.container_id' to be present")?;
@@ -101,10 +101,10 @@ fn launch(call_type: Type, call: LaunchContainer) -> Result<(v1::ContainerId, Ve
         _ if linux.is_none_or(v1::LinuxInfo::share_cgroups) => ContainerKind::Nested,
         _ => ContainerKind::Limited,
     };
-    let command = command.map_or(Ok(CommandInfo::argv("", [""; 0])), convert::command).map_err(Invalid)?;
+    let command = command.map_or(Ok(CommandInfo::argv("", [""; 0])), convert::command)?;
     let resources =
         convert::resources(&resources).map_err(|error| Invalid(format!("Invalid resources: {error}")))?;
-    let limits = ResourceLimits::from_wire(&limits, &resources).map_err(Invalid)?;
+    let limits = ResourceLimits::from_wire(&limits, &resources)?;
     let request = ContainerRequest {
         id: container_id.clone().into(),
         kind,

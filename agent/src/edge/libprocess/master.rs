@@ -85,7 +85,7 @@ impl AgentWire {
             return self.continue_login(master, message).map(|()| Vec::new());
         }
         let (event, scheduler) =
-            read_event(name, &message.body).map_err(DropReason::Invalid)?.ok_or(DropReason::Unknown)?;
+            read_event(name, &message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?.ok_or(DropReason::Unknown)?;
         match &event {
             AgentEvent::Message { framework_id, .. }
                 if !is_master && master.schedulers.get(framework_id) != Some(&message.from) =>
@@ -138,7 +138,7 @@ impl AgentWire {
             }
             "AuthenticationStepMessage" => {
                 let internal::AuthenticationStepMessage { data } =
-                    unpack(&message.body).map_err(DropReason::Invalid)?;
+                    unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
                 self.post(
                     &session,
                     &pack(&internal::AuthenticationStepMessage { data: key.respond(&data).into() }),

@@ -64,7 +64,7 @@ impl Master {
         operation: Operation,
     ) {
         let (rejection, reason) = match valid {
-            Err(reason) => (RejectionKind::Invalid, reason),
+            Err(invalid) => (RejectionKind::Invalid, invalid.0),
             Ok(()) if self.requests.any(RequestKind::Maintenance) => (
                 RejectionKind::Unavailable,
                 "Another change of the maintenance is under way: try again".to_owned(),

@@ -31,7 +31,7 @@ impl Master {
         }
         let info = AgentInfo { resources: total, ..(*agent.info).clone() };
         if let Err(reason) = validate::agent(&info) {
-            tracing::warn!(agent_id = %id, reason, "ignoring invalid resources of an agent");
+            tracing::warn!(agent_id = %id, %reason, "ignoring invalid resources of an agent");
             return self.counters.count("invalid_agent_calls");
         }
         let info = Arc::new(info);

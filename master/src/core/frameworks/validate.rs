@@ -41,9 +41,9 @@ pub(super) fn listed_roles(info: &FrameworkInfo, listed: &BTreeSet<Role>) -> Res
 /// Checks that an update changes none of the immutable fields.
 pub(super) fn update(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), Invalid> {
     let unsupported = |field: &str, old: &dyn Display, new: &dyn Display| {
-        Err(format!(
+        Err(Invalid(format!(
             "Updating 'FrameworkInfo.{field}' is unsupported; attempted to update from '{old}' to '{new}'"
-        ))
+        )))
     };
     if old.principal != new.principal {
         return Err(Invalid(PRINCIPAL.to_owned()));

@@ -32,12 +32,12 @@ impl Master {
             return Response::Accepted;
         }
         let valid = match self.gangs.waiting.len() {
-            MAX_GANGS.. => Err(format!("{MAX_GANGS} gangs are waiting already: try again later")),
+            MAX_GANGS.. => Err(Invalid(format!("{MAX_GANGS} gangs are waiting already: try again later"))),
             _ => role_of(framework, &requests).and_then(|role| Ok((role, members(&requests)?))),
         };
         let (role, members) = match valid {
             Ok(valid) => valid,
-            Err(reason) => {
+            Err(Invalid(reason)) => {
                 framework.gang_error = Some(reason.clone());
                 return Response::Rejected(RejectionKind::Invalid, reason);
             }

@@ -61,7 +61,7 @@ impl Master {
     ) {
         let pool = match task_count(&operations) {
             ..=MAX_TASKS_IN_CALL => self.pool(framework_id, offer_ids),
-            tasks => Err(format!("A call can launch at most {MAX_TASKS_IN_CALL} tasks, not {tasks}")),
+            tasks => Err(Invalid(format!("A call can launch at most {MAX_TASKS_IN_CALL} tasks, not {tasks}"))),
         };
         if let Some(framework) = self.frameworks.get_mut(framework_id) {
             operations.iter().for_each(|operation| framework.counters.operation(operation));
@@ -95,7 +95,7 @@ impl Master {
                 }
                 self.return_unused(turn, framework_id, pool, filters);
             }
-            Err(reason) => self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason),
+            Err(reason) => self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason.0),
         }
     }
 

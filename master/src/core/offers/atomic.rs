@@ -33,9 +33,9 @@ impl Master {
     ) {
         let (mut parts, pools) = match self.pools_by_agent(id, offer_ids, &operations) {
             Ok(valid) => valid,
-            Err(reason) => return self.drop_operations(turn, id, offer_ids, operations, filters, &reason),
+            Err(reason) => return self.drop_operations(turn, id, offer_ids, operations, filters, &reason.0),
         };
-        let valid = self.check_task_ids(id, &operations).map_err(|message| (Reason::TaskInvalid, message));
+        let valid = self.check_task_ids(id, &operations).map_err(|invalid| (Reason::TaskInvalid, invalid.0));
         for operation in operations.into_iter().flat_map(split) {
             let Some(first) = operation.tasks().first() else { continue };
             parts.entry(first.agent_id.clone()).or_default().operations.push(operation);

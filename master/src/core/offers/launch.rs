@@ -36,8 +36,8 @@ impl Master {
     ) -> Result<TaskResources, (Reason, String)> {
         let (acls, framework) = (&self.config.acls, &context.framework.info);
         authorize_task(acls, &turn.subject, framework, None, task)
-            .map_err(|message| (Reason::TaskUnauthorized, message))
-            .and_then(|()| validate::task(context, task).map_err(|message| (Reason::TaskInvalid, message)))
+            .map_err(|invalid| (Reason::TaskUnauthorized, invalid.0))
+            .and_then(|()| validate::task(context, task).map_err(|invalid| (Reason::TaskInvalid, invalid.0)))
     }
 
     /// Authorizes and validates a task group.
@@ -52,10 +52,10 @@ impl Master {
         tasks
             .iter()
             .try_for_each(|task| authorize_task(acls, &turn.subject, framework, Some(executor), task))
-            .map_err(|message| (Reason::TaskGroupUnauthorized, message))
+            .map_err(|invalid| (Reason::TaskGroupUnauthorized, invalid.0))
             .and_then(|()| {
                 let valid = validate::group(context, executor, tasks);
-                valid.map_err(|message| (Reason::TaskGroupInvalid, message))
+                valid.map_err(|invalid| (Reason::TaskGroupInvalid, invalid.0))
             })
     }
 

@@ -48,7 +48,7 @@ pub(super) fn truncated(id: &str) -> &str {
 /// The reason for the framework.
 pub(super) fn task(context: LaunchContext<'_>, task: &TaskInfo) -> Result<TaskResources, Invalid> {
     common(context, task)?;
-    protocol::validate::task(task).map_err(|invalid| invalid.0)?;
+    protocol::validate::task(task)?;
     let new_executor = match &task.executor {
         Some(requested) if executor(context, requested)? => Some(requested),
         _ => None,
@@ -165,12 +165,12 @@ pub(super) fn group(
             return Err(Invalid(invalid_task(task, problem)));
         }
     }
-    protocol::validate::group(requested, tasks).map_err(|invalid| invalid.0)?;
-    protocol::validate::executor(requested).map_err(|invalid| invalid.0)?;
+    protocol::validate::group(requested, tasks)?;
+    protocol::validate::executor(requested)?;
     let mut named = BTreeSet::new();
     for task in tasks {
         let invalid = |reason: String| invalid_task(task, &reason);
-        common(context, task).map_err(invalid)?;
+        common(context, task).map_err(|error| invalid(error.0))?;
         if !named.insert(&task.task_id) {
             return Err(Invalid(invalid(format!("Task has duplicate ID: {}", task.task_id))));
         }

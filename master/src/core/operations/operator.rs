@@ -1,5 +1,6 @@
 //! Operators that reserve resources, or create and destroy volumes.
 
+use protocol::validate::Invalid;
 use protocol::messages::AgentOperation;
 use protocol::{AgentId, OfferId, ResourceChange, Resources};
 
@@ -92,10 +93,10 @@ impl Master {
         id: &AgentId,
         steps: &[ResourceChange],
     ) -> Result<(), (RejectionKind, String)> {
-        let invalid = |reason: String| (RejectionKind::Invalid, reason);
+        let invalid = |reason: Invalid| (RejectionKind::Invalid, reason.0);
         let conflict = |reason: String| (RejectionKind::Conflict, reason);
         let agent =
-            self.agents.get(id).ok_or_else(|| invalid("No agent found with specified ID".to_owned()))?;
+            self.agents.get(id).ok_or_else(|| invalid("No agent found with specified ID".into()))?;
         steps.iter().try_for_each(|step| step.validate(principal, None)).map_err(invalid)?;
         if agent.operations.len() + steps.len() > MAX_OPERATIONS_PER_AGENT {
             return Err(conflict(format!("Agent {id} has too many pending or unacknowledged operations")));
@@ -106,7 +107,7 @@ impl Master {
             if !(total.clone() - agent.used.clone()).contains(&needed) {
                 return Err(conflict(format!("{needed} is not available on agent {id}")));
             }
-            total = step.apply(&total).map_err(conflict)?;
+            total = step.apply(&total).map_err(|error| conflict(error.0))?;
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ impl Master {
             return;
         }
         if let Err(reason) = validate::reported_state(status.state, latest_state) {
-            tracing::warn!(%agent_id, %framework_id, task_id = %status.task_id, reason, "ignoring an update");
+            tracing::warn!(%agent_id, %framework_id, task_id = %status.task_id, %reason, "ignoring an update");
             self.counters.count("invalid_status_updates");
             return;
         }

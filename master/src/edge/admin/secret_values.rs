@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use access::login::SealingKey;
 use bytes::Bytes;
+use protocol::validate::Invalid;
 use protocol::limits::MAX_GROUP_BYTES;
 use protocol::messages::AgentEvent;
 use tokio::sync::watch;
@@ -99,7 +100,7 @@ impl SecretValues {
             bytes += value.len();
             if bytes > MAX_REVEALED_BYTES { Err(RevealError::TooLarge) } else { Ok(value) }
         };
-        let reveal = &mut |name: &str| reveal_within_limit(name).map_err(|error| error.to_string());
+        let reveal = &mut |name: &str| reveal_within_limit(name).map_err(|error| Invalid(error.to_string()));
         if let Some(executor) = executor {
             executor.reveal_secrets(reveal).map_err(|invalid| RevealError::Task(invalid.0))?;
         }

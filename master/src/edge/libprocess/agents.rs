@@ -63,7 +63,7 @@ impl MesosAgent {
         let before = self.pending.last().map_or(&self.confirmed, |(_, total, _)| total);
         let (total, outcome, message) = match change.apply(before) {
             Ok(total) => (total, OperationOutcome::Finished, String::new()),
-            Err(message) => (before.clone(), OperationOutcome::Dropped, message),
+            Err(invalid) => (before.clone(), OperationOutcome::Dropped, invalid.0),
         };
         self.pings += 1;
         self.pending.push((

@@ -52,7 +52,7 @@ pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse
     match call {
         Ok((framework_id, Call::Subscribe { framework, suppressed_roles, offer_constraints })) => {
             if let Err(reason) = subject(&request).check_principal(framework.principal.as_deref()) {
-                return invalid(&reason);
+                return invalid(&reason.0);
             }
             let context = EventContext::of(&framework);
             let call = Call::Subscribe { framework, suppressed_roles, offer_constraints };

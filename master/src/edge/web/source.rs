@@ -73,7 +73,7 @@ impl ResultSource {
             }
         };
         let subject = subject(request);
-        requirement.check(&api.acls, &subject).map_err(|reason| failure(403, &reason))?;
+        requirement.check(&api.acls, &subject).map_err(|reason| failure(403, &reason.0))?;
         let request = HttpRequest {
             target: query.path.clone(),
             query: query.parameters.clone(),

@@ -73,10 +73,6 @@ impl Table {
         }
     }
 
-    /// Returns the position in [`ALL`](Self::ALL), from 1.
-    pub(super) fn number(self) -> u8 {
-        self as u8 + 1
-    }
 
     fn path(self) -> &'static str {
         match self {

@@ -44,7 +44,7 @@ pub(crate) struct ImageLease {
 }
 
 /// An image as one task requests it.
-pub(super) struct ImageRequest {
+pub(crate) struct ImageRequest {
     /// Name of the image as the task has written it.
     pub(super) given_name: String,
     /// Name of the image in its normalized form.
@@ -71,7 +71,7 @@ struct CatalogEntry {
 }
 
 /// An image under the name of its record.
-pub(super) struct ImageRecord {
+pub(crate) struct ImageRecord {
     pub(super) key: String,
     pub(super) image: StoredImage,
 }
@@ -194,7 +194,7 @@ impl Catalog {
 }
 
 /// An image in a listing of the catalog.
-pub(super) struct ListedImage {
+pub(crate) struct ListedImage {
     pub(super) image: StoredImage,
     pub(super) in_use: bool,
 }

@@ -60,13 +60,13 @@ pub(crate) enum StoreMessage {
 }
 
 /// The response to a request for an image.
-pub(super) enum Availability {
+pub(crate) enum Availability {
     Stored(ImageLease),
     Pulling(Arc<SharedPull>),
 }
 
 /// A pull, which is cancelled when the last launch stops waiting for it.
-pub(super) struct SharedPull {
+pub(crate) struct SharedPull {
     pub(super) progress: Arc<PullProgress>,
     pub(super) outcome: watch::Sender<Option<Result<ImageLease, Arc<PullError>>>>,
 }
@@ -78,7 +78,7 @@ impl Drop for SharedPull {
 }
 
 /// What a collection removes, besides the layers that belong to no image.
-pub(super) enum GarbageScope {
+pub(crate) enum GarbageScope {
     /// No image.
     Remains,
     /// Unused images, while less of the disk is free than its headroom.
@@ -90,7 +90,7 @@ pub(super) enum GarbageScope {
 }
 
 /// The right to discard layers. No new lease is granted until it is dropped.
-pub(super) struct Sweep {
+pub(crate) struct Sweep {
     pub(super) needed: BTreeSet<String>,
     pub(super) _end: DropNotice<StoreMessage>,
 }
