@@ -127,7 +127,7 @@ mod tests {
             ("cpus:1", "cpus", f64::NEG_INFINITY, "'-inf' is not a valid scalar"),
         ] {
             let rejected = limits(requested, &[(name, value)]).unwrap_err();
-            assert!(rejected.starts_with(error), "{rejected}");
+            assert!(rejected.0.starts_with(error), "{rejected}");
         }
     }
 }

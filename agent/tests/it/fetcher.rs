@@ -330,7 +330,7 @@ async fn stalled_and_cancelled_fetches_stop() {
 #[libactor::test]
 async fn archives_are_extracted_within_limits() {
     let test = TestFetcher::new(|settings| settings.max_bytes = 4 << 20);
-    let archive = test.write("a.tar.xz", include_bytes!("../../src/fetcher/process/file.tar.xz"));
+    let archive = test.write("a.tar.xz", include_bytes!("../../containerizer/src/fetcher/process/file.tar.xz"));
     test.fetch(cached(&archive)).await.unwrap();
     assert_eq!(test.read("file"), "content");
     assert!(!test.sandbox().join("a.tar.xz").exists(), "the archive itself stays in the cache");

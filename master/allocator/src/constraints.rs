@@ -335,7 +335,7 @@ mod tests {
         ];
         for (result, expected) in cases {
             let reason = result.unwrap_err();
-            assert!(reason.starts_with(&expected), "{reason}\nexpected: {expected}");
+            assert!(reason.0.starts_with(&expected), "{reason}\nexpected: {expected}");
         }
         assert_eq!(create(regex("(a+){10}")).map(|_| ()), Ok(()));
     }

@@ -85,7 +85,7 @@ fn invalid_changes_are_rejected_in_the_words_of_mesos() {
         ("disk(db)[MOUNT:/d,a:p]:4", "shrink disk(db)[MOUNT:/d,a:p]:4 by 1", "on a MOUNT disk cannot change"),
     ] {
         let rejected = change(text).apply(&parse(total)).unwrap_err();
-        assert!(rejected.contains(error), "{text}: {rejected}");
+        assert!(rejected.0.contains(error), "{text}: {rejected}");
     }
 }
 
@@ -94,7 +94,7 @@ fn volume_ids_are_unique_for_each_role() {
     let total = parse("disk(a):4;disk(b):4;disk(b)[PATH:/d]:4");
     let total = change("create disk(a)[x:p]:1;disk(b)[x:p]:1").apply(&total).unwrap();
     let error = change("create disk(b)[PATH:/d,x:p]:1").apply(&total).unwrap_err();
-    assert_eq!(error, "Persistence ID 'x' is not unique");
+    assert_eq!(error.0, "Persistence ID 'x' is not unique");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn principals_must_match_those_of_the_request() {
         let result = change(text).validate(principal, role.map(Role::from).as_ref());
         match problem {
             None => assert_eq!(result, Ok(()), "{text}"),
-            Some(problem) => assert!(result.unwrap_err().contains(problem), "{text}"),
+            Some(problem) => assert!(result.unwrap_err().0.contains(problem), "{text}"),
         }
     }
 }
@@ -134,7 +134,7 @@ fn reservations_with_other_labels_are_other_resources() {
     assert!(ResourceChange::Unreserve { resources: with("b") }.apply(&total).is_err());
     assert!(ResourceChange::Unreserve { resources: with("a") }.apply(&total).is_ok());
     let long = ResourceChange::Reserve { resources: with(&"x".repeat(MAX_CHANGED_RESOURCES_BYTES)) };
-    assert!(long.apply(&total).unwrap_err().contains("use fewer or smaller reservations"));
+    assert!(long.apply(&total).unwrap_err().0.contains("use fewer or smaller reservations"));
 }
 
 /// Returns the resources without reservations and volumes.

@@ -135,7 +135,7 @@ mod tests {
         let space = parse("disk(db):64");
         assert_eq!(ResourceChange::Create { volumes: copies(1) }.apply(&space), Ok(copies(1)));
         let destroy = ResourceChange::Destroy { volumes: copies(1) };
-        assert!(destroy.apply(&copies(2)).unwrap_err().contains("additional shared copies"));
+        assert!(destroy.apply(&copies(2)).unwrap_err().0.contains("additional shared copies"));
         assert_eq!(destroy.apply(&copies(1)), Ok(space));
         let volume = copies(1).into_iter().next().unwrap();
         assert!(ResourceChange::Shrink { volume, subtract: Scalar::from_units(1) }.conversion().is_err());

@@ -175,7 +175,7 @@ mod tests {
         ] {
             let info = decode(Format::Json, format!(r#"{{"type": "{kind}", {fields}}}"#).as_bytes()).unwrap();
             let error = super::container(&info).expect_err(part);
-            assert!(error.contains(part), "{error}");
+            assert!(error.0.contains(part), "{error}");
         }
     }
 }

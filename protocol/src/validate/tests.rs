@@ -348,7 +348,7 @@ fn references_are_replaced_by_values() {
     ));
     assert_eq!(task(&task_info), Ok(()));
     assert!(task_info.check_secret_values().is_err());
-    assert_eq!(task_info.reveal_secrets(&mut |name| Err(name.to_owned())), Err("db".to_owned()));
+    assert_eq!(task_info.reveal_secrets(&mut |name| Err(Invalid(name.to_owned()))), Err("db".into()));
     let mut revealed = 0;
     let reveal = &mut |name: &str| {
         revealed += 1;
@@ -381,7 +381,7 @@ fn binary_secrets_become_files_and_are_refused_as_variables() {
             format!(r#""command": {plain}, "health_check": {{"type": "COMMAND", "command": {secret}}}"#);
         for fields in [format!(r#""command": {secret}"#), in_check] {
             let error = task_from_json(&fields).reveal_secrets(reveal).unwrap_err();
-            assert!(error.contains("'db' cannot be an environment variable"), "{error}");
+            assert!(error.0.contains("'db' cannot be an environment variable"), "{error}");
         }
     }
 }

@@ -230,7 +230,7 @@ fn tasks_need_the_rights_that_they_request() {
     };
     let plain = v1::ContainerInfo::default;
     assert_eq!(launch("alice", None, plain()), Ok(()));
-    let as_root = Err("Not authorized to launch as user 'root'".to_owned());
+    let as_root = Err("Not authorized to launch as user 'root'".into());
     assert_eq!(launch("alice", Some("root"), plain()), as_root);
     // Without a user, tasks run as the agent's user.
     assert_eq!(
@@ -246,7 +246,7 @@ fn tasks_need_the_rights_that_they_request() {
     };
     assert_eq!(launch("alice", None, capabilities("CHOWN")), Ok(()));
     let denied = launch("alice", None, capabilities("SYS_ADMIN")).unwrap_err();
-    assert_eq!(denied, "Not authorized to request the capability 'SYS_ADMIN'");
+    assert_eq!(denied.0, "Not authorized to request the capability 'SYS_ADMIN'");
     let volume = |path: &str| {
         let volume =
             v1::Volume { host_path: Some(path.into()), container_path: "x".into(), ..Default::default() };
@@ -269,7 +269,7 @@ fn tasks_need_the_rights_that_they_request() {
         let mut container = volume("relative");
         container.volumes[0].source =
             Some(v1::volume::Source { docker_volume, csi_volume, ..Default::default() });
-        assert!(launch("alice", None, container).unwrap_err().contains("volume of a plugin"));
+        assert!(launch("alice", None, container).unwrap_err().0.contains("volume of a plugin"));
     }
     // ACLs do not restrict administrators.
     assert_eq!(

@@ -279,6 +279,8 @@ pub(crate) fn resolve(path: &str, sandbox: &Path) -> Result<PathBuf, VolumeSetup
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[test]

@@ -33,5 +33,5 @@ impl Codec {
 }
 
 fn transcode<M: WireMessage>(from: Format, body: &[u8], to: Format) -> Result<Vec<u8>, Invalid> {
-    decode::<M>(from, body).map(|message| encode(to, &message)).map_err(|error| error.to_string())
+    decode::<M>(from, body).map(|message| encode(to, &message)).map_err(|error| Invalid(error.to_string()))
 }

@@ -1,5 +1,6 @@
 //! Tests with malicious archives: whatever they contain, nothing changes outside the sandbox.
 
+use std::os::fd::AsFd;
 use std::fs;
 use std::io::{Seek, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
@@ -38,7 +39,7 @@ impl TestSandbox {
         file.write_all(bytes).unwrap();
         file.rewind().unwrap();
         let sandbox = Sandbox::open(&self.sandbox()).unwrap();
-        let mut budget = Budget::new(max_bytes, sandbox.as_fd());
+        let mut budget = Budget::new(max_bytes, sandbox.root.as_fd());
         let outcome = unpack(archive, file, &SandboxPath::parse(b"a.gz").unwrap(), &sandbox, &mut budget);
         self.check();
         outcome

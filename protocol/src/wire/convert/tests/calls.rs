@@ -45,7 +45,7 @@ fn subscription(fields: &str) -> Result<FrameworkInfo, Invalid> {
         }
         (Err(CallError::Subscription(one)), Err(CallError::Subscription(other))) => {
             assert_eq!(one, other);
-            Err(one)
+            Err(Invalid(one))
         }
         other => panic!("{fields}: {other:?}"),
     }

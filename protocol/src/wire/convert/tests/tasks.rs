@@ -82,7 +82,7 @@ fn invalid_resources_are_a_problem_of_the_task() {
     let mut nan: v1::Resource = read(&format!("{{{CPUS}}}"));
     nan.scalar = Some(v1::value::Scalar { value: f64::NAN });
     let error = resources(&[nan]).unwrap_err();
-    assert_eq!(error, "Resource 'cpus' is invalid: Invalid scalar resource: NaN not supported");
+    assert_eq!(error.0, "Resource 'cpus' is invalid: Invalid scalar resource: NaN not supported");
 }
 
 #[test]
