@@ -154,7 +154,8 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
     let view = Arc::new(View::new(feeder.clone(), || Input::Inspect, MAX_SNAPSHOT_REQUESTS));
     let statistics = Arc::new(Statistics::new(options.containerizer.meter()));
     let acls = options.config.acls.clone();
-    let (rules, actor) = (acls.clone(), name.clone());
+    let rules = acls.clone();
+    let actor = name.clone();
     node.authorize_http(move |request| access::reject(&rules, &actor, request));
     let api = Arc::new(Api {
         acls,

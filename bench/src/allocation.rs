@@ -70,7 +70,8 @@ impl Bench {
 
     /// Returns the median time in which all agents are offered, and that of a cycle without changes.
     fn cycles(&mut self) -> (Duration, Duration) {
-        let (mut full, mut idle) = (Vec::new(), Vec::new());
+        let mut full = Vec::new();
+        let mut idle = Vec::new();
         for _ in 0..ROUNDS {
             let (time, grants) = self.cycle();
             full.push(time);
@@ -155,13 +156,17 @@ pub(super) fn run_quotas(scale: Scale) -> Results {
     let amounts = |cpus| Amounts::from([("cpus".to_owned(), Scalar::from_units(cpus))]);
     let quota = Quota { guarantees: amounts(12), limits: amounts(24) };
     let quotas = (0..count).map(|number| (role(number), quota.clone())).collect();
-    let (mut sets, mut adds, mut bench) = (Vec::new(), Vec::new(), Bench::new(0));
+    let mut sets = Vec::new();
+    let mut adds = Vec::new();
+    let mut bench = Bench::new(0);
     for _ in 0..ROUNDS {
         bench = Bench::new(count);
         sets.push(bench.time(|bench| bench.allocator.set_quotas(&quotas)).0);
         adds.push(bench.add_frameworks(count, 1));
     }
-    let (set, add, (full, idle)) = (median(sets), median(adds), bench.cycles());
+    let set = median(sets);
+    let add = median(adds);
+    let (full, idle) = bench.cycles();
     let result = |metric: &str, time| Measurement::new("B2", params.clone(), metric, millis(time), "ms");
     Ok(vec![
         result("set all quotas", set),
@@ -189,7 +194,8 @@ pub(super) fn run_filters(scale: Scale) -> Results {
     }
     // Both take turns, so that they meet the same conditions.
     let (without, with) = (0..ROUNDS).map(|_| (plain.cycles().0, bench.cycles().0)).unzip();
-    let (without, with) = (median(without), median(with));
+    let without = median(without);
+    let with = median(with);
     Ok(vec![
         Measurement::new("B3", params.clone(), "without filters", millis(without), "ms"),
         Measurement::new("B3", params, "half of the frameworks have declined offers", millis(with), "ms"),

@@ -42,7 +42,8 @@ impl GangBench {
     fn new(agents: usize, total: &str) -> Self {
         let mut config = MasterConfig { preemption_notice: Some(Duration::ZERO), ..MasterConfig::default() };
         config.allocator.priorities.insert("urgent".into(), 1);
-        let (allocator, now) = (Box::new(Hierarchical::new(config.allocator(), 1)), Time::default());
+        let allocator = Box::new(Hierarchical::new(config.allocator(), 1));
+        let now = Time::default();
         let mut bench = Self { master: Master::new(config, 1, now, allocator), now, offers: Vec::new() };
         for number in 0..agents {
             let agent = AgentInfo {
@@ -101,7 +102,9 @@ impl GangBench {
     }
 
     fn execute(&mut self, outputs: Vec<Output>) {
-        let (mut outputs, mut out, mut inputs) = (outputs.into_iter(), Vec::new(), VecDeque::new());
+        let mut outputs = outputs.into_iter();
+        let mut out = Vec::new();
+        let mut inputs = VecDeque::new();
         while outputs.len() > 0 {
             inputs.extend(outputs.by_ref().take(WINDOW).filter_map(|output| self.answer(output)));
             while let Some(input) = inputs.pop_front() {
@@ -193,7 +196,8 @@ pub(super) fn run_placement(scale: Scale) -> Results {
 /// B13: fills a cluster with preemptible tasks, and requests nearly all of it.
 pub(super) fn run_preemption(scale: Scale) -> Results {
     let agents = if scale == Scale::Quick { 1_000 } else { 10_000 };
-    let (each, victims) = ("cpus:1;mem:128", agents / 10 * 39);
+    let each = "cpus:1;mem:128";
+    let victims = agents / 10 * 39;
     let mut bench = GangBench::new(agents, "cpus:4;mem:4096;ports:[31000-32000]");
     let batch = bench.subscribe("batch", ("preemptible", "true"));
     let urgent = bench.subscribe("urgent", ("preemptible", "false"));

@@ -45,7 +45,8 @@ pub(crate) fn update_tables(results: &Path) -> io::Result<bool> {
     let records = read_results(results)?;
     for benchmark in records.chunk_by(|one, next| one.name == next.name) {
         let name = &benchmark[0].name;
-        let (start, end) = (format!("<!-- {name} -->\n"), format!("<!-- end of {name} -->"));
+        let start = format!("<!-- {name} -->\n");
+        let end = format!("<!-- end of {name} -->");
         let replaced = document.split_once(&start).and_then(|(before, rest)| {
             let (_, after) = rest.split_once(&end)?;
             Some(format!("{before}{start}{}{end}{after}", table(benchmark)))
@@ -84,7 +85,8 @@ fn table(records: &[Record]) -> String {
         }
         values
     };
-    let (columns, rows) = (distinct(|record| &record.params), distinct(|record| &record.metric));
+    let columns = distinct(|record| &record.params);
+    let rows = distinct(|record| &record.metric);
     let mut text = String::from("\n|");
     for column in &columns {
         let _ = write!(text, " | {column}");

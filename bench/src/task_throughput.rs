@@ -69,7 +69,8 @@ async fn measure(agents: usize) -> anyhow::Result<Durations> {
     let clock = Clock::real();
     let start = clock.now();
     for index in 0..agents {
-        let (master, progress) = (master.clone(), sender.clone());
+        let master = master.clone();
+        let progress = sender.clone();
         node.spawn_with(
             &format!("slave({index})"),
             move |me| SimulatedAgent { me, master, index, agent_id: None, updates: 0, progress },
@@ -100,7 +101,8 @@ async fn measure(agents: usize) -> anyhow::Result<Durations> {
     )?;
     let tasks = agents * TASKS_PER_AGENT;
     let mut task_starts = Vec::with_capacity(tasks);
-    let (mut running, mut acknowledged) = (Duration::ZERO, 0);
+    let mut running = Duration::ZERO;
+    let mut acknowledged = 0;
     while acknowledged < tasks {
         match tokio::time::timeout(STALL_TIMEOUT, events.recv()).await? {
             Some(ThroughputEvent::Running(duration)) => {

@@ -93,9 +93,12 @@ mod tests {
             ("MESOS_CHECKPOINT", "0"),
             ("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", "7secs"),
         ];
-        let find = |name: &str| match name == changed {
-            true => Some(value.to_owned()),
-            false => variables.iter().find(|(other, _)| *other == name).map(|(_, value)| (*value).to_owned()),
+        let find = |name: &str| {
+            if name == changed {
+                Some(value.to_owned())
+            } else {
+                variables.iter().find(|(other, _)| *other == name).map(|(_, value)| (*value).to_owned())
+            }
         };
         SessionConfig::from_variables(find, 1)
     }

@@ -98,7 +98,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     if let (Some(room), Some(name)) = (arguments.next(), arguments.next()) {
         let guest = node.spawn("guest", Guest { room: room.parse()?, name })?;
         std::thread::spawn({
-            let (node, guest) = (node.clone(), guest.clone());
+            let node = node.clone();
+            let guest = guest.clone();
             move || {
                 for text in std::io::stdin().lines().map_while(Result::ok) {
                     let _ = libactor::run(node.send(&guest, Say(text)));

@@ -94,7 +94,8 @@ async fn ask<M: Request + Clone>(
 
 #[libactor::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (mut nodes, mut replicas) = (Vec::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut replicas = Vec::new();
     for _ in 0..3 {
         let node = Node::start().await?;
         let replica = Replica { values: BTreeMap::new(), last_version: 0, next: replicas.clone() };

@@ -82,7 +82,8 @@ pub(crate) fn with_encoded<T: Serialize, R>(
     }
     SHARED.with(|shared| {
         // The memory is in use if a `Serialize` implementation sends a message itself.
-        let (mut shared, mut own) = (shared.try_borrow_mut(), Vec::new());
+        let mut shared = shared.try_borrow_mut();
+        let mut own = Vec::new();
         let bytes = shared.as_deref_mut().unwrap_or(&mut own);
         bytes.clear();
         let result = encode(value, bytes, limit).map(|()| use_bytes(bytes));

@@ -56,7 +56,8 @@ where
     F: FnMut(Me) -> A + 'static,
     I: FnMut(&mut Install<A>) + 'static,
 {
-    let (home, name) = (node.clone(), name.to_owned());
+    let home = node.clone();
+    let name = name.to_owned();
     let mut spawn = move |result| {
         let me = home.spawn_here(&name, Naming::New, &mut make, &mut install, Some(result))?;
         Ok(me.pid().clone())
@@ -114,7 +115,8 @@ impl Node {
     {
         let (result, ended) = oneshot::channel();
         let pid = self.spawn_as(name, naming, make(), Some(result))?;
-        let (home, name) = (self.clone(), name.to_owned());
+        let home = self.clone();
+        let name = name.to_owned();
         let spawn = move |result| home.spawn_as(&name, Naming::New, make(), Some(result));
         let supervision = Supervision { node: self.clone(), backoff, parent, pid: pid.clone() };
         if self.config().workers > 0 {

@@ -98,7 +98,8 @@ fn send(env: &mut JNIEnv<'_>, this: &JObject<'_>, call: &JObject<'_>) -> Throws<
     let mut current = lock(&adapter.driver);
     match (current.clone().filter(|driver| driver.status() == Status::Running), call) {
         (None, Call::Subscribe { framework, suppressed_roles, offer_constraints }) => {
-            let (notified, beating) = (adapter.clone(), adapter.clone());
+            let notified = adapter.clone();
+            let beating = adapter.clone();
             let builder =
                 session::builder(env, this, "v1/Protos$Credential", framework, move |notification| {
                     notified.notify(notification)

@@ -234,8 +234,9 @@ impl JavaCallbacks {
         libactor::log_to_stderr();
         let class = env.get_object_class(driver)?;
         let loader = env.call_method(class, "getClassLoader", "()Ljava/lang/ClassLoader;", &[])?.l()?;
-        let (target, driver, loader) =
-            (env.new_global_ref(target)?, env.new_global_ref(driver)?, env.new_global_ref(loader)?);
+        let target = env.new_global_ref(target)?;
+        let driver = env.new_global_ref(driver)?;
+        let loader = env.new_global_ref(loader)?;
         Ok(Self { machine: env.get_java_vm()?, target, driver, interface, loader })
     }
 

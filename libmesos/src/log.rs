@@ -84,11 +84,14 @@ natives! { "Log_00024Reader";
         bound(env, this, timeout, |head| head.ending)
     }
     "read"(env, this, from: JObject<'j>, to: JObject<'j>, amount: i64, unit: JObject<'j>) -> JObject<'j> {
-        let (from, to, timeout) = (number(env, &from)?, number(env, &to)?, java::duration(env, amount, &unit)?);
+        let from = number(env, &from)?;
+        let to = number(env, &to)?;
+        let timeout = java::duration(env, amount, &unit)?;
         let folder = java::attached::<StoreFolder>(env, this, LOG)?;
         let entries = folder.start(async move |store, prefix| read(&store, &prefix, from, to).await)?;
         java::list(env, &entries.wait(timeout, READ_FAILED)?, |env, (number, data)| {
-            let (position, data) = (position(env, *number)?, env.byte_array_from_slice(data)?);
+            let position = position(env, *number)?;
+            let data = env.byte_array_from_slice(data)?;
             let signature = "(Lorg/apache/mesos/Log$Position;[B)V";
             Ok(env.new_object("org/apache/mesos/Log$Entry", signature, &[(&position).into(), (&data).into()])?)
         })
@@ -97,7 +100,8 @@ natives! { "Log_00024Reader";
 
 natives! { "Log_00024Writer";
     "initialize"(env, this, log: JObject<'j>, amount: i64, unit: JObject<'j>, retries: i32) -> () {
-        let (folder, timeout) = (share(env, this, &log)?, java::duration(env, amount, &unit)?);
+        let folder = share(env, this, &log)?;
+        let timeout = java::duration(env, amount, &unit)?;
         let take_over = async |store: StateStore, prefix: String| {
             LogHead::read(&store, &prefix).await?.commit(&store, &prefix, Transaction::default()).await
         };
@@ -107,13 +111,15 @@ natives! { "Log_00024Writer";
     }
     "finalize"(env, this) -> () { java::release(env, this, WRITER).and_then(|()| java::release(env, this, LOG)) }
     "append"(env, this, data: JObject<'j>, amount: i64, unit: JObject<'j>) -> JObject<'j> {
-        let (data, timeout) = (java::bytes(env, &data)?, java::duration(env, amount, &unit)?);
+        let data = java::bytes(env, &data)?;
+        let timeout = java::duration(env, amount, &unit)?;
         write(env, this, timeout, async move |head, store, prefix| {
             head.commit(&store, &prefix, Transaction::default().put(key(&prefix, head.ending), data)).await
         })
     }
     "truncate"(env, this, to: JObject<'j>, amount: i64, unit: JObject<'j>) -> JObject<'j> {
-        let (to, timeout) = (number(env, &to)?, java::duration(env, amount, &unit)?);
+        let to = number(env, &to)?;
+        let timeout = java::duration(env, amount, &unit)?;
         write(env, this, timeout, async move |head, store, prefix| head.truncate(&store, &prefix, to).await)
     }
 }

@@ -43,7 +43,8 @@ natives! { "MesosSchedulerDriver";
     "launchTasks__Ljava_util_Collection_2Ljava_util_Collection_2Lorg_apache_mesos_Protos_00024Filters_2"(
         env, this, offers: JObject<'j>, tasks: JObject<'j>, filters: JObject<'j>
     ) -> JObject<'j> {
-        let (offers, tasks) = (elements(env, &offers, message)?, elements(env, &tasks, message)?);
+        let offers = elements(env, &offers, message)?;
+        let tasks = elements(env, &tasks, message)?;
         let call = launch(offers, tasks, Some(message(env, &filters)?));
         send(env, this, call.map_err(invalid)?)
     }
@@ -52,7 +53,8 @@ natives! { "MesosSchedulerDriver";
         send(env, this, call.map_err(invalid)?)
     }
     "acceptOffers"(env, this, offers: JObject<'j>, operations: JObject<'j>, filters: JObject<'j>) -> JObject<'j> {
-        let (offer_ids, operations) = (elements(env, &offers, message)?, elements(env, &operations, message)?);
+        let offer_ids = elements(env, &offers, message)?;
+        let operations = elements(env, &operations, message)?;
         let accept = Some(call::Accept { offer_ids, operations, filters: Some(message(env, &filters)?) });
         send(env, this, converted(call::Type::Accept, WireCall { accept, ..WireCall::default() })?)
     }
@@ -77,7 +79,8 @@ natives! { "MesosSchedulerDriver";
     }
     "sendFrameworkMessage"(env, this, executor: JObject<'j>, agent: JObject<'j>, data: JObject<'j>) -> JObject<'j> {
         let executor_id = message::<v1::ExecutorId>(env, &executor)?.into();
-        let (agent_id, data) = (message::<v1::AgentId>(env, &agent)?.into(), java::bytes(env, &data)?);
+        let agent_id = message::<v1::AgentId>(env, &agent)?.into();
+        let data = java::bytes(env, &data)?;
         send(env, this, Call::Message { agent_id, executor_id, data })
     }
     "reconcileTasks"(env, this, statuses: JObject<'j>) -> JObject<'j> {
@@ -124,8 +127,8 @@ fn initialize(env: &mut JNIEnv<'_>, this: &JObject<'_>) -> Throws<()> {
 fn callback(notification: Notification) -> Option<(&'static str, Vec<Argument>)> {
     use v1::scheduler::event::Type;
     let master = |info| Argument::of("Protos$MasterInfo", &info);
-    let (agent, executor) =
-        (|id| Argument::of("Protos$SlaveID", &id), |id| Argument::of("Protos$ExecutorID", &id));
+    let agent = |id| Argument::of("Protos$SlaveID", &id);
+    let executor = |id| Argument::of("Protos$ExecutorID", &id);
     let event = match notification {
         Notification::Disconnected => return Some(("disconnected", Vec::new())),
         Notification::Resubscribed(event) => {

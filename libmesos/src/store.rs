@@ -64,7 +64,8 @@ impl StoreFolder {
         operation: impl AsyncFnOnce(StateStore, String) -> Result<T, StoreError> + Send + 'static,
     ) -> Throws<Arc<Promise<T>>> {
         let promise = Arc::new(Promise { result: Mutex::new(None), done: Condvar::new() });
-        let (kept, prefix) = (promise.clone(), self.prefix.clone());
+        let kept = promise.clone();
+        let prefix = self.prefix.clone();
         let queued: StoreOperation = Box::new(|store| {
             Box::pin(async move {
                 let result = async { operation(store?, prefix).await }.await;

@@ -75,7 +75,8 @@ impl FromStr for Attributes {
 
 fn parse_one(part: &str) -> Result<Attribute, Invalid> {
     let (key, value) = part.split_once(':').ok_or("no ':'")?;
-    let (key, value) = (key.trim(), value.trim());
+    let key = key.trim();
+    let value = value.trim();
     name::check(key)?;
     let value = if value.is_empty() {
         return Err("the value is empty".into());

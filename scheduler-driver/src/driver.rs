@@ -251,9 +251,10 @@ impl SchedulerDriver {
         filters: Filters,
     ) -> Status {
         let offer_ids = offer_ids.into_iter().collect();
-        self.call(match operations.is_empty() {
-            true => Call::Decline { offer_ids, filters },
-            false => Call::Accept { offer_ids, operations, filters },
+        self.call(if operations.is_empty() {
+            Call::Decline { offer_ids, filters }
+        } else {
+            Call::Accept { offer_ids, operations, filters }
         })
     }
 

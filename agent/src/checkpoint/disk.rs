@@ -59,7 +59,8 @@ impl DiskStore {
             reason = "`write` bounds it; a bounded channel would allocate all its slots"
         )]
         let (batches, queue) = channel();
-        let (thread_status, give_up) = (sender.clone(), writer.wait_when_full());
+        let thread_status = sender.clone();
+        let give_up = writer.wait_when_full();
         let thread = thread::Builder::new()
             .name("checkpoint".to_owned())
             .spawn(move || writer.run(&queue, &thread_status))

@@ -96,7 +96,8 @@ impl Agent {
     /// Ends a shutdown that takes too long, because a container cannot be killed or the master does not respond.
     pub(super) fn shutdown_timed_out(&mut self, out: &mut Vec<Output>) {
         let Some(mut shutdown) = self.shutdown.clone() else { return };
-        let (containers, updates) = (self.containers.len(), self.pending_updates());
+        let containers = self.containers.len();
+        let updates = self.pending_updates();
         if containers > 0 {
             shutdown.message = format!("{}; {containers} containers did not exit", shutdown.message);
             shutdown.failed = true;

@@ -1,11 +1,10 @@
 //! Checks that an executor speaks for itself only.
 
-
 use access::messages::{EXECUTOR, LOCAL_USER};
 use containerizer::host::account::Account;
 use libactor::Identity;
-use linux::task_dir::TaskDir;
 use libactor::http::StatusCode;
+use linux::task_dir::TaskDir;
 use protocol::messages::ExecutorCall;
 use protocol::{ExecutorId, FrameworkId};
 

@@ -75,7 +75,8 @@ async fn answer(api: &Api, inspection: Inspection) -> Result<InspectionResult, E
         InspectionTarget::Usage => {
             access::check(&api.acls, &subject, Requirement::endpoint("/monitor/statistics"))?;
             let snapshot = ViewRights::new(&api.acls, subject).containers(api.snapshot().await?);
-            let (usage, now) = (api.statistics.measure(&snapshot).await, api.node.clock().now());
+            let usage = api.statistics.measure(&snapshot).await;
+            let now = api.node.clock().now();
             let render = move || {
                 let containers = containers(&snapshot, &usage, now);
                 encode(&containers.iter().map(Container::statistics_entry).collect::<Vec<_>>())
@@ -129,7 +130,8 @@ async fn blocking<T: Send + 'static>(
 }
 
 fn entry(info: &FileInfo) -> serde_json::Value {
-    let (name, mtime) = (info.path.rsplit('/').next(), info.mtime.div_euclid(1_000_000_000));
+    let name = info.path.rsplit('/').next();
+    let mtime = info.mtime.div_euclid(1_000_000_000);
     json!({ "name": name, "size": info.size, "mtime": mtime, "mode": info.mode_text() })
 }
 

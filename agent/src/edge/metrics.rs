@@ -130,9 +130,11 @@ impl AgentMetrics {
         for (revocable, suffix) in [(false, ""), (true, "_revocable")] {
             let select =
                 |resources: &Resources| resources.filtered(|resource| resource.revocable == revocable);
-            let (total, used) = (select(total), select(used));
+            let total = select(total);
+            let used = select(used);
             for name in SCALARS {
-                let (total, used) = (total.scalar(name).as_f64(), used.scalar(name).as_f64());
+                let total = total.scalar(name).as_f64();
+                let used = used.scalar(name).as_f64();
                 let percent = if total > 0.0 { used / total } else { 0.0 };
                 for (kind, value) in [("total", total), ("used", used), ("percent", percent)] {
                     self.node.gauge(&format!("slave/{name}{suffix}_{kind}")).set(value);

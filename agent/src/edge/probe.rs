@@ -110,9 +110,10 @@ pub fn resources(
         detected.push(Resource { value: ports, ..Resource::scalar("ports", Scalar::ZERO) });
     }
     let gpu_count = gpus.devices.all.len();
-    match is_configured("gpus") {
-        true => check_gpus(configured.gpus(), gpu_count, gpus)?,
-        false => detected.push(Resource::scalar("gpus", Scalar::from_units(gpu_count as u64))),
+    if is_configured("gpus") {
+        check_gpus(configured.gpus(), gpu_count, gpus)?;
+    } else {
+        detected.push(Resource::scalar("gpus", Scalar::from_units(gpu_count as u64)));
     }
     let all = configured.iter().cloned().chain(detected);
     Ok(all.map(|resource| with_default_role(resource, default_role)).collect())

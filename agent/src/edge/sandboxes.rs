@@ -157,7 +157,8 @@ mod tests {
         let work_dir = tempfile::tempdir().unwrap();
         let files = Files::new();
         let sandboxes = Sandboxes::new(files.clone(), work_dir.path().to_path_buf());
-        let (framework_id, executor_id) = ("F".into(), "e".into());
+        let framework_id = "F".into();
+        let executor_id = "e".into();
         let path = |run: &str| work_dir.path().join("executors/e/runs").join(run).display().to_string();
         for run in ["one", "two"] {
             let spec = spec(run);

@@ -27,7 +27,8 @@ impl SocketOwners {
     /// that do not know their processes own every socket.
     pub(crate) async fn is_in(&self, inode: u32, container_id: &ContainerId, main: u32) -> bool {
         let Some(meter) = self.meter.clone() else { return true };
-        let (known, container_id) = (self.known.clone(), container_id.clone());
+        let known = self.known.clone();
+        let container_id = container_id.clone();
         if lock(&known).get(&inode) == Some(&container_id) {
             return true;
         }
@@ -80,7 +81,8 @@ mod tests {
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         let link = fs::read_link(format!("/proc/self/fd/{}", socket.as_raw_fd())).unwrap();
         let inode = link.to_str().unwrap().trim_matches(|letter: char| !letter.is_ascii_digit());
-        let (inode, own) = (inode.parse().unwrap(), std::process::id());
+        let inode = inode.parse().unwrap();
+        let own = std::process::id();
         let owners = SocketOwners::new(Some(Arc::new(OwnProcess)));
         // The second time, the container is known.
         for _ in 0..2 {

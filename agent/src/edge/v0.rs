@@ -121,9 +121,10 @@ impl<'a> Framework<'a> {
     fn new(view: FrameworkView<'a>, work_dir: &Path) -> Self {
         let info = view.info;
         let mut roles = info.roles.iter().map(Role::as_str);
-        let (role, roles) = match info.can(Capability::MultiRole) {
-            true => (None, Some(roles.collect())),
-            false => (roles.next(), None),
+        let (role, roles) = if info.can(Capability::MultiRole) {
+            (None, Some(roles.collect()))
+        } else {
+            (roles.next(), None)
         };
         let only_role = view.only_role();
         let executor = |run| Executor::new(run, only_role, work_dir);

@@ -21,17 +21,20 @@ impl Volumes {
     /// Also deletes what a previous agent process has erased on the disks of these resources. Must be called on a tokio
     /// runtime.
     pub(crate) fn new(work_dir: PathBuf, feeder: Arc<Feeder>, total: &Resources) -> Self {
-        let (path, total) = (work_dir.clone(), total.clone());
+        let path = work_dir.clone();
+        let total = total.clone();
         drop(tokio::task::spawn_blocking(move || volumes::delete_erased(&path, &total)));
         Self { work_dir, feeder }
     }
 
     /// Changes volumes, and reports the result to the machine.
     pub(crate) fn change(&self, change: VolumeChange) {
-        let (work_dir, feeder) = (self.work_dir.clone(), self.feeder.clone());
+        let work_dir = self.work_dir.clone();
+        let feeder = self.feeder.clone();
         tokio::spawn(async move {
             let VolumeChange { operation, kind, volumes, .. } = change;
-            let (path, changed) = (work_dir.clone(), volumes.clone());
+            let path = work_dir.clone();
+            let changed = volumes.clone();
             let work = tokio::task::spawn_blocking(move || {
                 crash_points::reached("volume-changing");
                 let outcome = match kind {

@@ -241,7 +241,8 @@ fn hosts() -> impl Iterator<Item = TestHost> {
 fn containers_survive_a_killed_agent() {
     for host in hosts() {
         let id = unique("survivor");
-        let (ready, go) = (host.pipe("ready"), host.pipe("go"));
+        let ready = host.pipe("ready");
+        let go = host.pipe("go");
         let script = format!("echo ready > {}; read x < {}; echo $x; exit 7", ready.display(), go.display());
         let mut first = AgentProcess::start(&host);
         first.send("recover");
@@ -311,7 +312,8 @@ fn recovered_containers_are_destroyed_with_all_processes() {
 fn processes_escaping_from_recovered_containers_are_killed() {
     // Without memory limits: processes that are reaped late would still be charged.
     for host in hosts().filter(|host| !host.isolation.contains("auto")) {
-        let (recovered, unknown) = (unique("recovered"), unique("unknown"));
+        let recovered = unique("recovered");
+        let unknown = unique("unknown");
         let runner = host.directory.path().join("runner");
         // A copy, by which its processes are found.
         let shell = host.directory.path().join("shell");
@@ -355,8 +357,10 @@ fn processes_escaping_from_recovered_containers_are_killed() {
 #[ignore = "system test: needs root and cgroups"]
 fn exited_containers_are_reported_and_unknown_ones_destroyed() {
     for host in hosts() {
-        let (exited, orphan) = (unique("exited"), unique("orphan"));
-        let (ready, go) = (host.pipe("ready"), host.pipe("go"));
+        let exited = unique("exited");
+        let orphan = unique("orphan");
+        let ready = host.pipe("ready");
+        let go = host.pipe("go");
         let mut first = AgentProcess::start(&host);
         first.send("recover");
         first.next_event();

@@ -310,7 +310,9 @@ async fn concurrent_launches_and_kills_all_finish() {
         for id in ids.iter().step_by(2) {
             containers.containerizer.destroy(&id.as_str().into());
         }
-        let (mut failed, mut started, mut exited) = (0, 0, 0);
+        let mut failed = 0;
+        let mut started = 0;
+        let mut exited = 0;
         while failed + exited < ids.len() {
             match containers.event().await {
                 ContainerEvent::Launched { result: Ok(_), .. } => started += 1,
@@ -447,7 +449,8 @@ fn restarted_agent_kills_containers_that_it_does_not_know() {
         assert!(!marked_processes(&other_id).is_empty(), "containers of other agents survive");
         libactor::run(async {
             let mut config = ProcessConfig::new(other.directory.path().join("work")).unwrap();
-            (config.kind, config.cgroups_root) = (kind, "meseta-test".into());
+            config.kind = kind;
+            config.cgroups_root = "meseta-test".into();
             let (mut containerizer, mut events) = spawn_containerizer(config).unwrap();
             containerizer.recover(Vec::new(), false);
             let recovered = tokio::time::timeout(TIMEOUT, events.recv()).await.unwrap();

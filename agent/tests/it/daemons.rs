@@ -139,7 +139,9 @@ async fn frozen_processes_are_killed() {
         let cgroup = hierarchy.join(&id);
         fs::create_dir(&cgroup).expect("the freezer of cgroup v1 must be mounted");
         let ready = containers.ready_pipe();
-        let (path, group, ready_path) = (program.display(), cgroup.display(), ready.display());
+        let path = program.display();
+        let group = cgroup.display();
+        let ready_path = ready.display();
         let script = format!(
             "(setsid {path} 1000 & echo $! > {group}/cgroup.procs); echo FROZEN > {group}/freezer.state; \
              until grep -q FROZEN {group}/freezer.state; do :; done; echo ready > {ready_path}; while :; do sleep 1000; done"

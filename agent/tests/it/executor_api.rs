@@ -95,7 +95,8 @@ async fn run_an_http_executor() {
         panic!("expected an update")
     };
     assert_eq!((update.status.state, update.status.uuid), (TaskState::Running, Some(UUIDS[0].1)));
-    let (framework_id, task_id) = ("F".into(), "T1".into());
+    let framework_id = "F".into();
+    let task_id = "T1".into();
     cluster.send_from_master(AgentEvent::Acknowledge { framework_id, task_id, uuid: UUIDS[0].1 });
     assert_eq!(send(&cluster, "MESSAGE", json!({"data": "aGk="})).await.status, 202);
     let (_, AgentCall::Message { data, .. }) = next(&mut cluster.master_inbox).await else {

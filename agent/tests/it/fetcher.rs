@@ -34,7 +34,9 @@ impl Server {
         let log = requests.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                let (mut stream, pages, log) = (stream.unwrap(), pages.clone(), log.clone());
+                let mut stream = stream.unwrap();
+                let pages = pages.clone();
+                let log = log.clone();
                 std::thread::spawn(move || {
                     let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
                     let first = lines.next().unwrap().unwrap();
@@ -218,7 +220,8 @@ async fn checksums_are_verified() {
 async fn files_are_read_as_the_tasks_user() {
     let test = TestFetcher::new(|_| {});
     assert_eq!(fs::metadata(test.sandbox()).unwrap().uid(), 0, "only root can change the user");
-    let (secret, open) = (test.write("secret", "root's"), test.write("open", "for all"));
+    let secret = test.write("secret", "root's");
+    let open = test.write("open", "for all");
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
     for secret in [uri(&secret), cached(&secret)] {
         let error = test.fetch_as(Some("nobody"), vec![secret]).await.unwrap_err().to_string();
@@ -251,7 +254,8 @@ async fn concurrent_requests_share_one_download() {
     let test = Arc::new(TestFetcher::new(|settings| settings.cache_bytes = 8));
     let fetches: Vec<_> = (0..4)
         .map(|number| {
-            let (test, value) = (test.clone(), server.uri("/slow"));
+            let test = test.clone();
+            let value = server.uri("/slow");
             let uri = Uri { output_file: Some(format!("out{number}")), ..cached(value) };
             tokio::spawn(async move { test.fetch(uri).await })
         })
@@ -330,7 +334,8 @@ async fn stalled_and_cancelled_fetches_stop() {
 #[libactor::test]
 async fn archives_are_extracted_within_limits() {
     let test = TestFetcher::new(|settings| settings.max_bytes = 4 << 20);
-    let archive = test.write("a.tar.xz", include_bytes!("../../containerizer/src/fetcher/process/file.tar.xz"));
+    let archive =
+        test.write("a.tar.xz", include_bytes!("../../containerizer/src/fetcher/process/file.tar.xz"));
     test.fetch(cached(&archive)).await.unwrap();
     assert_eq!(test.read("file"), "content");
     assert!(!test.sandbox().join("a.tar.xz").exists(), "the archive itself stays in the cache");

@@ -202,7 +202,8 @@ async fn large_calls_are_handled_like_small_ones() {
         let padding = " ".repeat(100 << 10);
         let response = cluster.call(&format!("{padding}{}", request("GET_VERSION"))).await;
         assert_eq!(response.json(), cluster.call(&request("GET_VERSION")).await.json());
-        let (large, small) = (cluster.call(&format!("{}{padding}x", request("GET_VERSION"))).await, "{}x");
+        let large = cluster.call(&format!("{}{padding}x", request("GET_VERSION"))).await;
+        let small = "{}x";
         assert_eq!((large.status, cluster.call(small).await.status), (400, 400), "{}", large.text());
     };
     LocalSet::new().run_until(test).await;

@@ -23,7 +23,8 @@ async fn only_containers_with_revocable_resources_are_preempted() {
     cluster.run("F", TestCluster::task("guaranteed")).await;
     let resources = "cpus{REV}:1;mem:32".parse().unwrap();
     let revocable = cluster.run("F", TaskInfo { resources, ..TestCluster::task("revocable") }).await;
-    let (agent, clock) = (cluster.agent.clone(), cluster.agent_node.clock().clone());
+    let agent = cluster.agent.clone();
+    let clock = cluster.agent_node.clock().clone();
     tokio::task::spawn_local(oversubscription::control(agent, clock, Duration::ZERO, Box::new(KillAll)));
 
     let call = next(&mut cluster.containerizer_calls).await;

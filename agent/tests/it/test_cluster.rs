@@ -147,7 +147,8 @@ impl TestCluster {
     ) -> Self {
         let bind =
             || Node::bind(NodeConfig { listen: "127.0.0.1:0".parse().unwrap(), ..NodeConfig::default() });
-        let (agent_node, other_node) = (bind().await.unwrap(), bind().await.unwrap());
+        let agent_node = bind().await.unwrap();
+        let other_node = bind().await.unwrap();
         agent_node.set_delegate("slave(1)");
         let (master, master_inbox) = spawn_inbox::<AgentCall>(&other_node, "master");
         let (executor, executor_inbox) = spawn_inbox::<ExecutorEvent>(&other_node, "executor");
@@ -285,7 +286,8 @@ impl TestCluster {
         self.send_executor_call(framework, task, &container_id, ExecutorCallKind::Update(status));
         assert!(matches!(next(&mut self.executor_inbox).await.1, ExecutorEvent::Acknowledged { .. }));
         assert!(matches!(next(&mut self.master_inbox).await.1, AgentCall::Update(_)));
-        let (framework_id, task_id) = (framework.into(), task.into());
+        let framework_id = framework.into();
+        let task_id = task.into();
         self.send_from_master(AgentEvent::Acknowledge { framework_id, task_id, uuid });
         container_id
     }

@@ -106,7 +106,8 @@ impl Followers {
         loop {
             let register = async {
                 simulated_agents::register(&self.agents, &self.leader, backoff, &mut self.random).await;
-                let (agents, leader) = (self.agents.len(), Some(&self.leader));
+                let agents = self.agents.len();
+                let leader = Some(&self.leader);
                 simulated_agents::wait_for_all(&mut self.registrations, agents, leader).await?;
                 anyhow::Ok(clock.now())
             };

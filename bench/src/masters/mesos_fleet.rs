@@ -196,8 +196,8 @@ impl FleetMember {
     }
 
     fn reregistration(&self) -> Packet {
-        let (info, framework) =
-            (lock(&self.info), FrameworkInfo { id: Some("earlier".into()), ..FrameworkInfo::new("bench") });
+        let info = lock(&self.info);
+        let framework = FrameworkInfo { id: Some("earlier".into()), ..FrameworkInfo::new("bench") };
         let all = tasks(info.id.as_ref().map_or("", |id| id.as_str()), REPORTED_TASKS);
         let all: Vec<Task> = all.map(|task| Task::new("earlier".into(), &task, TaskState::Running)).collect();
         pack(&internal::ReregisterSlaveMessage {

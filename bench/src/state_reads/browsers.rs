@@ -74,7 +74,8 @@ fn pages(browser: usize) -> [WatchedPage; 4] {
 async fn measure(size: Size) -> Results {
     let cluster = SimulatedCluster::start(size).await?;
     let params = format!("{} agents, {} tasks", size.agents, size.agents * size.tasks_per_agent);
-    let (mut results, clock) = (Vec::new(), Clock::real());
+    let mut results = Vec::new();
+    let clock = Clock::real();
     for WatchedPage { name: page, queries } in pages(0) {
         let start = clock.now();
         open(cluster.address(), queries).await?;

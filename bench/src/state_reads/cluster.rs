@@ -45,7 +45,8 @@ impl SimulatedCluster {
         let master = master.pid();
         let (sender, mut events) = mpsc::channel(size.agents);
         for index in 0..size.agents {
-            let (master, progress) = (master.clone(), sender.clone());
+            let master = master.clone();
+            let progress = sender.clone();
             node.spawn_with(
                 &format!("slave({index})"),
                 move |me| Agent { me, master, index, tasks: size.tasks_per_agent, updates: 0, progress },
@@ -69,7 +70,8 @@ impl SimulatedCluster {
     pub(super) async fn launch_for(&self, duration: Duration) -> anyhow::Result<Vec<Duration>> {
         let clock = Clock::real();
         let (sender, mut events) = mpsc::channel(16);
-        let (master, scheduler_clock) = (self.master.clone(), clock.clone());
+        let master = self.master.clone();
+        let scheduler_clock = clock.clone();
         let create = move |me| Scheduler {
             me,
             master,

@@ -62,7 +62,8 @@ pub(super) fn launch(task: &TaskInfo, context: &LaunchContext) -> Result<Launche
     let of_image;
     let info = match &context.runtime {
         TaskRuntime::Image(image) => {
-            let command = image.resolve(&info.command).map_err(|invalid| LaunchFailure::NoProgram(invalid.0))?;
+            let command =
+                image.resolve(&info.command).map_err(|invalid| LaunchFailure::NoProgram(invalid.0))?;
             of_image = CommandInfo { command, ..info.clone() };
             &of_image
         }

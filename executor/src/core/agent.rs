@@ -110,9 +110,10 @@ impl Session {
                 self.recovery_deadline = None;
                 self.failed_attempts = 0;
                 self.start_drain_timeout(now);
-                let callback = match std::mem::replace(&mut self.registered, true) {
-                    false => Callback::Registered { executor, framework, agent_id, agent },
-                    true => Callback::Reregistered { agent_id, agent },
+                let callback = if std::mem::replace(&mut self.registered, true) {
+                    Callback::Reregistered { agent_id, agent }
+                } else {
+                    Callback::Registered { executor, framework, agent_id, agent }
                 };
                 if self.phase == Phase::Running {
                     self.push(callback, out);

@@ -209,7 +209,9 @@ fn invariants_hold_for_random_inputs() {
     for seed in 0..200 {
         let mut random = Random::new(seed);
         let mut session = Session::new(config(seed % 2 == 0));
-        let (mut now, mut running, mut ended) = (Time::default(), false, false);
+        let mut now = Time::default();
+        let mut running = false;
+        let mut ended = false;
         for _ in 0..500 {
             let line = match random.below(1_000) {
                 0..3 => ENDS[random.below(7) as usize],

@@ -94,7 +94,8 @@ impl Containerizer for InProcessContainerizer {
             executors: self.executors.clone(),
             spec,
         };
-        let (events, containers) = (self.events.clone(), self.containers.clone());
+        let events = self.events.clone();
+        let containers = self.containers.clone();
         tokio::task::spawn_local(async move {
             let container_id = launch.spec.container_id.clone();
             let started = launch.start().await;

@@ -91,7 +91,9 @@ impl ClusterThread {
         rules: MessageRules,
         work_dir: PathBuf,
     ) -> Self {
-        let (masters, members, agents) = (Vec::new(), Vec::new(), Vec::new());
+        let masters = Vec::new();
+        let members = Vec::new();
+        let agents = Vec::new();
         Self { config, seed, clock, rules, work_dir, masters, members, agents, starts: 0 }
     }
 
@@ -253,7 +255,8 @@ impl ClusterThread {
             ..ReplicaConfig::new(node.pid(replication::NAME), node.pid(master::NAME))
         };
         let master = MasterStart { flags: self.flags(), ..MasterStart::new(self.config.master.clone()) };
-        let (storage, seed) = (Box::new(storage), self.seed());
+        let storage = Box::new(storage);
+        let seed = self.seed();
         let start = master::Start { replica, recovered, storage, events, master, seed };
         // Use real time, so that masters do not suspect each other when the cluster's clock is paused or
         // advanced.

@@ -88,7 +88,8 @@ struct Container {
 impl AgentHost {
     /// Starts an agent process with the records that are on its disk.
     pub fn new(setup: AgentSetup, incarnation: Incarnation) -> Self {
-        let (seed, now) = (incarnation.seed, incarnation.started_at);
+        let seed = incarnation.seed;
+        let now = incarnation.started_at;
         let mut random = Random::new(seed);
         let mut config = setup.config.clone();
         config.boot_id = format!("boot {}", incarnation.reboots);
@@ -245,9 +246,12 @@ impl AgentHost {
 
     /// Reports which of the named containers still run.
     fn containers_recovered(&mut self, now: Time, named: Vec<ContainerId>, cx: &mut Context<Message>) {
-        let state = |container_id: &ContainerId| match self.containers.contains_key(container_id) {
-            true => Found::Running(1),
-            false => Found::Ended(ContainerEnd::default()),
+        let state = |container_id: &ContainerId| {
+            if self.containers.contains_key(container_id) {
+                Found::Running(1)
+            } else {
+                Found::Ended(ContainerEnd::default())
+            }
         };
         let containers: BTreeMap<_, _> = named.into_iter().map(|id| (id.clone(), state(&id))).collect();
         let running = containers.values().filter(|found| matches!(found, Found::Running(_)));
@@ -271,9 +275,10 @@ impl AgentHost {
         let spec = self.containers[&container_id].spec.as_ref();
         let has_volumes =
             spec.is_none_or(|spec| volume_ids(&spec.resources).is_subset(&self.disk().directories()));
-        let fails = match destroyed {
-            true => self.random.chance(500) || !has_volumes,
-            false => self.random.chance(self.setup.launch_failure_thousandths),
+        let fails = if destroyed {
+            self.random.chance(500) || !has_volumes
+        } else {
+            self.random.chance(self.setup.launch_failure_thousandths)
         };
         if fails {
             let container = self.containers.remove(&container_id);

@@ -54,7 +54,8 @@ impl AgentDisk {
 
     /// Gives a container its volumes, whose directories must exist.
     pub(super) fn mount(&self, container_id: &ContainerId, resources: &Resources) {
-        let (mut disk, ids) = (self.0.borrow_mut(), volume_ids(resources));
+        let mut disk = self.0.borrow_mut();
+        let ids = volume_ids(resources);
         assert!(ids.is_subset(&disk.directories), "{container_id} starts without the directories of {ids:?}");
         disk.mounts.insert(container_id.clone(), ids);
     }

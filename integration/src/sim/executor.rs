@@ -108,7 +108,8 @@ impl ExecutorHost {
         let mut number = None;
         if let ExecutorCallKind::Subscribe { .. } = call.call {
             let stream = self.http.map_or(1, |last| last + 1);
-            (self.http, number) = (Some(stream), Some(stream));
+            self.http = Some(stream);
+            number = Some(stream);
             if self.random.chance(500) {
                 let at = now + self.random_delay(40_000);
                 self.timers.set(Timer::BreakStream(stream), at);

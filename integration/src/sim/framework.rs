@@ -182,9 +182,8 @@ impl FrameworkHost {
     }
 
     pub(super) fn call(&mut self, now: Time, call: Call, cx: &mut Context<Message>) {
-        let all = |roles: &BTreeSet<Role>| match roles.is_empty() {
-            true => self.setup.info.roles.clone(),
-            false => roles.clone(),
+        let all = |roles: &BTreeSet<Role>| {
+            if roles.is_empty() { self.setup.info.roles.clone() } else { roles.clone() }
         };
         match &call {
             Call::Suppress { roles } => self.suppressed.extend(all(roles)),

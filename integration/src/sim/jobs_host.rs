@@ -91,7 +91,9 @@ impl JobsHost {
     }
 
     fn end_term(&mut self) {
-        (self.term, self.session, self.request) = (None, None, None);
+        self.term = None;
+        self.session = None;
+        self.request = None;
     }
 
     fn follow(&mut self, change: LeaderChange) {
@@ -152,7 +154,8 @@ impl JobsHost {
                     self.write(now, transaction, cx);
                 }
                 Output::Subscribe(id, framework) => {
-                    let (suppressed_roles, seed) = (framework.roles.clone(), self.random.next_u64());
+                    let suppressed_roles = framework.roles.clone();
+                    let seed = self.random.next_u64();
                     let config = SessionConfig {
                         framework,
                         implicit_acknowledgements: false,

@@ -233,7 +233,8 @@ impl MasterHost {
                 Some(OperatorRequest::UpdateWeights { weights })
             }
             4..10 => {
-                let (kind, seconds) = (self.random.below(5), self.random.below(20));
+                let kind = self.random.below(5);
+                let seconds = self.random.below(20);
                 let mark_gone = self.random.chance(200);
                 let registered = self.machine.agents().keys();
                 let away = self.machine.unreachable_agents().map(|(id, _)| id);

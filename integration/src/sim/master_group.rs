@@ -69,10 +69,12 @@ impl MasterGroup {
         let addresses: BTreeMap<MemberId, String> =
             (1..=founders).map(|id| (MemberId(id), address(id).to_string())).collect();
         let servers = (1..=founders + spares).map(|number| {
-            let (id, disk) = (MemberId(number), DiskId(Uuid::from_random(random.next_u128())));
-            let recovered = match addresses.contains_key(&id) {
-                true => Recovered::founders(id, disk, &addresses),
-                false => Recovered::newcomer(id, disk, None),
+            let id = MemberId(number);
+            let disk = DiskId(Uuid::from_random(random.next_u128()));
+            let recovered = if addresses.contains_key(&id) {
+                Recovered::founders(id, disk, &addresses)
+            } else {
+                Recovered::newcomer(id, disk, None)
             };
             MasterServer { id, pid: Pid::new(replication::NAME, address(number)), disk: Disk::new(recovered) }
         });
@@ -104,7 +106,9 @@ impl MasterGroup {
             let master = Pid::new(master::NAME, server.pid.address());
             let mut config = ReplicaConfig::new(server.pid.clone(), master.clone());
             config.hostname = format!("master{}", server.id);
-            (config.tick, config.election_ticks, config.heartbeat_ticks) = (TICK, 10, 4);
+            config.tick = TICK;
+            config.election_ticks = 10;
+            config.heartbeat_ticks = 4;
             if frequent_snapshots {
                 config.snapshot_entries = 5 + self.random.below(30);
                 config.kept_entries = self.random.below(20);
@@ -220,7 +224,8 @@ impl MasterGroup {
             1 => faults.extend([(now, Fault::Pause { process }), (repaired_at, Fault::Resume { process })]),
             direction => {
                 for other in self.servers.iter().map(|server| server.pid.address().ip()) {
-                    let (from, to) = (process.ip(), other);
+                    let from = process.ip();
+                    let to = other;
                     if from != to {
                         faults.push((now, Fault::Block { from, to }));
                         faults.push((repaired_at, Fault::Unblock { from, to }));

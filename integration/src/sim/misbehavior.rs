@@ -46,7 +46,8 @@ impl FrameworkHost {
             0 if own_id.is_some() => {
                 let Some(offer) = self.steal_offer() else { return };
                 let tasks = self.make_tasks(std::slice::from_ref(&offer));
-                let (offer_ids, operations) = (vec![offer.id], vec![Operation::Launch { tasks }]);
+                let offer_ids = vec![offer.id];
+                let operations = vec![Operation::Launch { tasks }];
                 self.call(now, Call::Accept { offer_ids, operations, filters: Filters::default() }, cx);
             }
             1 => {
@@ -97,9 +98,10 @@ impl FrameworkHost {
             return;
         }
         let call = SchedulerCall { framework_id, call };
-        let message = match self.setup.http {
-            true => self.stream.send(call, self.random.next_u64()),
-            false => Message::Scheduler(call),
+        let message = if self.setup.http {
+            self.stream.send(call, self.random.next_u64())
+        } else {
+            Message::Scheduler(call)
         };
         cx.send(&leader, message);
     }

@@ -116,12 +116,14 @@ impl Operator {
             4..6 => {
                 let new = self.pick(&spares)?;
                 self.replace_disk(&new, &registry, cx);
-                let (id, address) = (new.id, new.pid.address().to_string());
+                let id = new.id;
+                let address = new.pid.address().to_string();
                 let was_there = registry.former_masters.contains_key(&id);
                 let disk = Some(NO_DISK.to_owned());
-                Some(match was_there {
-                    true => MembersRequest::Replace { old: id, new: id, address, disk },
-                    false => MembersRequest::Add { id, address },
+                Some(if was_there {
+                    MembersRequest::Replace { old: id, new: id, address, disk }
+                } else {
+                    MembersRequest::Add { id, address }
                 })
             }
             6..8 => {

@@ -56,9 +56,10 @@ pub(super) fn random_request(random: &mut Random, master: &Master) -> Option<Ope
     if random.chance(500) {
         let cpus = |units| [("cpus".to_owned(), Scalar::from_units(units))].into();
         let guarantee = random.below(3);
-        let quota = match random.chance(200) {
-            true => Quota::default(),
-            false => Quota { guarantees: cpus(guarantee), limits: cpus(guarantee + 1) },
+        let quota = if random.chance(200) {
+            Quota::default()
+        } else {
+            Quota { guarantees: cpus(guarantee), limits: cpus(guarantee + 1) }
         };
         return Some(OperatorRequest::UpdateQuotas {
             quotas: [(role, quota)].into(),
@@ -75,7 +76,8 @@ pub(super) fn random_request(random: &mut Random, master: &Master) -> Option<Ope
 impl FrameworkHost {
     /// Returns a chain of changes for the offers of one agent, and sometimes a task that uses a volume.
     pub(super) fn change_resources(&mut self, offers: &[Offer]) -> Vec<Operation> {
-        let (mut resources, mut operations) = (combine(offers), Vec::new());
+        let mut resources = combine(offers);
+        let mut operations = Vec::new();
         for _ in 0..self.random.below(4) {
             let Some((change, result)) = random_change(&mut self.random, &resources, &offers[0].role) else {
                 break;

@@ -68,9 +68,10 @@ impl FrameworkHost {
         if self.is_quiet() || active_tasks >= MAX_ACTIVE_TASKS || self.random.chance(300) {
             return None;
         }
-        Some(match self.random.chance(150) {
-            true => self.make_group(offers),
-            false => Operation::Launch { tasks: self.make_tasks(offers) },
+        Some(if self.random.chance(150) {
+            self.make_group(offers)
+        } else {
+            Operation::Launch { tasks: self.make_tasks(offers) }
         })
     }
 
@@ -91,9 +92,10 @@ impl FrameworkHost {
     fn kill_all(&mut self, now: Time, cx: &mut Context<Message>) {
         use TaskState::{Dropped, Error, Failed, Finished, Killed};
         let trusting = self.behavior() == Behavior::Trusting;
-        let tasks = match trusting {
-            true => self.tasks_where(|state| !matches!(state, Finished | Failed | Killed | Error | Dropped)),
-            false => self.active_tasks(),
+        let tasks = if trusting {
+            self.tasks_where(|state| !matches!(state, Finished | Failed | Killed | Error | Dropped))
+        } else {
+            self.active_tasks()
         };
         if trusting && (self.session.master().is_none() || self.setup.store.borrow().has_killed_all) {
             return;

@@ -74,7 +74,8 @@ fn next_of(received: &Receiver<TaskStatus>, state: TaskState, healthy: Option<bo
 /// Starts an HTTP server that responds with a status code of the test's choice.
 fn start_http_server() -> (u16, Arc<AtomicU16>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (port, code) = (listener.local_addr().unwrap().port(), Arc::new(AtomicU16::new(200)));
+    let port = listener.local_addr().unwrap().port();
+    let code = Arc::new(AtomicU16::new(200));
     let status = code.clone();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {

@@ -203,8 +203,8 @@ fn tasks_are_limited_and_their_neighbour_keeps_its_share() {
     );
     let (statistics, slowest) =
         harness.wait_for_statistics("neighbour", |statistics| cpu_time(statistics) >= before.0 + 2.0);
-    let (neighbour, burner) =
-        (cpu_time(&statistics) - before.0, cpu_time(&harness.statistics("burner").unwrap()) - before.1);
+    let neighbour = cpu_time(&statistics) - before.0;
+    let burner = cpu_time(&harness.statistics("burner").unwrap()) - before.1;
     println!(
         "neighbour {neighbour:.2} s, burner {burner:.2} s: {:.2} to 1, requested 2 to 1; /health within {slowest:?}",
         neighbour / burner

@@ -163,7 +163,8 @@ fn has_keys(expected: &str, text: &str) -> Result<(), String> {
             serde_json::from_str(text).map_err(|error| error.to_string())?;
         Ok(object.keys().cloned().collect())
     };
-    let (wanted, there) = (names(expected)?, names(text)?);
+    let wanted = names(expected)?;
+    let there = names(text)?;
     let missing: Vec<_> = wanted.difference(&there).collect();
     if missing.is_empty() { Ok(()) } else { Err(format!("missing {missing:?}: {text}")) }
 }

@@ -29,7 +29,8 @@ fn set_up(seed: u64, keep: usize) -> SchedulerDrillRun {
     let start = sim.now();
     let master: Pid = "master@10.0.0.1:5050".parse().unwrap();
     sim.add(&master, Box::new(move |incarnation| Box::new(SchedulerDrill::new(incarnation))));
-    let (terminated, phase) = (TerminatedProcesses::default(), Rc::<Cell<RunPhase>>::default());
+    let terminated = TerminatedProcesses::default();
+    let phase = Rc::<Cell<RunPhase>>::default();
     let mut frameworks = Vec::new();
     for number in 1..=FRAMEWORKS {
         let pid: Pid = format!("scheduler@10.0.2.{number}:6000").parse().unwrap();

@@ -20,7 +20,8 @@ fn run_for(cluster: &mut SimulatedCluster, seconds: u64) {
 }
 
 fn isolate(cluster: &mut SimulatedCluster, a: &Pid, b: &Pid, isolated: bool) {
-    let (a, b) = (a.address().ip(), b.address().ip());
+    let a = a.address().ip();
+    let b = b.address().ip();
     for (from, to) in [(a, b), (b, a)] {
         cluster.inject(if isolated { Fault::Block { from, to } } else { Fault::Unblock { from, to } });
     }

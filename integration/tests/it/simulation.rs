@@ -158,7 +158,8 @@ fn sim_replay() {
 
 #[test]
 fn jobs_converge_to_their_files_after_faults() {
-    let (mut failed, mut counters) = (Vec::new(), BTreeMap::<&str, u64>::new());
+    let mut failed = Vec::new();
+    let mut counters = BTreeMap::<&str, u64>::new();
     let mut excuses = ExcuseCounts::default();
     // `MESETA_JOB_SEEDS` sets the number of seeds for this test alone.
     for seed in number("MESETA_JOB_SEEDS").map_or_else(|| seeds(0..3), |count| 0..count) {

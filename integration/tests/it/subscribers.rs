@@ -19,8 +19,8 @@ const CALLS: usize = 40;
 #[test]
 fn subscribers_that_do_not_read_do_not_affect_others() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let (subscribers, calls) =
-        (number("MESETA_SUBSCRIBERS", SUBSCRIBERS), number("MESETA_SUBSCRIBER_CALLS", CALLS));
+    let subscribers = number("MESETA_SUBSCRIBERS", SUBSCRIBERS);
+    let calls = number("MESETA_SUBSCRIBER_CALLS", CALLS);
     let cluster = Cluster::start(ClusterConfig { agents: 0, ..ClusterConfig::default() }).unwrap();
     let master = cluster.master(0);
     let framework =

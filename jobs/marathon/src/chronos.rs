@@ -246,8 +246,8 @@ impl ApiCall<'_> {
     }
 
     fn chronos_job(&self, name: &JobId) -> Value {
-        let (job, definition) =
-            (&self.caller.jobs.tables().jobs[name], document(&self.caller.jobs.current(name).origin));
+        let job = &self.caller.jobs.tables().jobs[name];
+        let definition = document(&self.caller.jobs.current(name).origin);
         let state = json!({
             "successCount": job.tally.succeeded,
             "errorCount": job.tally.failed,
@@ -260,11 +260,9 @@ impl ApiCall<'_> {
     }
 
     fn chronos_summary(&self, name: &JobId) -> Value {
-        let (job, timetable, runs) = (
-            self.chronos_job(name),
-            &self.caller.jobs.tables().jobs[name].timetable,
-            self.caller.jobs.active_runs(name),
-        );
+        let job = self.chronos_job(name);
+        let timetable = &self.caller.jobs.tables().jobs[name].timetable;
+        let runs = self.caller.jobs.active_runs(name);
         let status = match (timetable.consecutive_failures, timetable.last_success) {
             (0, None) => "fresh",
             (0, Some(_)) => "success",
@@ -304,7 +302,8 @@ impl ApiCall<'_> {
     }
 
     fn graph(&self, dot: bool) -> String {
-        let (mut nodes, mut links) = (String::new(), String::new());
+        let mut nodes = String::new();
+        let mut links = String::new();
         for name in self.all_scheduled() {
             let job = self.chronos_summary(name);
             nodes += &if dot {

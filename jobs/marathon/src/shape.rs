@@ -75,7 +75,8 @@ fn conform_object(
     let mut result = Map::new();
     for (marked, example) in fields(template).filter(|(name, _)| *name != "*") {
         let name = marked.trim_start_matches(MARKS);
-        let (given, path) = (&value[name], format!("{path}/{name}"));
+        let given = &value[name];
+        let path = format!("{path}/{name}");
         let field = match (marked.chars().next().unwrap_or_default(), given) {
             ('-', _) | ('?', Value::Null) => continue,
             ('~' | '#', _) if given.is_null() || given == example => continue,

@@ -211,7 +211,8 @@ fn persistent_volume_of_a_pod_has_one_mount() {
     for (first, second) in
         [(json!([mount("x")]), json!([mount("x")])), (json!([mount("x"), mount("y")]), json!([]))]
     {
-        (pod["containers"][0]["volumeMounts"], pod["containers"][1]["volumeMounts"]) = (first, second);
+        pod["containers"][0]["volumeMounts"] = first;
+        pod["containers"][1]["volumeMounts"] = second;
         let reply = client.expect(422, "POST /v2/pods", pod.clone()).to_string();
         assert!(reply.contains("can be mounted only once"), "{reply}");
     }
@@ -380,7 +381,8 @@ fn no_sequence_of_requests_makes_the_scheduler_panic() {
         ["v2/groups?force=true", "v2/apps/a/tasks?wipe=true"]
             .map(|path| (format!("DELETE /{path}"), Value::Null)),
     );
-    let (mut client, mut random) = (ApiClient::new(), Random::new(1));
+    let mut client = ApiClient::new();
+    let mut random = Random::new(1);
     for _ in 0..6000 {
         let (line, mut body) = requests[random.below(requests.len() as u64) as usize].clone();
         (0..random.below(2)).for_each(|_| mutate(&mut body, &mut random));

@@ -28,7 +28,9 @@ fn query(name: &str, kind: TYPE) -> Vec<u8> {
 
 #[test]
 fn names_lead_to_serving_tasks() {
-    let (zone, random, service) = (zone(), &mut Random::new(1), "_http._web-shop._tcp.marathon.mesos");
+    let zone = zone();
+    let random = &mut Random::new(1);
+    let service = "_http._web-shop._tcp.marathon.mesos";
     for (name, kind, expected) in [
         ("Web-Shop.marathon.mesos", TYPE::A, (RCODE::NoError, 1)),
         (service, TYPE::SRV, (RCODE::NoError, 500)),
@@ -49,7 +51,8 @@ fn names_lead_to_serving_tasks() {
 
 #[test]
 fn no_query_makes_the_name_server_panic() {
-    let (zone, random) = (zone(), &mut Random::new(1));
+    let zone = zone();
+    let random = &mut Random::new(1);
     let mut answered = 0;
     for _ in 0..100_000 {
         // A further record of a random type follows the question.

@@ -57,7 +57,9 @@ impl fmt::Display for Row<'_> {
             Unit::Microseconds => format!("{value:.1} us"),
             Unit::Bytes => format!("{value:.0} bytes"),
         };
-        let (libactor, floor, ratio) = (show(self.libactor), show(self.floor), self.libactor / self.floor);
+        let libactor = show(self.libactor);
+        let floor = show(self.floor);
+        let ratio = self.libactor / self.floor;
         let bound = if *unit == Unit::PerSecond { "≥" } else { "≤" };
         write!(f, "| {name} | {libactor} | {floor} | {floor_name} | {ratio:.2} | {bound} {target} |")
     }

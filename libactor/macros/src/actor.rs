@@ -110,7 +110,8 @@ impl Methods {
     }
 
     fn add_page(&mut self, signature: &Signature, page: &Attribute, help: &str) -> Result<()> {
-        let (name, path) = (&signature.ident, page.parse_args::<LitStr>()?);
+        let name = &signature.ident;
+        let path = page.parse_args::<LitStr>()?;
         let parameters: Vec<Parameter> = signature.inputs.iter().filter_map(parameter).collect();
         let has_request =
             matches!(parameters[..], [Parameter::Message(_)] | [Parameter::Message(_), Parameter::Context]);
@@ -173,7 +174,8 @@ impl Methods {
             return Err(Error::new_spanned(signature, text));
         }
         self.handled.push(text);
-        let (span, arguments) = (signature.span(), arguments(parameters));
+        let span = signature.span();
+        let arguments = arguments(parameters);
         let context = quote!(_ctx: &mut ::libactor::Context<Self>);
         let has_reply = parameters.iter().any(|parameter| matches!(parameter, Parameter::Reply));
         let install = match (has_reply, &signature.output) {
@@ -205,7 +207,8 @@ impl Methods {
 
     fn expand(self, block: &ItemImpl, mailbox: Option<LitInt>) -> TokenStream {
         let Self { installs, life_cycle, exits, has_exited, .. } = self;
-        let (actor, (parameters, _, conditions)) = (&block.self_ty, block.generics.split_for_impl());
+        let actor = &block.self_ty;
+        let (parameters, _, conditions) = block.generics.split_for_impl();
         let mailbox = mailbox.map(|capacity| quote!(install.mailbox(#capacity);));
         let install_exited = has_exited.then(|| quote!(install.exited();));
         let on_exited = (!exits.is_empty()).then(|| {

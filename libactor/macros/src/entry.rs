@@ -12,9 +12,10 @@ pub(crate) fn expand(item: TokenStream, is_test: bool) -> Result<TokenStream> {
         return Err(Error::new_spanned(&sig, text));
     }
     let output = &sig.output;
-    let (test, run) = match is_test {
-        true => (quote!(#[::core::prelude::v1::test]), quote!(::libactor::__private::run_test)),
-        false => (quote!(), quote!(::libactor::run)),
+    let (test, run) = if is_test {
+        (quote!(#[::core::prelude::v1::test]), quote!(::libactor::__private::run_test))
+    } else {
+        (quote!(), quote!(::libactor::run))
     };
     Ok(quote! {
         #(#attrs)*

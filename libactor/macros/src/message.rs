@@ -7,7 +7,8 @@ use syn::parse::Parser;
 use syn::{Data, DeriveInput, Error, LitStr, Result, Type};
 
 pub(crate) fn expand(options: TokenStream, item: TokenStream) -> Result<TokenStream> {
-    let (mut reply, mut name) = (None::<Type>, None::<LitStr>);
+    let mut reply = None::<Type>;
+    let mut name = None::<LitStr>;
     let read = parser(|option| {
         if option.path.is_ident("reply") {
             reply = Some(option.value()?.parse()?);

@@ -34,7 +34,8 @@ impl<A: Actor<Context = Self>> Context<A> {
     /// # Errors
     /// As [`Node::send`]. An error that occurs after waiting is logged.
     pub fn send<M: Message>(&mut self, to: &Pid, message: M) -> Result<(), SendError> {
-        let (me, to) = (self.me().clone(), to.clone());
+        let me = self.me().clone();
+        let to = to.clone();
         self.wait_for_send(Box::pin(async move { me.send(&to, message).await }))
     }
 
@@ -47,7 +48,8 @@ impl<A: Actor<Context = Self>> Context<A> {
         deadline: Duration,
         then: impl FnOnce(&mut A, Result<M::Reply, AskError>, &mut Self) + 'static,
     ) {
-        let (me, to) = (self.me().clone(), to.clone());
+        let me = self.me().clone();
+        let to = to.clone();
         self.run(async move { me.ask(&to, request, deadline).await }, then);
     }
 

@@ -185,7 +185,8 @@ impl Mailbox {
     pub(crate) fn close(&self) -> VecDeque<Batch> {
         let mut state = lock(&self.state);
         state.closed = true;
-        let (rest, rare) = (std::mem::take(&mut state.queue), state.rare.take());
+        let rest = std::mem::take(&mut state.queue);
+        let rare = state.rare.take();
         drop(state);
         if let Some(Rare { senders, ended, .. }) = rare.map(|rare| *rare) {
             senders.waiting.into_iter().for_each(|(_, waker)| waker.wake());

@@ -43,7 +43,8 @@ struct DetectorEdge {
 impl Edge<Detector> for DetectorEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.shell = Some(shell.clone());
-        let (sender, me) = (self.sender.clone(), shell.me().clone());
+        let sender = self.sender.clone();
+        let me = shell.me().clone();
         me.node().clone().spawn_task(async move {
             tokio::select! {
                 () = sender.closed() => me.stop(),

@@ -87,9 +87,10 @@ impl WatchedNode {
 
     /// Records that the actor was watched, and schedules the repetition.
     pub(super) fn watched(&mut self, now: Time, random: &mut Random) {
-        let wait = match self.responsive {
-            true => DETECT_REFRESH,
-            false => doubled(DETECT_ANSWER_MIN, self.failures, DETECT_ANSWER_MAX),
+        let wait = if self.responsive {
+            DETECT_REFRESH
+        } else {
+            doubled(DETECT_ANSWER_MIN, self.failures, DETECT_ANSWER_MAX)
         };
         self.phase = WatchPhase::Watching { until: now + jittered(wait, random) };
     }

@@ -99,7 +99,8 @@ fn poll_transfers() {
             continue;
         };
         transfer.is_queued.swap(false, Ordering::AcqRel);
-        let (_runtime, waker) = (transfer.runtime.enter(), Waker::from(transfer.clone()));
+        let _runtime = transfer.runtime.enter();
+        let waker = Waker::from(transfer.clone());
         lock(&transfer.future)
             .take_if(|future| future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
         give_way();

@@ -78,7 +78,8 @@ impl<I: Send + 'static, E: EventEncoder> EventStreams<I, E> {
             }
             open.insert(id, OpenStream { sender: sender.clone(), encoder, linked: false });
         }
-        let (streams, watched) = (self.clone(), pid.clone());
+        let streams = self.clone();
+        let watched = pid.clone();
         tokio::spawn(async move {
             sender.closed().await;
             let cut = sender.ended();

@@ -20,7 +20,9 @@ static WORKERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(workers())
 
 /// Whether the client prefers gzip, according to its `Accept-Encoding`.
 pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
-    let (mut gzip, mut any, mut identity) = (None, None, None);
+    let mut gzip = None;
+    let mut any = None;
+    let mut identity = None;
     for value in headers.get_all("accept-encoding") {
         for offer in value.to_str().unwrap_or_default().split(',') {
             let (name, weight) = offer.split_once(';').unwrap_or((offer, ""));
@@ -72,7 +74,8 @@ fn compress_now(body: &[u8]) -> io::Result<Bytes> {
 /// Compresses a body that is still being produced. Stops when nobody reads it any more.
 pub(crate) fn pieces(mut plain: SharedReader) -> Arc<Chunks> {
     let pieces = Arc::new(Chunks::default());
-    let (made, gone) = (Arc::downgrade(&pieces), pieces.gone());
+    let made = Arc::downgrade(&pieces);
+    let gone = pieces.gone();
     tokio::spawn(async move {
         let mut encoder = Some(GzEncoder::new(Vec::new(), Compression::fast()));
         while let Some(mut gzip) = encoder.take() {

@@ -59,7 +59,8 @@ fn write(node: &Node, html: &mut String) -> fmt::Result {
 fn section(html: &mut String, title: &str, rows: impl Iterator<Item = (String, String)>) -> fmt::Result {
     writeln!(html, "<h2>{}</h2>\n<table>", escape(title))?;
     for (path, help) in rows {
-        let (path, help) = (escape(&path), escape(&help));
+        let path = escape(&path);
+        let help = escape(&help);
         writeln!(html, "<tr><td><a href=\"{path}\">{path}</a></td><td>{help}</td></tr>")?;
     }
     html.push_str("</table>\n");

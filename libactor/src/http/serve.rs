@@ -50,7 +50,8 @@ pub(crate) struct HttpServer {
 
 impl HttpServer {
     pub(crate) fn new(node: &Node) -> Arc<Self> {
-        let (limits, metrics) = (&node.config().http, node.metrics());
+        let limits = &node.config().http;
+        let metrics = node.metrics();
         let connections = node.connections().clone();
         metrics.pulled("libactor/http_connections", move || connections.http_count() as f64);
         let all = limits.bodies_bytes.min(Semaphore::MAX_PERMITS);
@@ -69,7 +70,8 @@ impl HttpServer {
     /// Serves a connection until it ends.
     pub(crate) async fn serve(self: Arc<Self>, sniffed: Sniffed) {
         let Sniffed { stream, client: peer, connection } = sniffed;
-        let (peer, connection) = (Arc::new(peer), Arc::new(connection));
+        let peer = Arc::new(peer);
+        let connection = Arc::new(connection);
         let mut buffer = BytesMut::with_capacity(SMALL_FRAME_BYTES);
         #[cfg_attr(not(feature = "tls"), allow(irrefutable_let_patterns))]
         if let Stream::Plain(socket) = &stream {
@@ -105,8 +107,10 @@ impl HttpServer {
         peer: Arc<RemoteClient>,
         client: &Arc<AcceptedConnection>,
     ) -> Option<(Stream, BytesMut)> {
-        let (server, address) = (self.clone(), peer.address);
-        let (requests, progress) = (client.clone(), activity.clone());
+        let server = self.clone();
+        let address = peer.address;
+        let requests = client.clone();
+        let progress = activity.clone();
         let service = service_fn(move |request| {
             requests.received();
             let serving = RequestGuard::new(activity.clone());
@@ -117,7 +121,8 @@ impl HttpServer {
             http1::Builder::new().title_case_headers(true).max_buf_size(buffer).serve_connection(io, service);
         let serving = async move {
             loop {
-                let (is_bulk, progress) = (progress.is_bulk(), progress.clone());
+                let is_bulk = progress.is_bulk();
+                let progress = progress.clone();
                 // Ends without a result when the connection must move to the other thread.
                 let phase = Box::pin(async move {
                     let served = std::future::poll_fn(|cx| match connection.poll_without_shutdown(cx) {
@@ -183,7 +188,8 @@ async fn handle(
     let options = ResponseOptions::new(&request);
     let method = request.method().clone();
     let uri = request.uri().clone();
-    let (mut identity, call) = (Identity::Anonymous, CallName::default());
+    let mut identity = Identity::Anonymous;
+    let call = CallName::default();
     let mut original_peer = peer;
     let response = match read(&server, &client, &serving, request).await {
         Ok((segments, mut request, _room)) => {

@@ -79,7 +79,8 @@ impl StreamCut {
 /// Creates a stream and the response body through which it is sent. Sending never waits, and the queue is
 /// limited.
 pub fn stream(limits: StreamLimits) -> (StreamSender, HttpBody) {
-    let (closed, drained) = (CancellationToken::new(), Notify::new());
+    let closed = CancellationToken::new();
+    let drained = Notify::new();
     let shared = Arc::new(Shared { limits, state: Mutex::default(), closed, drained });
     let sender = StreamSender(Arc::new(Sender(shared.clone())));
     (sender, HttpBody::Pushed(StreamBody(shared)))
@@ -375,7 +376,8 @@ impl Streams {
             next: AtomicU64::new(0),
             cut: metrics.counter("libactor/http_streams_cut"),
         });
-        let (open, bytes) = (Arc::downgrade(&streams), Arc::downgrade(&streams));
+        let open = Arc::downgrade(&streams);
+        let bytes = Arc::downgrade(&streams);
         let open = move || open.upgrade().map_or(0, |streams| lock(&streams.open).len()) as f64;
         metrics.pulled("libactor/http_streams", open);
         let bytes = move || bytes.upgrade().map_or(0, |streams| streams.bytes.load(Ordering::Relaxed)) as f64;

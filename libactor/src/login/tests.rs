@@ -19,7 +19,8 @@ fn fingerprint_is_the_start_of_the_hash() {
 
 #[test]
 fn invalid_tokens_have_helpful_errors_without_the_secret() {
-    let (id, secret) = ("abcdefgh", "a234567a234567a234567a234567a234");
+    let id = "abcdefgh";
+    let secret = "a234567a234567a234567a234567a234";
     let cases = [
         (String::new(), "the token is empty"),
         (id.to_owned(), "this text has 1 parts"),

@@ -35,14 +35,16 @@ impl Token {
     /// Generates a token. Returns `None` if the operating system provides no randomness.
     pub fn generate() -> Option<Self> {
         let random = [entropy()?.to_ne_bytes(), entropy()?.to_ne_bytes()].concat();
-        let (id, secret) = (base32(&random[..5]), base32(&random[5..25]));
+        let id = base32(&random[..5]);
+        let secret = base32(&random[5..25]);
         Some(Self { id, secret, fingerprint: None })
     }
 
     /// Returns the token that belongs to a secret key and a purpose. Everyone who has the key can verify it.
     pub fn derive(key: &[u8], purpose: &str) -> Self {
         let random = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), purpose.as_bytes());
-        let (id, secret) = (base32(&random.as_ref()[..5]), base32(&random.as_ref()[5..25]));
+        let id = base32(&random.as_ref()[..5]);
+        let secret = base32(&random.as_ref()[5..25]);
         Self { id, secret, fingerprint: None }
     }
 

@@ -106,7 +106,8 @@ fn owner(
 }
 
 fn request(local: SocketAddr, remote: SocketAddr) -> Vec<u8> {
-    let (local_ip, remote_ip) = (local.ip().to_canonical(), remote.ip().to_canonical());
+    let local_ip = local.ip().to_canonical();
+    let remote_ip = remote.ip().to_canonical();
     let family = if local_ip.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     let mut bytes = Vec::with_capacity(HEADER_BYTES + REQUEST_BYTES);
     bytes.extend(((HEADER_BYTES + REQUEST_BYTES) as u32).to_ne_bytes());

@@ -207,7 +207,8 @@ mod tests {
 
     #[tokio::test]
     async fn clients_without_certificates_do_not_displace_a_node_of_their_host() {
-        let (connections, host) = (Connections::new(2, 2), IpAddr::from([10, 0, 0, 1]));
+        let connections = Connections::new(2, 2);
+        let host = IpAddr::from([10, 0, 0, 1]);
         let node = connections.accept(host).unwrap();
         node.certified();
         let others = [(); 2].map(|()| connections.accept(host).unwrap());
@@ -218,7 +219,8 @@ mod tests {
     async fn http_connections_with_a_response_are_not_closed() {
         let connections = Connections::new(9, 1);
         let client = IpAddr::from([10, 0, 0, 1]);
-        let (first, second) = (connections.accept(client).unwrap(), connections.accept(client).unwrap());
+        let first = connections.accept(client).unwrap();
+        let second = connections.accept(client).unwrap();
         let activity = Arc::<Activity>::default();
         assert!(first.becomes_http(activity.clone()));
         let request = crate::net::activity::RequestGuard::new(activity);

@@ -119,7 +119,8 @@ impl Deliverer {
         match deliver(&entry.mailbox, installed, body, origin, reply) {
             Ok(()) => entry.stalled.store(false, Ordering::Relaxed),
             Err(Undelivered::Undecodable(reason, reply)) => {
-                let (message, to) = (installed.name, &entry.pid);
+                let message = installed.name;
+                let to = &entry.pid;
                 let about = format_args!("'{message}' from {} to '{to}': {reason}", self.remote);
                 self.node.report_incident(Incident::Undecodable, &about);
                 reply.into_iter().for_each(|reply| reply.reject(Rejection::Undecodable));
@@ -145,7 +146,8 @@ impl Deliverer {
         &self,
         Heading { to, message, .. }: Heading,
     ) -> Result<Result<Receiver, (Incident, Rejection)>, ConnectionError> {
-        let (name, message_name) = (self.name(to)?, self.name(message)?);
+        let name = self.name(to)?;
+        let message_name = self.name(message)?;
         let Some(entry) = self.node.entry(name) else {
             return Ok(Err((Incident::UnknownActor, Rejection::NoSuchActor)));
         };
@@ -164,7 +166,8 @@ impl Deliverer {
     fn reject(&self, heading: Heading, incident: Incident, why: Rejection, reply: Option<RemoteReply>) {
         // Unknown indexes have closed the connection before.
         let text = |number| self.name(number).map_or("", |name| name);
-        let (to, message) = (self.node.pid(text(heading.to)), text(heading.message));
+        let to = self.node.pid(text(heading.to));
+        let message = text(heading.message);
         if incident == Incident::Forbidden {
             let forbidden = Forbidden { identity: &self.identity, message, to: &to };
             self.node.report_incident(incident, &forbidden);

@@ -252,7 +252,8 @@ mod tests {
         for from in [None, Some(0), Some(250), Some(251)] {
             for (to, message) in [(0, 1), (250, 250), (251, 0), (0, 251), (256, 70_000)] {
                 let head = Head::Tell { from, to, message };
-                let (mut frame, mut expected) = (Vec::new(), Vec::new());
+                let mut frame = Vec::new();
+                let mut expected = Vec::new();
                 put(&head, b"", &mut frame);
                 codec::encode(&head, &mut expected, 64).unwrap();
                 assert_eq!(frame[4..], expected);

@@ -126,7 +126,8 @@ async fn speak(
     let mut frames = FrameEncoder::default();
     let mut batch = Vec::new();
     while waiting.recv_many(&mut batch, MAX_FRAMES_PER_WRITE).await > 0 {
-        let (count, mut last) = (batch.len(), false);
+        let count = batch.len();
+        let mut last = false;
         for outgoing in batch.drain(..) {
             frames.add(&outgoing);
             last |= matches!(outgoing, Outgoing::Unresponsive);
@@ -251,7 +252,8 @@ impl Inbound {
                 return self.deliverer.deliver(Heading { from, to, message }, body, None, &mut self.room);
             }
             Head::Ask { id, from, to, message } => {
-                let (out, lost) = (self.out.clone(), self.answers_lost.clone());
+                let out = self.out.clone();
+                let lost = self.answers_lost.clone();
                 let reply = RemoteReply { out, id, done: false, lost };
                 return self.deliverer.deliver(
                     Heading { from, to, message },

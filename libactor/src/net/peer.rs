@@ -126,7 +126,8 @@ impl Dialer {
     /// Writes and reads until the connection ends. Returns `Ok` if the queue was closed and has been written.
     async fn run_connection(&mut self, stream: Stream) -> Result<(), ConnectionError> {
         let (read, write) = stream.split();
-        let (node, address) = (self.node.clone(), self.peer.address);
+        let node = self.node.clone();
+        let address = self.peer.address;
         let (last_received, last_received_watch) = watch::channel(Instant::now());
         tokio::select! {
             result = read_frames(&node, address, read, &last_received) => result,

@@ -54,7 +54,8 @@ impl Turns {
 
     /// Runs a future that needs a turn each time it is woken. It has none while it waits, so slow peers delay no others.
     pub(crate) async fn run<T>(&self, origin: Origin, work: impl Future<Output = T>) -> T {
-        let (queue, mut work) = (self.queue_of(origin), pin!(work));
+        let queue = self.queue_of(origin);
+        let mut work = pin!(work);
         loop {
             let turn = (queue.acquire().await, self.shared.acquire().await);
             tokio::task::yield_now().await;
@@ -88,9 +89,11 @@ mod tests {
 
     #[tokio::test]
     async fn storm_of_one_client_delays_other_handshakes_by_a_few_steps() {
-        let (turns, steps) = (Arc::new(Turns::new()), Arc::new(AtomicUsize::new(0)));
+        let turns = Arc::new(Turns::new());
+        let steps = Arc::new(AtomicUsize::new(0));
         let start = |origin| {
-            let (turns, steps) = (turns.clone(), steps.clone());
+            let turns = turns.clone();
+            let steps = steps.clone();
             tokio::spawn(
                 async move { turns.run(origin, async { steps.fetch_add(1, Ordering::Relaxed) }).await },
             )
@@ -106,10 +109,13 @@ mod tests {
 
     #[tokio::test]
     async fn storm_of_handshakes_delays_other_tasks_by_a_few_steps() {
-        let (turns, steps) = (Arc::new(Turns::new()), Arc::new(AtomicUsize::new(0)));
+        let turns = Arc::new(Turns::new());
+        let steps = Arc::new(AtomicUsize::new(0));
         let (reply, replies) = watch::channel(false);
         for number in 0..HANDSHAKES {
-            let (turns, steps, mut replies) = (turns.clone(), steps.clone(), replies.clone());
+            let turns = turns.clone();
+            let steps = steps.clone();
+            let mut replies = replies.clone();
             let handshake = async move {
                 steps.fetch_add(1, Ordering::Relaxed);
                 replies.wait_for(|has_replied| *has_replied).await.unwrap();
@@ -118,7 +124,8 @@ mod tests {
             tokio::spawn(async move { turns.run(client(number), handshake).await });
         }
         let heartbeats = tokio::spawn(async move {
-            let (mut before, mut longest) = (0, 0);
+            let mut before = 0;
+            let mut longest = 0;
             while before < 2 * HANDSHAKES {
                 tokio::task::yield_now().await;
                 let now = steps.load(Ordering::Relaxed);

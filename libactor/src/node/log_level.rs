@@ -79,7 +79,8 @@ impl Node {
         if name.is_none() {
             return Ok(());
         }
-        let (node, sleep) = (self.clone(), self.clock().sleep(duration));
+        let node = self.clone();
+        let sleep = self.clock().sleep(duration);
         self.spawn_task(async move {
             sleep.await;
             if node.0.toggled.load(Ordering::Acquire) != turn {

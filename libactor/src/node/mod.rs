@@ -183,7 +183,8 @@ impl Node {
         let bound = listener.local_addr().map_err(rejected)?;
         let address = advertised_address(config.advertise, bound).await;
         let metrics = Metrics::default();
-        let (closed, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let closed = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let workers =
             Workers::start(config.workers, &closed, || tasks.token()).map_err(BindError::Threads)?;
         #[cfg(feature = "http")]

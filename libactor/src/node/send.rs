@@ -232,7 +232,8 @@ impl Node {
             return Err(SendError::NoSuchActor(to.clone()));
         }
         let queued = codec::with_encoded(message, MAX_BODY_BYTES, |body| {
-            let (from, to_name) = (from.map(Pid::shared_name), to.shared_name());
+            let from = from.map(Pid::shared_name);
+            let to_name = to.shared_name();
             loop {
                 let Some(peer) = self.peer(to.address()) else { return Err(self.no_peer(to)) };
                 let queued = peer.outbox.put(limit, request.is_none(), body.len(), |frames| match request {
@@ -248,7 +249,9 @@ impl Node {
                     Err(Refused::Full) => break,
                 }
             }
-            let (from, to, body) = (from.cloned(), to_name.clone(), Bytes::copy_from_slice(body));
+            let from = from.cloned();
+            let to = to_name.clone();
+            let body = Bytes::copy_from_slice(body);
             Ok(Some(match request {
                 None => Outgoing::Tell { from, to, message: name, body },
                 Some(id) => Outgoing::Ask { id, from, to, message: name, body },

@@ -34,7 +34,8 @@ impl Workers {
         let start = |number| {
             let (jobs, waiting) = mpsc::unbounded_channel();
             let runtime = Builder::new_current_thread().enable_all().build()?;
-            let (closed, token) = (closed.clone(), token());
+            let closed = closed.clone();
+            let token = token();
             thread::Builder::new().name(format!("actors-{number}")).spawn(move || {
                 LocalSet::new().block_on(&runtime, closed.run_until_cancelled_owned(run(waiting)));
                 drop(token);

@@ -172,7 +172,8 @@ where
     T: Message + Sync + PartialEq,
 {
     fn started(&mut self, shell: &ShellHandle<SubscriberInput<T>>) {
-        let (sender, me) = (self.sender.clone(), shell.me().clone());
+        let sender = self.sender.clone();
+        let me = shell.me().clone();
         me.node().clone().spawn_task(async move {
             tokio::select! {
                 () = sender.closed() => me.stop(),

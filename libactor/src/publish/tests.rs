@@ -38,7 +38,8 @@ fn handle<M: Machine>(machine: &mut M, now: Time, input: M::Input) -> Vec<M::Out
 #[test]
 fn only_changes_are_published() {
     let mut machine = Publisher::new(Arc::new(Value(1)));
-    let (now, a) = (Time::default(), publisher("10.0.0.1:1"));
+    let now = Time::default();
+    let a = publisher("10.0.0.1:1");
     let publish = |value| PublisherOutput::Publish { to: a.clone(), value: Arc::new(Value(value)) };
     let subscribe = || PublisherInput::Subscribe { from: a.clone() };
     assert_eq!(
@@ -55,7 +56,9 @@ fn only_changes_are_published() {
 #[test]
 fn subscriber_accepts_values_of_the_leader_only() {
     let mut machine = Subscriber::new(NAME);
-    let (now, a, b) = (Time::default(), publisher("10.0.0.1:1"), publisher("10.0.0.2:1"));
+    let now = Time::default();
+    let a = publisher("10.0.0.1:1");
+    let b = publisher("10.0.0.2:1");
     assert_eq!(machine.deadline(), None);
     let requests = |pid: &Pid| {
         [SubscriberOutput::Link { pid: pid.clone() }, SubscriberOutput::Request { to: pid.clone() }]
@@ -75,7 +78,8 @@ fn subscriber_accepts_values_of_the_leader_only() {
 #[test]
 fn requests_are_repeated_until_they_are_answered() {
     let mut machine = Subscriber::<Value>::new(NAME);
-    let (now, a) = (Time::default(), publisher("10.0.0.1:1"));
+    let now = Time::default();
+    let a = publisher("10.0.0.1:1");
     handle(&mut machine, now, SubscriberInput::LeaderChanged(Some(leader("10.0.0.1:1"))));
     assert_eq!(machine.deadline(), Some(now + DETECT_ANSWER_MIN));
     let mut out = Vec::new();
@@ -94,13 +98,16 @@ fn requests_are_repeated_until_they_are_answered() {
 async fn subscribers_follow_changes_and_leaders() {
     let case = async {
         let bind = || Node::bind(NodeConfig::default());
-        let (first, second, agent) = (bind().await.unwrap(), bind().await.unwrap(), bind().await.unwrap());
+        let first = bind().await.unwrap();
+        let second = bind().await.unwrap();
+        let agent = bind().await.unwrap();
         let publish = |node: &Node, value| {
             let (sender, values) = watch::channel(Arc::new(Value(value)));
             spawn_publisher::<ValueRequest, Value>(node, NAME, values).unwrap();
             sender
         };
-        let (first_value, _second_value) = (publish(&first, 1), publish(&second, 10));
+        let first_value = publish(&first, 1);
+        let _second_value = publish(&second, 10);
         let leads = |node: &Node| Some(Leader { pid: node.pid("master"), epoch: 1 });
         let (lead, leading) = watch::channel(leads(&first));
         let mut value = subscribe::<_, Value>(&agent, "follower", NAME, ValueRequest, leading).unwrap();

@@ -158,7 +158,8 @@ impl Office {
         now: Time,
     ) -> JoinReply {
         let source = client.address.ip().to_canonical();
-        let (requested, public_key) = (request.names.clone(), request.public_key.clone());
+        let requested = request.names.clone();
+        let public_key = request.public_key.clone();
         // A node that joins with another login gets another name, or revoking that login would have no effect.
         let renewed = client.certificate.clone().zip(certificate);
         let renewed = renewed.filter(|(own, _)| request.token.is_none() && own.role == request.role);

@@ -116,7 +116,8 @@ impl Tls {
             client.with_client_auth_cert(chain, certificate.private_key().into()).map_err(invalid)?;
         client.alpn_protocols = vec![FRAMES.to_vec()];
         client.resumption = Resumption::in_memory_sessions(RESUMABLE_SESSIONS);
-        let (acceptor, connector) = (Arc::new(server).into(), Arc::new(client).into());
+        let acceptor = Arc::new(server).into();
+        let connector = Arc::new(client).into();
         Ok(Self { certificate, acceptor, connector })
     }
 
@@ -365,7 +366,8 @@ mod tests {
         let node = |lifetime| {
             Tls::new(authority.issue_own("agent", &[], now, lifetime).unwrap(), None).map(Arc::new).unwrap()
         };
-        let (server, client) = (node(DAY * 9), node(DAY));
+        let server = node(DAY * 9);
+        let client = node(DAY);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         for (time, kind) in [

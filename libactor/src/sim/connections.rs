@@ -33,7 +33,8 @@ impl<M: Clone + Debug + 'static> Simulation<M> {
 
     /// Reports the exit of a link's target, on the connection on which the link was made.
     pub(super) fn notify(&mut self, watcher: Pid, target: Pid) {
-        let (dialer, acceptor) = (watcher.address(), target.address());
+        let dialer = watcher.address();
+        let acceptor = target.address();
         if dialer == acceptor {
             return self.enqueue(Direction::backward(dialer, acceptor), 0, Body::Gone { watcher, target });
         }
@@ -98,7 +99,8 @@ impl<M: Clone + Debug + 'static> Simulation<M> {
     pub(super) fn arrive(&mut self, direction: Direction) {
         let Some(pipe) = self.pipes.get(&direction) else { return };
         let Some(&(epoch, _)) = pipe.packets.front() else { return };
-        let (from, to) = (direction.from(), direction.to());
+        let from = direction.from();
+        let to = direction.to();
         let accepted = self.processes.get(&to).and_then(|process| process.accepted.get(&from));
         let known = direction.backward || accepted == Some(&epoch);
         let handshake = (!known).then(|| self.is_blocked(to.ip(), from.ip())).flatten();
@@ -117,7 +119,8 @@ impl<M: Clone + Debug + 'static> Simulation<M> {
         let ways: Vec<Direction> =
             self.pipes.iter().filter(|(_, pipe)| pipe.stalled > 0).map(|(direction, _)| *direction).collect();
         for direction in ways {
-            let (from, to) = (direction.from(), direction.to());
+            let from = direction.from();
+            let to = direction.to();
             if self.is_blocked(from.ip(), to.ip()).is_some() {
                 continue;
             }

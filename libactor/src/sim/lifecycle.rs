@@ -26,7 +26,8 @@ impl<M: Clone + Debug + 'static> Simulation<M> {
     }
 
     pub(super) fn install(&mut self, pid: &Pid, host: Box<dyn Host<Message = M>>, parent: Option<Parent>) {
-        let (epoch, ahead) = (self.epoch, self.clock_offset(pid.address().ip()));
+        let epoch = self.epoch;
+        let ahead = self.clock_offset(pid.address().ip());
         let process =
             self.processes.entry(pid.address()).or_insert_with(|| Process::new(epoch, ahead, parent.clone()));
         if !process.alive {

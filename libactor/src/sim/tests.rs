@@ -100,10 +100,12 @@ struct Pair {
 
 /// Creates two linked actors. `a` sends a number to `b` every second.
 fn pair(seed: u64, network: Network) -> Pair {
-    let (a, b) = (pid("a@10.0.0.1:1"), pid("b@10.0.0.2:1"));
+    let a = pid("a@10.0.0.1:1");
+    let b = pid("b@10.0.0.2:1");
     let mut simulation = Simulation::new(seed, network);
     simulation.keep_trace_lines(10);
-    let (to, me) = (b.clone(), a.clone());
+    let to = b.clone();
+    let me = a.clone();
     simulation.add(
         &a,
         Box::new(move |_| {
@@ -129,7 +131,8 @@ impl Pair {
     }
 
     fn partition(&mut self) {
-        let (a, b) = (ip(&self.a), ip(&self.b));
+        let a = ip(&self.a);
+        let b = ip(&self.b);
         self.simulation.inject(Fault::Block { from: a, to: b });
         self.simulation.inject(Fault::Block { from: b, to: a });
     }
@@ -196,7 +199,8 @@ fn long_partition_ends_both_links_once() {
 fn one_way_partition_ends_both_links() {
     let mut pair = pair(3, Network::default());
     pair.simulation.run_for(secs(10));
-    let (from, to) = (ip(&pair.a), ip(&pair.b));
+    let from = ip(&pair.a);
+    let to = ip(&pair.b);
     pair.simulation.inject(Fault::Block { from, to });
     pair.simulation.run_for(secs(40));
     assert_eq!((pair.a().exited.len(), pair.b().exited.len()), (1, 1));
@@ -226,7 +230,8 @@ fn crash_ends_links_at_once_and_loses_only_the_last_messages() {
 #[test]
 fn link_to_a_missing_actor_ends_soon() {
     let mut simulation = Simulation::new(1, Network::default());
-    let (a, b) = (pid("a@10.0.0.1:1"), pid("b@10.0.0.2:1"));
+    let a = pid("a@10.0.0.1:1");
+    let b = pid("b@10.0.0.2:1");
     let targets = vec![b.clone(), pid("other@10.0.0.2:1"), pid("x@10.0.0.3:1"), pid("y@10.0.0.1:1")];
     simulation.add(&b, Box::new(|_| Box::new(TestHost::default())));
     simulation
@@ -280,7 +285,8 @@ fn suspended_process_handles_its_messages_when_it_resumes() {
 #[test]
 fn killed_child_is_reported_to_its_parent() {
     let mut simulation = Simulation::new(1, Network::default());
-    let (parent, other) = (pid("parent@10.0.0.1:1"), pid("other@10.0.0.2:1"));
+    let parent = pid("parent@10.0.0.1:1");
+    let other = pid("other@10.0.0.2:1");
     simulation.add(&parent, Box::new(|_| Box::new(TestHost { has_child: true, ..TestHost::default() })));
     simulation.run_for(secs(1));
     let child = simulation.host::<TestHost>(&parent).unwrap().links[0].clone();
@@ -299,7 +305,9 @@ fn killed_child_is_reported_to_its_parent() {
 #[test]
 fn stopped_actor_ends_its_links_but_not_its_process() {
     let mut simulation = Simulation::new(1, Network::default());
-    let (a, b, c) = (pid("a@10.0.0.1:1"), pid("b@10.0.0.2:1"), pid("c@10.0.0.2:1"));
+    let a = pid("a@10.0.0.1:1");
+    let b = pid("b@10.0.0.2:1");
+    let c = pid("c@10.0.0.2:1");
     simulation.add(&b, Box::new(|_| Box::new(TestHost::default())));
     simulation.add(&c, Box::new(|_| Box::new(TestHost::default())));
     let targets = vec![b.clone(), c.clone()];

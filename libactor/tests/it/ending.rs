@@ -26,7 +26,8 @@ async fn node(workers: usize) -> Node {
 
 #[libactor::test]
 async fn end_of_an_actor_can_be_awaited() {
-    let (here, there) = (node(0).await, node(1).await);
+    let here = node(0).await;
+    let there = node(1).await;
     here.ended(&there.pid("nobody")).await;
     here.ended(&here.pid("nobody")).await;
     for home in [&here, &there] {

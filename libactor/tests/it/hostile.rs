@@ -118,7 +118,8 @@ async fn every_kind_of_invalid_input_has_a_counter() {
 #[tokio::test]
 async fn streams_cannot_be_impersonated() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (_, mut events) = witness(&here, "a");
         let stream = Pid::stream("some-id", here.address());
         let rejected = here.spawn_with(
@@ -172,7 +173,8 @@ async fn other_users_cannot_claim_the_address_of_another_process() {
         let (node, master) = (node().await, node().await);
         let (_, mut events) = witness(&node, "a");
         let claim = |user: u32| {
-            let (port, address) = (node.address().port(), master.address().to_string());
+            let port = node.address().port();
+            let address = master.address().to_string();
             let script = format!(
                 "exec 3<>/dev/tcp/127.0.0.1/{port}; printf '\\x93lactor\\n\\x01\\x00\\x{:02x}\\x00{address}' >&3; \
                  head -c 8 <&3 | tail -c 7; printf '\\x02\\0\\0\\0\\0a' >&3",

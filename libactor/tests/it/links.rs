@@ -17,7 +17,8 @@ async fn nothing_before(node: &Node, watcher: &Pid, events: &mut Events) {
 #[tokio::test]
 async fn stopped_actor_is_reported_once_to_each_link() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         for home in [&here, &there] {
             let (watcher, mut events) = witness(&here, "watcher");
             let (target, _) = witness(home, "target");
@@ -60,7 +61,8 @@ async fn panic_ends_only_its_actor() {
 #[tokio::test]
 async fn link_to_a_missing_actor_ends_at_once() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (watcher, mut events) = witness(&here, "watcher");
         for target in [here.pid("nobody"), there.pid("nobody")] {
             here.tell(&watcher, Order::Link(target.clone())).unwrap();
@@ -80,7 +82,8 @@ async fn link_to_a_missing_actor_ends_at_once() {
 #[tokio::test]
 async fn removed_link_reports_nothing() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (watcher, mut events) = witness(&here, "watcher");
         for home in [&here, &there] {
             let (target, mut target_events) = witness(home, "target");
@@ -343,7 +346,8 @@ async fn slow_actors_are_not_silence() {
 #[tokio::test]
 async fn ended_links_do_not_count_towards_the_limit() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (watcher, mut events) = witness(&here, "watcher");
         for _ in 0..=libactor::limits::MAX_CONNECTION_LINKS / 256 {
             for number in 0..256 {

@@ -50,7 +50,8 @@ async fn requests_get_a_response_a_rejection_or_a_timeout() {
         assert_eq!(node.ask(&pid, Double(21), LONG).await, Ok(42));
 
         let ask = tokio::task::spawn_local({
-            let (node, pid) = (node.clone(), pid.clone());
+            let node = node.clone();
+            let pid = pid.clone();
             async move { node.ask(&pid, Never, Duration::from_secs(5)).await }
         });
         tokio::task::yield_now().await;

@@ -35,9 +35,11 @@ impl Tolerant {
 async fn record(listener: TcpListener, to: SocketAddr) -> Vec<u8> {
     let (mut near, _) = listener.accept().await.unwrap();
     let mut far = TcpStream::connect(to).await.unwrap();
-    let ((mut near, mut back), (mut answers, mut far)) = (near.split(), far.split());
+    let (mut near, mut back) = near.split();
+    let (mut answers, mut far) = far.split();
     let forward = async {
-        let (mut all, mut part) = (Vec::new(), [0; 4096]);
+        let mut all = Vec::new();
+        let mut part = [0; 4096];
         while let Ok(count @ 1..) = near.read(&mut part).await {
             all.extend_from_slice(&part[..count]);
             far.write_all(&part[..count]).await.unwrap();

@@ -57,7 +57,8 @@ impl Edge<Doubler> for DoublerEdge {
 async fn each_request_gets_its_response_and_abandoned_ones_are_removed() {
     local(async {
         let node = node().await;
-        let (feeder, gauge): (Arc<Feeder<_>>, _) = (Arc::default(), Gauge::default());
+        let feeder: Arc<Feeder<_>> = Arc::default();
+        let gauge = Gauge::default();
         let requests: Requests = Arc::new(PendingRequests::new(feeder.clone(), 2).with_gauge(gauge.clone()));
         let edge = DoublerEdge { feeder: feeder.clone(), requests: requests.clone() };
         shell::spawn(&node, "doubler", Doubler, edge, |install| {

@@ -13,7 +13,8 @@ const LONG: Duration = Duration::from_secs(60);
 #[tokio::test]
 async fn messages_between_nodes_arrive_in_order() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (pid, mut events) = witness(&there, "a");
         for number in 0..5000 {
             here.send(&pid, note(number)).await.unwrap();
@@ -30,7 +31,8 @@ async fn messages_between_nodes_arrive_in_order() {
 #[tokio::test]
 async fn receiver_can_reply_to_a_sender_on_another_node() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (a, mut a_events) = witness(&here, "a");
         let (b, mut b_events) = witness(&there, "b");
         here.tell(&a, Order::Tell(b.clone(), 1)).unwrap();
@@ -51,7 +53,8 @@ async fn requests_between_nodes_get_a_response_a_rejection_or_a_loss() {
         type Reply = ();
     }
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (pid, _events) = witness(&there, "a");
         assert_eq!(here.ask(&pid, Double(21), LONG).await, Ok(42));
         let rejected = |pid: &libactor::Pid, rejection| AskError::Rejected { pid: pid.clone(), rejection };
@@ -150,7 +153,8 @@ async fn queue_to_a_peer_is_limited() {
 #[tokio::test]
 async fn name_table_is_cleared_when_full() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (pid, mut events) = witness(&there, "a");
         let names = 2 * libactor::limits::MAX_CONNECTION_NAMES as u64;
         for number in 0..names {
@@ -170,7 +174,8 @@ async fn message_size_is_limited_by_the_frame() {
     #[derive(Serialize, Deserialize)]
     struct Large(bytes::Bytes);
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let pid = there.pid("a");
         let limit = libactor::limits::MAX_BODY_BYTES;
         let error = here.tell(&pid, Large(vec![0; limit].into())).unwrap_err();
@@ -186,7 +191,8 @@ async fn message_size_is_limited_by_the_frame() {
 #[tokio::test]
 async fn queued_messages_are_sent_at_shutdown() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (pid, mut events) = witness(&there, "a");
         for number in 0..1000 {
             here.tell(&pid, note(number)).unwrap();
@@ -203,7 +209,8 @@ async fn queued_messages_are_sent_at_shutdown() {
 #[tokio::test]
 async fn full_mailbox_delays_the_connection() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (sender, mut events) = tokio::sync::mpsc::channel(10_000);
         let small = |all: &mut libactor::Install<_>| {
             crate::kit::install(all);
@@ -239,7 +246,8 @@ async fn mailbox_that_stays_full_drops_and_counts_messages() {
         fn receive(&mut self, _: crate::kit::Note, _: Option<libactor::Pid>, _: &mut Context<Self>) {}
     }
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let stuck = there
             .spawn_with(
                 "stuck",

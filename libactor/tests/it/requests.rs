@@ -225,7 +225,8 @@ async fn responses_arrive_in_the_order_of_requests() {
             let (piece, more) = rest.split_at(size.min(rest.len()));
             client.send(piece).await;
             tokio::task::yield_now().await;
-            (rest, size) = (more, size % 97 + 1);
+            rest = more;
+            size = size % 97 + 1;
         }
         for number in 0..200 {
             let answer = client.answer().await;
@@ -298,7 +299,8 @@ async fn excess_connections_get_status_503_unless_another_one_is_idle() {
         .unwrap();
         let mut idle = Client::new(&node).await;
         assert_eq!(idle.ask("GET /health HTTP/1.1\r\n\r\n").await.status, 200);
-        let (mut first, mut second) = (Client::new(&node).await, Client::new(&node).await);
+        let mut first = Client::new(&node).await;
+        let mut second = Client::new(&node).await;
         for client in [&mut first, &mut second] {
             client.send("GET /master/never HTTP/1.1\r\n\r\n").await;
         }

@@ -204,7 +204,8 @@ impl Accept<Note, Tally> for Reports {
 #[tokio::test]
 async fn replacement_leaves_no_gap_without_an_actor() {
     local(async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let (reported, mut reports) = mpsc::channel(100);
         let current = |incarnation: u64| {
             let edge = Reports(incarnation, reported.clone());

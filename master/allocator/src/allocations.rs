@@ -97,9 +97,10 @@ impl Hierarchical {
             let wanted = wanted || (subscribed && state.claimants.contains(client));
             state.sorter.set_priority(client, demand.map_or(0, |demand| demand.priority));
             let more_gpus = gpus && !state.gpus.contains(client);
-            match gpus {
-                true => state.gpus.insert(client),
-                false => state.gpus.remove(client),
+            if gpus {
+                state.gpus.insert(client);
+            } else {
+                state.gpus.remove(client);
             }
             let changed = state.sorter.set_active(client, wanted);
             self.wake_parked |= wanted && (changed || more_gpus);

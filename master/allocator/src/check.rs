@@ -11,7 +11,8 @@ use super::vector::Vector;
 impl Hierarchical {
     /// Checks that free and allocated resources add up to each agent's total, and that the sorters have the right sums.
     pub(super) fn check_books(&self) {
-        let (mut totals, mut sums) = (Vector::default(), BTreeMap::<(u32, u32), Vector>::new());
+        let mut totals = Vector::default();
+        let mut sums = BTreeMap::<(u32, u32), Vector>::new();
         let mut role_sums = BTreeMap::<u32, Vector>::new();
         for (slot, agent) in self.agents.iter() {
             assert_eq!(self.agent_slots.get(&agent.id), Some(&slot), "the agent must be indexed by its id");
@@ -111,9 +112,10 @@ impl Hierarchical {
                 let offer = part.as_ref().unwrap_or(&agent.free);
                 let is_enough = self.config.is_whole_allocatable(offer);
                 let filter_gpus = self.config.filter_gpu_resources;
-                let wanted = match agent.special.any() {
-                    true => state.pick_special((role, name), agent, offer, &self.config, None).is_some(),
-                    false => state.pick(role, agent, offer, is_enough, filter_gpus, &[]).is_some(),
+                let wanted = if agent.special.any() {
+                    state.pick_special((role, name), agent, offer, &self.config, None).is_some()
+                } else {
+                    state.pick(role, agent, offer, is_enough, filter_gpus, &[]).is_some()
                 };
                 assert!(!wanted, "{} is parked although {name} can have it", agent.id);
             }

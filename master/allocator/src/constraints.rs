@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::validate::Invalid;
 use protocol::constraints::{AttributeConstraint, OfferConstraints, Predicate, Selector};
+use protocol::validate::Invalid;
 use protocol::{AgentInfo, AttributeValue, Role};
 use regex_automata::meta::Regex;
 use regex_automata::nfa::thompson;
@@ -250,7 +250,8 @@ mod tests {
         let accepted = ["bar:123", "bar:[1-17]", "bar:bcde", "foo:abcd"];
         check(one(TextNotMatches(regex())), &accepted, &["bar:abcd"]);
         // TwoConstraintsInGroup
-        let (foo, no_bar) = (attribute("foo", Exists), attribute("bar", NotExists));
+        let foo = attribute("foo", Exists);
+        let no_bar = attribute("bar", NotExists);
         let both = vec![vec![foo.clone(), no_bar.clone()]];
         check(both, &["foo:123", "baz:123;foo:456"], &["", "bar:456", "bar:123;foo:456"]);
         // TwoGroups

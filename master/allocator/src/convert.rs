@@ -23,7 +23,8 @@ impl Hierarchical {
         });
         self.names.register(to);
         let state = &mut self.agents[agent];
-        let (before, before_vector) = (state.total.clone(), *state.total_vector);
+        let before = state.total.clone();
+        let before_vector = *state.total_vector;
         let total = converted(&before);
         state.set_total(total.clone(), &self.names);
         self.totals.replace(&before_vector, &state.total_vector);

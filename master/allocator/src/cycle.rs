@@ -196,8 +196,8 @@ impl Hierarchical {
         if pass == Pass::Guarantees {
             return self.quotas.guaranteed(state.quota).is_zero();
         }
-        let (minimums, allowance) =
-            (&self.config.min_allocatable, self.quotas.allowance(state.quota, self.quotas.free()));
+        let minimums = &self.config.min_allocatable;
+        let allowance = self.quotas.allowance(state.quota, self.quotas.free());
         self.agents[slot].is_subject_to_quotas()
             && state.minimums.is_empty()
             && !minimums.is_empty()
@@ -219,9 +219,10 @@ impl Hierarchical {
         }
         state.sorter.shuffle();
         state.sorter.sort(&self.totals, &mut self.random);
-        let (client, special) = match agent.special.any() {
-            true => state.pick_special((role, name), agent, offer, &self.config, None).unzip(),
-            false => (state.pick(role, agent, offer, is_enough, self.config.filter_gpu_resources, &[]), None),
+        let (client, special) = if agent.special.any() {
+            state.pick_special((role, name), agent, offer, &self.config, None).unzip()
+        } else {
+            (state.pick(role, agent, offer, is_enough, self.config.filter_gpu_resources, &[]), None)
         };
         let (client, part) = match state.pick_claim(role, agent, offer, client) {
             Some((client, claimed)) => (client, Some(claimed)),

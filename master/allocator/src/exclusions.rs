@@ -55,7 +55,8 @@ impl FrameworkDemand {
 impl Hierarchical {
     /// Sets the description of an agent, and evaluates the constraints of all frameworks for it.
     pub(super) fn describe(&mut self, slot: u32, info: Arc<AgentInfo>) {
-        let (mut exclusions, home) = (Exclusions::default(), self.config.region.as_deref());
+        let mut exclusions = Exclusions::default();
+        let home = self.config.region.as_deref();
         for (role, state) in self.roles.iter() {
             let name = self.tree.name(role);
             for (client, framework) in &state.constrained {

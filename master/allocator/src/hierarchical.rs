@@ -203,7 +203,8 @@ impl Allocator for Hierarchical {
         let Some(&slot) = self.agent_slots.get(agent_id) else { return };
         self.names.register(&total);
         let agent = &mut self.agents[slot];
-        let (before, before_vector) = (agent.total.clone(), *agent.total_vector);
+        let before = agent.total.clone();
+        let before_vector = *agent.total_vector;
         agent.set_total(total.clone(), &self.names);
         self.totals.replace(&before_vector, &agent.total_vector);
         self.use_reservations(&before, &total);

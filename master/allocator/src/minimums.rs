@@ -21,7 +21,8 @@ impl Minimums {
 
     /// Returns the clients with own minimums for which an offer is large enough or not.
     pub(super) fn split(&self, offer: &Resources) -> (Bits, Bits) {
-        let (mut accept, mut reject) = (Bits::default(), Bits::default());
+        let mut accept = Bits::default();
+        let mut reject = Bits::default();
         for (client, minimum) in &self.0 {
             let bits = if is_enough(minimum, offer) { &mut accept } else { &mut reject };
             bits.insert(*client);

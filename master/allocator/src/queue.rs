@@ -61,8 +61,9 @@ mod tests {
 
     #[test]
     fn queue_equals_a_vector_and_does_not_grow() {
-        let (mut queue, mut expected, mut random) =
-            (SlotQueue::default(), Vec::new(), libactor::Random::new(1));
+        let mut queue = SlotQueue::default();
+        let mut expected = Vec::new();
+        let mut random = libactor::Random::new(1);
         for slot in 0..2000 {
             let at = random.below(expected.len() as u64 + 1) as usize;
             queue.insert(at, slot);

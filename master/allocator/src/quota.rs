@@ -104,7 +104,8 @@ impl Quotas {
     }
 
     fn change(&mut self, slot: Option<u32>, change: impl Fn(&mut Vector)) {
-        let (mut slot, mut below) = (slot, None::<(Vector, Vector)>);
+        let mut slot = slot;
+        let mut below = None::<(Vector, Vector)>;
         while let Some(at) = slot {
             let entry = &mut self.entries[at as usize];
             let before = entry.needs();
@@ -146,7 +147,8 @@ impl Quotas {
 
     /// Returns what a role may have because of guarantees that are not met.
     pub(super) fn guaranteed(&self, slot: Option<u32>) -> Vector {
-        let (mut guaranteed, mut slot) = (Vector::default(), slot);
+        let mut guaranteed = Vector::default();
+        let mut slot = slot;
         while let Some(at) = slot {
             let entry = &self.entries[at as usize];
             // Descendants with guarantees of their own have priority.
@@ -165,7 +167,8 @@ impl Quotas {
     }
 
     fn allowance_with(&self, slot: Option<u32>, free: Vector, guaranteed: &Vector) -> Vector {
-        let (mut left, mut slot) = (free, slot);
+        let mut left = free;
+        let mut slot = slot;
         left.subtract(&self.needs);
         left.add(guaranteed);
         while let Some(at) = slot {
@@ -201,7 +204,8 @@ impl Quotas {
         for RoleQuota { role, guarantee, limit, used, .. } in self.entries.iter().take(MAX_MEASURED_ROLES) {
             let allocated = allocated(role);
             for (number, name) in names.all().iter().enumerate() {
-                let (is_guaranteed, is_limited) = (guarantee.0[number] > 0, limit.0[number] < u64::MAX);
+                let is_guaranteed = guarantee.0[number] > 0;
+                let is_limited = limit.0[number] < u64::MAX;
                 let any = is_guaranteed || is_limited;
                 for (kind, amounts, exists) in [
                     ("guarantee", guarantee, is_guaranteed),
@@ -223,7 +227,8 @@ impl Quotas {
 
     /// Panics if the use or the needs are wrong. `used` is what each role itself uses.
     pub(super) fn check(&self, used: &BTreeMap<u32, Vector>) {
-        let (mut sums, mut needs) = (used.clone(), Vector::default());
+        let mut sums = used.clone();
+        let mut needs = Vector::default();
         for (slot, entry) in self.entries.iter().enumerate().rev() {
             let sum = sums.get(&(slot as u32)).copied().unwrap_or_default();
             assert_eq!(entry.used, sum, "{}: the used quota must be the sum of its uses", entry.role);

@@ -132,7 +132,8 @@ impl RoleTree {
             if !node.branch_mut().children.set_active(position, active) {
                 return;
             }
-            (active, next) = (node.branch().children.any_active(), node.parent);
+            active = node.branch().children.any_active();
+            next = node.parent;
         }
     }
 
@@ -186,7 +187,8 @@ impl RoleTree {
             let node = &mut self.nodes[slot];
             let Some(branch) = &mut node.branch else { return Some(slot) };
             if branch.visit != self.visit {
-                (branch.visit, branch.rejected) = (self.visit, 0);
+                branch.visit = self.visit;
+                branch.rejected = 0;
                 branch.children.shuffle();
             }
             branch.children.sort(totals, random);
@@ -277,7 +279,8 @@ impl RoleTree {
 
     /// Prepares a role for its first child. All that it has so far belongs to its own frameworks.
     fn add_branch(&mut self, slot: u32) {
-        let (node, mut branch) = (&self.nodes[slot], Branch::new(self.kind));
+        let node = &self.nodes[slot];
+        let mut branch = Branch::new(self.kind);
         if let (Some((parent, position)), true) = (node.parent, node.has_frameworks) {
             let own = branch.children.insert(OWN.into(), UNIT_WEIGHT, slot);
             branch.children.copy_use(own, self.sorter(parent), position);

@@ -102,7 +102,8 @@ mod tests {
     use super::*;
 
     fn share(allocated: u64, total: u64, weight: u64) -> Share {
-        let (mut part, mut totals) = (Vector::default(), Totals::default());
+        let mut part = Vector::default();
+        let mut totals = Totals::default();
         part.0[0] = allocated;
         totals.replace(&Vector::default(), &Vector([total, 0, 0, 0, 0, 0, 0, 0]));
         Share::new(&part, &totals, weight)

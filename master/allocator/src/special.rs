@@ -96,7 +96,8 @@ impl RoleState {
         config: &AllocatorConfig,
         except: Option<&Bits>,
     ) -> Option<(u32, Resources)> {
-        let (mut firsts, mut offers) = (Bits::default(), BTreeMap::new());
+        let mut firsts = Bits::default();
+        let mut offers = BTreeMap::new();
         for kinds in self.kinds.0.keys() {
             let offer = kinds.offer(agent, name, free);
             let others = self.kinds.0.iter().filter(|(other, _)| *other != kinds);

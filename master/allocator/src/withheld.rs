@@ -91,7 +91,8 @@ impl Hierarchical {
         more: &Resources,
         released: &Resources,
     ) -> Option<Withheld> {
-        let (quota, more) = (self.quotas.slot_of(role), self.names.unreserved(more));
+        let quota = self.quotas.slot_of(role);
+        let more = self.names.unreserved(more);
         let mut free = self.quotas.free();
         free.add(&self.names.unreserved(released));
         if let Some(limited) = self.quotas.exceeded_limit(quota, &more) {

@@ -194,7 +194,8 @@ mod tests {
     fn revoked_nodes_are_forgotten_when_their_certificates_have_expired() {
         let mut state = State::default();
         let mut revoke = |name: &str, at, until| {
-            let (at, until) = (UnixTime(at), UnixTime(until));
+            let at = UnixTime(at);
+            let until = UnixTime(until);
             state.change_access(&AccessChange::RevokeNode { name: name.into(), at, until })
         };
         revoke("a", 1, 50).unwrap();

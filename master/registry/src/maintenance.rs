@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use protocol::validate::Invalid;
 use protocol::UnixTime;
+use protocol::validate::Invalid;
 
 use super::dump::machine_text;
 use crate::limits::MAX_MACHINES;
@@ -46,7 +46,8 @@ pub struct MachineId {
 impl MachineId {
     /// Returns the IDs that match a host, the most specific one first.
     pub fn matching(hostname: &str, ip: IpAddr) -> [Self; 3] {
-        let (hostname, ip) = (hostname.to_ascii_lowercase(), ip.to_string());
+        let hostname = hostname.to_ascii_lowercase();
+        let ip = ip.to_string();
         let names = [(hostname.as_str(), ip.as_str()), (&hostname, ""), ("", &ip)];
         names.map(|(hostname, ip)| Self { hostname: hostname.to_owned(), ip: ip.to_owned() })
     }
@@ -99,7 +100,9 @@ impl Maintenance {
         match self.down.iter().find(|machine| !named.contains(machine)) {
             Some(machine) => {
                 let machine = machine_text(machine);
-                Err(Invalid(format!("Machine '{machine}' is deactivated and cannot be removed from the schedule")))
+                Err(Invalid(format!(
+                    "Machine '{machine}' is deactivated and cannot be removed from the schedule"
+                )))
             }
             None => Ok(()),
         }
@@ -110,9 +113,12 @@ impl Maintenance {
     /// # Errors
     /// A sentence for the operator if it may not.
     pub fn validate_start(&self, machines: &[MachineId]) -> Result<(), Invalid> {
-        self.validate_scheduled(machines, |machine| match self.down.contains(machine) {
-            true => Err("is not in DRAINING mode and cannot be brought down"),
-            false => Ok(()),
+        self.validate_scheduled(machines, |machine| {
+            if self.down.contains(machine) {
+                Err("is not in DRAINING mode and cannot be brought down")
+            } else {
+                Ok(())
+            }
         })
     }
 
@@ -121,9 +127,12 @@ impl Maintenance {
     /// # Errors
     /// A sentence for the operator if it may not.
     pub fn validate_stop(&self, machines: &[MachineId]) -> Result<(), Invalid> {
-        self.validate_scheduled(machines, |machine| match self.down.contains(machine) {
-            true => Ok(()),
-            false => Err("is not in DOWN mode and cannot be brought up"),
+        self.validate_scheduled(machines, |machine| {
+            if self.down.contains(machine) {
+                Ok(())
+            } else {
+                Err("is not in DOWN mode and cannot be brought up")
+            }
         })
     }
 
@@ -138,9 +147,10 @@ impl Maintenance {
         validate_machines(machines, &mut BTreeSet::new())?;
         let scheduled: BTreeSet<_> = self.scheduled().collect();
         for machine in machines {
-            let validated = match scheduled.contains(machine) {
-                true => validate_mode(machine),
-                false => Err("is not part of a maintenance schedule"),
+            let validated = if scheduled.contains(machine) {
+                validate_mode(machine)
+            } else {
+                Err("is not part of a maintenance schedule")
             };
             validated.map_err(|reason| format!("Machine '{}' {reason}", machine_text(machine)))?;
         }

@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn transactions_compare_versions_and_respect_quotas() {
-        let (state, new) = (&mut State::default(), Transaction::default);
+        let state = &mut State::default();
+        let new = Transaction::default;
         assert_eq!(write(state, "a", 300, new().if_version("k", 0).put("k", "1").put("k", "")), Ok(1));
         let conflict = Err(StoreError::Conflict { key: "k".into(), version: 1 });
         assert_eq!(write(state, "a", 300, new().if_version("k", 0).put("l", "2")), conflict);

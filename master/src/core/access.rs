@@ -4,9 +4,9 @@
 //! whom the operator has exempted from logins (`--authenticate_http_frameworks=false`). As in Mesos, it acts for the principal that
 //! it names. So does an administrator, who could create a token for any principal.
 
-use protocol::validate::Invalid;
 use access::change::prohibition;
 use access::{Action, ActionKind, Level, Requirement, Subject, decide};
+use protocol::validate::Invalid;
 use protocol::{FrameworkId, FrameworkInfo, Role};
 
 use super::{Master, OperatorRequest, RejectionKind, Response};
@@ -85,9 +85,10 @@ impl Master {
     ) -> Result<(), Response> {
         let check = |action: Action<'_>| {
             let decision = decide(&self.config.acls, subject, &action);
-            match decision.allowed {
-                true => Ok(()),
-                false => Err(Response::Rejected(RejectionKind::Forbidden, decision.rejection(subject))),
+            if decision.allowed {
+                Ok(())
+            } else {
+                Err(Response::Rejected(RejectionKind::Forbidden, decision.rejection(subject)))
             }
         };
         match request {
@@ -124,7 +125,8 @@ impl Master {
                 }
             }
             OperatorRequest::ReplaceReservations { agent_id, steps } => steps.iter().try_for_each(|step| {
-                let (agent_id, change) = (agent_id.clone(), step.clone());
+                let agent_id = agent_id.clone();
+                let change = step.clone();
                 self.authorize_operator(subject, &OperatorRequest::ChangeResources { agent_id, change })
             }),
             OperatorRequest::UpdateWeights { weights } => {

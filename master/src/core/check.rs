@@ -32,7 +32,8 @@ impl Master {
     }
 
     fn check_resources(&self, agent: &Agent) {
-        let (id, total) = (&agent.id, &agent.info.resources);
+        let id = &agent.id;
+        let total = &agent.info.resources;
         let free = total.available_besides(&agent.used);
         let offered = &agent.offered;
         assert!(free.contains(offered), "agent {id}: offers {offered}, which is not free of {total}");

@@ -192,7 +192,8 @@ impl Observer {
         }
         for id in &subjects.offers {
             let current = master.offers().get(id).map(|offer| {
-                let (framework_id, agent_id) = (offer.framework_id.clone(), offer.agent_id.clone());
+                let framework_id = offer.framework_id.clone();
+                let agent_id = offer.agent_id.clone();
                 (framework_id, agent_id, offer.role.clone(), offer.resources.clone(), offer.made_at)
             });
             set(&mut self.offers, id, current);

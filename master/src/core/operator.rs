@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use protocol::validate::Invalid;
 use protocol::Role;
+use protocol::validate::Invalid;
 
 use super::limits::MAX_WEIGHTS;
 use super::requests::RequestKind;

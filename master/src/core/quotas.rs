@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use protocol::validate::Invalid;
 use protocol::resources::Value;
+use protocol::validate::Invalid;
 use protocol::{Resources, Role, Scalar};
 
 use super::limits::MAX_QUOTAS;
@@ -134,7 +134,8 @@ impl Master {
                 return Err((RejectionKind::Invalid, reason));
             }
         }
-        let (guaranteed, total) = (total_guarantees(&all), self.total_for_guarantees());
+        let guaranteed = total_guarantees(&all);
+        let total = self.total_for_guarantees();
         let missing =
             |(name, amount): (&String, &Scalar)| total.get(name).copied().unwrap_or_default() < *amount;
         let raises = quotas.values().any(|quota| !quota.guarantees.is_empty());

@@ -38,7 +38,8 @@ impl Master {
 
     /// Returns the gauges, by Mesos's names without the `master/`. Iterates over all agents and frameworks.
     pub fn gauges(&self) -> Vec<(&'static str, u64)> {
-        let (agents, frameworks) = (self.agents(), self.frameworks());
+        let agents = self.agents();
+        let frameworks = self.frameworks();
         let connected_frameworks = frameworks.values().filter(|framework| framework.pid.is_some()).count();
         let connected_agents = agents.values().filter(|agent| agent.connected).count();
         let active_agents = agents.values().filter(|agent| self.is_active(agent)).count();

@@ -16,13 +16,16 @@ use registry::Quota;
 
 /// Creates the allocator of a term.
 pub(crate) fn create(config: &MasterConfig, seed: u64) -> Box<dyn Allocator> {
-    let (mut plain, mut has_plugins) = (config.allocator(), config.allocator_factory.is_some());
+    let mut plain = config.allocator();
+    let mut has_plugins = config.allocator_factory.is_some();
     for sorter in [&mut plain.role_sorter, &mut plain.framework_sorter] {
         if matches!(sorter, SorterKind::Custom(_)) {
-            (*sorter, has_plugins) = (SorterKind::Drf, true);
+            *sorter = SorterKind::Drf;
+            has_plugins = true;
         }
     }
-    let (fallback, failed) = (Hierarchical::new(plain, seed), Cell::new(false));
+    let fallback = Hierarchical::new(plain, seed);
+    let failed = Cell::new(false);
     if !has_plugins {
         return Box::new(fallback);
     }

@@ -95,7 +95,8 @@ mod tests {
     fn requests_for_the_leader_are_redirected() {
         let target = "/master/state?limit=1&note=a%20b";
         let request = asked(target);
-        let (own, other) = ("10.0.0.1:5050".to_owned(), "10.0.0.2:5050".to_owned());
+        let own = "10.0.0.1:5050".to_owned();
+        let other = "10.0.0.2:5050".to_owned();
         let (tell, known) = watch::channel(Leader::Nobody);
         let standby = LeaderGate::new(known.clone(), false);
         let nobody = (503, "No leader elected".to_owned());

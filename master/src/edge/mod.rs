@@ -114,7 +114,8 @@ impl MasterContext {
         {
             tracing::warn!(%error, "cannot serve the log file");
         }
-        let (process_info, authority) = (Arc::new(process_info), Arc::default());
+        let process_info = Arc::new(process_info);
+        let authority = Arc::default();
         Self {
             node: node.clone(),
             process_info,

@@ -207,8 +207,9 @@ impl Pages {
     }
 
     fn produce(ticket: PageTicket, out: &mut dyn Write) -> io::Result<()> {
-        let (pages, (page, filter, _), rights) =
-            (ticket.pages.clone(), ticket.key.clone(), ticket.rights.clone());
+        let pages = ticket.pages.clone();
+        let (page, filter, _) = ticket.key.clone();
+        let rights = ticket.rights.clone();
         // Later requests must get a newer snapshot.
         drop(ticket);
         let gone = || io::Error::other("the master is stopping, or too many snapshots are requested");

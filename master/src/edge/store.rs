@@ -49,7 +49,9 @@ pub(crate) fn start(
     revisions: watch::Receiver<Revisions>,
     quota: u64,
 ) -> Result<(), SpawnError> {
-    let (replica, leader, clock) = (site.replica.clone(), site.leader.clone(), site.node.clock().clone());
+    let replica = site.replica.clone();
+    let leader = site.leader.clone();
+    let clock = site.node.clock().clone();
     let server = Arc::new(StoreServer {
         replica,
         leader,
@@ -129,7 +131,8 @@ impl StoreServer {
         }
         let too_many = |_| StoreError::Unavailable(format!("{MAX_WATCHES} watches are waiting already"));
         let _permit = self.watches.try_acquire().map_err(too_many)?;
-        let (mut revisions, mut seen) = (self.revisions.clone(), known);
+        let mut revisions = self.revisions.clone();
+        let mut seen = known;
         let deadline = self.clock.now() + WATCH_TIMEOUT;
         loop {
             let is_newer =

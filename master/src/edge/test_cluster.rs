@@ -59,7 +59,8 @@ impl TestCluster {
         let allocator = Box::new(Hierarchical::new(AllocatorConfig::default(), seed));
         let master = Master::new(config, seed, now, allocator);
         let mirror = Mirror::new(&master, now);
-        let (agents, frameworks) = (Vec::new(), Vec::new());
+        let agents = Vec::new();
+        let frameworks = Vec::new();
         let registry = State::default();
         let timeline = Timeline::new(&master, now);
         Self { master, registry, mirror, timeline, now, agents, frameworks, peers: 0, uuids: 0, tasks: 0 }
@@ -199,7 +200,8 @@ impl TestCluster {
 
     pub(crate) fn add_framework(&mut self, info: FrameworkInfo) {
         let pid = self.peer("http(stream)");
-        let (offers, updates) = (Vec::new(), Vec::new());
+        let offers = Vec::new();
+        let updates = Vec::new();
         self.frameworks.push(FakeFramework { pid, info: info.clone(), offers, updates });
         let index = self.frameworks.len() - 1;
         self.scheduler_call(
@@ -249,7 +251,8 @@ impl TestCluster {
             }
         };
         let operations = vec![Operation::Launch { tasks: vec![task] }];
-        let (offer_ids, filters) = (vec![offer.id], Filters::default());
+        let offer_ids = vec![offer.id];
+        let filters = Filters::default();
         self.scheduler_call(index, Call::Accept { offer_ids, operations, filters });
     }
 

@@ -96,7 +96,8 @@ mod tests {
         let task = TaskInfo::with_executor("t", "S0".into(), "cpus:1".parse().unwrap(), executor);
         let framework = FrameworkInfo { id: Some("F".into()), ..FrameworkInfo::new("f") };
         for (launch_executor, calls) in [(false, 1), (true, 2)] {
-            let (framework, task) = (framework.clone(), task.clone());
+            let framework = framework.clone();
+            let task = task.clone();
             let event = AgentEvent::RunTask { framework, task: Box::new(task), launch_executor };
             let inputs = Substitute::of_agent_event(&event).unwrap().inputs("a@10.0.0.2:1".parse().unwrap());
             assert_eq!(inputs.len(), calls);

@@ -109,7 +109,8 @@ impl AgentUsage {
 
     /// Returns the usage without that of some roles.
     pub(crate) fn without_roles(&self, hidden: &BTreeSet<Role>) -> Self {
-        let (used, offered) = (without_roles(&self.used, hidden), without_roles(&self.offered, hidden));
+        let used = without_roles(&self.used, hidden);
+        let offered = without_roles(&self.offered, hidden);
         Self { used, offered, ..Self::default() }
     }
 

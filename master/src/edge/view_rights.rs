@@ -65,9 +65,10 @@ impl ViewRights {
 
     /// Returns the part of a snapshot that the subject may see.
     pub(crate) fn filter(&self, all: &Snapshot) -> Snapshot {
-        let hidden_roles: BTreeSet<Role> = match self.acls.restrict(ActionKind::ViewRole) {
-            true => v0::roles::roles(all).into_keys().filter(|role| !self.role(role)).collect(),
-            false => BTreeSet::new(),
+        let hidden_roles: BTreeSet<Role> = if self.acls.restrict(ActionKind::ViewRole) {
+            v0::roles::roles(all).into_keys().filter(|role| !self.role(role)).collect()
+        } else {
+            BTreeSet::new()
         };
         let frameworks = all.frameworks.iter().filter(|(_, view)| self.framework(&view.info));
         let completed = all.completed_frameworks.iter().filter(|view| self.framework(&view.info));

@@ -83,7 +83,8 @@ impl MasterActor {
         let agents = state.admitted.len();
         let clock = self.site.node.clock().clone();
         let begun_at = clock.now();
-        let (proposals, committed) = (HandoffQueue::new(), HandoffQueue::new());
+        let proposals = HandoffQueue::new();
+        let committed = HandoffQueue::new();
         publish_queue(self.site.node.metrics(), committed.clone());
         let registry = ReplicatedRegistry::new(proposals.clone(), self.store.clone(), clock.clone());
         let begin = MachineStart {
@@ -115,7 +116,8 @@ impl MasterActor {
     /// Returns the function with which a master machine ends its process. The replica stops at once, so that another
     /// master can lead.
     fn give_up(&self) -> EndProcess {
-        let (end, node) = (self.end.clone(), self.site.node.clone());
+        let end = self.end.clone();
+        let node = self.site.node.clone();
         Box::new(move |reason| {
             let message = format!("This master cannot lead any longer: {reason}");
             tracing::error!("{message}");

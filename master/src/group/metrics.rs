@@ -66,7 +66,8 @@ impl RegistryMetrics {
         times.queued = times.queued.saturating_sub(count);
         while count > 0 {
             let Some((requested_at, open)) = times.open.front_mut() else { return };
-            let (requested_at, done) = (*requested_at, count.min(*open));
+            let requested_at = *requested_at;
+            let done = count.min(*open);
             *open -= done;
             count -= done;
             if *open == 0 {

@@ -86,7 +86,8 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let requests = Arc::new(requests);
     let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
     let secrets = SecretValues::new(secrets);
-    let (acls, asked) = (config.acls.clone(), requests.clone());
+    let acls = config.acls.clone();
+    let asked = requests.clone();
     let site = MasterContext {
         web,
         hooks: Hooks::new(hooks),

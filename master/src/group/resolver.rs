@@ -31,7 +31,9 @@ impl Resolver {
         if !lock(&self.open).insert((id, address.clone())) {
             return;
         }
-        let (threads, open, replica) = (self.threads.clone(), self.open.clone(), replica.clone());
+        let threads = self.threads.clone();
+        let open = self.open.clone();
+        let replica = replica.clone();
         tokio::spawn(async move {
             let found = find(&threads, &address, replica.me().node().address()).await;
             if found.is_none() {

@@ -38,7 +38,8 @@ fn request(
 ) -> HttpRequest {
     let mut headers = HeaderMap::new();
     headers.insert("content-type", content_type.parse().expect("a valid header"));
-    let (identity, body) = (identity.clone(), body.into());
+    let identity = identity.clone();
+    let body = body.into();
     HttpRequest { identity, body, headers, ..HttpRequest::for_test(method, path) }
 }
 

@@ -117,7 +117,9 @@ impl Script {
     /// `0000/t1@e1`: with an executor), `executor=0000/e1{cpus:1}`, `framework=0000` (`framework=0000:role`), `role=r`
     /// for the following tasks, `port=5052` and `attributes=rack:r1`.
     fn reregister(&self, mut agent: AgentInfo, version: String, rest: &[&str]) -> Result<AgentCall, String> {
-        let (mut executors, mut tasks, mut frameworks) = (Vec::new(), Vec::new(), Vec::new());
+        let mut executors = Vec::new();
+        let mut tasks = Vec::new();
+        let mut frameworks = Vec::new();
         let mut operations = Vec::new();
         let mut allocated_to = None;
         for word in rest {

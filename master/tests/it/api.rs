@@ -31,7 +31,8 @@ fn run_as(
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be created");
     LocalSet::new().block_on(&runtime, async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         here.set_delegate(master::NAME);
         let config =
             MasterConfig { allocation_interval: Duration::from_millis(20), ..MasterConfig::default() };

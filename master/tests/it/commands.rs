@@ -180,7 +180,8 @@ impl Script {
     fn operations(&self, words: &[&str]) -> Result<(Vec<Operation>, Filters), String> {
         let mut filters = Filters::default();
         let mut operations = vec![Operation::Launch { tasks: Vec::new() }];
-        let (mut allocated_to, mut problem) = (None, None);
+        let mut allocated_to = None;
+        let mut problem = None;
         for word in words {
             match word.split_once('=') {
                 Some(("refuse", time)) => filters.refuse = duration(time)?,
@@ -199,7 +200,8 @@ impl Script {
                         operations.push(Operation::LaunchGroup { executor, tasks: Vec::new() });
                     }
                     (None, Some(Operation::Launch { tasks } | Operation::LaunchGroup { tasks, .. })) => {
-                        let (allocated_to, problem) = (allocated_to.clone(), problem.clone());
+                        let allocated_to = allocated_to.clone();
+                        let problem = problem.clone();
                         tasks.push(TaskInfo { allocated_to, problem, ..self.task_info(word)? });
                     }
                     (None, _) => return Err("a task needs an operation".to_owned()),
@@ -265,7 +267,8 @@ impl Script {
                 Ok(OperatorRequest::UpdateWeights { weights: weights.ok_or("expected role=thousandths")? })
             }
             ["quota", role, rest @ ..] => {
-                let (mut quota, mut force) = (Quota::default(), false);
+                let mut quota = Quota::default();
+                let mut force = false;
                 for word in rest {
                     match word.split_once('=') {
                         None if *word == "force" => force = true,
@@ -341,7 +344,8 @@ pub(crate) fn uuid(text: &str) -> Result<Uuid, String> {
 }
 
 fn create_disk(id: &str) -> Operation {
-    let (kind, reason) = (OperationKind::CreateDisk, "no resource provider".to_owned());
+    let kind = OperationKind::CreateDisk;
+    let reason = "no resource provider".to_owned();
     Operation::Rejected { kind, operation_id: Some(id.into()), reason }
 }
 

@@ -20,9 +20,10 @@ pub(crate) fn event_lines(to: &Pid, event: Event) -> Vec<String> {
                 .into_iter()
                 .map(|offer| {
                     let executors: Vec<_> = offer.executor_ids.iter().map(ToString::to_string).collect();
-                    let executors = match executors.is_empty() {
-                        true => String::new(),
-                        false => format!(" executors={}", executors.join(",")),
+                    let executors = if executors.is_empty() {
+                        String::new()
+                    } else {
+                        format!(" executors={}", executors.join(","))
                     };
                     let what = format!("{} for {}: {}", offer.agent_id, offer.role, offer.resources);
                     let maintenance = offer.unavailability.map(|one| format!(" unavailable {}", period(one)));

@@ -369,7 +369,8 @@ impl Simulation {
         let Some((id, actor)) = self.open(choice) else { return };
         let agent = self.agent_of(&id);
         self.observed.tasks += 1;
-        let (number, role) = (self.observed.tasks, if choice.is_multiple_of(4) { "q" } else { "r" });
+        let number = self.observed.tasks;
+        let role = if choice.is_multiple_of(4) { "q" } else { "r" };
         let reserve = format!("reserve{{cpus({role},DYNAMIC):1;disk({role},DYNAMIC):10}}");
         if by_operator {
             return drop(self.feed(&format!("operator change ={agent} {reserve}")));
@@ -410,9 +411,10 @@ impl Simulation {
             (Some(framework_id), Some(id)) => format!("={framework_id}/{id}"),
             _ => "-".to_owned(),
         };
-        let (outcome, total) = match finished {
-            true => ("finished", word(&agent.info.resources)),
-            false => ("failed", other_total(choice as u8 % 9).to_owned()),
+        let (outcome, total) = if finished {
+            ("finished", word(&agent.info.resources))
+        } else {
+            ("failed", other_total(choice as u8 % 9).to_owned())
         };
         let line = format!("{} operation u{} {outcome} {id} {total}", agent.pid.name(), operation.uuid.0[15]);
         self.feed(&line);

@@ -186,7 +186,8 @@ impl Script {
             }
             ["call", stream, id, rest @ ..] => {
                 let stream_id = (*stream != "-").then(|| (*stream).to_owned());
-                let (framework_id, call) = (self.full(id).into(), self.scheduler_call(rest)?);
+                let framework_id = self.full(id).into();
+                let call = self.scheduler_call(rest)?;
                 let ask = self.ask();
                 self.input(Input::Call {
                     request_id: ask,

@@ -62,7 +62,8 @@ fn run(test: impl AsyncFnOnce(Node, Node, GroupHandle)) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be created");
     LocalSet::new().block_on(&runtime, async {
-        let (here, there) = (node().await, node().await);
+        let here = node().await;
+        let there = node().await;
         let start = || Start::alone(&here, MasterConfig::default(), 7);
         let handle = master::start(&here, start()).expect("the master can be started");
         assert!(master::start(&here, start()).is_err(), "a node has only one master");

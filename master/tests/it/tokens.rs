@@ -19,7 +19,8 @@ use crate::shell::node;
 fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
     run(3, async |group| {
         let leader = group.leader().await;
-        let (at, standby) = (group.address(leader), (leader + 1) % 3);
+        let at = group.address(leader);
+        let standby = (leader + 1) % 3;
         let authority = Fingerprint::of_certificate(b"certificate");
         group.masters[leader].set_authority(authority.clone());
         let agent = node().await;
@@ -38,7 +39,8 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
             assert_eq!(status, 200, "{response}");
             serde_json::from_str::<Value>(&response).expect("the response is JSON")
         };
-        let (viewer, join) = (create(viewer).await, create(json!({ "role": "agent", "uses": 1 })).await);
+        let viewer = create(viewer).await;
+        let join = create(json!({ "role": "agent", "uses": 1 })).await;
         let token: Token = viewer["token"].as_str().and_then(|text| text.parse().ok()).expect("a token");
         assert_eq!(token.fingerprint(), Some(&authority));
         let join_id = join["id"].as_str().expect("an ID").to_owned();

@@ -127,7 +127,8 @@ fn agents_are_listed_deactivated_drained_and_removed() {
 impl TwoAgentCluster {
     /// Starts a job whose task ignores SIGTERM, and waits until it runs.
     fn job(&self, mark: &str) -> Meseta {
-        let (master, mark) = (format!("--master={}", self.address), format!("--env={mark}"));
+        let master = format!("--master={}", self.address);
+        let mark = format!("--env={mark}");
         let stubborn = "--command=trap '' TERM; while :; do sleep 1; done";
         let arguments =
             ["run", &master, &mark, "--resources=cpus:0.1;mem:32", "--kill_grace_period=1hrs", stubborn];

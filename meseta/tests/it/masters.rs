@@ -44,7 +44,8 @@ impl Masters {
     }
 
     fn launch(&mut self, id: usize, flags: &[&str]) {
-        let (own_id, port) = (format!("--id={id}"), format!("--port={}", self.ports[id - 1]));
+        let own_id = format!("--id={id}");
+        let port = format!("--port={}", self.ports[id - 1]);
         let work_dir = self.work_dir(id);
         let common = ["master", &own_id, &port, &work_dir, "--ip=127.0.0.1", "--election_timeout=1secs"];
         self.processes[id - 1] = Some(Meseta::start(&[&common, flags].concat()));
@@ -148,7 +149,8 @@ fn masters_are_added_removed_and_restarted_in_a_running_cluster() {
 fn a_damaged_work_directory_is_repaired_as_the_error_says() {
     let mut masters = Masters::start();
     let leader = masters.leader();
-    let (damaged, peer) = (1 + leader % 3, masters.address(leader));
+    let damaged = 1 + leader % 3;
+    let peer = masters.address(leader);
     masters.kill(damaged);
     let replica = masters.directory.path().join(damaged.to_string()).join("replica");
     overwrite_files(&replica.join("journal"));
@@ -189,7 +191,8 @@ fn duplicates_and_lost_work_directories_are_rejected() {
         .output()
         .unwrap();
     assert!(output.status.success());
-    let (work_dir, port) = (format!("--work_dir={}", path("copy")), format!("--port={}", masters.ports[3]));
+    let work_dir = format!("--work_dir={}", path("copy"));
+    let port = format!("--port={}", masters.ports[3]);
     masters.launch(copied, &[]);
     masters.wait_until_connected(copied);
     let arguments = ["master", &work_dir, &port, "--ip=127.0.0.1"];
@@ -234,7 +237,8 @@ fn master_defers_unknown_tokens_until_it_has_caught_up() {
     wait_until("the master names its problem", || get(&address, "/ready").contains("no master leads"));
 
     let agent_dir = format!("--work_dir={}", masters.directory.path().join("agent").display());
-    let (master, join_token) = (format!("--master={address}"), format!("--join_token={}", token[0]));
+    let master = format!("--master={address}");
+    let join_token = format!("--join_token={}", token[0]);
     let mut agent = Meseta::start(&["agent", &agent_dir, &master, &join_token, "--ip=127.0.0.1", "--port=0"]);
     agent.wait_for("cannot check this token before it has caught up");
 

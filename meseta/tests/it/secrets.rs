@@ -43,7 +43,8 @@ fn start(address: &str, command: &str, token: &str) -> Meseta {
 }
 
 fn start_with(address: &str, command: &str, flags: &[&str], token: &str) -> Meseta {
-    let (master, command) = (format!("--master={address}"), format!("--command={command}"));
+    let master = format!("--master={address}");
+    let command = format!("--command={command}");
     let arguments = [&["run", &master, "--resources=cpus:0.1;mem:32", &command], flags].concat();
     Meseta::start_with(&arguments, &[("MESETA_TOKEN", token)])
 }
@@ -157,11 +158,13 @@ fn only_frameworks_of_listed_principals_get_a_secret() {
     let cluster = LocalCluster::start(directory.path());
     let address = &cluster.address;
     let token = |principal: &str| {
-        let (master, principal) = (format!("--master={address}"), format!("--principal={principal}"));
+        let master = format!("--master={address}");
+        let principal = format!("--principal={principal}");
         let created = Meseta::start(&["token", "create", &master, &principal, "--role=framework"]).wait();
         created.1.join("")
     };
-    let (alice, bob) = (token("alice"), token("bob"));
+    let alice = token("alice");
+    let bob = token("bob");
     assert_eq!(secret(address, &["set", "db", "--principals=alice"], FIRST).0, Some(0));
     let (_, stdout, stderr) = start(address, PRINT_HASH, &alice).wait();
     assert_eq!(stdout, [hash(FIRST)], "{stderr:?}");

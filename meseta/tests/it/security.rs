@@ -62,7 +62,8 @@ fn replaced_join_tokens_admit_no_node() {
     wait_until("the file contains a new token", || read().len() == former.len() && read() != former);
     let rejected = |address: &str, name: &str| {
         let work_dir = format!("--work_dir={}", directory.path().join(name).display());
-        let (token, master) = (format!("--join_token={}", former.trim()), format!("--master={address}"));
+        let token = format!("--join_token={}", former.trim());
+        let master = format!("--master={address}");
         let mut agent = Meseta::start(&["agent", &work_dir, &master, &token, "--ip=127.0.0.1", "--port=0"]);
         agent.wait_for("the token is not valid, or has expired or been revoked");
     };

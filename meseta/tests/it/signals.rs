@@ -11,7 +11,8 @@ fn sighup_reopens_the_log_file_of_a_master() {
     let work_dir = format!("--work_dir={}", directory.path().join("master").display());
     let log_dir = format!("--log_dir={}", logs.display());
     let master = Meseta::start(&["master", &work_dir, "--ip=127.0.0.1", "--port=0", &log_dir]);
-    let (path, old) = (logs.join("master.log"), logs.join("master.log.1"));
+    let path = logs.join("master.log");
+    let old = logs.join("master.log.1");
     let contains = |path: &std::path::Path, text: &str| {
         std::fs::read_to_string(path).is_ok_and(|log| log.contains(text))
     };

@@ -72,14 +72,15 @@ impl ResourceChange {
     /// # Errors
     /// The resources of one side have different reservations, or the sides do not differ in exactly these.
     pub fn between(source: &Resources, target: &Resources) -> Result<Vec<Self>, Invalid> {
-        let (old, new) = (common_reservations(source)?, common_reservations(target)?);
+        let old = common_reservations(source)?;
+        let new = common_reservations(target)?;
         let with = |stack: &[Reservation]| -> Resources {
             source.iter().map(|one| Resource { reservations: stack.to_vec(), ..one.clone() }).collect()
         };
         if old == new || with(new) != *target {
-            return Err(
-                Invalid("'source' and 'resources' must differ in their reservations, and in nothing else".to_owned())
-            );
+            return Err(Invalid(
+                "'source' and 'resources' must differ in their reservations, and in nothing else".to_owned(),
+            ));
         }
         let kept = old.iter().zip(new).take_while(|(before, after)| before == after).count();
         let removed =
@@ -204,9 +205,9 @@ impl ResourceChange {
 fn common_reservations(resources: &Resources) -> Result<&[Reservation], Invalid> {
     let first = resources.iter().next().ok_or("The operation contains no resources")?;
     if resources.iter().any(|one| one.reservations != first.reservations) {
-        return Err(
-            Invalid("All entries of 'source', and all of 'resources', must have the same reservations".to_owned())
-        );
+        return Err(Invalid(
+            "All entries of 'source', and all of 'resources', must have the same reservations".to_owned(),
+        ));
     }
     Ok(first.reservations.as_slice())
 }

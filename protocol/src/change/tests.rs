@@ -188,7 +188,8 @@ proptest! {
 #[test]
 fn reservations_are_replaced_in_steps() {
     let to = |target: &str| ResourceChange::between(&parse("cpus(a, DYNAMIC):2"), &parse(target));
-    let (removed, added) = (change("unreserve cpus(a, DYNAMIC):2"), change("reserve cpus(b, DYNAMIC):2"));
+    let removed = change("unreserve cpus(a, DYNAMIC):2");
+    let added = change("reserve cpus(b, DYNAMIC):2");
     assert_eq!(to("cpus:2"), Ok(vec![removed.clone()]));
     assert_eq!(to("cpus(b, DYNAMIC):2"), Ok(vec![removed, added]));
     for invalid in ["cpus(a, DYNAMIC):2", "cpus(b, DYNAMIC):3", "cpus:1;cpus(b, DYNAMIC):1"] {

@@ -12,7 +12,8 @@ pub fn changed(total: &Resources) -> Resources {
 /// Replaces a part of the configured resources by the reservations and volumes that operations have created from them.
 /// Also returns those for which there is no room.
 pub fn combine(configured: Resources, changed: Resources) -> (Resources, Resources) {
-    let (mut total, mut missing) = (configured, Resources::new());
+    let mut total = configured;
+    let mut missing = Resources::new();
     // On a disk that has become smaller, data is more important than reserved space.
     let (volumes, reserved): (Vec<_>, Vec<_>) = changed.into_iter().partition(|one| one.volume().is_some());
     for one in volumes.into_iter().chain(reserved) {

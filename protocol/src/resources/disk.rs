@@ -174,7 +174,9 @@ pub(crate) fn check_unique(resources: &[Resource]) -> Result<(), Invalid> {
     all.sort_by(|a, b| a.compare_identity(b));
     match all.windows(2).find(|pair| pair[0].compare_identity(pair[1]).is_eq()) {
         Some([first, ..]) => Err(match first.volume() {
-            Some(volume) => Invalid(format!("Persistence ID '{}' is not unique", validate::excerpt(&volume.id))),
+            Some(volume) => {
+                Invalid(format!("Persistence ID '{}' is not unique", validate::excerpt(&volume.id)))
+            }
             None => Invalid("a MOUNT disk occurs twice".to_owned()),
         }),
         _ => Ok(()),

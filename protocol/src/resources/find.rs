@@ -89,7 +89,8 @@ mod tests {
     use crate::resources::Scalar;
 
     fn find(have: &str, wanted: &str, role: &str) -> Option<String> {
-        let (have, wanted): (Resources, Resources) = (have.parse().unwrap(), wanted.parse().unwrap());
+        let have: Resources = have.parse().unwrap();
+        let wanted: Resources = wanted.parse().unwrap();
         have.find(&wanted, &role.into()).map(|found| found.to_string())
     }
 

@@ -120,10 +120,8 @@ impl Resources {
     /// As [`Resources::parse`].
     pub fn parse_with_names(text: &str) -> Result<(Self, BTreeSet<String>), ResourcesError> {
         let resources = Self::parse(text)?;
-        let names = match text.trim_start().starts_with(['[', '{']) {
-            true => json::names(text),
-            false => text::names(text),
-        };
+        let names =
+            if text.trim_start().starts_with(['[', '{']) { json::names(text) } else { text::names(text) };
         Ok((resources, names))
     }
 

@@ -284,8 +284,11 @@ proptest! {
     #[test]
     fn ranges_are_sets_of_numbers(a in any_ranges(), b in any_ranges()) {
         let numbers = |ranges: &Ranges| ranges.iter().flat_map(points).collect::<BTreeSet<_>>();
-        let (a, b): (Ranges, Ranges) = (a.into_iter().collect(), b.into_iter().collect());
-        let (mut sum, mut rest, common) = (a.clone(), a.clone(), a.intersection(&b));
+        let a: Ranges = a.into_iter().collect();
+        let b: Ranges = b.into_iter().collect();
+        let mut sum = a.clone();
+        let mut rest = a.clone();
+        let common = a.intersection(&b);
         sum.add(&b);
         rest.subtract(&b);
         [&a, &b, &sum, &rest, &common].into_iter().for_each(check_ranges);
@@ -317,7 +320,8 @@ proptest! {
         let role = Role::from(role);
         let wanted: Resources =
             wanted.iter().map(|one| Resource { reservations: vec![], ..one.clone() }).collect();
-        let (have_model, wanted_model) = (model(&have), model(&wanted));
+        let have_model = model(&have);
+        let wanted_model = model(&wanted);
         let enough = wanted_model.amounts.iter().all(|(id, n)| allocatable(&have_model, id, &role, None).0 >= *n)
             && wanted_model.items.iter().all(|(id, n)| allocatable(&have_model, id, &role, None).1.is_superset(n));
         let found = have.find(&wanted, &role);

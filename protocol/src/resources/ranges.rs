@@ -126,10 +126,12 @@ impl Ranges {
     /// Returns the numbers that are in both.
     #[must_use]
     pub fn intersection(&self, other: &Ranges) -> Ranges {
-        let (mut left, mut right) = (self.iter().peekable(), other.iter().peekable());
+        let mut left = self.iter().peekable();
+        let mut right = other.iter().peekable();
         let mut common = Vec::new();
         while let (Some(&a), Some(&b)) = (left.peek(), right.peek()) {
-            let (begin, end) = (a.0.max(b.0), a.1.min(b.1));
+            let begin = a.0.max(b.0);
+            let end = a.1.min(b.1);
             if begin <= end {
                 common.push((begin, end));
             }

@@ -105,7 +105,8 @@ impl FromStr for Scalar {
 
 impl fmt::Display for Scalar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (units, rest) = (self.0 / 1000, self.0 % 1000);
+        let units = self.0 / 1000;
+        let rest = self.0 % 1000;
         if rest == 0 {
             return write!(f, "{units}");
         }

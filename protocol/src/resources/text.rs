@@ -5,13 +5,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use crate::validate::Invalid;
 use super::{
     Disk, DiskSource, PersistentVolume, Ranges, Reservation, ReservationKind, Resource, Resources,
     ResourcesBuilder, Scalar, Value, name,
 };
 use crate::Role;
 use crate::limits::{MAX_RANGES, MAX_SET_ITEMS};
+use crate::validate::Invalid;
 
 /// The error for invalid resources in the text format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,7 +56,8 @@ pub(super) fn names(text: &str) -> BTreeSet<String> {
 
 fn parse_one(part: &str) -> Result<Resource, ParseResourcesError> {
     let end = part.find([':', '(', '[', '{']).ok_or_else(|| parse_error(part, "no ':'"))?;
-    let (name, rest) = (part[..end].trim(), &part[end..]);
+    let name = part[..end].trim();
+    let rest = &part[end..];
     let (role, value) = match rest.strip_prefix('(') {
         None => (None, rest),
         Some(rest) => {

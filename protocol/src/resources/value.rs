@@ -89,7 +89,9 @@ impl Value {
             Value::Ranges(ranges) if ranges.len() > MAX_RANGES => {
                 Err(Invalid(format!("more than {MAX_RANGES} ranges")))
             }
-            Value::Set(set) if set.len() > MAX_SET_ITEMS => Err(Invalid(format!("more than {MAX_SET_ITEMS} items"))),
+            Value::Set(set) if set.len() > MAX_SET_ITEMS => {
+                Err(Invalid(format!("more than {MAX_SET_ITEMS} items")))
+            }
             _ => Ok(()),
         }
     }

@@ -98,7 +98,9 @@ fn limit(rlimit: &v1::r_limit_info::RLimit) -> Result<(), Invalid> {
     match (rlimit.soft, rlimit.hard) {
         (None, None) => Ok(()),
         (Some(soft), Some(hard)) if soft <= hard => Ok(()),
-        (Some(_), Some(_)) => Err(Invalid(format!("the soft bound of {} is above the hard one", kind.as_str_name()))),
+        (Some(_), Some(_)) => {
+            Err(Invalid(format!("the soft bound of {} is above the hard one", kind.as_str_name())))
+        }
         _ => Err(Invalid(format!("'soft' and 'hard' of {} must be set together", kind.as_str_name()))),
     }
 }

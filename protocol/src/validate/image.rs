@@ -147,9 +147,10 @@ fn networks(networks: &[v1::NetworkInfo]) -> Result<(), Invalid> {
 
 fn port_mapping(host: u32, container: u32, protocol: &str) -> Result<(), Invalid> {
     let is_known = ["", "tcp", "udp"].iter().any(|known| known.eq_ignore_ascii_case(protocol));
-    match is_known && [host, container].iter().all(|port| (1..=65_535).contains(port)) {
-        true => Ok(()),
-        false => Err("A port mapping needs ports from 1 to 65535, and the protocol tcp or udp".into()),
+    if is_known && [host, container].iter().all(|port| (1..=65_535).contains(port)) {
+        Ok(())
+    } else {
+        Err("A port mapping needs ports from 1 to 65535, and the protocol tcp or udp".into())
     }
 }
 

@@ -414,10 +414,11 @@ pub fn executor(executor: &ExecutorInfo) -> Result<(), Invalid> {
         framework_id(id)?;
     }
     let location = || format!("The executor '{}' is invalid", executor.executor_id);
-    match executor.is_default() {
-        true => pod::default_executor(executor)?,
-        false => image::command(&executor.command, || executor.read_unread().container)
-            .map_err(|error| error.within(&location()))?,
+    if executor.is_default() {
+        pod::default_executor(executor)?;
+    } else {
+        image::command(&executor.command, || executor.read_unread().container)
+            .map_err(|error| error.within(&location()))?;
     }
     resources(&executor.resources).map_err(|error| error.within(&location()))?;
     if let Some(unread) = &executor.unread {

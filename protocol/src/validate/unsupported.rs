@@ -15,11 +15,12 @@ pub(super) fn task(
 ) -> Result<(), Invalid> {
     ResourceLimits::from_wire(&task.limits, resources)?;
     if !command_executor {
-        return match task.limits.is_empty() {
-            true => Ok(()),
-            false => invalid(
+        return if task.limits.is_empty() {
+            Ok(())
+        } else {
+            invalid(
                 "'limits' of a task with a custom executor are not supported yet: leave them out, or use a command".into(),
-            ),
+            )
         };
     }
     task.container.as_ref().map_or(Ok(()), |info| outermost_container("task", info))

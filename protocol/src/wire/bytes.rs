@@ -109,7 +109,8 @@ impl<'a> Cursor<'a> {
     #[inline]
     fn field_or_group(&mut self) -> Result<Raw<'a>, Malformed> {
         let tag = u32::try_from(self.varint()?).map_err(|_| Malformed)?;
-        let (mut value, mut content) = (0, &[][..]);
+        let mut value = 0;
+        let mut content = &[][..];
         let wire_type = match tag & 7 {
             0 => {
                 value = self.varint()?;

@@ -92,7 +92,8 @@ impl Session {
                 }
                 Operation::Change { operation_id, .. } | Operation::Rejected { operation_id, .. } => {
                     let Some(operation_id) = operation_id else { continue };
-                    let (state, message) = (OperationState::Dropped, message.to_owned());
+                    let state = OperationState::Dropped;
+                    let message = message.to_owned();
                     let status = OperationStatus { operation_id, state, message, agent_id: None, uuid: None };
                     self.push(Callback::OperationUpdate(status), &mut Vec::new());
                 }
@@ -101,10 +102,8 @@ impl Session {
     }
 
     fn lost_status(&self, now: Time, task: TaskInfo, message: &str) -> TaskStatus {
-        let state = match self.framework.can(Capability::PartitionAware) {
-            true => TaskState::Dropped,
-            false => TaskState::Lost,
-        };
+        let state =
+            if self.framework.can(Capability::PartitionAware) { TaskState::Dropped } else { TaskState::Lost };
         let executor_id = task.executor.map(|executor| executor.executor_id);
         let status = TaskStatus::new(task.task_id, state, Source::Master);
         TaskStatus {

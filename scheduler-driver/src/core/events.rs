@@ -74,9 +74,10 @@ impl Session {
         self.failed_attempts = 0;
         self.warned = false;
         self.phase = Phase::Subscribed;
-        let callback = match std::mem::replace(&mut self.registered, true) {
-            false => Callback::Registered { framework_id, master },
-            true => Callback::Reregistered { master },
+        let callback = if std::mem::replace(&mut self.registered, true) {
+            Callback::Reregistered { master }
+        } else {
+            Callback::Registered { framework_id, master }
         };
         self.push(callback, out);
     }

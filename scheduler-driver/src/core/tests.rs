@@ -243,10 +243,8 @@ fn describe_call(call: &Call) -> String {
     match call {
         Call::Subscribe { framework, suppressed_roles, offer_constraints } => {
             let constraints: Vec<_> = offer_constraints.iter().map(|one| &one.selector).collect();
-            let constraints = match constraints.is_empty() {
-                true => String::new(),
-                false => format!(" constraints={constraints:?}"),
-            };
+            let constraints =
+                if constraints.is_empty() { String::new() } else { format!(" constraints={constraints:?}") };
             format!("subscribe id={:?} suppressed={suppressed_roles:?}{constraints}", framework.id)
         }
         Call::Accept { offer_ids, operations, .. } => {
@@ -342,7 +340,9 @@ fn invariants_hold_for_random_inputs() {
             offer_constraints: OfferConstraints::default(),
             seed,
         });
-        let (mut now, mut running, mut ended) = (Time::from_nanos(1_000_000_000), false, false);
+        let mut now = Time::from_nanos(1_000_000_000);
+        let mut running = false;
+        let mut ended = false;
         for _ in 0..500 {
             let line = match random.below(1_000) {
                 0 => ENDS[random.below(5) as usize],

@@ -314,7 +314,8 @@ fn a_rejected_subscription_aborts_the_driver() {
 #[test]
 fn a_driver_follows_the_leader_with_its_id_and_suppressed_roles() {
     run(async {
-        let (mut first, mut second) = (Master::start().await, Master::start().await);
+        let mut first = Master::start().await;
+        let mut second = Master::start().await;
         second.announce(1, &first.node).await;
         let (scheduler, mut callbacks) = TestScheduler::new();
         let own = node().await;

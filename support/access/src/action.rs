@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use protocol::validate::Invalid;
 use super::Level;
+use protocol::validate::Invalid;
 
 /// An action with its object. Without an object, all objects of the kind are meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

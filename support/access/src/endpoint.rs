@@ -1,7 +1,7 @@
 //! Requirements of HTTP endpoints.
 
-use protocol::validate::Invalid;
 use super::{Acls, Action, ActionKind, Level, Subject, decide};
+use protocol::validate::Invalid;
 
 /// What an endpoint requires from everyone who uses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,9 +48,9 @@ impl Requirement {
         match self {
             Self::Nothing => Ok(()),
             Self::Level(level) if subject.level >= Some(*level) => Ok(()),
-            Self::Level(level) => {
-                Err(Invalid(format!("403 Forbidden. This request needs a login with at least the role {level}")))
-            }
+            Self::Level(level) => Err(Invalid(format!(
+                "403 Forbidden. This request needs a login with at least the role {level}"
+            ))),
             Self::Action(action) => {
                 let decision = decide(acls, subject, action);
                 if decision.allowed { Ok(()) } else { Err(Invalid(decision.rejection(subject))) }

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn join_tokens_are_no_logins() {
-        let (person, node) = (Token::generate().unwrap(), Token::generate().unwrap());
+        let person = Token::generate().unwrap();
+        let node = Token::generate().unwrap();
         let token = |token: &Token, role: &str| AccessToken {
             hash: TokenHash(*token.secret_hash().as_bytes()),
             principal: "p".into(),

@@ -1,9 +1,9 @@
 //! Actions that a task requests by its description: a user, capabilities, paths of the host, and sharing the host's namespaces.
 
-use protocol::validate::Invalid;
 use super::{Acls, Action, ActionKind, Level, Subject, decide};
 use protocol::user::AGENT_USER;
 pub use protocol::user::user_of;
+use protocol::validate::Invalid;
 use protocol::wire::v1::{ContainerInfo, LinuxInfo, Volume, capability_info, linux_info};
 use protocol::{ExecutorInfo, FrameworkInfo, TaskInfo};
 

@@ -45,7 +45,9 @@ impl FromStr for Level {
 
     fn from_str(name: &str) -> Result<Self, Invalid> {
         let level = Self::ALL.into_iter().find(|level| level.name() == name);
-        level.ok_or_else(|| Invalid(format!("unknown role '{name}': expected admin, operator, framework or viewer")))
+        level.ok_or_else(|| {
+            Invalid(format!("unknown role '{name}': expected admin, operator, framework or viewer"))
+        })
     }
 }
 
@@ -88,9 +90,11 @@ impl Subject {
     /// The sentence for the framework. Source: Mesos.
     pub fn check_principal(&self, claimed: Option<&str>) -> Result<(), Invalid> {
         match (&self.principal, claimed) {
-            (Some(own), Some(claimed)) if own != claimed && self.level != Some(Level::Admin) => Err(Invalid(format!(
-                "Authenticated principal '{own}' does not match principal '{claimed}' set in `FrameworkInfo`"
-            ))),
+            (Some(own), Some(claimed)) if own != claimed && self.level != Some(Level::Admin) => {
+                Err(Invalid(format!(
+                    "Authenticated principal '{own}' does not match principal '{claimed}' set in `FrameworkInfo`"
+                )))
+            }
             _ => Ok(()),
         }
     }

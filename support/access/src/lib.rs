@@ -23,8 +23,8 @@
 
 pub mod acls;
 pub mod action;
-pub mod audit;
 mod advice;
+pub mod audit;
 pub mod change;
 pub mod credentials;
 pub mod decision;

@@ -117,12 +117,15 @@ fn without_place(error: &serde_json::Error) -> String {
 }
 
 fn acl(kind: ActionKind, objects: &str, entities: Vec<(String, JsonEntity)>) -> Result<Acl, Invalid> {
-    let (mut principals, mut permitted) = (None, None);
+    let mut principals = None;
+    let mut permitted = None;
     for (name, entity) in entities {
         let (target, object_type) = match name.as_str() {
             "principals" => (&mut principals, ObjectType::Text),
             name if name == objects => (&mut permitted, kind.object_type()),
-            _ => return Err(Invalid(format!("unknown field '{name}': expected 'principals' and '{objects}'"))),
+            _ => {
+                return Err(Invalid(format!("unknown field '{name}': expected 'principals' and '{objects}'")));
+            }
         };
         *target = Some(self::entity(entity, object_type).map_err(|problem| format!("'{name}' {problem}"))?);
     }
@@ -156,7 +159,8 @@ fn check(value: &str, object_type: ObjectType) -> Result<(), Invalid> {
     match object_type {
         ObjectType::Role => {
             let role = Role::from(value.strip_suffix("/%").unwrap_or(value));
-            protocol::validate::role(&role).map_err(|invalid| Invalid(format!("has an invalid value: {invalid}")))
+            protocol::validate::role(&role)
+                .map_err(|invalid| Invalid(format!("has an invalid value: {invalid}")))
         }
         ObjectType::Path if !value.starts_with('/') || value.split('/').any(|part| part == "..") => {
             Err(Invalid(format!("has the value '{value}', which is not an absolute path without '..'")))

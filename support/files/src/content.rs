@@ -39,13 +39,16 @@ pub(super) fn open(found: &ResolvedPath, resolver: Resolver, doing: &str) -> Res
     match status.kind {
         FileKind::RegularFile => Ok(Opened { file: located.read().map_err(failed)?, size: status.size }),
         FileKind::Directory => Err(FilesError::Invalid(format!("Cannot {doing} a directory."))),
-        _ => Err(FilesError::Rejected(format!("'{}' is neither a regular file nor a directory.", found.path))),
+        _ => {
+            Err(FilesError::Rejected(format!("'{}' is neither a regular file nor a directory.", found.path)))
+        }
     }
 }
 
 /// Opens a directory. Any other file counts as missing.
 pub(super) fn locate_directory(found: &ResolvedPath) -> Result<TaskDir, FilesError> {
-    let located = found.locate_root(Resolver::Kernel).and_then(|root| found.locate_in(&root)?.into_directory());
+    let located =
+        found.locate_root(Resolver::Kernel).and_then(|root| found.locate_in(&root)?.into_directory());
     located.map_err(|error| FilesError::system(&found.path, &error))
 }
 

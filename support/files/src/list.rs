@@ -55,7 +55,11 @@ impl FileInfo {
 ///
 /// A symbolic link is shown as its target. If the target is missing or outside, the link itself is shown.
 pub(super) fn list(found: &ResolvedPath, resolver: Resolver) -> Result<Vec<FileInfo>, FilesError> {
-    list_within(found, resolver, ListLimits { entries: LISTED_ENTRIES, bytes: LISTED_BYTES, links: LISTED_LINKS })
+    list_within(
+        found,
+        resolver,
+        ListLimits { entries: LISTED_ENTRIES, bytes: LISTED_BYTES, links: LISTED_LINKS },
+    )
 }
 
 /// Returns the entries of a directory, except one with the hidden name.
@@ -124,7 +128,9 @@ impl List<'_> {
         if status.kind == FileKind::Symlink && self.links > 0 {
             self.links -= 1;
             let path = Path::new(&self.found.rest).join(name);
-            if let Ok(target) = self.root.resolve_beneath(&path, &self.found.root).and_then(|file| file.status()) {
+            if let Ok(target) =
+                self.root.resolve_beneath(&path, &self.found.root).and_then(|file| file.status())
+            {
                 status = target;
             }
         }

@@ -52,7 +52,8 @@ pub(super) fn guarded<T: Send + 'static>(
 ) -> Result<T, JournalError> {
     let progress = Progress::default();
     let (sender, receiver) = mpsc::sync_channel(1);
-    let (steps, describe) = (progress.clone(), describe.clone());
+    let steps = progress.clone();
+    let describe = describe.clone();
     let opener = move || {
         let result = catch_panic(&describe, AssertUnwindSafe(|| work(&steps)));
         // The receiver is gone if this took too long.

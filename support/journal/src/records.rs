@@ -68,7 +68,8 @@ pub fn salvage_records<T>(
     decode: impl Fn(&[u8]) -> Result<T, Fault>,
 ) -> (Vec<StoredRecord<T>>, u64) {
     let lenient = |bytes: &[u8]| decode(bytes).map_err(|fault| Fault::Damaged(fault.to_string()));
-    let (mut intact, mut lost) = (Vec::new(), 0);
+    let mut intact = Vec::new();
+    let mut lost = 0;
     let mut expected = None;
     for StoredRecord { sequence, values, record } in decode_all(&contents.values, lenient).unwrap_or_default()
     {
@@ -113,7 +114,8 @@ fn truncate_unsynced<T>(
     let mut expected = first;
     for stored in stored.iter() {
         if stored.sequence != expected {
-            let (from, to) = (expected, stored.sequence - 1);
+            let from = expected;
+            let to = stored.sequence - 1;
             return Err(Fault::Damaged(format!("journal records {from} to {to} are missing")));
         }
         if let Err(reason) = &stored.record {

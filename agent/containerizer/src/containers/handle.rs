@@ -160,9 +160,10 @@ fn log_features(tree: &ProcessTree, isolators: &Isolators) {
     tracing::info!(launcher = tree.name(), isolation = isolators.names().join(","), "containerizer started");
     for (name, reason) in isolators.disabled() {
         // Most hosts have no GPU, which is nothing to warn about.
-        match name.starts_with("gpu/") {
-            true => tracing::info!(isolator = name, "isolator disabled: {reason}"),
-            false => tracing::warn!(isolator = name, "isolator disabled: {reason}"),
+        if name.starts_with("gpu/") {
+            tracing::info!(isolator = name, "isolator disabled: {reason}")
+        } else {
+            tracing::warn!(isolator = name, "isolator disabled: {reason}")
         }
     }
 }

@@ -62,7 +62,8 @@ async fn report_progress(
     container_id: &ContainerId,
     progress: &watch::Receiver<PullReport>,
 ) -> std::convert::Infallible {
-    let (mut interval, mut reported) = (FIRST_REPORT, String::new());
+    let mut interval = FIRST_REPORT;
+    let mut reported = String::new();
     loop {
         tokio::time::sleep(interval).await;
         interval = MAX_REPORT_INTERVAL.min(interval * 2);
@@ -116,7 +117,8 @@ pub(super) async fn fetch(
         return Ok(());
     }
     let sandbox = {
-        let (inner, spec) = (inner.clone(), spec.clone());
+        let inner = inner.clone();
+        let spec = spec.clone();
         run_blocking(move || lifecycle::create_sandbox(&inner, &spec)).await?
     };
     let enforced = inner.config.settings.disk.enforce;

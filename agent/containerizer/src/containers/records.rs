@@ -128,9 +128,10 @@ impl ContainerRecords {
             return;
         }
         let stale = log.lines - log.records.len().min(log.lines);
-        let written = match stale > MAX_STALE_LINES.max(log.records.len()) {
-            true => log.rewrite(),
-            false => encode(&Line::Removed(container_id.clone())).and_then(|line| log.append(&line)),
+        let written = if stale > MAX_STALE_LINES.max(log.records.len()) {
+            log.rewrite()
+        } else {
+            encode(&Line::Removed(container_id.clone())).and_then(|line| log.append(&line))
         };
         if let Err(error) = written {
             tracing::warn!(%container_id, path = %log.path.display(), %error, "failed to record the removal of a container");

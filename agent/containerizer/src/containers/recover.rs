@@ -60,7 +60,8 @@ pub(super) async fn recover(inner: Arc<Inner>, requested: Vec<ContainerId>, rebo
     let mut requested: BTreeSet<ContainerId> = requested.into_iter().collect();
     let records = restore(&inner, &mut requested, rebooted, deadline).await;
     let survey = {
-        let (inner, requested) = (inner.clone(), requested.clone());
+        let inner = inner.clone();
+        let requested = requested.clone();
         run_blocking(move || find_containers(&inner, &requested, rebooted)).await
     };
     let mut found: BTreeMap<ContainerId, Found> = BTreeMap::new();

@@ -124,7 +124,8 @@ async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resour
         updated = inner.provisioner.update(&process.record.container_id, &resources, is_running) => updated,
         () = control.must_kill() => Ok(()),
     };
-    let (inner, record) = (inner.clone(), process.record.clone());
+    let inner = inner.clone();
+    let record = process.record.clone();
     let updated = run_blocking(move || {
         if let Err(error) = inner.records.write(&record) {
             let container_id = &record.container_id;

@@ -126,7 +126,8 @@ async fn remove(inner: &Arc<Inner>, container_id: &ContainerId, main: Option<i32
     }
     let permit = inner.stopping.clone().acquire_owned().await.expect("the semaphore is never closed");
     let (exceeded, removed, failures) = {
-        let (inner, container_id) = (inner.clone(), container_id.clone());
+        let inner = inner.clone();
+        let container_id = container_id.clone();
         run_blocking(move || {
             let exceeded = inner.isolators.limitation(&container_id);
             let removed = inner.tree.remove(&container_id);

@@ -133,7 +133,8 @@ impl Job {
         // Closes this process's copies of the files: only the fetcher process may hold the new file of the
         // cache.
         drop(command);
-        let (message, bytes) = (read_limited(child.stderr.take()), read_limited(child.stdout.take()));
+        let message = read_limited(child.stderr.take());
+        let bytes = read_limited(child.stdout.take());
         let (status, message, bytes) = tokio::join!(child.wait(), message, bytes);
         let status = status.map_err(JobError::Output)?;
         let message = message.map_err(JobError::Output)?;
@@ -167,9 +168,10 @@ impl Source {
     fn network_environment(&self) -> Vec<(&'static str, OsString)> {
         let Self::Http(url) = self else { return Vec::new() };
         let secure = url.starts_with("https:");
-        let names: &[&str] = match secure {
-            true => &["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"],
-            false => &["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"],
+        let names: &[&str] = if secure {
+            &["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"]
+        } else {
+            &["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"]
         };
         let first =
             |names: &[&str]| names.iter().find_map(std::env::var_os).filter(|value| !value.is_empty());
@@ -179,4 +181,3 @@ impl Source {
         [proxy, no_proxy, certificates].into_iter().flatten().collect()
     }
 }
-

@@ -138,27 +138,26 @@ impl FetchItem {
 }
 
 fn parse_checksum(sum: &str) -> Result<String, UriError> {
-    match sum.len() == 64 && sum.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        true => Ok(sum.to_ascii_lowercase()),
-        false => Err(UriError::Checksum { sum: sum.to_string() }),
+    if sum.len() == 64 && sum.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        Ok(sum.to_ascii_lowercase())
+    } else {
+        Err(UriError::Checksum { sum: sum.to_string() })
     }
 }
 
 fn parse_source(value: &str, frameworks_home: Option<&Path>) -> Result<Source, UriError> {
     if let Some(content) = value.strip_prefix(INLINE_PREFIX) {
-        return match content.len() <= MAX_INLINE_BYTES {
-            true => Ok(Source::Inline(content.to_owned())),
-            false => Err(UriError::TooLong),
+        return if content.len() <= MAX_INLINE_BYTES {
+            Ok(Source::Inline(content.to_owned()))
+        } else {
+            Err(UriError::TooLong)
         };
     }
     let scheme = value.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest));
     match scheme {
         Some((scheme, rest)) if scheme == "file" => {
             let path = rest.strip_prefix("localhost").unwrap_or(rest);
-            match path.starts_with('/') {
-                true => Ok(Source::File(path.into())),
-                false => Err(UriError::RemoteFile),
-            }
+            if path.starts_with('/') { Ok(Source::File(path.into())) } else { Err(UriError::RemoteFile) }
         }
         Some((scheme, rest)) if scheme == "http" || scheme == "https" => {
             Ok(Source::Http(format!("{scheme}://{rest}")))
@@ -167,9 +166,10 @@ fn parse_source(value: &str, frameworks_home: Option<&Path>) -> Result<Source, U
         None if value.starts_with('/') => Ok(Source::File(value.into())),
         None => {
             let home = frameworks_home.ok_or(UriError::NoHome)?;
-            match Path::new(value).components().all(|part| matches!(part, std::path::Component::Normal(_))) {
-                true => Ok(Source::File(home.join(value))),
-                false => Err(UriError::OutsideHome),
+            if Path::new(value).components().all(|part| matches!(part, std::path::Component::Normal(_))) {
+                Ok(Source::File(home.join(value)))
+            } else {
+                Err(UriError::OutsideHome)
             }
         }
     }

@@ -87,7 +87,8 @@ impl Account {
 
     /// Calls a function with the user's access to files. The process must be root and have no other threads.
     pub(crate) fn with_access<T>(&self, function: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let (groups, gid) = (unistd::getgroups()?, unistd::getegid());
+        let groups = unistd::getgroups()?;
+        let gid = unistd::getegid();
         let switched = unistd::setgroups(&self.groups)
             .and_then(|()| unistd::setegid(self.gid))
             .and_then(|()| unistd::seteuid(self.uid));

@@ -57,9 +57,10 @@ impl Plugin {
         if !path.starts_with('/') {
             return Err(PluginError::NotAPath { path: path.to_string() });
         }
-        match Path::new(path).is_file() && access(path, AccessFlags::X_OK).is_ok() {
-            true => Ok(Self(path.into())),
-            false => Err(PluginError::NotExecutable { path: path.to_string() }),
+        if Path::new(path).is_file() && access(path, AccessFlags::X_OK).is_ok() {
+            Ok(Self(path.into()))
+        } else {
+            Err(PluginError::NotExecutable { path: path.to_string() })
         }
     }
 
@@ -93,7 +94,8 @@ impl RunningPlugin {
         socket.write_all(format!("{line}\n").as_bytes())?;
         let remote = OwnedFd::from(remote);
         let mut child = command.stdin(remote.try_clone()?).stdout(remote).process_group(0).spawn()?;
-        let (group, (report, exit)) = (Pid::from_raw(child.id() as i32), sync_channel(1));
+        let group = Pid::from_raw(child.id() as i32);
+        let (report, exit) = sync_channel(1);
         std::thread::Builder::new().name("plug-in".into()).spawn(move || {
             let status = child.wait();
             // An agent adopts what the program leaves behind.

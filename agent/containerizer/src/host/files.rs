@@ -13,7 +13,6 @@ use linux::task_dir::{self, TaskDir, TaskFile};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-
 /// Creates a directory, and those above it, that only the agent can enter.
 pub(crate) fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)

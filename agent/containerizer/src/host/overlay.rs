@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use linux::task_dir::TaskDir;
 use nix::mount::{MsFlags, mount};
 
-use super::syscalls::{MOUNT_NODEV, NewFileSystem};
 use super::files;
+use super::syscalls::{MOUNT_NODEV, NewFileSystem};
 use crate::plan::Overlay;
 
 /// Options of all overlays. Without `volatile`, the end of each container would sync the whole disk.

@@ -32,7 +32,6 @@ pub(crate) const MOUNT_NODEV: u64 = 0x4;
 pub(crate) const MOUNT_NOEXEC: u64 = 0x8;
 const MOUNT_IDMAP: u64 = 0x10_0000;
 
-
 /// `PIDFD_GET_INFO` of `linux/pidfd.h`, with the size of the first version of `struct pidfd_info`.
 const PIDFD_GET_INFO: c_ulong = 0xc040_ff0b;
 /// `PIDFD_INFO_EXIT` of `linux/pidfd.h`.
@@ -278,8 +277,10 @@ fn change_mount(mount: BorrowedFd<'_>, attributes: MountAttributes) -> io::Resul
 
 /// Attaches a detached mount at a path.
 pub(crate) fn attach_mount(mount: BorrowedFd<'_>, path: BorrowedFd<'_>) -> io::Result<()> {
-    let (empty_from, empty_to): (c_uint, c_uint) = (0x4, 0x40);
-    let (from, to) = (mount.as_raw_fd(), path.as_raw_fd());
+    let empty_from: c_uint = 0x4;
+    let empty_to: c_uint = 0x40;
+    let from = mount.as_raw_fd();
+    let to = path.as_raw_fd();
     // SAFETY: the paths are literals.
     checked(unsafe {
         libc::syscall(libc::SYS_move_mount, from, c"".as_ptr(), to, c"".as_ptr(), empty_from | empty_to)
@@ -374,7 +375,8 @@ pub(crate) fn reset_priorities() -> io::Result<()> {
     let parameters: libc::sched_param = unsafe { std::mem::zeroed() };
     // SAFETY: `parameters` outlives the call.
     checked(unsafe { libc::sched_setscheduler(0, libc::SCHED_OTHER, &raw const parameters) }.into())?;
-    let (this_process, zero): (c_int, c_int) = (1, 0);
+    let this_process: c_int = 1;
+    let zero: c_int = 0;
     // SAFETY: takes numbers only: `IOPRIO_WHO_PROCESS`, this process, and no class.
     checked(unsafe { libc::syscall(libc::SYS_ioprio_set, this_process, zero, zero) })?;
     // SAFETY: takes numbers only.

@@ -73,7 +73,8 @@ pub(crate) fn receive_descriptors(
     socket: &impl AsRawFd,
     message: &mut [u8],
 ) -> io::Result<(usize, Vec<OwnedFd>)> {
-    let (mut parts, mut rights) = ([IoSliceMut::new(message)], nix::cmsg_space!([RawFd; 3]));
+    let mut parts = [IoSliceMut::new(message)];
+    let mut rights = nix::cmsg_space!([RawFd; 3]);
     let received =
         recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut rights), MsgFlags::MSG_CMSG_CLOEXEC)?;
     let mut descriptors = Vec::new();

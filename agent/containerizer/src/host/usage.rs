@@ -69,7 +69,8 @@ pub(crate) fn of_cgroup(path: &Path) -> Option<Usage> {
     // processes.
     let mut usage = of_processes(processes_in(path))?;
     let (user, system) = parse_cpu_stat(&fs::read_to_string(path.join("cpu.stat")).ok()?)?;
-    (usage.cpus_user, usage.cpus_system) = (user, system);
+    usage.cpus_user = user;
+    usage.cpus_system = system;
     // The isolators add the statistics of their controllers.
     usage.pressure = Pressure::read(|name| path.join(format!("{name}.pressure")));
     Some(usage)
@@ -77,7 +78,8 @@ pub(crate) fn of_cgroup(path: &Path) -> Option<Usage> {
 
 /// Returns the processes of a cgroup and its descendants.
 pub(crate) fn processes_in(cgroup: &Path) -> Vec<i32> {
-    let (mut pids, mut cgroups) = (Vec::new(), vec![cgroup.to_owned()]);
+    let mut pids = Vec::new();
+    let mut cgroups = vec![cgroup.to_owned()];
     while let Some(cgroup) = cgroups.pop() {
         let text = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
         pids.extend(text.lines().filter_map(|line| line.parse::<i32>().ok()));

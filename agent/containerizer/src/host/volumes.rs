@@ -246,7 +246,8 @@ mod tests {
     #[test]
     fn erased_volumes_leave_nothing_and_others_remain() {
         let temp = tempfile::tempdir().unwrap();
-        let (work_dir, mounted) = (temp.path().join("work"), temp.path().join("mounted"));
+        let work_dir = temp.path().join("work");
+        let mounted = temp.path().join("mounted");
         [&work_dir, &mounted].into_iter().for_each(|path| fs::create_dir(path).unwrap());
         let mount = format!("disk(db)[MOUNT:{},m:p]:1", mounted.display());
         for volumes in ["disk(db)[a:p]:1;disk(db)[b:p]:1", "disk(x)[a:p]:1", &mount] {

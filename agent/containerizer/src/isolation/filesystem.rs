@@ -37,23 +37,19 @@ impl FilesystemIsolator {
     /// # Errors
     /// The agent is not root.
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
-        match os::is_root() {
-            true => {
-                let (settings, work_dir) = (context.settings.filesystem, context.work_dir.clone());
-                Ok(Arc::new(Self { settings, work_dir }))
-            }
-            false => Err(UnsupportedError::MountsNeedRoot),
+        if os::is_root() {
+            let settings = context.settings.filesystem;
+            let work_dir = context.work_dir.clone();
+            Ok(Arc::new(Self { settings, work_dir }))
+        } else {
+            Err(UnsupportedError::MountsNeedRoot)
         }
     }
 
     /// Rejects a link in a path of the host, if requested. A task could lead it out of the paths that the ACLs allow.
     fn check_links(&self, mount: Mount) -> Result<Mount, VolumeSetupError> {
         let rejects_links = self.settings.rejects_links && mount.checks_access;
-        match mount
-            .source
-            .as_ref()
-            .filter(|source| rejects_links && TaskFile::locate(source).is_err())
-        {
+        match mount.source.as_ref().filter(|source| rejects_links && TaskFile::locate(source).is_err()) {
             Some(source) => Err(VolumeSetupError::LinkInHostPath { path: source.clone() }),
             None => Ok(Mount { rejects_links, ..mount }),
         }
@@ -163,7 +159,8 @@ fn persistent_volume_mount(
     }
     // Another task of the role may have left programs of root in it.
     let options = if user.is_some() { "nosuid,nodev" } else { "" };
-    let (options, read_only) = (options.to_owned(), volume.read_only);
+    let options = options.to_owned();
+    let read_only = volume.read_only;
     Ok(Mount { source: Some(source), target, options, read_only, ..Mount::default() })
 }
 

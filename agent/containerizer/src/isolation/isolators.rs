@@ -166,7 +166,8 @@ impl Isolators {
         let is_unknown = |name: &str| name != "auto" && !KINDS.iter().any(|kind| kind.is_named(name));
         if let Some(name) = names.iter().find(|name| is_unknown(name)) {
             let supported: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();
-            let (name, supported) = ((*name).to_owned(), supported.join(", "));
+            let name = (*name).to_owned();
+            let supported = supported.join(", ");
             return Err(IsolationFlagError::Unknown { name, supported });
         }
         let mut isolators = Self::default();
@@ -212,8 +213,7 @@ impl Isolators {
 
     /// Returns the isolators of a container.
     fn of(&self, container_id: &ContainerId) -> impl DoubleEndedIterator<Item = &Arc<dyn Isolator>> {
-        let recovered = !self.retired.is_empty()
-            && lock(&self.recovered).contains(container_id);
+        let recovered = !self.retired.is_empty() && lock(&self.recovered).contains(container_id);
         let retired = if recovered { &self.retired[..] } else { &[] };
         let exempt = lock(&self.exemptions).get(container_id).cloned().unwrap_or_default();
         let all = self.enabled.iter().chain(retired);
@@ -365,7 +365,8 @@ mod tests {
     fn failed_recovery_of_one_isolator_does_not_skip_the_others() {
         let failing = Arc::new(FailingIsolator::default());
         let isolators = Isolators { enabled: vec![failing.clone(), failing.clone()], ..Isolators::default() };
-        let (container_id, resources) = (ContainerId::from("c"), Resources::new());
+        let container_id = ContainerId::from("c");
+        let resources = Resources::new();
         let container = RecoveredContainer {
             container_id: &container_id,
             pid: 1,

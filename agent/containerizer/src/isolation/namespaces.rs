@@ -22,10 +22,7 @@ pub use super::settings::NamespaceSettings;
 const SHARED_MEMORY: &str = "/dev/shm";
 
 fn only_root<T: Isolator>(isolator: T) -> Result<Arc<dyn Isolator>, UnsupportedError> {
-    match os::is_root() {
-        true => Ok(Arc::new(isolator)),
-        false => Err(UnsupportedError::NamespacesNeedRoot),
-    }
+    if os::is_root() { Ok(Arc::new(isolator)) } else { Err(UnsupportedError::NamespacesNeedRoot) }
 }
 
 /// `namespaces/pid`: gives each container a PID namespace with its own `/proc`. Its main process has ID 1,

@@ -189,7 +189,8 @@ fn enter_parent(
     let opened = match user.with_access(|| TaskDir::open_in_image(directory, Mounts::Enter)) {
         // An image may name a directory that its user cannot reach. The session gets the one that the task is in.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            TaskFile::from(openat(parent, "cwd", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?).into_directory()?
+            TaskFile::from(openat(parent, "cwd", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?)
+                .into_directory()?
         }
         opened => opened?,
     };

@@ -81,7 +81,8 @@ pub(super) fn apply(
 }
 
 fn set_limit(number: u32, soft: Option<u64>, hard: Option<u64>) -> Result<(), CredentialsError> {
-    let (soft, hard) = (soft.unwrap_or(INFINITE), hard.unwrap_or(INFINITE));
+    let soft = soft.unwrap_or(INFINITE);
+    let hard = hard.unwrap_or(INFINITE);
     syscalls::set_rlimit(number, soft, hard).map_err(|error| {
         let shown = |value: u64| if value == INFINITE { "infinity".to_owned() } else { value.to_string() };
         let name = limit_name(number);

@@ -135,9 +135,7 @@ fn clone_from_parent(
         // The parent can mount any directory of the host here, within a user namespace of its own.
         let path_fd = as_user(user, || match path.strip_prefix(sandbox) {
             // The path may be new in a volume of the parent.
-            Ok(below) => {
-                TaskDir::open_trusted(sandbox)?.resolve(below, Create::Directories)
-            }
+            Ok(below) => TaskDir::open_trusted(sandbox)?.resolve(below, Create::Directories),
             Err(_) => files::locate(path),
         })?;
         let path_fd = open_subpath(request, path_fd, user)?;
@@ -163,7 +161,8 @@ fn clone_source(
     let (None, Some(path)) = (&request.kind, &request.source) else { return Ok(None) };
     let copy = || {
         let checked = user.filter(|_| request.checks_access);
-        let open = || if request.rejects_links { TaskFile::locate(path) } else { bases.open(path, Create::Nothing) };
+        let open =
+            || if request.rejects_links { TaskFile::locate(path) } else { bases.open(path, Create::Nothing) };
         let path_fd = open_subpath(request, as_user(checked, open)?, user)?;
         if let Some(user) = checked {
             user.with_access(|| check_access(&path_fd, request.read_only))?;

@@ -22,8 +22,8 @@ use super::monitor::Surroundings;
 use super::{inherited, mounts};
 use crate::host::account::Account;
 use crate::host::context::{During, StepError};
-use crate::host::namespace::{ID_COUNT, create_user_namespace, pivot};
 use crate::host::files;
+use crate::host::namespace::{ID_COUNT, create_user_namespace, pivot};
 use crate::host::syscalls::{self, MOUNT_NODEV, MOUNT_NOEXEC, MOUNT_NOSUID, MOUNT_READ_ONLY};
 use crate::plan::{CGROUPS, DeviceFile, LaunchPlan, Mount, Overlay, hierarchy};
 
@@ -67,8 +67,7 @@ pub(super) fn enter(
     let (Some(root), Some(user)) = (&plan.root, &plan.confinement.user) else { return Ok(()) };
     let container = &Account::from_numbers(user, root.overlay.first_id);
     let owners = &Owners { task, container, user_namespace: confinement.user_namespace.as_ref() };
-    hand_over(sandbox, owners)
-        .during("cannot change the owner of the sandbox")?;
+    hand_over(sandbox, owners).during("cannot change the owner of the sandbox")?;
     let sources = mounts::open_sources(plan, sandbox, owners.task, Some(owners.container), surroundings)?;
     for (request, source) in plan.mounts.iter().zip(&sources) {
         if let (Some(source), Some(namespace), true) = (source, owners.user_namespace, request.maps_owners) {
@@ -88,7 +87,8 @@ pub(super) fn enter(
     }
     mount_sys(plan, hierarchies).during("cannot mount /sys")?;
     let (uid, gid) = owners.container.ids();
-    let (user, first) = ((uid.as_raw(), gid.as_raw()), (root.overlay.first_id, root.overlay.first_id));
+    let user = (uid.as_raw(), gid.as_raw());
+    let first = (root.overlay.first_id, root.overlay.first_id);
     let own: Option<Vec<u64>> =
         task.map(|_| ["/", "/dev"].map(Path::new).into_iter().filter_map(device).collect());
     for path in &root.writable {
@@ -153,7 +153,8 @@ fn map_owners(
             let ranges = ranges.iter().filter(|(.., count)| *count > 0);
             ranges.fold(String::new(), |text, (from, to, count)| text + &format!("{from} {to} {count}\n"))
         };
-        let (task, own) = (owners.task.map_or((0.into(), 0.into()), Account::ids), owners.container.ids());
+        let task = owners.task.map_or((0.into(), 0.into()), Account::ids);
+        let own = owners.container.ids();
         create_user_namespace(&map(task.0.as_raw(), own.0.as_raw()), &map(task.1.as_raw(), own.1.as_raw()))?
     };
     match syscalls::map_mount(source.as_fd(), namespace.as_fd()) {
@@ -262,10 +263,7 @@ fn mount_sys(plan: &LaunchPlan, hierarchies: Option<OwnedFd>) -> io::Result<()> 
     unshare(CloneFlags::CLONE_NEWCGROUP)?;
     mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
     if let Some(hierarchies) = hierarchies {
-        return syscalls::attach_mount(
-            hierarchies.as_fd(),
-            files::locate(Path::new(CGROUPS))?.as_fd(),
-        );
+        return syscalls::attach_mount(hierarchies.as_fd(), files::locate(Path::new(CGROUPS))?.as_fd());
     }
     if !plan.cgroups.is_empty() {
         // The hierarchies of cgroup v1 are among the mounts of the plan.

@@ -154,9 +154,10 @@ fn search(ranges: &[(u32, &[sock_filter])], reversed: &mut Vec<sock_filter>) -> 
 
 /// Returns the default filter for a container with these capabilities.
 pub(super) fn default_filter(has: &dyn Fn(Capability) -> bool) -> Result<Vec<sock_filter>, SeccompError> {
-    match DENIED.iter().any(|(capability, _)| capability.is_some_and(has)) {
-        true => compile_default(has),
-        false => USUAL_FILTER.clone(),
+    if DENIED.iter().any(|(capability, _)| capability.is_some_and(has)) {
+        compile_default(has)
+    } else {
+        USUAL_FILTER.clone()
     }
 }
 
@@ -240,9 +241,11 @@ impl ArgumentTest {
     /// Returns instructions that continue if the test holds, and else jump to the next rule. BPF compares 32 bits at a time.
     fn compile(&self) -> Result<Vec<sock_filter>, SeccompError> {
         let offset = ARGUMENTS + 8 * u32::from(self.index);
-        let (load_high, load_low) = (step(LOAD, offset + 4), step(LOAD, offset));
+        let load_high = step(LOAD, offset + 4);
+        let load_low = step(LOAD, offset);
         let halves = |value: u64| ((value >> 32) as u32, value as u32);
-        let ((high, low), (masked_high, masked_low)) = (halves(self.value), halves(self.value_two));
+        let (high, low) = halves(self.value);
+        let (masked_high, masked_low) = halves(self.value_two);
         let equal = |value| jump(IF_EQUAL, value, 0, NEXT_RULE);
         let above = |code| {
             vec![

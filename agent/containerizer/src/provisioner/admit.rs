@@ -103,7 +103,8 @@ impl Provisioner {
         let volumes: Vec<_> = info.volumes.extract_if(.., is_own).collect();
         let is_local = docker.is_none() && volumes.is_empty() && !is_requested(&info);
         spec.container = Carried::new(&info);
-        let (container_id, defaults) = (spec.container_id.clone(), RuntimeDefaults::default());
+        let container_id = spec.container_id.clone();
+        let defaults = RuntimeDefaults::default();
         let mut provision = Provision {
             container_id,
             info,

@@ -59,8 +59,11 @@ impl Provisioner {
         } else {
             plan.mounts.extend(own.mounts);
         }
-        (plan.network, plan.hostname, plan.overlays) = (own.network, own.hostname, own.overlays);
-        (plan.root, plan.confinement) = (own.root, own.confinement);
+        plan.network = own.network;
+        plan.hostname = own.hostname;
+        plan.overlays = own.overlays;
+        plan.root = own.root;
+        plan.confinement = own.confinement;
         launch.environment.extend(own.environment);
         if has_image {
             plan.namespaces.pid = own.namespaces.pid;
@@ -156,7 +159,8 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
     if !plan.namespaces.ipc {
         plan.namespaces.ipc =
             provision.info.linux_info.as_ref().is_none_or(|linux| linux.ipc_mode() != IpcMode::ShareParent);
-        let (source, kind) = (Some("/dev/shm".into()), plan.namespaces.ipc.then(|| "tmpfs".into()));
+        let source = Some("/dev/shm".into());
+        let kind = plan.namespaces.ipc.then(|| "tmpfs".into());
         plan.mounts.insert(
             0,
             Mount {
@@ -169,7 +173,8 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
         );
     }
     for (cgroup, hierarchy) in plan.cgroups.iter().filter_map(|cgroup| Some((cgroup, hierarchy(cgroup)?))) {
-        let (source, target) = (Some(cgroup.clone()), hierarchy.to_owned());
+        let source = Some(cgroup.clone());
+        let target = hierarchy.to_owned();
         plan.mounts.push(Mount { source, target, read_only: true, ..Mount::default() });
     }
     let [entrypoint, cmd] = [&provision.defaults.entrypoint, &provision.defaults.cmd]
@@ -177,7 +182,9 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
     let stop_signal = provision.defaults.stop_signal().map(|signal| signal as i32);
     let image = ImageCommand { entrypoint, cmd, docker: provision.docker_type, stop_signal };
     match &mut launch.command {
-        Some(command) => *command = image.resolve(command).map_err(|invalid| ProvisionError::NoProgram(invalid.0))?,
+        Some(command) => {
+            *command = image.resolve(command).map_err(|invalid| ProvisionError::NoProgram(invalid.0))?
+        }
         None => launch.environment.push(json_variable(TaskRuntime::VARIABLE, &TaskRuntime::Image(image))?),
     }
     Ok(())
@@ -185,7 +192,9 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
 
 /// Finds the name that the kernel has for a device.
 fn device_file(rule: &DeviceRule) -> Option<DeviceFile> {
-    let (block, major, minor) = (rule.block, rule.major, rule.minor?);
+    let block = rule.block;
+    let major = rule.major;
+    let minor = rule.minor?;
     let details = std::fs::read_to_string(format!(
         "/sys/dev/{}/{major}:{minor}/uevent",
         if block { "block" } else { "char" }

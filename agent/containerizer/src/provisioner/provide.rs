@@ -47,7 +47,8 @@ impl Provisioner {
         progress: watch::Sender<PullReport>,
     ) -> Result<(), ProvisionError> {
         let reporter = |name: &str| {
-            let (name, progress) = (name.to_owned(), progress.clone());
+            let name = name.to_owned();
+            let progress = progress.clone();
             move |state: String| {
                 progress.send_modify(|report| report.message = format!("Pulling image '{name}': {state}"));
                 !progress.is_closed()
@@ -137,7 +138,8 @@ impl Provisioner {
             return Ok(());
         }
         let docker = self.daemon.clone().filter(|_| provision.docker.is_some());
-        let (images, is_local) = (std::mem::take(&mut provision.images), provision.is_local);
+        let images = std::mem::take(&mut provision.images);
+        let is_local = provision.is_local;
         let held =
             Holdings { images: images.clone(), is_local, networks: Vec::new(), docker: docker.clone() };
         self.containers().insert(spec.container_id.clone(), held);
@@ -212,7 +214,8 @@ impl Provisioner {
             if !path.is_dir() {
                 return Err(ProvisionError::BlockVolume);
             }
-            (mount.source, mount.maps_owners) = (Some(path), true);
+            mount.source = Some(path);
+            mount.maps_owners = true;
         }
         provision.plan.mounts.push(mount);
         Ok(())
@@ -231,8 +234,8 @@ impl Provisioner {
         self.containers().entry(spec.container_id.clone()).or_default().images.push(lease);
         let [directory, changes] = directories(&self.config.work_dir, &spec.container_id);
         let overlay = Overlay { changes: Some(changes), ..self.overlay(provision, image, directory, top) };
-        let (defaults, mesos) =
-            (image.image.defaults.clone(), provision.info.mesos.clone().unwrap_or_default());
+        let defaults = image.image.defaults.clone();
+        let mesos = provision.info.mesos.clone().unwrap_or_default();
         let (user, home) = find_user(spec, &overlay, &defaults)?;
         let sandbox = &self.settings().sandbox_directory;
         let absolute = |path: &str| Path::new("/").join(path);

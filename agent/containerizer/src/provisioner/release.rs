@@ -56,7 +56,8 @@ impl Provisioner {
         let (sender, first_attempt) = oneshot::channel();
         let provisioner = Arc::downgrade(&self);
         tokio::spawn(async move {
-            let (mut sender, mut pause) = (Some(sender), FIRST_RETRY);
+            let mut sender = Some(sender);
+            let mut pause = FIRST_RETRY;
             while let Some(this) = provisioner.upgrade() {
                 let id = container_id.clone();
                 let Err(error) = on_thread(move || this.remove(&id)).await else { return };
@@ -98,7 +99,8 @@ impl Provisioner {
 
     /// Restores the state of the running containers, releases all others, and starts the collection of garbage.
     pub(crate) async fn recover(self: &Arc<Self>, running: RunningContainers) {
-        let (this, kept) = (self.clone(), running.clone());
+        let this = self.clone();
+        let kept = running.clone();
         if let Err(error) = on_thread(move || this.restore(&kept)).await {
             tracing::error!(%error, "cannot recover the images and networks of containers; no image will be removed");
         }

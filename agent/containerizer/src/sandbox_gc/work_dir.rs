@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use linux::task_dir::TaskDir;
 use libactor::Time;
+use linux::task_dir::TaskDir;
 use protocol::ContainerId;
 
 use super::policy::Millionths;

@@ -53,9 +53,10 @@ impl Simulation {
             .map(|(id, _)| id.clone())
             .collect();
         for id in launching {
-            match self.random.chance(500) {
-                true => self.containers.get_mut(&id).unwrap().launched = true,
-                false => drop(self.containers.remove(&id)),
+            if self.random.chance(500) {
+                self.containers.get_mut(&id).unwrap().launched = true
+            } else {
+                drop(self.containers.remove(&id))
             }
         }
         for container in self.containers.values_mut() {
@@ -68,7 +69,8 @@ impl Simulation {
         self.reported.retain(|key, _| key.0 == checkpointing);
         self.final_states.retain(|key, _| key.0 == checkpointing);
         self.unacknowledged.retain(|(framework_id, ..)| *framework_id == checkpointing);
-        let (config, seed) = (self.agent.config().clone(), self.random.next_u64());
+        let config = self.agent.config().clone();
+        let seed = self.random.next_u64();
         self.agent = Agent::recover(config, seed, self.now, self.records.clone()).unwrap();
         self.agent.check();
         self.http_response = None;

@@ -64,7 +64,8 @@ impl Simulation {
         let container = &self.containers[id];
         self.next_request += 1;
         let request_id = RequestId(self.next_request);
-        let (framework_id, executor_id) = (container.framework_id.clone(), container.executor_id.clone());
+        let framework_id = container.framework_id.clone();
+        let executor_id = container.executor_id.clone();
         self.feed(Input::HttpCall { request_id, framework_id, executor_id, stream, call });
         if self.http_response.is_none() {
             self.flush_disk();
@@ -187,13 +188,12 @@ impl Simulation {
             container.unacknowledged.push(status.clone());
         }
         // A few calls arrive by the wrong transport.
-        match self.containers[id].http != self.random.chance(50) {
-            true => {
-                let has_uuid = status.uuid.is_some();
-                let accepted = self.call_http(id, None, ExecutorCallKind::Update(status));
-                assert!(has_uuid || !accepted);
-            }
-            false => self.call(id, ExecutorCallKind::Update(status)),
+        if self.containers[id].http != self.random.chance(50) {
+            let has_uuid = status.uuid.is_some();
+            let accepted = self.call_http(id, None, ExecutorCallKind::Update(status));
+            assert!(has_uuid || !accepted);
+        } else {
+            self.call(id, ExecutorCallKind::Update(status))
         }
     }
 }

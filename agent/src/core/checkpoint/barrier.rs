@@ -45,9 +45,10 @@ impl CheckpointBarrier {
             });
             out.push(Output::Checkpoint(Batch { number: self.newest, changes: changes.collect() }));
         }
-        match self.durable == self.newest {
-            true => out.extend(outputs),
-            false => self.held.extend(outputs.into_iter().map(|output| (self.newest, output))),
+        if self.durable == self.newest {
+            out.extend(outputs)
+        } else {
+            self.held.extend(outputs.into_iter().map(|output| (self.newest, output)))
         }
     }
 
@@ -103,7 +104,8 @@ mod tests {
 
     #[test]
     fn outputs_wait_for_all_earlier_batches() {
-        let (mut barrier, mut out) = (CheckpointBarrier::default(), Vec::new());
+        let mut barrier = CheckpointBarrier::default();
+        let mut out = Vec::new();
         barrier.finish_turn(vec![output("a")], &mut out);
         barrier.put(named("f"));
         barrier.finish_turn(vec![output("b")], &mut out);
@@ -126,7 +128,8 @@ mod tests {
 
     #[test]
     fn the_last_change_of_a_key_wins() {
-        let (mut barrier, mut out) = (CheckpointBarrier::default(), Vec::new());
+        let mut barrier = CheckpointBarrier::default();
+        let mut out = Vec::new();
         barrier.put(named("old"));
         barrier.put(named("new"));
         barrier.finish_turn(Vec::new(), &mut out);

@@ -19,7 +19,8 @@ impl Agent {
     pub(in crate::core) fn persist_agent(&mut self) {
         if let Some(id) = self.id.clone() {
             let info = protocol::AgentInfo { id: Some(id), ..self.config.info.clone() };
-            let (boot_id, containers) = (self.config.boot_id.clone(), self.config.containers.clone());
+            let boot_id = self.config.boot_id.clone();
+            let containers = self.config.containers.clone();
             self.checkpoint.put(Record::Agent(AgentRecord { info, boot_id, containers }));
         }
     }
@@ -71,7 +72,8 @@ impl Agent {
         };
         for info in work.tasks() {
             let task = self.frameworks[framework_id].tasks[&info.task_id].clone();
-            let (group, order) = (group.clone(), self.next_task_order);
+            let group = group.clone();
+            let order = self.next_task_order;
             let mut info = info.clone();
             info.remove_secret_values();
             self.checkpoint.put(Record::Task(TaskRecord { task, info: Some(info), group, order }));

@@ -207,7 +207,8 @@ impl Agent {
             out.push(Output::Unlink { pid: pid.clone() });
         }
         self.counters.executors_terminated += 1;
-        let (tasks, message) = (live_tasks.len(), termination.message);
+        let tasks = live_tasks.len();
+        let message = termination.message;
         if termination.reason == Reason::ContainerLaunchFailed {
             tracing::warn!(%executor_id, %framework_id, %container_id, tasks, error = message, "executor launch failed");
         } else {
@@ -233,7 +234,8 @@ impl Agent {
         status: i32,
         out: &mut Vec<Output>,
     ) {
-        let (framework_id, executor_id) = (framework_id.clone(), executor_id.clone());
+        let framework_id = framework_id.clone();
+        let executor_id = executor_id.clone();
         match (self.phase(), self.master().cloned()) {
             (RegistrationPhase::Running, Some(to)) => {
                 let call = AgentCall::ExecutorExited { framework_id, executor_id, status };

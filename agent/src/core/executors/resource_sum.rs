@@ -130,7 +130,8 @@ mod tests {
     proptest! {
         #[test]
         fn the_sum_equals_that_of_the_remaining_parts(changes in vec((prop::option::of(0..20_usize), resources()), 0..60)) {
-            let (mut sum, mut parts) = (ResourceSum::default(), Vec::<Resources>::new());
+            let mut sum = ResourceSum::default();
+            let mut parts = Vec::<Resources>::new();
             for (removed, added) in changes {
                 match removed.filter(|_| !parts.is_empty()) {
                     Some(index) => {

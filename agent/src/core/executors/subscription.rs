@@ -200,7 +200,8 @@ impl Agent {
         self.checkpoint.discard_events_to(pid);
         let (mut timeout, mut reconnects) = self.disconnect_timeout(&container_id);
         if may_return {
-            (timeout, reconnects) = (self.config.recovery_timeout, true);
+            timeout = self.config.recovery_timeout;
+            reconnects = true;
         }
         let grace = self.config.executor_shutdown_grace_period;
         let Some(executor) = self.executor_mut(&container_id) else { return };

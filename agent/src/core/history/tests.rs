@@ -18,8 +18,8 @@ pub(in crate::core) struct Harness {
 
 impl Harness {
     pub(in crate::core) fn new() -> Self {
-        let (pid, master): (Pid, Pid) =
-            ("slave(1)@10.0.0.9:5051".parse().unwrap(), "master@10.0.0.1:5050".parse().unwrap());
+        let pid: Pid = "slave(1)@10.0.0.9:5051".parse().unwrap();
+        let master: Pid = "master@10.0.0.1:5050".parse().unwrap();
         let resources = "cpus:4".parse().unwrap();
         let attributes = Default::default();
         let info =
@@ -43,7 +43,8 @@ impl Harness {
                     self.detached.push((container_id, last_run))
                 }
                 Output::ToMaster { call: AgentCall::Update(update), .. } => {
-                    let (framework_id, task_id) = (update.framework_id, update.status.task_id);
+                    let framework_id = update.framework_id;
+                    let task_id = update.status.task_id;
                     let uuid = update.status.uuid.unwrap();
                     self.master(AgentEvent::Acknowledge { framework_id, task_id, uuid });
                 }
@@ -166,7 +167,8 @@ fn unacknowledged_task_stays_with_its_run() {
     harness.feed(Input::ContainerLaunched { container_id: old.unwrap(), result: Err("no".into()) });
     let (other, _) = harness.run("F", "e");
     let framework = &harness.agent.frameworks()[&FrameworkId::from("F")];
-    let (run, executor) = (&framework.completed_executors[0], &framework.executors[&ExecutorId::from("e")]);
+    let run = &framework.completed_executors[0];
+    let executor = &framework.executors[&ExecutorId::from("e")];
     assert!(framework.unacknowledged_of(run).map(|task| &task.task_id).eq([&task_id]));
     assert!(framework.tasks_of(executor).map(|task| &task.task_id).eq([&other]));
     harness.agent.check();

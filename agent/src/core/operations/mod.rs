@@ -59,12 +59,14 @@ impl Agent {
         if self.operations.volume_changes.iter().any(|pending| pending.operation == uuid) {
             return;
         }
-        let (outcome, message) = (OperationOutcome::Finished, String::new());
+        let outcome = OperationOutcome::Finished;
+        let message = String::new();
         let mut result = OperationResult { uuid, framework_id, operation_id, outcome, message };
         let name = change.kind().name();
         if let Err(message) = self.change_resources(&change) {
             tracing::warn!(%uuid, operation = name, message, "operation dropped");
-            (result.outcome, result.message) = (OperationOutcome::Dropped, message);
+            result.outcome = OperationOutcome::Dropped;
+            result.message = message;
             return self.operation_completed(now, result, out);
         }
         tracing::info!(%uuid, operation = name, total = %self.config.info.resources, "resources changed");
@@ -198,9 +200,10 @@ impl Agent {
 
     fn persist_resources(&mut self) {
         let record = self.resources_record();
-        match record.is_empty() {
-            true => self.checkpoint.remove(RecordKey::Resources),
-            false => self.checkpoint.put(Record::Resources(record)),
+        if record.is_empty() {
+            self.checkpoint.remove(RecordKey::Resources)
+        } else {
+            self.checkpoint.put(Record::Resources(record))
         }
     }
 

@@ -86,7 +86,8 @@ impl Agent {
             self.revert(&change);
             self.total_changed |= result.is_none();
             if let Some(result) = &mut result {
-                (result.outcome, result.message) = (OperationOutcome::Failed, message);
+                result.outcome = OperationOutcome::Failed;
+                result.message = message;
             }
         }
         self.persist_resources();
@@ -129,9 +130,10 @@ impl Agent {
 
     /// Launches a container, as soon as its volumes exist.
     pub(in crate::core) fn launch_container(&mut self, spec: ContainerSpec, out: &mut Vec<Output>) {
-        match self.waits_for_volumes(&spec.resources) {
-            true => self.operations.held_launches.push(spec),
-            false => out.push(Output::LaunchContainer(Box::new(spec))),
+        if self.waits_for_volumes(&spec.resources) {
+            self.operations.held_launches.push(spec)
+        } else {
+            out.push(Output::LaunchContainer(Box::new(spec)))
         }
     }
 

@@ -214,11 +214,10 @@ impl Agent {
         }
         let (framework_id, _) = &self.containers[container_id];
         let state = dropped_state_for(&self.frameworks[framework_id].info);
-        let message = match has_secrets {
-            true => {
-                "The agent was restarted while the executor was being launched, and agents do not store its secrets"
-            }
-            false => "The agent was restarted while the executor was being launched",
+        let message = if has_secrets {
+            "The agent was restarted while the executor was being launched, and agents do not store its secrets"
+        } else {
+            "The agent was restarted while the executor was being launched"
         };
         let termination = TaskTermination::new(state, Reason::AgentRestarted, message);
         self.remove_executor(now, container_id, NEVER_STARTED_STATUS, termination, out);
@@ -241,9 +240,10 @@ impl Agent {
     /// Removes an executor that ended when the host rebooted.
     fn remove_after_reboot(&mut self, now: Time, container_id: &ContainerId, out: &mut Vec<Output>) {
         let (framework_id, _) = &self.containers[container_id];
-        let state = match self.frameworks[framework_id].info.can(Capability::PartitionAware) {
-            true => TaskState::Gone,
-            false => TaskState::Lost,
+        let state = if self.frameworks[framework_id].info.can(Capability::PartitionAware) {
+            TaskState::Gone
+        } else {
+            TaskState::Lost
         };
         let termination =
             TaskTermination::new(state, Reason::AgentRestarted, "The agent's host was rebooted");

@@ -96,7 +96,8 @@ impl Agent {
 
     fn restore_task(&mut self, now: Time, record: TaskRecord, updates: Vec<UpdateRecord>) {
         let TaskRecord { mut task, info, group, .. } = record;
-        let (framework_id, task_id) = (task.framework_id.clone(), task.task_id.clone());
+        let framework_id = task.framework_id.clone();
+        let task_id = task.task_id.clone();
         for update in &updates {
             task.state = update.status.state;
             record_status(&mut task, &update.status);
@@ -120,7 +121,8 @@ impl Agent {
             self.update_streams.insert((framework_id.clone(), task_id.clone()), stream);
         }
         let Some(framework) = self.frameworks.get_mut(&framework_id) else { return };
-        let (state, executor_id) = (task.state, task.executor_id.clone());
+        let state = task.state;
+        let executor_id = task.executor_id.clone();
         framework.insert_task(task);
         if state.is_terminal() {
             return;

@@ -265,7 +265,8 @@ impl Agent {
             }
             // The master will neither acknowledge the last updates nor accept that the agent unregisters.
             Some(shutdown) => {
-                (shutdown.await_acknowledgements, shutdown.unregister) = (false, false);
+                shutdown.await_acknowledgements = false;
+                shutdown.unregister = false;
                 self.finish_shutdown_if_idle(out);
             }
         }

@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn errors_name_the_changes_and_the_remedies() {
-        let (previous, current) =
-            (info("host", "cpus:4;mem:100", "rack:a"), info("host", "cpus:1;mem:100", "rack:b"));
+        let previous = info("host", "cpus:4;mem:100", "rack:a");
+        let current = info("host", "cpus:1;mem:100", "rack:b");
         let used = "cpus:2;mem:50".parse().unwrap();
         let rejected = |policy| check_compatible(&previous, &current, &used, policy).unwrap_err().to_string();
         assert_eq!(

@@ -139,7 +139,8 @@ impl Agent {
                 .is_none_or(UpdateStream::is_empty)
             {
                 let mut status = TaskStatus::new(task_id, TaskState::Staging, Source::Agent);
-                (status.message, status.executor_id) = (Some(message.clone()), Some(executor_id.clone()));
+                status.message = Some(message.clone());
+                status.executor_id = Some(executor_id.clone());
                 status.labels.clone_from(&labels);
                 status.uuid = Some(Uuid::from_random(self.random.next_u128()));
                 self.report_status(now, &framework_id, status, out);
@@ -239,7 +240,8 @@ impl Agent {
         let key = (framework_id.clone(), task_id.clone());
         let stream =
             self.update_streams.entry(key).or_insert_with(|| UpdateStream::new(status.state, checkpointed));
-        let (idle, checkpointed) = (stream.is_empty(), stream.checkpointed);
+        let idle = stream.is_empty();
+        let checkpointed = stream.checkpointed;
         let pushed = stream.push(status.clone());
         self.counters.coalesced_status_updates += u64::from(pushed.replaced.is_some());
         if checkpointed {

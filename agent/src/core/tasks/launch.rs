@@ -374,10 +374,7 @@ fn validate_tasks(
 
 /// Terminal state of a task that never started, as this framework understands it.
 pub(in crate::core) fn dropped_state_for(framework: &FrameworkInfo) -> TaskState {
-    match framework.can(Capability::PartitionAware) {
-        true => TaskState::Dropped,
-        false => TaskState::Lost,
-    }
+    if framework.can(Capability::PartitionAware) { TaskState::Dropped } else { TaskState::Lost }
 }
 
 #[cfg(test)]
@@ -392,8 +389,8 @@ mod tests {
 
     #[test]
     fn tasks_beyond_the_limit_are_rejected_and_not_recorded() {
-        let (pid, master): (Pid, Pid) =
-            ("slave(1)@10.0.0.9:5051".parse().unwrap(), "master@10.0.0.1:5050".parse().unwrap());
+        let pid: Pid = "slave(1)@10.0.0.9:5051".parse().unwrap();
+        let master: Pid = "master@10.0.0.1:5050".parse().unwrap();
         let info = AgentInfo {
             domain: None,
             hostname: "host".into(),

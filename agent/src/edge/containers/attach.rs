@@ -39,7 +39,8 @@ pub(in crate::edge) struct CallStream {
 
 impl CallStream {
     pub(in crate::edge) fn new(request: &HttpRequest, format: Format) -> Self {
-        let (received, rest) = (request.body.clone(), request.stream.clone());
+        let received = request.body.clone();
+        let rest = request.stream.clone();
         Self {
             format,
             received,

@@ -33,7 +33,8 @@ pub(in crate::edge) async fn further_containers(
     shown.retain(|container| is_shown(container));
     let running =
         shown.iter().filter_map(|container| Some((container.id.clone(), container.pid()?))).collect();
-    let (mut measurements, now) = (api.statistics.measure_containers(running).await, api.node.clock().now());
+    let mut measurements = api.statistics.measure_containers(running).await;
+    let now = api.node.clock().now();
     let described = shown.iter().filter_map(|container| {
         let measured = measurements.remove(&container.id)?;
         let container_id = v1::ContainerId::from(&container.id);

@@ -58,7 +58,8 @@ pub(super) async fn respond(
             }
         }
         Verb::Wait => {
-            let (result, format) = (containers?.find(&id)?.ended().await, accept.format());
+            let result = containers?.find(&id)?.ended().await;
+            let format = accept.format();
             return Ok(HttpResponse::new(
                 StatusCode::OK,
                 format.content_type(),

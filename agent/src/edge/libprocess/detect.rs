@@ -41,8 +41,8 @@ pub fn start(node: &Node, masters: Vec<Address>, accepts_mesos: bool) -> Result<
         any: watch::Sender::new(None),
         native: watch::Sender::new(None),
     };
-    let (node, detected) =
-        (node.clone(), DetectedMasters { any: search.any.subscribe(), native: search.native.subscribe() });
+    let node = node.clone();
+    let detected = DetectedMasters { any: search.any.subscribe(), native: search.native.subscribe() };
     tokio::task::spawn_local(async move {
         for round in 1.. {
             // The detector ends meanwhile: a master of Mesos would log each of its connections as an error.

@@ -57,9 +57,11 @@ impl AgentWire {
                 ));
             }
         };
-        let (name, from) = (short_name(&message.name), message.from.clone());
-        let (framework_id, executor_id, call) =
-            read_call(name, &message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?.ok_or(DropReason::Unknown)?;
+        let name = short_name(&message.name);
+        let from = message.from.clone();
+        let (framework_id, executor_id, call) = read_call(name, &message.body)
+            .map_err(|invalid| DropReason::Invalid(invalid.0))?
+            .ok_or(DropReason::Unknown)?;
         self.identify(&identity, &framework_id, &executor_id).await?;
         let known = lock(&self.executors).get(&from).map(|executor| executor.container_id.clone());
         // The machine rejects a run that it does not know.

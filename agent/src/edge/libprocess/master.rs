@@ -69,9 +69,11 @@ impl AgentWire {
 
     pub(super) fn master_inputs(&self, message: &ReceivedMessage) -> Result<Vec<Input>, DropReason> {
         let forbidden = || DropReason::Forbidden("the sender is not the master of this agent".to_owned());
-        let (mut master, name) = (lock(&self.master), short_name(&message.name));
+        let mut master = lock(&self.master);
+        let name = short_name(&message.name);
         let master = master.as_mut().ok_or_else(forbidden)?;
-        let (claimed, actual) = (message.from.address(), master.pid.address());
+        let claimed = message.from.address();
+        let actual = master.pid.address();
         // The master may name itself by another address of its host.
         let is_master = claimed == actual || (claimed.port() == actual.port() && message.comes_from(actual));
         let is_master = is_master && (self.endpoint.is_open() || message.comes_from(claimed));
@@ -84,8 +86,9 @@ impl AgentWire {
         if name.starts_with("Authenticat") {
             return self.continue_login(master, message).map(|()| Vec::new());
         }
-        let (event, scheduler) =
-            read_event(name, &message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?.ok_or(DropReason::Unknown)?;
+        let (event, scheduler) = read_event(name, &message.body)
+            .map_err(|invalid| DropReason::Invalid(invalid.0))?
+            .ok_or(DropReason::Unknown)?;
         match &event {
             AgentEvent::Message { framework_id, .. }
                 if !is_master && master.schedulers.get(framework_id) != Some(&message.from) =>

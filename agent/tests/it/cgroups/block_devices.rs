@@ -52,7 +52,8 @@ fn with_limit(limit: IoLimit) -> CgroupSettings {
 /// uptime, because the clock of an emulated kernel may differ.
 fn script(disk: &Path) -> String {
     let disk = disk.display();
-    let (reads, writes) = (READ >> 16, WRITTEN >> 16);
+    let reads = READ >> 16;
+    let writes = WRITTEN >> 16;
     format!(
         "now() {{ cut -d' ' -f1 /proc/uptime; }}; a=$(now); \
          dd if={disk} of=/dev/null bs=64k count={reads} iflag=direct 2>/dev/null || exit 1; b=$(now); \

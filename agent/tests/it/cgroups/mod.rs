@@ -72,7 +72,8 @@ fn tasks_may_use_more_than_they_request_up_to_their_limit() {
     let (directory, containers) = libactor::run(async {
         // With CFS, a container without limits of its own could use half a CPU.
         let mut harness = CgroupHarness::new(BOTH, CgroupSettings { enable_cfs: true, ..settings() });
-        let (mut containers, mut found) = (Vec::new(), Vec::new());
+        let mut containers = Vec::new();
+        let mut found = Vec::new();
         for (name, limits_of_task) in [("limited", limited), ("infinite", infinite)] {
             let container = harness.start_with_limits(name, "cpus:0.5;mem:64", limits_of_task, IDLE).await;
             found.push(limits(&harness.usage(&container)));
@@ -134,7 +135,8 @@ async fn cpu_is_shared_by_weight() {
         let before = (time(harness.usage(&small)), time(harness.usage(&large)));
         let target = before.1 + 1.5;
         let after = time(harness.wait_for_usage(&large, |usage| time(usage.clone()) >= target).await);
-        let (small_time, large_time) = (time(harness.usage(&small)) - before.0, after - before.1);
+        let small_time = time(harness.usage(&small)) - before.0;
+        let large_time = after - before.1;
         ratio = large_time / small_time;
         println!("CPU time: {small_time:.2} s and {large_time:.2} s, ratio {ratio:.2}; expected 4");
         if (2.8..5.6).contains(&ratio) {

@@ -35,7 +35,8 @@ fn timing(words: &[&str]) -> ProbeTiming {
 
 /// Parses a line such as `health http grace=5 failures=2` or `general tcp interval=1`. The defaults are those of Mesos.
 fn checks(words: &[&str]) -> Checks {
-    let (probe, timing) = (probe(words[1]), timing(words));
+    let probe = probe(words[1]);
+    let timing = timing(words);
     if words[0] == "general" {
         return Checks::new(None, Some(&Check { probe, timing }));
     }
@@ -168,10 +169,13 @@ fn invariants_hold_for_random_results() {
         };
         let max_failures = random.below(5) as u32;
         let grace_period = Duration::from_millis(random.below(5_000));
-        let (command, tcp) = (probe("command"), probe("tcp"));
+        let command = probe("command");
+        let tcp = probe("tcp");
         let health = HealthCheck { probe: command, timing, grace_period, consecutive_failures: max_failures };
         let mut checks = Checks::new(Some(&health), Some(&Check { probe: tcp, timing }));
-        let (mut now, mut running, mut stopped) = (START, [false; 2], false);
+        let mut now = START;
+        let mut running = [false; 2];
+        let mut stopped = false;
         let mut next_report = [Time::default(); 2];
         let mut failures = 0;
         for step in 0..500 {

@@ -45,7 +45,8 @@ fn cpu_ticks() -> u64 {
 
 /// Returns the numbers of child processes and threads of this process.
 fn children_and_threads() -> (usize, usize) {
-    let (mut children, mut threads) = (0, 0);
+    let mut children = 0;
+    let mut threads = 0;
     for thread in std::fs::read_dir("/proc/self/task").unwrap() {
         threads += 1;
         let list = std::fs::read_to_string(thread.unwrap().path().join("children")).unwrap_or_default();
@@ -84,7 +85,8 @@ async fn a_thousand_checks() {
         let report = reports.recv().await.unwrap();
         assert!(matches!(report, CheckReport::Health { healthy: true, .. }), "{report:?}");
     }
-    let (start, first) = (cpu_ticks(), requests.load(Ordering::SeqCst));
+    let start = cpu_ticks();
+    let first = requests.load(Ordering::SeqCst);
     while requests.load(Ordering::SeqCst) < first + 3 * CHECKS {
         tokio::time::sleep(Duration::from_millis(50)).await;
         let (children, threads) = children_and_threads();

@@ -74,7 +74,8 @@ impl Server {
     async fn start(code: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (code, requests) = (Arc::new(AtomicU16::new(code)), Arc::new(AtomicUsize::new(0)));
+        let code = Arc::new(AtomicU16::new(code));
+        let requests = Arc::new(AtomicUsize::new(0));
         let shared = (code.clone(), requests.clone());
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
@@ -286,7 +287,8 @@ async fn a_task_may_have_both_kinds_of_checks() {
     let task = checked_task(Some(command_check("true")), Some(general_check("exit 3")));
     let mut runner = TestRunner::run(task).await;
     runner.running().await;
-    let (first, second) = (runner.update().await, runner.update().await);
+    let first = runner.update().await;
+    let second = runner.update().await;
     // The second update also carries the result of the first.
     let reasons = [first.reason, second.reason];
     assert!(reasons.contains(&Some(Reason::TaskCheckStatusUpdated)), "{reasons:?}");

@@ -59,7 +59,8 @@ impl SimulatedCluster {
         let phase = (stateful || random.chance(300)).then(|| cluster.phase.clone());
         cluster.master_group.start(&mut cluster.sim, phase, reregister_timeout);
         for _ in 0..=random.below(3) {
-            let (cpus, mem) = (1 + random.below(6), 512 * (1 + random.below(8)));
+            let cpus = 1 + random.below(6);
+            let mem = 512 * (1 + random.below(8));
             let reserved = if random.chance(300) { ";cpus(a):1" } else { "" };
             let resources = format!("cpus:{cpus};mem:{mem};disk:1000;ports:[31000-32000]{reserved}");
             cluster.add_agent(&resources, &mut random);
@@ -73,7 +74,8 @@ impl SimulatedCluster {
 
     /// Builds a cluster with random faults whose only framework is the scheduler of jobs.
     pub fn with_jobs(seed: u64, keep: usize) -> Self {
-        let (mut random, history) = (Random::new(!seed), SharedHistory::default());
+        let mut random = Random::new(!seed);
+        let history = SharedHistory::default();
         let mut sim = Simulation::new(seed, Network { shared_fate: true, ..Network::default() });
         sim.keep_trace_lines(keep);
         let first_fault = sim.now() + WARM_UP;
@@ -83,10 +85,8 @@ impl SimulatedCluster {
         let phase = random.chance(300).then(|| cluster.phase.clone());
         cluster.master_group.start(&mut cluster.sim, phase, SHORT_REREGISTER_TIMEOUT);
         (0..3).for_each(|_| cluster.add_agent("cpus:2;mem:2048;disk:1000;ports:[31000-32000]", &mut random));
-        let (files, masters) = (
-            JobFiles::new(cluster.start, &mut random),
-            MasterAddresses::Elected(cluster.master_group.masters()),
-        );
+        let files = JobFiles::new(cluster.start, &mut random);
+        let masters = MasterAddresses::Elected(cluster.master_group.masters());
         let world = files.world.clone();
         cluster.sim.add(
             &jobs_host::address(),

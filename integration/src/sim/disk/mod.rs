@@ -237,7 +237,8 @@ impl DiskWriter {
     pub fn new(disk: &Disk, profile: DiskProfile, seed: u64) -> Self {
         let disk = disk.content();
         let random = Random::new(seed);
-        let (queued, reports) = (Vec::new(), VecDeque::new());
+        let queued = Vec::new();
+        let reports = VecDeque::new();
         Self { disk, profile, random, queued, batch: None, saving: None, reports, failed: false }
     }
 
@@ -272,7 +273,8 @@ impl DiskWriter {
             return;
         }
         let until = file.bytes.len().min(from.saturating_add(self.profile.chunk_bytes));
-        let (total, bytes) = (file.bytes.len() as u64, file.bytes.slice(from..until));
+        let total = file.bytes.len() as u64;
+        let bytes = file.bytes.slice(from..until);
         parcel.body = Body::Piece { index, offset, total, bytes };
         self.report(now, DiskEvent::Piece(to, parcel));
     }

@@ -161,7 +161,8 @@ impl AgentDrill {
 
     fn handle_update(&mut self, now: Time, from: Pid, update: StatusUpdate) {
         let status = update.status;
-        let (id, uuid) = (&status.task_id, status.uuid.expect("an agent's update must have a UUID"));
+        let id = &status.task_id;
+        let uuid = status.uuid.expect("an agent's update must have a UUID");
         let Some(task) = self.tasks.get_mut(id) else { panic!("update of the unknown task {id}") };
         assert_eq!(status.agent_id.as_ref(), Some(&task.agent_id), "{id} is reported by another agent");
         if task.updates.insert(uuid) {
@@ -228,7 +229,8 @@ impl AgentDrill {
     fn shut_down_executors(&self, cx: &mut Context<Message>) {
         for agent in self.agents.keys() {
             for number in 0..EXECUTORS {
-                let (framework_id, executor_id) = (self.framework_id(), executor_id(number));
+                let framework_id = self.framework_id();
+                let executor_id = executor_id(number);
                 let event = AgentEvent::ShutdownExecutor { framework_id, executor_id };
                 cx.send(agent, Message::AgentEvent(event));
             }
@@ -263,7 +265,8 @@ impl AgentDrill {
             let mut tasks = Vec::new();
             for _ in 0..count {
                 let task_id = self.new_task(&agent_id);
-                let (agent_id, executor) = (agent_id.clone(), executor.clone());
+                let agent_id = agent_id.clone();
+                let executor = executor.clone();
                 tasks.push(TaskInfo::with_executor(task_id, agent_id, some_resources(), executor));
             }
             match tasks.pop_if(|_| count == 1) {

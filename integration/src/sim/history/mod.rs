@@ -143,7 +143,8 @@ impl History {
                 self.leader = Some(to.clone());
                 let now = self.now;
                 for contact in self.contacts.values_mut().filter(|contact| contact.lost.is_none()) {
-                    (contact.lost, contact.lost_by_failover) = (Some(now), true);
+                    contact.lost = Some(now);
+                    contact.lost_by_failover = true;
                 }
             }
             Message::Group(GroupMessage::Deposed { .. }) => drop(self.terms.remove(to)),

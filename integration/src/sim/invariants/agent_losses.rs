@@ -67,7 +67,8 @@ impl AgentLosses {
         let is_silent = registered.is_some_and(|(_, agent)| now.since(agent.last_message) >= PING_TIMEOUT);
         assert!(is_silent || waited >= self.reregister_timeout, "agent {id} had only {waited:?} to return");
         let Some(agent) = self.agents.get(id) else { return };
-        let (agent, master) = (agent.address(), master.address());
+        let agent = agent.address();
+        let master = master.address();
         let window = self.reregister_timeout + Duration::from_secs(20);
         let outage = history.faults.longest_outage(agent, master, gone_since - window, now);
         assert!(

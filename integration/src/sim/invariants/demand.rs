@@ -274,7 +274,8 @@ impl Invariant for OfferDemand {
         let now = cluster.sim().now();
         let mut idle = BTreeMap::new();
         for master in cluster.leading_masters() {
-            let (pid, process) = (master.pid(), master.pid().address());
+            let pid = master.pid();
+            let process = master.pid().address();
             let recent = now - Duration::from_secs(10);
             if !self.history.borrow().faults.longest_outage(process, process, recent, now).is_zero() {
                 continue; // A suspended master offers nothing.

@@ -159,7 +159,8 @@ impl Invariant for JobFiles {
         let Some(master) = cluster.master() else { return };
         let agents = master.agents().into_iter().filter_map(|view| {
             let agent = master.machine().agents().get(&view.id)?;
-            let (info, connected) = (Arc::clone(&agent.info), agent.connected);
+            let info = Arc::clone(&agent.info);
+            let connected = agent.connected;
             Some((
                 view.id,
                 Capacity {

@@ -107,7 +107,8 @@ impl Invariant for TaskOutcomes {
                 }
             }
             SimEvent::Ended { process } => {
-                let (reported, checkpointing) = (&self.reported, &self.checkpointing);
+                let reported = &self.reported;
+                let checkpointing = &self.checkpointing;
                 self.acknowledged.retain(|_, (agent, uuid, _)| {
                     agent != process || reported.get(uuid).is_some_and(|(id, ..)| checkpointing.contains(id))
                 });

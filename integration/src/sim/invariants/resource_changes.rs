@@ -64,8 +64,8 @@ impl ResourceChanges {
 
     /// Returns the reservations and volumes that result if each finished operation of an agent is applied once.
     fn expected(&self, agent: &Pid) -> Resources {
-        let (mut added, mut removed) =
-            (self.initial.get(agent).cloned().unwrap_or_default(), Resources::new());
+        let mut added = self.initial.get(agent).cloned().unwrap_or_default();
+        let mut removed = Resources::new();
         for (_, change) in self.finished().filter(|(pid, _)| pid == agent) {
             let conversion = change.conversion().expect("a finished change must be valid");
             added += conversion.converted;
@@ -113,7 +113,8 @@ impl Invariant for ResourceChanges {
                 "{pid} has {total}, but {} at the master",
                 known.info.resources
             );
-            let (found, expected) = (total.filtered(Resource::is_dynamically_reserved), self.expected(pid));
+            let found = total.filtered(Resource::is_dynamically_reserved);
+            let expected = self.expected(pid);
             ensure!(found == expected, "{pid} has {found}, but its operations result in {expected}");
             let directories = host.disk().directories();
             ensure!(

@@ -60,7 +60,8 @@ impl Invariant for TaskStates {
 impl ReportedTask {
     /// Checks an update with a UUID, which comes from the task's agent. It may be repeated.
     fn agent_update(&mut self, uuid: Uuid, status: &TaskStatus) {
-        let (id, state) = (&status.task_id, status.state);
+        let id = &status.task_id;
+        let state = status.state;
         if let Some(previous) = self.updates.insert(uuid, state) {
             assert_eq!(previous, state, "update {uuid} of {id} has changed");
             return;
@@ -79,7 +80,8 @@ impl ReportedTask {
     /// that never reached an agent or whose agent is lost. Its state may be older or newer, but a terminated
     /// task must not become active.
     fn master_update(&mut self, status: &TaskStatus) {
-        let (id, state) = (&status.task_id, status.state);
+        let id = &status.task_id;
+        let state = status.state;
         if let Some(previous) = self.state.filter(|state| state.is_terminal()) {
             let may = state.is_terminal() || state == TaskState::Unknown;
             assert!(may, "{id} changes from {previous} to {state}, which a master reports");

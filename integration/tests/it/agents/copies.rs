@@ -63,7 +63,8 @@ fn agent_of_a_moved_work_directory_keeps_its_id_or_names_the_reason() {
     framework.wait_running("t");
     cluster.agent().signal(Signal::SIGTERM);
     assert_eq!(cluster.wait_for_agent_exit().code, Some(0));
-    let (old, new) = (cluster.work_dir(), cluster.shared_dir().join("moved"));
+    let old = cluster.work_dir();
+    let new = cluster.shared_dir().join("moved");
     std::fs::rename(&old, &new).unwrap();
     let exit = start(&cluster, &new).wait();
     let last = exit.log.last().cloned().unwrap_or_default();

@@ -43,10 +43,7 @@ fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for path in fs::read_dir(from).unwrap().map(|entry| entry.unwrap().path()) {
         let target = to.join(path.file_name().unwrap());
-        match path.is_dir() {
-            true => copy(&path, &target),
-            false => drop(fs::copy(&path, target).unwrap()),
-        }
+        if path.is_dir() { copy(&path, &target) } else { drop(fs::copy(&path, target).unwrap()) }
     }
 }
 
@@ -78,8 +75,10 @@ fn corrupt(directory: &Path, random: &mut Random) -> String {
     match below(8) {
         6 => {
             // Copy a part of the file to another position, like a misdirected write.
-            let (from, size) = (below(length), 1 << (9 + below(10)));
-            let (from, to) = (from / 512 * 512, at / 512 * 512);
+            let from = below(length);
+            let size = 1 << (9 + below(10));
+            let from = from / 512 * 512;
+            let to = at / 512 * 512;
             let piece = bytes[from..length.min(from + size)].to_vec();
             file.write_all_at(&piece, to as u64).unwrap();
             format!("{name}: {} bytes copied from {from} to {to}", piece.len())
@@ -138,9 +137,10 @@ fn failure_message(exit: &DaemonExit, context: &str) -> String {
 /// Starts the agent. Returns its error message if it exits before it listens.
 fn try_start(cluster: &mut TestCluster, strict: bool, context: &str) -> Option<String> {
     cluster.spawn_agent(&[&format!("--strict={strict}")], ABORT_ON_PANIC);
-    match wait_until_listening(cluster.agent(), context) {
-        true => None,
-        false => Some(failure_message(&cluster.wait_for_agent_exit(), context)),
+    if wait_until_listening(cluster.agent(), context) {
+        None
+    } else {
+        Some(failure_message(&cluster.wait_for_agent_exit(), context))
     }
 }
 
@@ -153,7 +153,8 @@ fn agents_explain_corrupted_checkpoints_and_start_without_strict() {
     let intact = cluster.shared_dir().join("intact");
     write_checkpoint(&intact);
     let trials = std::env::var("MESETA_CORRUPTIONS").map_or(CORRUPTIONS, |text| text.parse().unwrap());
-    let (mut explained, mut panics) = (0, 0);
+    let mut explained = 0;
+    let mut panics = 0;
     for seed in 0..trials {
         let mut random = Random::new(seed);
         fs::remove_dir_all(&path).unwrap();
@@ -194,7 +195,8 @@ fn masters_explain_corrupted_replicas() {
     let intact = root.path().join("intact");
     copy(&path, &intact);
     let trials = std::env::var("MESETA_CORRUPTIONS").map_or(CORRUPTIONS, |text| text.parse().unwrap());
-    let (mut explained, mut panics) = (0, 0);
+    let mut explained = 0;
+    let mut panics = 0;
     for seed in 0..trials {
         fs::remove_dir_all(&path).unwrap();
         copy(&intact, &path);

@@ -83,7 +83,8 @@ impl Workload {
     /// Launches one task with a custom executor, or a group of two.
     fn launch_custom(&mut self, cluster: &TestCluster, api: ExecutorApi, random: &mut Random) {
         let first = self.tasks.len();
-        let (executor_number, position) = (first / TASKS_PER_EXECUTOR, first % TASKS_PER_EXECUTOR);
+        let executor_number = first / TASKS_PER_EXECUTOR;
+        let position = first % TASKS_PER_EXECUTOR;
         let remaining = TASKS_PER_EXECUTOR - position;
         let group = remaining >= 2 && random.below(4) == 0;
         let count = if group { 2 } else { 1 };
@@ -91,7 +92,8 @@ impl Workload {
         let executor = format!("{}-e{executor_number}", self.name);
         let mut tasks = Vec::new();
         for index in 0..count {
-            let (number, last) = (first + index, index + 1 == remaining);
+            let number = first + index;
+            let last = index + 1 == remaining;
             let millis = random.below(400);
             let behavior = match random.below(6) {
                 _ if last && executor_crashes => TaskBehavior::Crash(millis),
@@ -122,12 +124,11 @@ impl Workload {
                 TaskInfo { name, ..task }
             };
             let tasks: Vec<TaskInfo> = tasks.into_iter().map(task).collect();
-            match group {
-                false => Operation::Launch { tasks },
-                true => {
-                    let tasks = tasks.into_iter().map(|task| TaskInfo { executor: None, ..task }).collect();
-                    Operation::LaunchGroup { executor: info, tasks }
-                }
+            if group {
+                let tasks = tasks.into_iter().map(|task| TaskInfo { executor: None, ..task }).collect();
+                Operation::LaunchGroup { executor: info, tasks }
+            } else {
+                Operation::Launch { tasks }
             }
         };
         // A bit more than two tasks and an executor need.
@@ -306,7 +307,8 @@ fn task_results_survive_repeated_agent_crashes() {
     assert!(violations.is_empty(), "{violations:#?} {:#?}", cluster.panics());
     cluster.wait_until_clean();
     for workload in workloads {
-        let (tasks, started) = (workload.tasks.len(), workload.started_tasks());
+        let tasks = workload.tasks.len();
+        let started = workload.started_tasks();
         let messages = workload.framework.messages();
         println!("{:?}: {started} of {tasks} tasks have started, {messages} messages", workload.api);
         assert!(started * 2 > tasks, "only {started} of {tasks} tasks have started");

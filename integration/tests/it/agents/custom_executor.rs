@@ -64,7 +64,8 @@ impl TaskBehavior {
 
     fn parse(name: &str) -> Self {
         let mut words = name.split(' ');
-        let (kind, millis) = (words.next().unwrap(), words.next().unwrap().parse().unwrap());
+        let kind = words.next().unwrap();
+        let millis = words.next().unwrap().parse().unwrap();
         match kind {
             "finish" => Self::Finish(millis),
             "fail" => Self::Fail(millis),
@@ -182,7 +183,8 @@ impl ExecutorTasks {
         if let TaskBehavior::Finish(millis) | TaskBehavior::Fail(millis) | TaskBehavior::Crash(millis) =
             behavior
         {
-            let (tasks, task_id) = (self.clone(), task_id.to_owned());
+            let tasks = self.clone();
+            let task_id = task_id.to_owned();
             std::thread::spawn(move || {
                 sleep(Duration::from_millis(millis));
                 if matches!(behavior, TaskBehavior::Crash(_)) {

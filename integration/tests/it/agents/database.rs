@@ -42,7 +42,8 @@ impl DatabaseScheduler {
     /// Returns the steps that are still needed to run the database on an offer.
     fn launch(&self, offer: &Offer) -> Option<Vec<Operation>> {
         let mut reports = self.reports.lock().unwrap();
-        let (mut operations, mut resources): (_, Resources) = (Vec::new(), offer.resources.clone());
+        let mut operations = Vec::new();
+        let mut resources: Resources = offer.resources.clone();
         let reserve = ResourceChange::Reserve { resources: parse(SPACE) };
         for change in [reserve, ResourceChange::Create { volumes: parse(VOLUME) }] {
             if let Ok(changed) = change.apply(&resources) {

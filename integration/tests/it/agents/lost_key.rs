@@ -12,7 +12,8 @@ fn agent_with_another_key_is_rejected_and_tasks_continue() {
     framework.launch("t", "exec sleep 1000");
     framework.wait_running("t");
     cluster.kill_agent();
-    let (directory, saved) = (cluster.work_dir().join("security"), cluster.shared_dir().join("security"));
+    let directory = cluster.work_dir().join("security");
+    let saved = cluster.shared_dir().join("security");
     fs::create_dir(&saved).unwrap();
     for name in ["node.key", "node.crt"] {
         fs::rename(directory.join(name), saved.join(name)).unwrap();

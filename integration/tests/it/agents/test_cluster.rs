@@ -70,7 +70,8 @@ impl TestCluster {
             "--allocation_interval=100ms",
         ]);
         let address = master.address();
-        let (member, masters) = (format!("{id}={address}"), format!("--master={}", self.addresses()));
+        let member = format!("{id}={address}");
+        let masters = format!("--master={}", self.addresses());
         let exit = Daemon::start(&["masters", "add", &member, &masters]).wait();
         assert_eq!(exit.code, Some(0), "{:#?} {:#?}", exit.log, master.log());
         self.masters.insert(id, (address, master));
@@ -280,7 +281,8 @@ fn cgroup_hierarchies() -> Vec<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
     let cgroups = mounts.lines().filter_map(|line| {
         let mut fields = line.split(' ');
-        let (path, kind) = (fields.nth(1)?, fields.next()?);
+        let path = fields.nth(1)?;
+        let kind = fields.next()?;
         kind.starts_with("cgroup").then(|| PathBuf::from(path))
     });
     cgroups.collect()

@@ -98,7 +98,8 @@ impl TestFramework {
         let mut command = CommandInfo::shell(&script);
         command.environment.0.push((CLUSTER_VARIABLE.to_owned(), self.cluster.clone()));
         let resources: Resources = resources.parse().expect("resources");
-        let (task_id, needed) = (TaskId::from(id), resources.clone());
+        let task_id = TaskId::from(id);
+        let needed = resources.clone();
         self.launch_on([id], needed, move |agent_id| Operation::Launch {
             tasks: vec![TaskInfo::command(task_id, agent_id, resources, command)],
         });

@@ -135,7 +135,8 @@ fn older_endpoints_change_resources_and_reject_invalid_requests() {
         let headers = [("Content-Type", "application/x-www-form-urlencoded")];
         Connection::open(cluster.address).request("POST", path, &headers, form.as_bytes()).status
     };
-    let (space, volume) = ("disk(db, DYNAMIC):50", "disk(db, DYNAMIC)[v:data]:50");
+    let space = "disk(db, DYNAMIC):50";
+    let volume = "disk(db, DYNAMIC)[v:data]:50";
     for (path, field, resources, reserved) in [
         ("/reserve", "resources", space, space),
         ("/create-volumes", "volumes", volume, volume),
@@ -162,7 +163,8 @@ fn older_endpoints_change_resources_and_reject_invalid_requests() {
 fn agent_names_a_missing_volume_and_offers_the_others() {
     let mut cluster = start();
     let mut framework = HttpFramework::start(&cluster, &[]);
-    let (present, missing) = ("disk(db, DYNAMIC)[a:data]:100", "disk(db, DYNAMIC)[MOUNT:mount,b:data]:100");
+    let present = "disk(db, DYNAMIC)[a:data]:100";
+    let missing = "disk(db, DYNAMIC)[MOUNT:mount,b:data]:100";
     let space = list("disk(db, DYNAMIC):100;disk(db, DYNAMIC)[MOUNT:mount]:100");
     change(&cluster, "RESERVE_RESOURCES", json!({ "resources": space }));
     for volume in [present, missing] {

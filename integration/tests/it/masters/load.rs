@@ -119,8 +119,8 @@ impl LoadState {
         let Some(task) = self.tasks.get_mut(&status.task_id) else {
             return self.violations.push(format!("update of the unknown task {}", status.task_id));
         };
-        let (long, ran) =
-            (status.task_id.as_str().starts_with("long"), task.states.contains(&TaskState::Running));
+        let long = status.task_id.as_str().starts_with("long");
+        let ran = task.states.contains(&TaskState::Running);
         let terminated = task.states.last().is_some_and(|state| state.is_terminal());
         let repeated = task.states.last() == Some(&status.state);
         let violation = match status.state {

@@ -23,7 +23,8 @@ fn comment_blocks(text: &str) -> Vec<CommentBlock> {
             continue;
         };
         let content = comment.strip_prefix(['/', '!']);
-        let (is_docstring, words) = (content.is_some(), content.unwrap_or(comment).trim());
+        let is_docstring = content.is_some();
+        let words = content.unwrap_or(comment).trim();
         match blocks.last_mut().filter(|_| continues) {
             Some(block) => {
                 block.text.push(' ');
@@ -37,8 +38,6 @@ fn comment_blocks(text: &str) -> Vec<CommentBlock> {
     blocks
 }
 
-
-
 fn short_docstrings(sources: &[Source]) -> Vec<String> {
     let mut problems = Vec::new();
     for Source { path, text } in sources {
@@ -51,7 +50,6 @@ fn short_docstrings(sources: &[Source]) -> Vec<String> {
     }
     problems
 }
-
 
 /// Whether a word refers to a numbered item of an unknown document: a capital letter, a dot and a number, or
 /// two capital letters and a number with hyphens.
@@ -82,12 +80,10 @@ fn unknown_references(sources: &[Source]) -> Vec<String> {
     problems
 }
 
-
 #[test]
 fn docstrings_are_not_too_short() {
     assert_no_problems(&short_docstrings(&sources()));
 }
-
 
 #[test]
 fn comments_refer_to_known_documents() {
@@ -102,7 +98,6 @@ fn comment_blocks_are_consecutive_lines() {
     assert_eq!(comment_blocks(text), expected);
 }
 
-
 #[test]
 fn short_docstrings_are_found() {
     let text = "/// Which.\na: u8,\n/// Size in bytes.\nb: u8,\n// Why not.\n";
@@ -110,7 +105,6 @@ fn short_docstrings_are_found() {
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].starts_with("a.rs:1: 'Which.'"), "{problems:?}");
 }
-
 
 #[test]
 fn unknown_references_are_found() {

@@ -76,7 +76,8 @@ pub(super) fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
 fn has_name(line: &str, name: &str) -> bool {
     let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
     line.match_indices(name).any(|(start, _)| {
-        let (before, after) = (line[..start].chars().next_back(), line[start + name.len()..].chars().next());
+        let before = line[..start].chars().next_back();
+        let after = line[start + name.len()..].chars().next();
         let starts_word = !name.starts_with(is_word) || !before.is_some_and(is_word);
         starts_word && (!name.ends_with(is_word) || !after.is_some_and(is_word))
     })
@@ -109,7 +110,6 @@ fn restricted_crate_uses(sources: &[Source]) -> Vec<String> {
     problems
 }
 
-
 fn unfinished_code(sources: &[Source]) -> Vec<String> {
     let mut problems = Vec::new();
     for Source { path, text } in sources {
@@ -132,7 +132,6 @@ fn outside_crates_are_used_in_one_module() {
     assert_no_problems(&restricted_crate_uses(&sources()));
 }
 
-
 #[test]
 fn no_code_is_unfinished() {
     assert_no_problems(&unfinished_code(&sources()));
@@ -154,7 +153,6 @@ fn restricted_crate_uses_are_found() {
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].starts_with("master/src/disk/mod.rs:1: "), "{problems:?}");
 }
-
 
 #[test]
 fn unfinished_code_is_found() {

@@ -24,7 +24,8 @@ pub(super) fn modernize(mut app: Value) -> Result<Value, Fault> {
         return Err(Fault::invalid("/", "error.expected.jsobject"));
     }
     for (old, new, key) in [("uris", "fetch", "uri"), ("ports", "portDefinitions", "port")] {
-        let (given, current) = (items(&app[old]), items(&app[new]));
+        let given = items(&app[old]);
+        let current = items(&app[new]);
         if current.is_empty() && app[old].is_array() {
             app[new] = given.iter().map(|item| json!({ key: item })).collect();
         } else if !given.is_empty() && !given.iter().eq(current.iter().map(|item| &item[key])) {
@@ -121,7 +122,8 @@ pub(super) fn secret<'a>(service: &'a Value, user: &Value) -> Result<Option<&'a 
 
 /// Returns the fields `env` and `secrets` of a job file.
 pub(super) fn environment(service: &Value, variables: &Value) -> Result<Value, Fault> {
-    let (mut plain, mut secrets) = (Map::new(), Map::new());
+    let mut plain = Map::new();
+    let mut secrets = Map::new();
     for (name, value) in fields(variables) {
         match secret(service, value)? {
             Some(source) => secrets.insert(name.clone(), source.into()),
@@ -148,7 +150,8 @@ pub(super) fn with_strategies(file: Value, upgrade: &Value, unreachable: &Value)
         let share = upgrade[name].as_f64().filter(|share| (0.0..=1.0).contains(share));
         share.ok_or_else(|| Fault::invalid(&format!("/upgradeStrategy/{name}"), "must be between 0 and 1"))
     };
-    let (min, surge) = (share("minimumHealthCapacity")?, share("maximumOverCapacity")?);
+    let min = share("minimumHealthCapacity")?;
+    let surge = share("maximumOverCapacity")?;
     let is_exclusive =
         file["single"] == true || items(&file["volumes"]).iter().any(|volume| volume["size"].is_number());
     let percent = |share: f64| format!("{:.3}%", share * 100.0);
@@ -195,8 +198,8 @@ fn ports(app: &Value) -> Value {
 
 fn health(check: &Value, ports: &Value) -> Result<Value, Fault> {
     let index = check["portIndex"].as_u64().unwrap_or(0) as usize;
-    let (protocol, path) =
-        (text(&check["protocol"]), format!("/{}", text(&check["path"]).trim_start_matches('/')));
+    let protocol = text(&check["protocol"]);
+    let path = format!("/{}", text(&check["path"]).trim_start_matches('/'));
     let port = check.get("port").or(ports[index].get("name"));
     let port = || {
         port.ok_or_else(|| Fault::invalid("/healthChecks(0)", "Health check port indices must address an element of the ports array or container port mappings."))
@@ -215,11 +218,10 @@ fn health(check: &Value, ports: &Value) -> Result<Value, Fault> {
 }
 
 fn job_file(app: &Value, name: &str, network: Option<String>) -> Result<Value, Fault> {
-    let (docker, ports) = (&app["container"]["docker"], ports(app));
-    let (shell, args) = (
-        app["cmd"].as_str().filter(|text| !text.is_empty()),
-        Some(&app["args"]).filter(|args| !items(args).is_empty()),
-    );
+    let docker = &app["container"]["docker"];
+    let ports = ports(app);
+    let shell = app["cmd"].as_str().filter(|text| !text.is_empty());
+    let args = Some(&app["args"]).filter(|args| !items(args).is_empty());
     if shell.is_some() == args.is_some() && (shell.is_some() || docker.is_null()) {
         return Err(Fault::invalid(
             "/",
@@ -294,7 +296,8 @@ impl ApiCall<'_> {
     /// body.
     pub(super) fn read_app(&mut self, app: &Value, group: &str, path: &str) -> Result<Submission, Fault> {
         let mut app = conform(app, &APP, path, &mut self.ignored)?;
-        let (name, network) = (resolve(group, text(&app["id"]))?, network(&mut app)?);
+        let name = resolve(group, text(&app["id"]))?;
+        let network = network(&mut app)?;
         app["id"] = format!("/{name}").into();
         if !matches!(text(&app["executor"]), "" | "//cmd") {
             return Err(Fault::invalid(

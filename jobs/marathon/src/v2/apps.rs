@@ -121,7 +121,8 @@ impl ApiCall<'_> {
 
     /// Returns an app after a PUT or PATCH, which by default change only the given fields.
     fn changed_app(&mut self, name: &JobId, body: Value) -> Result<Submission, Fault> {
-        let (body, is_patch) = (modernize(body)?, self.request.method == Method::PATCH);
+        let body = modernize(body)?;
+        let is_patch = self.request.method == Method::PATCH;
         if is_patch {
             self.existing_app(&[name.as_str()])?;
         }
@@ -157,7 +158,8 @@ impl ApiCall<'_> {
 
     /// Returns the versions of a service that the client may see, the newest first.
     pub(super) fn versions(&self, name: &JobId) -> impl Iterator<Item = &JobVersion> + use<'_> {
-        let (acls, subject) = (self.caller.acls, &self.caller.subject);
+        let acls = self.caller.acls;
+        let subject = &self.caller.subject;
         let all = self.caller.jobs.tables().versions.of(name).rev().map(|(_, version)| &**version);
         all.filter(move |version| {
             version.origin.framework() == "marathon" && jobs::http::may_view(acls, subject, &version.spec)
@@ -213,14 +215,16 @@ impl ApiCall<'_> {
         ids: &BTreeSet<TaskId>,
         body: impl FnOnce(Vec<Value>) -> Value,
     ) -> Answered {
-        let (scale, wipe) = (self.switch("scale", false), self.switch("wipe", false));
+        let scale = self.switch("scale", false);
+        let wipe = self.switch("wipe", false);
         if scale && wipe {
             return Err(Fault::new(
                 StatusCode::BAD_REQUEST,
                 "You cannot use scale and wipe at the same time.",
             ));
         }
-        let (mut killed, mut remaining) = (Vec::new(), BTreeMap::new());
+        let mut killed = Vec::new();
+        let mut remaining = BTreeMap::new();
         for id in ids {
             let task = self.caller.jobs.task(id).filter(|(name, _)| self.is_app(name) || self.is_pod(name));
             let (name, task) =

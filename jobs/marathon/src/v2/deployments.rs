@@ -82,8 +82,8 @@ pub(super) fn actions(
     let visible =
         deployment.jobs.iter().filter(|(name, _)| jobs.tables().jobs.contains_key(*name) && is_visible(name));
     let actions = visible.map(|(name, before)| {
-        let (current, before) =
-            (jobs.current(name), before.and_then(|number| jobs.find_version(name, number)));
+        let current = jobs.current(name);
+        let before = before.and_then(|number| jobs.find_version(name, number));
         let verb = match before {
             _ if !jobs.is_active(name) => "Stop",
             Some(before) if before.template != current.template => "Restart",
@@ -283,7 +283,8 @@ impl ApiCall<'_> {
     }
 
     fn queue_entry(&self, name: &JobId) -> Value {
-        let (version, obstacles) = (self.caller.jobs.current(name), self.caller.jobs.unfit_agents(name));
+        let version = self.caller.jobs.current(name);
+        let obstacles = self.caller.jobs.unfit_agents(name);
         let reason_of = |obstacle: &Obstacle| match obstacle {
             Obstacle::Constraint(_) | Obstacle::Member => "UnfulfilledConstraint",
             Obstacle::Volume(_) => "NoCorrespondingReservationFound",

@@ -133,7 +133,8 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
         }
         JobEvent::Task(version, task) => of_task(version, task),
         JobEvent::Health(version, task) => {
-            let (id, at) = (format!("/{}", version.spec.name), format_time(version.at));
+            let id = format!("/{}", version.spec.name);
+            let at = format_time(version.at);
             vec![
                 (
                     "health_status_changed_event",
@@ -163,8 +164,8 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
                 "version": format_time(deployment.at),
                 "steps": [step],
             });
-            let (progress, end) =
-                (json!({ "plan": plan, "currentStep": step }), json!({ "id": id, "plan": plan }));
+            let progress = json!({ "plan": plan, "currentStep": step });
+            let end = json!({ "id": id, "plan": plan });
             match stage {
                 DeploymentStage::Started => vec![
                     ("group_change_success", json!({ "groupId": "/", "version": plan["version"] })),
@@ -182,7 +183,9 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
 }
 
 fn of_task(version: &JobVersion, task: &Instance) -> Vec<Named> {
-    let (id, at, state) = (format!("/{}", version.spec.name), format_time(version.at), render::state(task));
+    let id = format!("/{}", version.spec.name);
+    let at = format_time(version.at);
+    let state = render::state(task);
     let common =
         json!({ "appId": id, "taskId": task.id, "slaveId": task.agent_id, "host": task.host, "version": at });
     let status = json!({

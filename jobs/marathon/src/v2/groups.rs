@@ -105,11 +105,12 @@ impl ApiCall<'_> {
         let own = content.iter().copied().filter(|version| group_of(&version.spec.name) == group);
         let (apps, pods): (Vec<_>, Vec<_>) =
             own.partition(|version| matches!(version.origin, JobOrigin::App(_)));
-        let app = |version: &JobVersion| match self.caller.jobs.current(&version.spec.name).number
-            == version.number
-        {
-            true => self.app(&version.spec.name, false),
-            false => render::definition(version),
+        let app = |version: &JobVersion| {
+            if self.caller.jobs.current(&version.spec.name).number == version.number {
+                self.app(&version.spec.name, false)
+            } else {
+                render::definition(version)
+            }
         };
         let record = self.caller.jobs.tables().groups.get(group);
         let subgroups = self.subgroups(group, content.iter().map(|version| &version.spec.name));
@@ -160,8 +161,8 @@ impl ApiCall<'_> {
     }
 
     fn put_group(&mut self, base: &str) -> Answered {
-        let (body, is_post) =
-            (conform(&self.body()?, &GROUP, "", &mut self.ignored)?, self.request.method == Method::POST);
+        let body = conform(&self.body()?, &GROUP, "", &mut self.ignored)?;
+        let is_post = self.request.method == Method::POST;
         let group =
             if is_post || base.is_empty() { resolve(base, text(&body["id"]))? } else { base.to_owned() };
         let exists = self.existing_group(&[&group]).is_ok();
@@ -202,7 +203,8 @@ impl ApiCall<'_> {
         path: &str,
         change: &mut ChangeSet,
     ) -> Result<(), Fault> {
-        let (old, services) = (self.caller.jobs.tables().groups.get(group), self.services(group));
+        let old = self.caller.jobs.tables().groups.get(group);
+        let services = self.services(group);
         let dependencies: Vec<String> = match body.get("dependencies") {
             Some(ids) => items(ids).iter().map(|id| resolve(group, text(id))).collect::<Result<_, _>>()?,
             None => old.map(|old| old.dependencies.clone()).unwrap_or_default(),

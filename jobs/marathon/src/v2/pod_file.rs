@@ -93,10 +93,12 @@ fn port(endpoint: &Value) -> Value {
 impl ApiCall<'_> {
     pub(super) fn read_pod(&mut self, pod: &Value) -> Result<Submission, Fault> {
         let mut pod = conform(pod, &POD, "", &mut self.ignored)?;
-        let (name, network) = (resolve("", text(&pod["id"]))?, network(&mut pod)?);
+        let name = resolve("", text(&pod["id"]))?;
+        let network = network(&mut pod)?;
         pod["id"] = format!("/{name}").into();
         check_persistent_mounts(&pod)?;
-        let (containers, scheduling) = (items(&pod["containers"]), &pod["scheduling"]);
+        let containers = items(&pod["containers"]);
+        let scheduling = &pod["scheduling"];
         for (index, container) in containers.iter().enumerate() {
             self.report_virtual_ips(&container["endpoints"], &format!("/containers({index})/endpoints"));
         }

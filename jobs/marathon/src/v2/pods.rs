@@ -104,9 +104,10 @@ impl ApiCall<'_> {
 
     /// Describes an instance. All containers show the state of the first one, with which they start and end.
     fn pod_instance(&self, name: &JobId, task: &Instance) -> Value {
-        let (version, mut ports) = (self.caller.jobs.version(name, task.version), task.ports.iter());
-        let (pod, since) =
-            (document(&version.origin), format_time(task.started_at.unwrap_or(task.launched_at)));
+        let version = self.caller.jobs.version(name, task.version);
+        let mut ports = task.ports.iter();
+        let pod = document(&version.origin);
+        let since = format_time(task.started_at.unwrap_or(task.launched_at));
         let containers = items(&pod["containers"]).iter().enumerate().map(|(index, container)| {
             let endpoints = items(&container["endpoints"])
                 .iter()

@@ -11,7 +11,8 @@ use crate::{ApiCall, document};
 
 /// Returns the definition of an app or pod.
 pub(super) fn definition(version: &JobVersion) -> Value {
-    let (mut definition, at) = (document(&version.origin), format_time(version.at));
+    let mut definition = document(&version.origin);
+    let at = format_time(version.at);
     if matches!(version.origin, JobOrigin::Pod(_)) {
         return merged(
             definition,

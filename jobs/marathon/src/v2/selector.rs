@@ -23,7 +23,8 @@ struct Term {
 pub(super) struct LabelSelector(Vec<Term>);
 
 fn lexemes(text: &str) -> Vec<Lexeme> {
-    let (mut all, mut letters) = (Vec::new(), text.chars());
+    let mut all = Vec::new();
+    let mut letters = text.chars();
     while let Some(letter) = letters.next() {
         let literal = match letter {
             '\\' => letters.next(),
@@ -42,7 +43,8 @@ fn lexemes(text: &str) -> Vec<Lexeme> {
 impl LabelSelector {
     pub(super) fn parse(text: &str) -> Option<Self> {
         use Lexeme::{Sign, Word};
-        let (all, mut terms) = (lexemes(text), Vec::new());
+        let all = lexemes(text);
+        let mut terms = Vec::new();
         let mut rest = &all[..];
         while let [Word(label), tail @ ..] = rest {
             let (values, wanted, tail) = match tail {

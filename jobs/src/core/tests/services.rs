@@ -198,7 +198,8 @@ fn plans_agree_with_the_scheduler_and_name_the_obstacle() {
         ("ports=[{host_port=80}]", 0, "can never fit here: the port 80"),
         ("instances=3;constraints=['hostname UNIQUE']", 2, "does not fit beside its other tasks"),
     ] {
-        let (cluster, lines) = (&mut ModelCluster::new(2), format!("command='x';{lines}"));
+        let cluster = &mut ModelCluster::new(2);
+        let lines = format!("command='x';{lines}");
         web(cluster, "v1", "resources.cpus=2", 2);
         let plan = cluster.jobs.plan(submission("new", "service", &lines)).unwrap();
         assert!(plan.message.contains(reason) && !plan.fits, "{plan:?}");

@@ -234,7 +234,8 @@ fn unreachable_leader_is_dropped_only_by_watchers_without_connection() {
         let mut group = Group::new(seed);
         group.simulation.run_for(secs(2));
         // All messages of the leader to the first watcher are lost; everything else works.
-        let (leader, deaf) = (pid("n1"), group.watchers[0].clone());
+        let leader = pid("n1");
+        let deaf = group.watchers[0].clone();
         group.block(&leader, &deaf);
         group.simulation.run_for(secs(40));
         let leading = Some("m1 in 1".to_owned());

@@ -149,7 +149,9 @@ fn forged_epoch_is_corrected_by_its_node() {
 #[test]
 fn missing_nodes_are_retried_at_least_once_a_second() {
     let mut detector = detector("1", 7);
-    let (mut now, mut out, mut pauses) = (START, Vec::new(), Vec::new());
+    let mut now = START;
+    let mut out = Vec::new();
+    let mut pauses = Vec::new();
     for _ in 0..50 {
         detector.tick(now, &mut out);
         assert_eq!(out, [Output::Link { pid: pid("n1") }, Output::Watch { to: pid("n1") }]);
@@ -173,12 +175,15 @@ fn random_inputs_keep_the_invariants() {
     for seed in 0..100 {
         let mut random = Random::new(seed);
         let mut detector = detector(["1,2,3", "h1:5050,h2:5050", "1,h2:5050", "1"][seed as usize % 4], seed);
-        let (mut now, mut linked, mut told) = (START, std::collections::BTreeSet::new(), None);
+        let mut now = START;
+        let mut linked = std::collections::BTreeSet::new();
+        let mut told = None;
         for _ in 0..400 {
             let mut out = Vec::new();
             now = now + Duration::from_millis(random.below(300));
             let mut number = || random.below(40) + 1;
-            let (who, whom) = (number(), number());
+            let who = number();
+            let whom = number();
             let members: Vec<String> = (0..number()).map(|_| number().to_string()).collect();
             let line = match number() {
                 1..=20 => format!("leads n{} {} m{whom} {}", who % 6, whom % 7, members.join(",")),

@@ -45,8 +45,9 @@ async fn detects(leader: &mut watch::Receiver<Option<Leader>>, expected: Option<
 #[test]
 fn detector_follows_the_leader_between_nodes() {
     run(async {
-        let (first, second, own) =
-            (node("127.0.0.1:0").await, node("127.0.0.1:0").await, node("127.0.0.1:0").await);
+        let first = node("127.0.0.1:0").await;
+        let second = node("127.0.0.1:0").await;
+        let own = node("127.0.0.1:0").await;
         let both = [&first, &second];
         let group = [
             spawn_announcer(&first, "masters", announcement(4, Some(&first), &both)).unwrap(),
@@ -87,8 +88,10 @@ fn detector_follows_the_leader_between_nodes() {
 #[test]
 fn detector_finds_late_actors_and_stops_with_its_node() {
     run(async {
-        let (other, own) = (node("127.0.0.1:0").await, node("127.0.0.1:0").await);
-        let (name, nodes) = ("detector", vec![other.address().into()]);
+        let other = node("127.0.0.1:0").await;
+        let own = node("127.0.0.1:0").await;
+        let name = "detector";
+        let nodes = vec![other.address().into()];
         let mut leader = spawn(&own, name, "masters", nodes).unwrap();
         // The first attempt failed because there was no actor yet.
         let nobody = other.ask(&own.pid(name), Anything, Duration::from_secs(5)).await;

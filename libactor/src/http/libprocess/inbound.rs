@@ -73,7 +73,8 @@ impl<'a> Inbound<'a> {
         mut self,
         connection: &AcceptedConnection,
     ) -> Option<(Stream, BytesMut)> {
-        let (node, address) = (&self.server.node, self.client.address);
+        let node = &self.server.node;
+        let address = self.client.address;
         let Some(result) = connection.closed().run_until_cancelled(self.deliver_all(connection)).await else {
             node.report_incident(Incident::TooManyConnections, &address);
             return None;
@@ -87,7 +88,8 @@ impl<'a> Inbound<'a> {
     }
 
     async fn deliver_all(&mut self, connection: &AcceptedConnection) -> Result<(), Closing> {
-        let (node, limits) = (&self.server.node, self.server.node.http_limits());
+        let node = &self.server.node;
+        let limits = self.server.node.http_limits();
         let identity = match node.security().policy() {
             None => Identity::Trusted,
             Some(policy) if policy.accepts_libprocess(self.client) => self.client.identity(),
@@ -121,7 +123,8 @@ impl<'a> Inbound<'a> {
     }
 
     fn check_sender(&mut self, to: &str, message: &ReceivedMessage) -> Result<(), Closing> {
-        let (security, claimed) = (self.server.node.security(), message.from.address());
+        let security = self.server.node.security();
+        let claimed = message.from.address();
         if security.rejects(&message.identity) {
             return Err(forbidden("The certificate is revoked"));
         }
@@ -148,7 +151,9 @@ impl<'a> Inbound<'a> {
     }
 
     async fn deliver(&self, to: &str, message: ReceivedMessage) -> &'static str {
-        let (node, from, name) = (&self.server.node, message.from.clone(), message.name.clone());
+        let node = &self.server.node;
+        let from = message.from.clone();
+        let name = message.name.clone();
         let report = |incident, reason: &str| {
             let [name, to] = [name.as_str(), to].map(|text| text.chars().take(100).collect::<String>());
             node.report_incident(
@@ -181,7 +186,8 @@ impl<'a> Inbound<'a> {
 
     /// Reads the head of a message. The head of another request stays in the buffer.
     async fn read_head(&mut self) -> Result<Option<MessageHead>, Closing> {
-        let (mut searched, limit) = (0, self.server.node.http_limits().head_bytes);
+        let mut searched = 0;
+        let limit = self.server.node.http_limits().head_bytes;
         loop {
             if let Some(end) = end_of_head(&self.buffer, searched) {
                 return Ok(libprocess_message(&self.buffer[..end]).inspect(|_| self.buffer.advance(end)));
@@ -195,7 +201,8 @@ impl<'a> Inbound<'a> {
     }
 
     async fn read_body(&mut self, framing: Framing) -> Result<Bytes, Closing> {
-        let (mut body, start) = (Vec::new(), Instant::now());
+        let mut body = Vec::new();
+        let start = Instant::now();
         if let Framing::Length(length) = framing {
             self.append(&mut body, length, start).await?;
             return Ok(body.into());
@@ -222,7 +229,8 @@ impl<'a> Inbound<'a> {
 
     /// Skips the lines after the last chunk, up to the empty one.
     async fn skip_trailers(&mut self, received: usize, start: Instant) -> Result<(), Closing> {
-        let (mut searched, limit) = (0, self.server.node.http_limits().head_bytes);
+        let mut searched = 0;
+        let limit = self.server.node.http_limits().head_bytes;
         loop {
             let end =
                 if self.buffer.starts_with(b"\r\n") { Some(2) } else { end_of_head(&self.buffer, searched) };
@@ -282,8 +290,8 @@ impl<'a> Inbound<'a> {
     }
 
     async fn flush(&mut self) -> Result<(), Closing> {
-        let (responses, limit) =
-            (std::mem::take(&mut self.responses), self.server.node.http_limits().write_timeout);
+        let responses = std::mem::take(&mut self.responses);
+        let limit = self.server.node.http_limits().write_timeout;
         let write = async {
             self.stream.write_all(&responses).await?;
             self.stream.flush().await

@@ -89,7 +89,8 @@ impl Endpoint {
     /// # Errors
     /// As for [`Self::send`].
     pub fn send_for(&self, sender: &Self, to: &Pid, name: &str, body: &[u8]) -> Result<(), SendError> {
-        let (mut table, address) = (lock(&self.0.table), to.address());
+        let mut table = lock(&self.0.table);
+        let address = to.address();
         let has_room = match table.peers.get(&address) {
             Some(peer) => peer.queue.len() < PEER_QUEUE_BYTES,
             None => table.has_room_without_link(address.ip()),
@@ -99,7 +100,9 @@ impl Endpoint {
             return Err(SendError::Full(to.clone()));
         }
         let peer = self.peer(&mut table, address);
-        let (actor, headers, length) = (escaped(to.name()), &sender.0.headers, body.len());
+        let actor = escaped(to.name());
+        let headers = &sender.0.headers;
+        let length = body.len();
         for part in ["POST /", &actor, "/", name, " HTTP/1.1\r\n", headers, "Host: ", &peer.host, "\r\n"] {
             peer.queue.extend_from_slice(part.as_bytes());
         }
@@ -168,9 +171,10 @@ impl Endpoint {
 fn escaped(name: &str) -> String {
     let mut text = String::with_capacity(name.len());
     for byte in name.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-_.()".contains(&byte) {
-            true => text.push(byte.into()),
-            false => text += &format!("%{byte:02X}"),
+        if byte.is_ascii_alphanumeric() || b"-_.()".contains(&byte) {
+            text.push(byte.into())
+        } else {
+            text += &format!("%{byte:02X}");
         }
     }
     text
@@ -252,7 +256,8 @@ impl Dialer {
     fn take_queue(&self, address: SocketAddr, is_idle: bool) -> Option<(Vec<u8>, bool)> {
         let mut table = lock(&self.table);
         let peer = table.peers.get_mut(&address)?;
-        let (bytes, is_linked) = (std::mem::take(&mut peer.queue), !peer.links.is_empty());
+        let bytes = std::mem::take(&mut peer.queue);
+        let is_linked = !peer.links.is_empty();
         if bytes.is_empty() && (table.is_closed || (is_idle && !is_linked)) {
             table.peers.remove(&address);
             return None;

@@ -10,7 +10,8 @@ struct Door;
 
 impl Admission for Door {
     fn admit(&self, request: JoinRequest, _: RemoteClient) -> Pin<Box<dyn Future<Output = Admitted> + Send>> {
-        let (role, login) = (request.role, request.token);
+        let role = request.role;
+        let login = request.token;
         Box::pin(async { Admitted::Yes { role, principal: None, login, is_authority: false } })
     }
 }

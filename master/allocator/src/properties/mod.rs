@@ -288,7 +288,9 @@ impl Model {
         }
         let ((agent, framework, role), held) =
             self.allocated.iter().nth(which % self.allocated.len()).expect("one of them");
-        let (agent, framework, role) = (agent.clone(), framework.clone(), role.clone());
+        let agent = agent.clone();
+        let framework = framework.clone();
+        let role = role.clone();
         let mut left = held.clone();
         let part = |resource: &protocol::Resource| {
             let mut resource = resource.clone();
@@ -301,9 +303,10 @@ impl Model {
         let given: Resources = held.iter().map(part).collect();
         left -= &given;
         let key = (agent.clone(), framework.clone(), role.clone());
-        match left.is_empty() {
-            true => self.allocated.remove(&key),
-            false => self.allocated.insert(key, left),
+        if left.is_empty() {
+            self.allocated.remove(&key);
+        } else {
+            self.allocated.insert(key, left);
         };
         real.recover(self.now, &framework, &role, &agent, &given, refuse.map(Duration::from_secs));
         let demand = self.demands.get(&framework);
@@ -341,7 +344,8 @@ impl Model {
             Some(least) => !is_enough(least, resources),
             None => resources.cpus().millis() < 10 && resources.mem().millis() < 32_000,
         };
-        let (free, offered) = (self.free(agent).allocatable_to(role), self.part_for(role, agent));
+        let free = self.free(agent).allocatable_to(role);
+        let offered = self.part_for(role, agent);
         if too_little(&offered) {
             let reason = || self.quota_reason(role, &free);
             return if too_little(&free) { Withheld::TooLittle } else { reason() };

@@ -23,9 +23,10 @@ fn unreserved(resource: &Resource) -> bool {
 
 impl Model {
     pub(super) fn set_quota(&mut self, role: Role, quota: Quota) {
-        match quota == Quota::default() {
-            true => self.quotas.remove(&role),
-            false => self.quotas.insert(role, quota),
+        if quota == Quota::default() {
+            self.quotas.remove(&role);
+        } else {
+            self.quotas.insert(role, quota);
         };
     }
 
@@ -73,12 +74,14 @@ impl Model {
         let needs = self.total_needs(name, role, 0);
         let surplus = self.free_amount(name).saturating_sub(needs);
         let uncovered = |more: u64| more - (needs - self.total_needs(name, role, more));
-        let (mut most, mut excess) = (0, MOST);
+        let mut most = 0;
+        let mut excess = MOST;
         while most + 1 < excess {
             let middle = (most + excess) / 2;
-            match uncovered(middle) <= surplus {
-                true => most = middle,
-                false => excess = middle,
+            if uncovered(middle) <= surplus {
+                most = middle;
+            } else {
+                excess = middle;
             }
         }
         most.min(self.below_limits(role, name).map_or(MOST, |(left, _)| left))

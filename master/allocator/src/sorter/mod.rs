@@ -80,7 +80,8 @@ impl<N: Display, T> SorterClient<N, T> {
 
     #[cold]
     fn refresh_key(&mut self, order: &dyn SortOrder) {
-        let (name, SortKey { share, grants: offers, .. }) = (&self.name.to_string(), self.key);
+        let name = &self.name.to_string();
+        let SortKey { share, grants: offers, .. } = self.key;
         let (share, weight) = (share.millionths(), share.weight());
         self.key.custom = order.key(&SortedClient { name, share, weight, offers });
     }
@@ -259,10 +260,7 @@ impl<N: Ord + Display, T> Sorter<N, T> {
     #[inline(always)]
     fn put_back(&mut self, slot: u32, key: &SortKey, last: u32) {
         // Among clients with similar shares, the first one usually becomes the last.
-        match self.clients[last].key.precedes(key) {
-            true => self.order.push(slot),
-            false => self.insert_in_order(slot),
-        }
+        if self.clients[last].key.precedes(key) { self.order.push(slot) } else { self.insert_in_order(slot) }
     }
 
     #[inline(never)]

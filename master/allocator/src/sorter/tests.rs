@@ -17,7 +17,9 @@ fn grants_preserve_the_order() {
     for round in 0..3000u64 {
         sorter.sort(&totals, &mut random);
         sorter.check(&totals);
-        let (mut among, mut first, mut second) = (Bits::default(), Bits::default(), Bits::default());
+        let mut among = Bits::default();
+        let mut first = Bits::default();
+        let mut second = Bits::default();
         for slot in 0..300 {
             for (bits, chance) in [(&mut among, 500), (&mut first, round % 11 * 90), (&mut second, 100)] {
                 if random.chance(chance) {

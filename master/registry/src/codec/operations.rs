@@ -34,7 +34,8 @@ fn kind_to_stored(operation: &Operation) -> Stored {
         Operation::DeactivateAgent { agent_id } => Stored::DeactivateAgent(agent_ref(agent_id)),
         Operation::ReactivateAgent { agent_id } => Stored::ReactivateAgent(agent_ref(agent_id)),
         Operation::DrainAgent { agent_id, drain } => {
-            let (agent_id, drain) = (agent_id.to_string(), drain_to_stored(drain));
+            let agent_id = agent_id.to_string();
+            let drain = drain_to_stored(drain);
             Stored::DrainAgent(stored::DrainAgent { agent_id, drain })
         }
         Operation::MarkAgentDrained { agent_id } => Stored::MarkAgentDrained(agent_ref(agent_id)),
@@ -43,7 +44,8 @@ fn kind_to_stored(operation: &Operation) -> Stored {
             Stored::Prune(stored::Prune { unreachable: ids(unreachable), gone: ids(gone) })
         }
         Operation::SubscribeFramework { framework, at } => {
-            let (framework, at) = (framework_to_stored(framework), at.0);
+            let framework = framework_to_stored(framework);
+            let at = at.0;
             Stored::SubscribeFramework(stored::SubscribeFramework { framework, at })
         }
         Operation::DisconnectFramework { framework_id, since } => {
@@ -215,7 +217,8 @@ pub(super) fn quotas_to_stored(quotas: &BTreeMap<Role, Quota>) -> Vec<stored::Qu
 
 pub(super) fn quotas(stored: Vec<stored::Quota>) -> Decoded<BTreeMap<Role, Quota>> {
     let quota = |stored: stored::Quota| {
-        let (guarantees, limits) = (amounts(stored.guarantees)?, amounts(stored.limits)?);
+        let guarantees = amounts(stored.guarantees)?;
+        let limits = amounts(stored.limits)?;
         Ok((Role::from(stored.role), Quota { guarantees, limits }))
     };
     stored.into_iter().map(quota).collect()

@@ -61,7 +61,8 @@ impl Memory {
         }
         if let Err(TrySendError::Full(event)) = self.events.try_send(event) {
             *delayed = Some([event].into());
-            let (events, delayed) = (self.events.clone(), self.delayed.clone());
+            let events = self.events.clone();
+            let delayed = self.delayed.clone();
             thread::spawn(move || forward_delayed(&events, &delayed));
         }
     }

@@ -167,7 +167,8 @@ fn read_entries(from: &mut Cursor<'_>) -> Result<Vec<Entry>, Fault> {
             code => return Err(Fault::Damaged(format!("unknown kind of entry {code}"))),
         };
         let term = from.u64()?;
-        let (data, context) = (from.u32()? as usize, from.u32()? as usize);
+        let data = from.u32()? as usize;
+        let context = from.u32()? as usize;
         let data = Bytes::copy_from_slice(from.take(data)?);
         let context = Bytes::copy_from_slice(from.take(context)?);
         entries.push(Entry { kind, term, index, data, context });
@@ -208,7 +209,8 @@ pub(super) fn put_position(into: &mut Vec<u8>, position: &SnapshotPosition) {
 
 /// Decodes the output of [`put_position`].
 pub(super) fn read_position(from: &mut Cursor<'_>) -> Result<SnapshotPosition, Fault> {
-    let (index, term) = (from.u64()?, from.u64()?);
+    let index = from.u64()?;
+    let term = from.u64()?;
     let members = Membership {
         voters: from.list()?,
         learners: from.list()?,

@@ -68,19 +68,22 @@ impl Sled {
         let snapshots = Arc::new(Queue::new(2));
         let pieces = Arc::new(Queue::new(WAITING_PIECES));
         let piece_reader = {
-            let (pieces, served_snapshots, events) =
-                (pieces.clone(), writer.served_snapshots.clone(), events.clone());
+            let pieces = pieces.clone();
+            let served_snapshots = writer.served_snapshots.clone();
+            let events = events.clone();
             spawn("disk-pieces", directory, move || read_pieces(&pieces, &served_snapshots, &events))?
         };
         let snapshot_writer = {
-            let (snapshots, commands) = (snapshots.clone(), commands.clone());
+            let snapshots = snapshots.clone();
+            let commands = commands.clone();
             let directory = directory.join("snapshots");
             spawn("disk-snapshots", &directory.clone(), move || {
                 write_snapshots(&snapshots, &directory, &commands)
             })?
         };
         let journal_writer = {
-            let (commands, events) = (commands.clone(), events.clone());
+            let commands = commands.clone();
+            let events = events.clone();
             spawn("disk-journal", directory, move || writer.run(&commands, &events))?
         };
         let sled = Self {

@@ -18,7 +18,8 @@ pub(super) fn entry(entry: &eraftpb::Entry) -> Entry {
         eraftpb::EntryType::EntryConfChange => EntryKind::Change,
         eraftpb::EntryType::EntryConfChangeV2 => EntryKind::ChangeV2,
     };
-    let (data, context) = (entry.data.clone(), entry.context.clone());
+    let data = entry.data.clone();
+    let context = entry.context.clone();
     Entry { kind, term: entry.term, index: entry.index, data, context }
 }
 
@@ -187,7 +188,8 @@ fn append_entries(message: &RaftMessage) -> Result<Vec<eraftpb::Entry>, Invalid>
     if (message.log_term == 0) != (message.index == 0) {
         return Err("index without term");
     }
-    let (mut index, mut term) = (message.index, message.log_term);
+    let mut index = message.index;
+    let mut term = message.log_term;
     for entry in &message.entries {
         index += 1;
         if entry.index != index || entry.term < term || entry.term > message.term {

@@ -55,7 +55,9 @@ impl Master {
     pub(in crate::core) fn agent_disconnected(&mut self, turn: &mut Turn<'_>, pid: &Pid, state: PeerState) {
         self.cancel_arrival(turn, pid);
         let Some(agent) = self.agents.sender(pid).filter(|agent| agent.connected) else { return };
-        let (id, hostname, leaving) = (agent.id.clone(), agent.info.hostname.clone(), agent.leaving);
+        let id = agent.id.clone();
+        let hostname = agent.info.hostname.clone();
+        let leaving = agent.leaving;
         match state {
             PeerState::Exited => tracing::info!(agent_id = %id, "agent disconnected"),
             PeerState::Unresponsive => tracing::warn!(agent_id = %id, "agent does not respond"),

@@ -4,9 +4,9 @@
 //! When a machine goes down, its agents are told to shut down and are removed, and none is admitted from
 //! there until it is up again. Until then, offers contain the window, and frameworks receive inverse offers.
 
-use protocol::validate::Invalid;
 use libactor::Pid;
 use protocol::messages::AgentEvent;
+use protocol::validate::Invalid;
 use protocol::{AgentId, AgentInfo};
 
 use super::table::Departure;

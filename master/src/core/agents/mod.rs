@@ -266,7 +266,8 @@ impl Master {
     /// Adds a registered agent to the allocator. `used` are the resources in use by framework and role.
     fn start_allocation(&mut self, id: &AgentId, used: &BTreeMap<(FrameworkId, Role), Resources>) {
         let Some(agent) = self.agents.get(id) else { return };
-        let (info, active) = (agent.info.clone(), self.is_offered(agent));
+        let info = agent.info.clone();
+        let active = self.is_offered(agent);
         self.inverse_offers.locate(agent);
         self.allocator.add_agent(id, info.resources.clone(), used);
         self.allocator.describe_agent(id, info);

@@ -44,7 +44,8 @@ impl Master {
         self.rescind_offers_of_agent(turn, id);
         self.timers.cancel(&Timer::Ping(id.clone()));
         self.timers.cancel(&Timer::Reregister(id.clone()));
-        let (agent_id, since) = (id.clone(), turn.unix_time());
+        let agent_id = id.clone();
+        let since = turn.unix_time();
         Some(turn.propose(match departure {
             Departure::Unreachable => Operation::MarkAgentUnreachable { agent_id, since },
             Departure::Removed(_) => Operation::RemoveAgent { agent_id },

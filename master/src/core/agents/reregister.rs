@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::validate::Invalid;
 use libactor::Pid;
 use protocol::messages::OperationResult;
+use protocol::validate::Invalid;
 use protocol::{AgentId, AgentInfo, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Task};
 
 use super::maintenance::MACHINE_IS_DOWN;
@@ -67,7 +67,8 @@ impl Master {
         let admitted = self.admitted_as(&id, &agent.info).is_some()
             && self.knows_node(&id, agent.node)
             && !self.agents.is_departing(&id);
-        let (info, node) = ((!admitted).then(|| Arc::new(agent.info.clone())), agent.node);
+        let info = (!admitted).then(|| Arc::new(agent.info.clone()));
+        let node = agent.node;
         self.agents.begin_return(id.clone(), agent);
         match info {
             Some(agent) => {
@@ -132,7 +133,8 @@ impl Master {
             }
             turn.link(returned.pid.clone());
         }
-        let (used, node) = (self.executors_in_use(id), returned.node);
+        let used = self.executors_in_use(id);
+        let node = returned.node;
         let knows_node = self.knows_node(id, node);
         let Some(agent) = self.agents.get_mut(id) else { return };
         if *agent.info != returned.info || !knows_node {

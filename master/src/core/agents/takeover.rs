@@ -195,9 +195,10 @@ impl Master {
             }
             framework.send(turn, Event::Update(status));
         }
-        turn.changed(match was_unreachable {
-            true => Change::TaskMoved(key.0, key.1),
-            false => Change::TaskAdded(record.task.clone()),
+        turn.changed(if was_unreachable {
+            Change::TaskMoved(key.0, key.1)
+        } else {
+            Change::TaskAdded(record.task.clone())
         });
         self.add_task(record);
     }
@@ -221,7 +222,8 @@ impl Master {
                 && let Some(kill_policy) = record.kill
                 && !record.task.state.is_terminal()
             {
-                let (framework_id, task_id) = (framework_id.clone(), task_id.clone());
+                let framework_id = framework_id.clone();
+                let task_id = task_id.clone();
                 let kill = AgentEvent::KillTask { framework_id, task_id, kill_policy };
                 turn.send_to_agent(agent.pid.clone(), kill);
             }

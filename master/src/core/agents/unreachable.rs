@@ -128,7 +128,8 @@ impl Master {
     pub(in crate::core) fn recovery_due(&mut self, turn: &mut Turn<'_>) {
         let recovered = self.agents.recovered(&self.registry).map(|(id, _)| id);
         let missing: Vec<_> = recovered.filter(|id| self.is_missing(id)).cloned().collect();
-        let (count, total) = (missing.len(), self.agents.recovered_at_start);
+        let count = missing.len();
+        let total = self.agents.recovered_at_start;
         let limit = self.config.recovery_agent_removal_limit;
         if count as u128 * 100 > u128::from(limit) * total as u128 {
             let timeout = Span(self.config.agent_reregister_timeout);

@@ -1,7 +1,7 @@
 //! Checks of messages from agents.
 
-use protocol::validate::Invalid;
 use protocol::messages::AgentCall;
+use protocol::validate::Invalid;
 use protocol::{AgentInfo, TaskState};
 
 /// Checks an agent's description of itself.
@@ -21,7 +21,9 @@ pub(super) fn agent(info: &AgentInfo) -> Result<(), Invalid> {
 pub(in crate::core) fn reported_state(reported: TaskState, latest: TaskState) -> Result<(), Invalid> {
     let known_to_agents = |state| !matches!(state, TaskState::Unreachable | TaskState::Unknown);
     if !known_to_agents(reported) || !known_to_agents(latest) {
-        return Err(Invalid(format!("{reported} with {latest} as the newest state: an agent can't know that")));
+        return Err(Invalid(format!(
+            "{reported} with {latest} as the newest state: an agent can't know that"
+        )));
     }
     if reported.is_terminal() && reported != latest {
         return Err(Invalid(format!("{latest} can't follow {reported}")));

@@ -159,7 +159,8 @@ impl Master {
             let have = have.allocatable_to(role);
             have.find(needed, role).is_some() && demand.is_enough(&self.config.allocator, role, &have)
         };
-        let (total, unused) = (&agent.info.resources, agent.unused());
+        let total = &agent.info.resources;
+        let unused = agent.unused();
         if !is_enough(total) {
             let missing = query.missing(total);
             let unreserved =

@@ -1,7 +1,7 @@
 //! Labels with which a framework asks for scheduling that Mesos does not have. Every client of Mesos can send labels.
 
-use protocol::validate::Invalid;
 use protocol::FrameworkInfo;
+use protocol::validate::Invalid;
 
 use allocator::PlacementPolicy;
 
@@ -39,7 +39,9 @@ impl SchedulingLabels {
                 "gangs" => parsed.gangs = switch()?,
                 // Only the web interface uses this label, to explain why the framework waits.
                 "task_resources" => {}
-                "gang_topology" if value.is_empty() => return Err(Invalid(expected("the name of an attribute"))),
+                "gang_topology" if value.is_empty() => {
+                    return Err(Invalid(expected("the name of an attribute")));
+                }
                 "gang_topology" => parsed.topology = Some(value.to_owned()),
                 "gang_placement" => {
                     parsed.placement =
@@ -56,7 +58,9 @@ impl SchedulingLabels {
             }
         }
         if !parsed.gangs && (parsed.topology.is_some() || parsed.placement.is_some()) {
-            return Err(Invalid("The topology and the placement of gangs need the label meseta.gangs=true".to_owned()));
+            return Err(Invalid(
+                "The topology and the placement of gangs need the label meseta.gangs=true".to_owned(),
+            ));
         }
         Ok(parsed)
     }

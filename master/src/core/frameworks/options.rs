@@ -32,7 +32,8 @@ impl FrameworkOptions {
     ) -> Result<Self, Invalid> {
         validate::suppressed(info, &suppressed)?;
         validate::listed_roles(info, &config.roles)?;
-        let (scheduling, most) = (SchedulingLabels::parse(info)?, config.max_framework_priority);
+        let scheduling = SchedulingLabels::parse(info)?;
+        let most = config.max_framework_priority;
         if scheduling.priority > most {
             return Err(Invalid(format!(
                 "The label 'meseta.priority' exceeds the master's --max_framework_priority={most}"
@@ -47,7 +48,9 @@ impl FrameworkOptions {
 impl Framework {
     pub(super) fn set_options(&mut self, options: FrameworkOptions) {
         let FrameworkOptions { suppressed, constraints, scheduling } = options;
-        (self.suppressed, self.constraints, self.scheduling) = (suppressed, constraints, scheduling);
+        self.suppressed = suppressed;
+        self.constraints = constraints;
+        self.scheduling = scheduling;
     }
 
     /// Returns the size of the texts that the framework has sent about itself, in bytes.

@@ -197,7 +197,8 @@ impl Master {
         // If nothing is pending, the framework was removed in the meantime: that operation follows.
         let Some(pending) = self.frameworks.pending.get_mut(&id) else { return };
         let Some(change) = pending.changes.pop_front() else { return };
-        let (last, unannounced) = (pending.changes.is_empty(), pending.unannounced);
+        let last = pending.changes.is_empty();
+        let unannounced = pending.unannounced;
         if matches!(&change, PendingChange::Subscribe { pid: Some(_), .. }) {
             pending.unannounced = false;
         }

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use protocol::validate::Invalid;
 use libactor::Pid;
 use protocol::messages::{AgentEvent, Event};
+use protocol::validate::Invalid;
 use protocol::{FrameworkId, FrameworkInfo, OfferConstraints, Role};
 
 use super::options::FrameworkOptions;
@@ -31,9 +31,10 @@ impl Master {
         constraints: OfferConstraints,
     ) {
         let resubscribed = info.id.is_some();
-        self.counters.count(match resubscribed {
-            true => "messages_reregister_framework",
-            false => "messages_register_framework",
+        self.counters.count(if resubscribed {
+            "messages_reregister_framework"
+        } else {
+            "messages_register_framework"
         });
         if info.roles.is_empty() {
             info.roles.insert(Role::default());

@@ -46,7 +46,8 @@ fn subscribe(framework: FrameworkInfo) -> Call {
 
 impl Harness {
     fn new(seed: u64) -> Self {
-        let (now, registry) = (Time::from_nanos(1_000_000_000_000), State::default());
+        let now = Time::from_nanos(1_000_000_000_000);
+        let registry = State::default();
         Self {
             master: start_master(seed, now, &registry),
             now,
@@ -159,7 +160,8 @@ impl Harness {
                 };
                 match pid.stream_id().map(str::to_owned) {
                     Some(stream_id) => {
-                        let (request_id, stream_id) = (self.new_request(), Some(stream_id));
+                        let request_id = self.new_request();
+                        let stream_id = Some(stream_id);
                         self.input(Input::Call {
                             request_id,
                             subject: Subject::ADMIN,
@@ -176,8 +178,8 @@ impl Harness {
             }
             11 if random.chance(300) => {
                 if let Some(framework_id) = self.pick(random) {
-                    let (request_id, request) =
-                        (self.new_request(), OperatorRequest::Teardown { framework_id });
+                    let request_id = self.new_request();
+                    let request = OperatorRequest::Teardown { framework_id };
                     self.input(Input::Operator { request_id, subject: Subject::ADMIN, request });
                 }
             }

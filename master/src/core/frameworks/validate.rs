@@ -25,7 +25,10 @@ pub(super) fn suppressed(info: &FrameworkInfo, suppressed: &BTreeSet<Role>) -> R
     if unknown.is_empty() {
         return Ok(());
     }
-    Err(Invalid(format!("Suppressed roles {{ {} }} are not contained in the set of roles", unknown.join(", "))))
+    Err(Invalid(format!(
+        "Suppressed roles {{ {} }} are not contained in the set of roles",
+        unknown.join(", ")
+    )))
 }
 
 /// Checks that the master lists each role of a framework, if it lists any. Source of the sentence: Mesos.

@@ -103,7 +103,8 @@ impl Master {
             return 0;
         }
         self.rotate_gangs(turn.now);
-        let (mut inventory, mut victims) = (Inventory::of(self), Victims::default());
+        let mut inventory = Inventory::of(self);
+        let mut victims = Victims::default();
         for id in self.gangs.queue.clone() {
             let (claims, status) = match inventory.plan(self, turn.now, &id) {
                 Ok(plan) => {
@@ -165,7 +166,8 @@ impl Master {
     ) {
         let Some(gang) = self.gangs.waiting.get_mut(id) else { return };
         let mut missing = claims.clone();
-        (gang.claims, gang.status) = (claims, status);
+        gang.claims = claims;
+        gang.status = status;
         gang.held.retain(|_, offer_id| self.offers.get(offer_id).is_some());
         let role = gang.role.clone();
         for (agent_id, offer_id) in gang.held.clone() {
@@ -210,7 +212,8 @@ impl Master {
         if previous.is_some_and(|offer_id| self.enlarge_offer(turn, offer_id, &grant.resources)) {
             return;
         }
-        let (id, agent_id) = (grant.framework_id.clone(), grant.agent_id.clone());
+        let id = grant.framework_id.clone();
+        let agent_id = grant.agent_id.clone();
         if let Some(offer_id) = self.add_offer(turn, grant)
             && let Some(gang) = self.gangs.waiting.get_mut(&id)
         {
@@ -269,7 +272,8 @@ impl Master {
     pub(super) fn check_gangs(&self) {
         assert_eq!(self.gangs.queue.len(), self.gangs.waiting.len(), "each gang must be queued once");
         for id in &self.gangs.queue {
-            let (framework, role) = (&self.frameworks()[id], &self.gangs.waiting[id].role);
+            let framework = &self.frameworks()[id];
+            let role = &self.gangs.waiting[id].role;
             assert!(
                 framework.pid.is_some() && framework.info.roles.contains(role),
                 "gang of {id}: not subscribed"

@@ -101,7 +101,8 @@ impl Inventory {
         if self.steps.get() > MAX_PLANNING_STEPS {
             return Err(GangStatus::Queued);
         }
-        let (gang, labels) = (&master.gangs.waiting[id], &master.frameworks()[id].scheduling);
+        let gang = &master.gangs.waiting[id];
+        let labels = &master.frameworks()[id].scheduling;
         let policy = labels.placement.or(master.config.allocator.placement).unwrap_or(PlacementPolicy::Pack);
         let reach = if now < gang.yield_until { Reach::Free } else { Reach::Total };
         let planner = Planner {
@@ -208,7 +209,8 @@ impl Planner<'_> {
         if self.topology.is_none() && !agents.is_empty() {
             return vec![agents];
         }
-        let (mut domains, mut numbers) = (Vec::<Vec<usize>>::new(), BTreeMap::new());
+        let mut domains = Vec::<Vec<usize>>::new();
+        let mut numbers = BTreeMap::new();
         for at in agents {
             let Some(domain) = self.domain(at) else { continue };
             let number = *numbers.entry(domain).or_insert(domains.len());
@@ -233,7 +235,8 @@ impl Planner<'_> {
                 named.into_iter().filter(|at| self.domain(*at) == self.domain(domain[0])).collect()
             }
         };
-        let (mut left, wanted) = (members.count, PlacementPolicy::amounts(&members.resources));
+        let mut left = members.count;
+        let wanted = PlacementPolicy::amounts(&members.resources);
         let reaches = [Reach::Free, Reach::Leaving, Reach::Preemptible, Reach::Total];
         for reach in reaches.into_iter().filter(|reach| *reach <= self.reach) {
             if reach == Reach::Preemptible {
@@ -273,7 +276,8 @@ impl Planner<'_> {
         most: u64,
         plan: &mut GangPlan,
     ) -> Option<u64> {
-        let (agent, role) = (&self.inventory.agents[at], &self.gang.role);
+        let agent = &self.inventory.agents[at];
+        let role = &self.gang.role;
         let mut supply = self.supply(agent, reach);
         if supply.iter().any(|one| one.reservations.len() > 1) {
             let accepted = SpecialResources::accepted_by(&self.master.frameworks()[self.id].info);
@@ -324,7 +328,8 @@ impl Planner<'_> {
         if self.master.quotas().is_empty() {
             return None;
         }
-        let (mut more, mut released) = (Resources::new(), Resources::new());
+        let mut more = Resources::new();
+        let mut released = Resources::new();
         for (at, claim) in &plan.claims {
             let AgentSupply { id, unused, .. } = &self.inventory.agents[*at];
             let agent = &self.master.agents()[id];

@@ -190,7 +190,8 @@ impl Master {
         for (owner, tasks) in victims.0.into_iter().filter(|(_, tasks)| !tasks.is_empty()) {
             let (agent_id, framework_id) = owner.clone();
             let Some(framework) = self.frameworks.get_mut(&framework_id) else { continue };
-            let (id, mut resources) = (self.offers.next_id(&self.info.id), Resources::new());
+            let id = self.offers.next_id(&self.info.id);
+            let mut resources = Resources::new();
             for task_id in &tasks {
                 if let Some(record) = framework.tasks.get_mut(task_id) {
                     record.preemption = Some(id.clone());

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use protocol::validate::Invalid;
 use libactor::Time;
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Request;
+use protocol::validate::Invalid;
 use protocol::{FrameworkId, Role};
 
 use super::{Gang, GangMembers, GangStatus};
@@ -109,14 +109,19 @@ fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, Invalid>
     let role = named.next().or(roles.first().filter(|_| roles.len() == 1));
     match role.filter(|role| roles.contains(role) && named.all(|other| other == *role)) {
         Some(role) => Ok(role.clone()),
-        None => Err(Invalid("The 'allocation_info' of a gang must name one of the framework's roles".to_owned())),
+        None => {
+            Err(Invalid("The 'allocation_info' of a gang must name one of the framework's roles".to_owned()))
+        }
     }
 }
 
 /// Validates the members of a gang, and groups equal ones.
 fn members(requests: &[Request]) -> Result<Vec<GangMembers>, Invalid> {
     if requests.len() > MAX_TASKS_IN_CALL {
-        return Err(Invalid(format!("A gang can have at most {MAX_TASKS_IN_CALL} members, not {}", requests.len())));
+        return Err(Invalid(format!(
+            "A gang can have at most {MAX_TASKS_IN_CALL} members, not {}",
+            requests.len()
+        )));
     }
     let mut counts = BTreeMap::new();
     for equal in requests.chunk_by(Request::eq) {
@@ -128,7 +133,9 @@ fn members(requests: &[Request]) -> Result<Vec<GangMembers>, Invalid> {
         *counts.entry((agent_id, resources)).or_insert(0) += equal.len() as u64;
     }
     if counts.keys().filter(|(agent_id, _)| agent_id.is_none()).count() > MAX_GANG_SHAPES {
-        return Err(Invalid(format!("The members of a gang can have at most {MAX_GANG_SHAPES} different sizes")));
+        return Err(Invalid(format!(
+            "The members of a gang can have at most {MAX_GANG_SHAPES} different sizes"
+        )));
     }
     let group = |((agent_id, resources), count)| GangMembers { agent_id, resources, count };
     let mut members: Vec<GangMembers> = counts.into_iter().map(group).collect();

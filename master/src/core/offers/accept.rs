@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use protocol::validate::Invalid;
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Event;
+use protocol::validate::Invalid;
 use protocol::{
     AgentId, Filters, FrameworkId, OfferId, Operation, OperationId, OperationKind, Reason, ResourceChange,
     Resources, Role, Source, TaskInfo, TaskState, TaskStatus,
@@ -61,7 +61,9 @@ impl Master {
     ) {
         let pool = match task_count(&operations) {
             ..=MAX_TASKS_IN_CALL => self.pool(framework_id, offer_ids),
-            tasks => Err(Invalid(format!("A call can launch at most {MAX_TASKS_IN_CALL} tasks, not {tasks}"))),
+            tasks => {
+                Err(Invalid(format!("A call can launch at most {MAX_TASKS_IN_CALL} tasks, not {tasks}")))
+            }
         };
         if let Some(framework) = self.frameworks.get_mut(framework_id) {
             operations.iter().for_each(|operation| framework.counters.operation(operation));
@@ -95,7 +97,9 @@ impl Master {
                 }
                 self.return_unused(turn, framework_id, pool, filters);
             }
-            Err(reason) => self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason.0),
+            Err(reason) => {
+                self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason.0)
+            }
         }
     }
 
@@ -111,7 +115,8 @@ impl Master {
     ) {
         self.return_extra_copies(turn, framework_id, pool);
         let Pool { agent_id, role, resources, .. } = &*pool;
-        let (kind, id) = (change.kind(), operation_id.clone());
+        let kind = change.kind();
+        let id = operation_id.clone();
         let offered = Offered { framework_id, agent_id, role, resources };
         match self.change_offered(turn, &offered, change, allocated_to, operation_id) {
             Ok(resources) => pool.resources = resources,
@@ -228,7 +233,8 @@ impl Master {
                 }
             };
             for task in tasks {
-                let (state, reason) = (TaskState::Dropped, Reason::InvalidOffers);
+                let state = TaskState::Dropped;
+                let reason = Reason::InvalidOffers;
                 self.reject_task(turn, framework_id, task, state, reason, &message);
             }
         }

@@ -75,7 +75,10 @@ impl Master {
         if let Some(task) =
             operations.iter().flat_map(Operation::tasks).find(|task| !parts.contains_key(&task.agent_id))
         {
-            return Err(Invalid(format!("The call has no offer of agent {}", truncated(task.agent_id.as_str()))));
+            return Err(Invalid(format!(
+                "The call has no offer of agent {}",
+                truncated(task.agent_id.as_str())
+            )));
         }
         let pools = parts.values().map(|part| self.pool(id, &part.offer_ids)).collect::<Result<_, _>>()?;
         Ok((parts, pools))
@@ -106,7 +109,8 @@ impl Master {
         operations: &[Operation],
     ) -> Result<(), (Reason, String)> {
         let start = self.launch_context(id, pool).expect("an offer must have a framework and an agent");
-        let (mut available, mut agent) = (pool.resources.clone(), Cow::Borrowed(start.agent));
+        let mut available = pool.resources.clone();
+        let mut agent = Cow::Borrowed(start.agent);
         for operation in operations {
             let context = LaunchContext { available: &available, agent: &agent, ..start };
             let first: &TaskInfo = &operation.tasks()[0];

@@ -89,7 +89,8 @@ impl InverseOffers {
 impl Master {
     /// Applies a new schedule. Offers and inverse offers with an outdated window are replaced.
     pub(in crate::core) fn announce_schedule(&mut self, turn: &mut Turn<'_>) {
-        let (state, agents) = (&mut self.inverse_offers, self.agents.registered());
+        let state = &mut self.inverse_offers;
+        let agents = self.agents.registered();
         let before: Vec<_> = agents.keys().map(|id| state.unavailability(id)).collect();
         state.set_schedule(&self.registry.maintenance);
         agents.values().for_each(|agent| state.locate(agent));
@@ -140,7 +141,8 @@ impl Master {
     }
 
     fn rescind_inverse_offers(&mut self, turn: &mut Turn<'_>) {
-        let (state, now) = (&mut self.inverse_offers, turn.now);
+        let state = &mut self.inverse_offers;
+        let now = turn.now;
         let has_expired =
             |sent: Time| self.config.offer_timeout.is_some_and(|timeout| now.since(sent) >= timeout);
         let mut negotiations = std::mem::take(&mut state.negotiations);

@@ -34,7 +34,8 @@ impl Master {
         context: LaunchContext<'_>,
         task: &TaskInfo,
     ) -> Result<TaskResources, (Reason, String)> {
-        let (acls, framework) = (&self.config.acls, &context.framework.info);
+        let acls = &self.config.acls;
+        let framework = &context.framework.info;
         authorize_task(acls, &turn.subject, framework, None, task)
             .map_err(|invalid| (Reason::TaskUnauthorized, invalid.0))
             .and_then(|()| validate::task(context, task).map_err(|invalid| (Reason::TaskInvalid, invalid.0)))
@@ -48,7 +49,8 @@ impl Master {
         executor: &ExecutorInfo,
         tasks: &[TaskInfo],
     ) -> Result<GroupResources, (Reason, String)> {
-        let (acls, framework) = (&self.config.acls, &context.framework.info);
+        let acls = &self.config.acls;
+        let framework = &context.framework.info;
         tasks
             .iter()
             .try_for_each(|task| authorize_task(acls, &turn.subject, framework, Some(executor), task))

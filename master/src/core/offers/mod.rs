@@ -123,11 +123,13 @@ impl Master {
         let times = |cost: Duration, count: usize| cost.saturating_mul(count.try_into().unwrap_or(u32::MAX));
         let cost = times(OFFER_COST, grants.len()) + times(PLANNING_STEP_COST, steps);
         self.charge_allocation(turn.now, cost + self.allocator.last_run());
-        let (mut offers, mut for_gangs) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut offers = Vec::new();
+        let mut for_gangs = BTreeMap::<_, Vec<_>>::new();
         for grant in grants {
-            match self.gangs.waits_in(&grant.framework_id, &grant.role) {
-                true => for_gangs.entry(grant.framework_id.clone()).or_default().push(grant),
-                false => offers.extend(self.offer(turn, grant)),
+            if self.gangs.waits_in(&grant.framework_id, &grant.role) {
+                for_gangs.entry(grant.framework_id.clone()).or_default().push(grant)
+            } else {
+                offers.extend(self.offer(turn, grant))
             }
         }
         for (id, grants) in for_gangs {

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
-use protocol::validate::Invalid;
 use protocol::limits::MAX_ID_BYTES;
 use protocol::resources::{Reservation, ReservationKind};
+use protocol::validate::Invalid;
 use protocol::{CommandInfo, ExecutorInfo, Resource, Resources, Role, Scalar, TaskInfo};
 
 use crate::core::agents::Agent;
@@ -62,7 +62,8 @@ pub(super) fn task(context: LaunchContext<'_>, task: &TaskInfo) -> Result<TaskRe
         }
         return Ok(TaskResources { task: task.resources.clone(), executor });
     }
-    let (total, available) = (Allocated(&total, role), Allocated(available, role));
+    let total = Allocated(&total, role);
+    let available = Allocated(available, role);
     Err(Invalid(format!(
         "Total resources {total} required by task and its executor is more than available {available}"
     )))
@@ -70,12 +71,12 @@ pub(super) fn task(context: LaunchContext<'_>, task: &TaskInfo) -> Result<TaskRe
 
 /// Checks a part of a sum that is available: two halves of a volume or of a MOUNT disk add up to the whole.
 fn whole_disks(available: &Resources, part: &Resources) -> Result<(), Invalid> {
-    match available.contains(part) {
-        true => Ok(()),
-        false => {
-            Err(Invalid("A persistent volume or a MOUNT disk cannot be divided between tasks and executors"
-                .to_owned()))
-        }
+    if available.contains(part) {
+        Ok(())
+    } else {
+        Err(Invalid(
+            "A persistent volume or a MOUNT disk cannot be divided between tasks and executors".to_owned(),
+        ))
     }
 }
 
@@ -193,7 +194,8 @@ pub(super) fn group(
         let tasks = tasks.iter().map(|task| task.resources.clone()).collect();
         return Ok(GroupResources { tasks, executor });
     }
-    let (total, available) = (Allocated(&total, role), Allocated(available, role));
+    let total = Allocated(&total, role);
+    let available = Allocated(available, role);
     Err(Invalid(format!(
         "Total resources {total} required by task group and its executor are more than available {available}"
     )))

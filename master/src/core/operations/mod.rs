@@ -16,9 +16,9 @@ mod results;
 
 use std::sync::Arc;
 
-use protocol::validate::Invalid;
 use access::change::prohibition;
 use protocol::messages::{AgentEvent, AgentOperation, Event, OperationResult};
+use protocol::validate::Invalid;
 use protocol::{
     AgentId, AgentInfo, Conversion, FrameworkId, OperationId, OperationKind, OperationState, OperationStatus,
     Resource, ResourceChange, Resources, Role, Uuid,
@@ -93,7 +93,8 @@ impl Master {
         change.validate(principal.as_deref(), Some(role))?;
         let change = with_recorded_creators(change, resources);
         if prohibition(&self.config.acls, &turn.subject, &change).is_some() {
-            let (what, principal) = (described(change.kind()), principal.unwrap_or_default());
+            let what = described(change.kind());
+            let principal = principal.unwrap_or_default();
             return Err(Invalid(format!("Not authorized to {what} as '{principal}'")));
         }
         let result = change.apply(resources)?;
@@ -169,7 +170,9 @@ impl Master {
     ) {
         tracing::warn!(%framework_id, operation = kind.name(), reason = message, "operation rejected");
         if let Some(operation_id) = operation_id {
-            let (state, agent_id, uuid) = (OperationState::Error, None, None);
+            let state = OperationState::Error;
+            let agent_id = None;
+            let uuid = None;
             self.send_status(
                 turn,
                 framework_id,

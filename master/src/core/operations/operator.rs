@@ -1,7 +1,7 @@
 //! Operators that reserve resources, or create and destroy volumes.
 
-use protocol::validate::Invalid;
 use protocol::messages::AgentOperation;
+use protocol::validate::Invalid;
 use protocol::{AgentId, OfferId, ResourceChange, Resources};
 
 use crate::core::limits::MAX_OPERATIONS_PER_AGENT;
@@ -95,8 +95,7 @@ impl Master {
     ) -> Result<(), (RejectionKind, String)> {
         let invalid = |reason: Invalid| (RejectionKind::Invalid, reason.0);
         let conflict = |reason: String| (RejectionKind::Conflict, reason);
-        let agent =
-            self.agents.get(id).ok_or_else(|| invalid("No agent found with specified ID".into()))?;
+        let agent = self.agents.get(id).ok_or_else(|| invalid("No agent found with specified ID".into()))?;
         steps.iter().try_for_each(|step| step.validate(principal, None)).map_err(invalid)?;
         if agent.operations.len() + steps.len() > MAX_OPERATIONS_PER_AGENT {
             return Err(conflict(format!("Agent {id} has too many pending or unacknowledged operations")));

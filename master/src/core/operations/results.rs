@@ -71,7 +71,8 @@ impl Master {
     ) {
         let named: BTreeSet<Uuid> = results.iter().map(|result| result.uuid).collect();
         let Some(agent) = self.agents.get_mut(id) else { return };
-        let (known, reported) = (agent.operations.len(), agent.info.clone());
+        let known = agent.operations.len();
+        let reported = agent.info.clone();
         agent.operations.retain(|record| record.result.is_none() || named.contains(&record.uuid));
         if agent.operations.len() < known {
             turn.changed(Change::AgentUpdated(id.clone()));
@@ -120,7 +121,8 @@ impl Master {
     ) {
         for record in lost.into_iter().filter(|record| record.result.is_none()) {
             if let (Some(mut status), Some(framework_id)) = (record.status(id), &record.framework_id) {
-                (status.state, status.message) = (state, reason.to_owned());
+                status.state = state;
+                status.message = reason.to_owned();
                 self.send_status(turn, framework_id, status);
             }
         }

@@ -56,7 +56,8 @@ impl Master {
             return;
         }
         if let Some(framework) = self.frameworks.get_mut(framework_id) {
-            let (agent_id, executor_id) = (agent_id.clone(), Some(executor_id));
+            let agent_id = agent_id.clone();
+            let executor_id = Some(executor_id);
             framework.send(turn, Event::Failure { agent_id, executor_id, status: Some(status) });
         }
     }

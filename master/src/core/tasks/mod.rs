@@ -133,7 +133,8 @@ impl Master {
         (source, reason): (Source, Option<Reason>),
     ) -> Option<Arc<Task>> {
         let (previous, record) = self.frameworks.get_mut(framework_id)?.change_state(task_id, next)?;
-        let (task, role) = (record.task.clone(), record.role.clone());
+        let task = record.task.clone();
+        let role = record.role.clone();
         self.counters.leave(previous);
         self.counters.enter(next);
         if next.is_terminal() {

@@ -80,7 +80,8 @@ impl Master {
         status: &TaskStatus,
         latest_state: TaskState,
     ) {
-        let (framework_id, task_id) = (framework_id.clone(), status.task_id.clone());
+        let framework_id = framework_id.clone();
+        let task_id = status.task_id.clone();
         let Some(framework) = self.frameworks.get(&framework_id) else { return };
         let completed = framework.completed.get(&task_id).filter(|task| task.agent_id == *agent_id);
         let executor_id =

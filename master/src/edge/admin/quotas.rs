@@ -104,7 +104,8 @@ fn scalar(name: &str, amount: Scalar) -> v1::Resource {
 
 /// Converts the call UPDATE_QUOTA to a request for the master.
 pub(crate) fn update(call: UpdateQuota) -> Result<OperatorRequest, InvalidCall> {
-    let (mut quotas, force) = (BTreeMap::new(), call.force());
+    let mut quotas = BTreeMap::new();
+    let force = call.force();
     for QuotaConfig { role, guarantees, limits } in call.quota_configs {
         let quota = Quota { guarantees: amounts(guarantees)?, limits: amounts(limits)? };
         if quotas.insert(Role::from(role.as_str()), quota).is_some() {

@@ -5,9 +5,9 @@ use std::sync::{Arc, OnceLock};
 
 use access::login::SealingKey;
 use bytes::Bytes;
-use protocol::validate::Invalid;
 use protocol::limits::MAX_GROUP_BYTES;
 use protocol::messages::AgentEvent;
+use protocol::validate::Invalid;
 use tokio::sync::watch;
 
 use registry::{SealedValue, Secrets};
@@ -104,7 +104,10 @@ impl SecretValues {
         if let Some(executor) = executor {
             executor.reveal_secrets(reveal).map_err(|invalid| RevealError::Task(invalid.0))?;
         }
-        tasks.iter_mut().try_for_each(|task| task.reveal_secrets(reveal)).map_err(|invalid| RevealError::Task(invalid.0))
+        tasks
+            .iter_mut()
+            .try_for_each(|task| task.reveal_secrets(reveal))
+            .map_err(|invalid| RevealError::Task(invalid.0))
     }
 
     fn reveal(&self, name: &str, principal: Option<&str>) -> Result<Bytes, RevealError> {

@@ -54,7 +54,8 @@ struct State {
 
 impl EventHub {
     pub(crate) fn new(feeder: Arc<Feeder>, node: &Node, most: usize, gauge: Gauge) -> Arc<Self> {
-        let (clock, limits) = (node.clock().clone(), node.http_limits().stream());
+        let clock = node.clock().clone();
+        let limits = node.http_limits().stream();
         Arc::new(Self { feeder, clock, limits, max_subscribers: most, gauge, state: Mutex::default() })
     }
 

@@ -45,7 +45,9 @@ impl MesosAgent {
         let arrived =
             self.pending.iter().rposition(|(_, total, _)| total == resources).map_or(0, |last| last + 1);
         self.results.extend(self.pending.drain(..).take(arrived).map(|(result, ..)| result));
-        (self.confirmed, self.revocable, self.pongs) = (resources.clone(), Resources::new(), self.pings);
+        self.confirmed = resources.clone();
+        self.revocable = Resources::new();
+        self.pongs = self.pings;
     }
 
     /// Records an operation, and returns the resources after it. Returns `None` for a repetition.
@@ -80,7 +82,8 @@ impl MesosAgent {
         let mut first = 0;
         if self.pending.first().is_some_and(|(.., ping)| *ping <= self.pongs) {
             let (result, total, _) = self.pending.remove(0);
-            (self.confirmed, first) = (total, self.results.len());
+            self.confirmed = total;
+            first = self.results.len();
             self.results.push(result);
         }
         let history = self.history.take().map(|history| *history);
@@ -112,12 +115,16 @@ impl MasterWire {
     }
 
     pub(crate) fn send_to_agent(&self, to: &Pid, event: &AgentEvent) -> Result<(), SendError> {
-        let (mut peers, mut unknown) = (lock(&self.peers), MesosAgent::default());
+        let mut peers = lock(&self.peers);
+        let mut unknown = MesosAgent::default();
         let agent = peers.get(to).and_then(|peer| peer.agent.as_deref_mut());
-        let (is_known, agent) = (agent.is_some(), agent.unwrap_or(&mut unknown));
+        let is_known = agent.is_some();
+        let agent = agent.unwrap_or(&mut unknown);
         match event {
             AgentEvent::Registered { agent_id, .. } if agent.id.as_ref() != Some(agent_id) => {
-                let (id, node, confirmed) = (Some(agent_id.clone()), agent.node, agent.offered.clone());
+                let id = Some(agent_id.clone());
+                let node = agent.node;
+                let confirmed = agent.offered.clone();
                 *agent =
                     MesosAgent { id, node, offered: confirmed.clone(), confirmed, ..MesosAgent::default() };
             }
@@ -165,7 +172,8 @@ impl MasterWire {
         identity: &Identity,
         report: AgentReport,
     ) -> Result<(Option<AgentNode>, Vec<AgentCall>), DropReason> {
-        let (mut peers, from) = (lock(&self.peers), &message.from);
+        let mut peers = lock(&self.peers);
+        let from = &message.from;
         if let AgentReport::Call(
             AgentCall::Register { agent: info, version } | AgentCall::Reregister { agent: info, version, .. },
             _,
@@ -192,7 +200,8 @@ impl MasterWire {
             AgentReport::Call(mut call, history) => {
                 if let AgentCall::Reregister { operations, frameworks, .. } = &mut call {
                     agent.frameworks.clone_from(frameworks);
-                    (*operations, agent.history) = (agent.results.clone(), history);
+                    *operations = agent.results.clone();
+                    agent.history = history;
                 }
                 vec![call]
             }

@@ -106,7 +106,9 @@ impl MasterWire {
         if message.body.len() > MAX_MESSAGE_BYTES {
             return Err(invalid("too long for a login"));
         }
-        let (mut challenges, source, now) = (lock(&self.challenges), LoginSource::of(message), self.now());
+        let mut challenges = lock(&self.challenges);
+        let source = LoginSource::of(message);
+        let now = self.now();
         let reply = match short_name(&message.name) {
             "AuthenticateMessage" => {
                 let internal::AuthenticateMessage { pid } =
@@ -152,7 +154,8 @@ impl MasterWire {
     fn finish_login(&self, message: &ReceivedMessage, challenge: &Challenge) -> Result<Packet, DropReason> {
         let internal::AuthenticationStepMessage { data } =
             unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
-        let (source, client) = (LoginSource::of(message), &challenge.client);
+        let source = LoginSource::of(message);
+        let client = &challenge.client;
         match self.endpoint.log_in(challenge.text.as_bytes(), &data, source.0) {
             Ok(identity) => {
                 tracing::info!(%client, %identity, "libprocess client authenticated");

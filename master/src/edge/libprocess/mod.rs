@@ -122,7 +122,8 @@ impl MasterWire {
         let (call, fails_over) = decode(message, schedulers::read_call).await?;
         match &call.call {
             Call::Subscribe { framework, .. } => {
-                let (mut peers, reconnects) = (lock(&self.peers), framework.id.is_some() && !fails_over);
+                let mut peers = lock(&self.peers);
+                let reconnects = framework.id.is_some() && !fails_over;
                 let known =
                     peers.get(&from).and_then(|peer| Some(peer.driver.as_ref()?.framework_id.clone()));
                 let framework_id = framework.id.clone().or(known).unwrap_or_else(|| "".into());
@@ -149,7 +150,8 @@ async fn decode<T: Send + 'static, E: Display + Send + 'static>(
     message: &ReceivedMessage,
     read: impl FnOnce(&str, &[u8]) -> Result<Option<T>, E> + Send + 'static,
 ) -> Result<T, DropReason> {
-    let (name, body) = (message.name.clone(), message.body.clone());
+    let name = message.name.clone();
+    let body = message.body.clone();
     let decoded = LARGE_BODIES.read(body.len(), move || read(short_name(&name), &body)).await;
     let decoded = decoded.transpose().map_err(|error| DropReason::Invalid(error.to_string()))?;
     decoded.flatten().ok_or(DropReason::Unknown)

@@ -64,7 +64,8 @@ impl WirePeers {
     /// Ends the link and the login of a peer: another process may get its address.
     pub(super) fn exited(&mut self, pid: &Pid, now: Time) {
         if let Some(peer) = self.get(pid) {
-            (peer.login, peer.unlinked_since) = (None, Some(now));
+            peer.login = None;
+            peer.unlinked_since = Some(now);
         }
     }
 

@@ -127,7 +127,8 @@ impl MasterMetrics {
             return;
         }
         self.set_at = Some(now);
-        let (node, counters) = (&self.node, master.counters());
+        let node = &self.node;
+        let counters = master.counters();
         publish(node, &mut self.counters, counters.named(), |name| format!("master/{name}"));
         let cause_name = |cause: &str| format!("master/offers_withheld/{}", cause.to_ascii_lowercase());
         publish(node, &mut self.withheld, counters.withheld(), cause_name);
@@ -165,8 +166,8 @@ impl MasterMetrics {
         let units = |millis: u64| millis as f64 / 1000.0;
         for (revocable, gauges) in self.amounts.iter().enumerate() {
             for (index, [total, used, percent]) in gauges.iter().enumerate() {
-                let (all, taken) =
-                    (units(totals.total[revocable][index]), units(totals.used[revocable][index]));
+                let all = units(totals.total[revocable][index]);
+                let taken = units(totals.used[revocable][index]);
                 total.set(all);
                 used.set(taken);
                 percent.set(if all > 0.0 { taken / all } else { 0.0 });

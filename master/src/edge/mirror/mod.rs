@@ -262,7 +262,8 @@ fn framework_view(master: &Master, framework: &Framework, before: Option<&Framew
         let role = role_of_ended(before.unwrap_or(&brief), framework, task);
         (id.clone(), TaskView { task: task.clone(), role })
     });
-    let (tasks, unreachable) = (framework.tasks.iter(), framework.unreachable.iter());
+    let tasks = framework.tasks.iter();
+    let unreachable = framework.unreachable.iter();
     let offers = framework.offers.iter().filter_map(|id| master.offers().get_key_value(id));
     FrameworkView {
         tasks: tasks.map(|(id, record)| (id.clone(), task_view(record))).collect(),

@@ -133,7 +133,8 @@ mod tests {
 
     #[test]
     fn shared_map_behaves_like_an_ordered_map() {
-        let (mut shared_map, mut map) = (SharedMap::default(), BTreeMap::new());
+        let mut shared_map = SharedMap::default();
+        let mut map = BTreeMap::new();
         let mut random = Random::new(1);
         let mut copies = Vec::new();
         for step in 0..40_000_u64 {

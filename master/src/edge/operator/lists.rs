@@ -200,7 +200,8 @@ mod tests {
 
     #[test]
     fn both_formats_have_the_same_content() {
-        let (mut json, mut protobuf) = (Vec::new(), Vec::new());
+        let mut json = Vec::new();
+        let mut protobuf = Vec::new();
         let mut writer = Json::begin(&mut json).unwrap();
         fields(&mut writer).unwrap();
         writer.end().unwrap();

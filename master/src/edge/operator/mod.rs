@@ -189,7 +189,8 @@ fn of_agent(call: Call) -> Result<OperatorRequest, InvalidCall> {
 /// Converts the parameters of DRAIN_AGENT.
 fn drain(call: DrainAgent) -> Result<OperatorRequest, InvalidCall> {
     let grace = |given: GoogleDuration| {
-        let (seconds, nanos) = (given.seconds.unwrap_or_default(), given.nanos.unwrap_or_default());
+        let seconds = given.seconds.unwrap_or_default();
+        let nanos = given.nanos.unwrap_or_default();
         let span = || Some(Duration::new(u64::try_from(seconds).ok()?, u32::try_from(nanos).ok()?));
         let span = span().filter(|_| nanos < 1_000_000_000);
         span.ok_or_else(|| InvalidCall::new("'drain_agent.max_grace_period' must not be negative"))

@@ -118,7 +118,8 @@ impl Hooks {
             Change::AgentRemoved(id) => Some(id.clone()),
             _ => None,
         });
-        let (removed, hooks) = (Vec::<AgentId>::from_iter(removed), self.clone());
+        let removed = Vec::<AgentId>::from_iter(removed);
+        let hooks = self.clone();
         if !removed.is_empty() {
             tokio::spawn(async move {
                 for hook in &*hooks.all {
@@ -184,7 +185,8 @@ impl DriverQueues {
         }
         let (sender, mut inputs) = mpsc::channel(MAX_CALLS_BEHIND_HOOKS);
         self.0.insert(driver.clone(), sender);
-        let (hooks, feeder) = (api.hooks.clone(), api.feeder.clone());
+        let hooks = api.hooks.clone();
+        let feeder = api.feeder.clone();
         tokio::spawn(async move {
             while let Some(mut input) = inputs.recv().await {
                 hooks.decorate_input(&mut input).await;

@@ -53,7 +53,8 @@ pub(crate) async fn sample(api: Arc<Api>) {
             continue;
         }
         let Some(snapshot) = api.view.snapshot().await else { continue };
-        let (now, work) = (snapshot.taken_at, snapshot.agents.len() * BYTES_PER_AGENT);
+        let now = snapshot.taken_at;
+        let work = snapshot.agents.len() * BYTES_PER_AGENT;
         if let Some(capacity) = READERS.read(work, move || Capacity::of_cluster(&snapshot)).await {
             lock(&api.live.history).push(now, capacity);
             sampled = version;

@@ -211,8 +211,11 @@ async fn supervise(
 
 /// Updates a topic while it has readers.
 async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
-    let (live, clock) = (&api.live, api.node.clock());
-    let (mut previous, mut published, mut work) = (None, None, Duration::ZERO);
+    let live = &api.live;
+    let clock = api.node.clock();
+    let mut previous = None;
+    let mut published = None;
+    let mut work = Duration::ZERO;
     while live.retain(&key) {
         if published.is_none() || published != source.version(&api) {
             // A person waits for the first result, and a slow agent must not delay other pages.
@@ -222,14 +225,17 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
             } else {
                 None
             };
-            let (start, version) = (clock.now(), source.version(&api));
+            let start = clock.now();
+            let version = source.version(&api);
             if let Some(result) = source.read(&api).await {
-                let (api, key) = (api.clone(), key.clone());
+                let api = api.clone();
+                let key = key.clone();
                 let publish = move || {
                     api.live.publish(&key, previous.as_ref(), &result);
                     result
                 };
-                (previous, published) = (on_other_thread(publish).await, version);
+                previous = on_other_thread(publish).await;
+                published = version;
             }
             work = clock.now().since(start);
             if turn.is_some() {

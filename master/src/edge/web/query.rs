@@ -148,7 +148,8 @@ impl WebQuery {
             let order = compare(one.0, other.0).then(one.1.cmp(&other.1));
             if descends { order.reverse() } else { order }
         };
-        let (total, limit) = (selected.len(), self.limit.unwrap_or(DEFAULT_ROWS));
+        let total = selected.len();
+        let limit = self.limit.unwrap_or(DEFAULT_ROWS);
         // A list can shrink while its last page is shown.
         let offset = self.offset.min(total.saturating_sub(1) / limit * limit);
         if offset + limit < total {
@@ -173,9 +174,10 @@ fn compare(one: SortKey<'_>, other: SortKey<'_>) -> Ordering {
     /// Splits a text into numbers and other bytes, so that `node9` comes before `node10`.
     fn parts(text: &[u8]) -> impl Iterator<Item = (u8, usize, &[u8])> {
         text.chunk_by(|one, next| one.is_ascii_digit() && next.is_ascii_digit()).map(|part| {
-            match part[0].is_ascii_digit() {
-                true => (b'0', part.len(), part),
-                false => (part[0].to_ascii_lowercase(), 0, &part[..0]),
+            if part[0].is_ascii_digit() {
+                (b'0', part.len(), part)
+            } else {
+                (part[0].to_ascii_lowercase(), 0, &part[..0])
             }
         })
     }
@@ -184,7 +186,8 @@ fn compare(one: SortKey<'_>, other: SortKey<'_>) -> Ordering {
         (SortKey::Text(one), SortKey::Text(other)) if one == other => Ordering::Equal,
         (SortKey::Text(one), SortKey::Text(other)) => {
             // Names mostly have a long common start, which needs no splitting.
-            let (one, other) = (one.as_bytes(), other.as_bytes());
+            let one = one.as_bytes();
+            let other = other.as_bytes();
             let common = one.iter().zip(other).take_while(|(one, other)| one == other).count();
             let start =
                 one[..common].iter().rposition(|byte| !byte.is_ascii_digit()).map_or(0, |last| last + 1);

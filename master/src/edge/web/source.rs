@@ -105,7 +105,8 @@ impl ResultSource {
         let query = self.query.clone();
         match query.view {
             ViewName::State(view) => {
-                let (snapshot, rights) = (api.view.snapshot().await?, self.rights.clone());
+                let snapshot = api.view.snapshot().await?;
+                let rights = self.rights.clone();
                 let timeline = lock(&api.live.timeline).clone();
                 on_other_thread(move || views::result(view, &query, snapshot, &timeline, rights.as_ref()))
                     .await

@@ -24,7 +24,8 @@ fn read(cluster: &mut TestCluster, query: Value) -> Value {
 
 #[test]
 fn web_views_contain_nothing_that_a_subject_may_not_see() {
-    let (mut cluster, rights) = (cluster(), rights(SHOWN_ONLY));
+    let mut cluster = cluster();
+    let rights = rights(SHOWN_ONLY);
     cluster.pass(10);
     let hidden = cluster.frameworks[1].info.id.clone().unwrap();
     let lists =
@@ -69,7 +70,8 @@ fn failed_task_is_found_and_leaves_the_allocation() {
 #[test]
 fn unreachable_agents_are_listed_with_their_hosts() {
     let mut cluster = cluster();
-    let (pid, id): (Pid, _) = (cluster.agents[0].pid.clone(), cluster.agent_id(0));
+    let pid: Pid = cluster.agents[0].pid.clone();
+    let id = cluster.agent_id(0);
     cluster.input(Input::Exited { pid });
     (0..100).for_each(|_| cluster.pass(15));
     let agent = read(&mut cluster, json!({ "view": "agent", "agent": id }));

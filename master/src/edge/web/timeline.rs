@@ -144,7 +144,8 @@ impl Timeline {
 
     /// Stores the state of an agent, and returns an event if it has changed.
     fn update_agent(&mut self, master: &Master, id: &AgentId, now: Time) -> Option<TimelineEvent> {
-        let (known, agent) = (self.agents.get(id), master.agents().get(id));
+        let known = self.agents.get(id);
+        let agent = master.agents().get(id);
         let state = match agent {
             Some(agent) => Some(agent_state(
                 agent.connected,

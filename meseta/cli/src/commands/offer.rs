@@ -47,7 +47,11 @@ fn listing(client: &Client) -> anyhow::Result<Listing> {
                 id: &offer.id.value,
                 framework_id: &offer.framework_id.value,
                 framework: &framework.framework_info.name,
-                role: offer.allocation_info.as_ref().and_then(|allocation| allocation.role.as_deref()).unwrap_or(""),
+                role: offer
+                    .allocation_info
+                    .as_ref()
+                    .and_then(|allocation| allocation.role.as_deref())
+                    .unwrap_or(""),
                 agent_id: &offer.agent_id.value,
                 hostname: &offer.hostname,
                 resources: amounts(&offer.resources),

@@ -16,11 +16,14 @@ fn lines(value: &Value) -> Vec<String> {
             .enumerate()
             .map(|(index, line)| format!("{} {line}", if index == 0 { '-' } else { ' ' }))
     };
-    let field = |(name, value): (&String, &Value)| match is_block(value) {
-        true => std::iter::once(format!("{}:", text(name)))
-            .chain(lines(value).iter().map(|line| format!("  {line}")))
-            .collect(),
-        false => vec![format!("{}: {}", text(name), lines(value).concat())],
+    let field = |(name, value): (&String, &Value)| {
+        if is_block(value) {
+            std::iter::once(format!("{}:", text(name)))
+                .chain(lines(value).iter().map(|line| format!("  {line}")))
+                .collect()
+        } else {
+            vec![format!("{}: {}", text(name), lines(value).concat())]
+        }
     };
     match value {
         Value::Array(items) if is_block(value) => items.iter().flat_map(item).collect(),
@@ -40,11 +43,12 @@ fn text(text: &str) -> String {
         && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "_-./".contains(letter))
         && !KEYWORDS.contains(&text.to_lowercase().as_str());
     // JSON leaves some characters unescaped that YAML forbids or reads as line breaks.
-    let escape = |letter: char| match letter.is_control()
-        || matches!(letter, '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}')
-    {
-        true => format!("\\u{:04x}", u32::from(letter)),
-        false => letter.to_string(),
+    let escape = |letter: char| {
+        if letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}') {
+            format!("\\u{:04x}", u32::from(letter))
+        } else {
+            letter.to_string()
+        }
     };
     if is_plain { text.to_owned() } else { Value::from(text).to_string().chars().map(escape).collect() }
 }

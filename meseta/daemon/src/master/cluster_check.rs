@@ -252,7 +252,8 @@ mod tests {
 
     #[test]
     fn each_difference_causes_one_warning() {
-        let (three, two) = (["a:5050", "b:5050", "c:5050"], ["a:5050", "b:5050"]);
+        let three = ["a:5050", "b:5050", "c:5050"];
+        let two = ["a:5050", "b:5050"];
         let peers = "--peers=3=c:5050,1=a:5050,2=b:5050";
         let own = "10.0.0.1:5050";
         assert_eq!(warnings_for(&["--id=1", peers], &three, own), [""; 0]);

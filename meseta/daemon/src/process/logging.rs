@@ -228,7 +228,8 @@ mod tests {
     #[test]
     fn a_renamed_log_file_is_replaced() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, old) = (directory.path().join("log/agent.log"), directory.path().join("old"));
+        let path = directory.path().join("log/agent.log");
+        let old = directory.path().join("old");
         let mut file = LogFile::open(path.clone()).unwrap();
         file.write_all(b"one\n").unwrap();
         std::fs::rename(&path, &old).unwrap();

@@ -53,7 +53,8 @@ fn maintenance_is_scheduled_started_and_stopped() {
 #[test]
 fn configuration_files_are_checked_and_used() {
     let place = Workplace::start();
-    let (file, work_dir) = (place.path("master.toml"), place.path("other"));
+    let file = place.path("master.toml");
+    let work_dir = place.path("other");
     for (text, problem) in [
         ("\nprot = 1", "master.toml:2), did you mean '--port'?"),
         ("\n\nport = ", "master.toml:3: "),

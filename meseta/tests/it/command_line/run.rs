@@ -10,7 +10,8 @@ use super::Workplace;
 #[test]
 fn task_gets_files_a_directory_and_a_time_limit() {
     let place = Workplace::start();
-    let (script, data) = (place.path("script"), place.path("data"));
+    let script = place.path("script");
+    let data = place.path("data");
     fs::write(&script, "#!/bin/sh\nwc -c <data; echo $A$B $1").unwrap();
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
     fs::write(&data, vec![255; 65536]).unwrap();

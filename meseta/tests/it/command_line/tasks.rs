@@ -105,7 +105,8 @@ fn firewall(listener: &TcpListener, port: u16) {
             && let Ok(agent) = TcpStream::connect(("127.0.18.1", port))
         {
             for (from, to) in [(&client, &agent), (&agent, &client)] {
-                let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                let mut from = from.try_clone().unwrap();
+                let mut to = to.try_clone().unwrap();
                 thread::spawn(move || io::copy(&mut from, &mut to));
             }
         }

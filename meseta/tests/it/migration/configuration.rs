@@ -166,7 +166,8 @@ fn links_behave_like_the_programs_of_mesos() {
         std::os::unix::fs::symlink(PROGRAM, root.path().join(name)).unwrap();
         Meseta::start_as(Command::new(root.path().join(name)), &line.split(' ').collect::<Vec<_>>(), &[])
     };
-    let (work, credentials) = (root.path().display(), write(root.path(), "credentials", "ann hidden-secret"));
+    let work = root.path().display();
+    let credentials = write(root.path(), "credentials", "ann hidden-secret");
     let mut master = start(
         "mesos-master",
         format!(

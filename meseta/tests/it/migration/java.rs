@@ -8,7 +8,8 @@ use crate::support::{installed_client, start_agent_with, start_master, wait_unti
 /// Compiles and runs a class with these jars of Spark.
 fn run(class: &str, jars: &str) {
     let packages = installed_client("spark");
-    let (directory, spark) = (tempfile::tempdir().unwrap(), packages.join("pyspark"));
+    let directory = tempfile::tempdir().unwrap();
+    let spark = packages.join("pyspark");
     let (_master, address) = start_master(directory.path());
     let _agent = start_agent_with(
         directory.path(),

@@ -68,8 +68,8 @@ fn hooks_of_a_master_label_the_tasks_of_a_libprocess_driver() {
     let (_master, address) = start_master_with(root.path(), &[&format!("--hooks={EXAMPLES}/master_hook.py")]);
     let _agent = start_agent_with(root.path(), &address, &[], &[]);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (master, driver) =
-        (format!("master@{address}"), format!("driver@{}", listener.local_addr().unwrap()));
+    let master = format!("master@{address}");
+    let driver = format!("driver@{}", listener.local_addr().unwrap());
     let framework = framework_info_to_wire(&FrameworkInfo::new("old"));
     post(&master, &driver, &pack(&internal::RegisterFrameworkMessage { framework }));
     let mut messages = BufReader::new(listener.accept().unwrap().0);
@@ -78,7 +78,8 @@ fn hooks_of_a_master_label_the_tasks_of_a_libprocess_driver() {
     let offer = offers.offers.into_iter().next().unwrap();
     let resources = "cpus:0.1;mem:32".parse().unwrap();
     let task = TaskInfo::command("t", offer.agent_id.into(), resources, CommandInfo::shell("true"));
-    let (tasks, offer_ids) = (vec![task_info_to_wire(&task, false)], vec![offer.id]);
+    let tasks = vec![task_info_to_wire(&task, false)];
+    let offer_ids = vec![offer.id];
     let launch =
         internal::LaunchTasksMessage { framework_id: offer.framework_id, tasks, offer_ids, filters: None };
     post(&master, &driver, &pack(&launch));

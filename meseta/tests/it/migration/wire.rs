@@ -17,7 +17,8 @@ fn connect(address: &str) -> TcpStream {
 /// Sends a message with HTTP/1.0, and returns the response.
 pub(super) fn post(to: &str, from: &str, Packet { name, body }: &Packet) -> String {
     let (actor, address) = to.split_once('@').unwrap();
-    let (mut socket, mut response) = (connect(address), String::new());
+    let mut socket = connect(address);
+    let mut response = String::new();
     let head = format!(
         "POST /{actor}/{name} HTTP/1.0\r\nLibprocess-From: {from}\r\nContent-Length: {}\r\n\r\n",
         body.len()
@@ -52,7 +53,8 @@ fn libprocess_cannot_pose_as_a_node_with_a_certificate() {
             serde_json::from_str(get(&address, "/slaves").split_once("\r\n\r\n").unwrap().1).unwrap();
         ["pid", "id", "hostname"].map(|name| page["slaves"][0][name].as_str().unwrap().to_owned())
     };
-    let (before, leader) = (listed(), format!("master@{address}"));
+    let before = listed();
+    let leader = format!("master@{address}");
     let [pid, id, hostname] = before.clone();
     post(&pid, &leader, &pack(&internal::ShutdownMessage::default()));
     agent.wait_for("the sender is not the master of this agent");
@@ -99,7 +101,8 @@ fn messages_and_requests_share_a_connection_however_they_are_split() {
     ]
     .concat();
     for size in [1, 7, all.len()] {
-        let (mut socket, mut responses) = (connect(&address), String::new());
+        let mut socket = connect(&address);
+        let mut responses = String::new();
         socket.set_nodelay(true).unwrap();
         all.as_bytes().chunks(size).for_each(|piece| socket.write_all(piece).unwrap());
         socket.read_to_string(&mut responses).unwrap();

@@ -83,7 +83,8 @@ fn parent_gets_the_memory_of_an_ended_child_back() {
     cluster.wait(&child(&root, "short"));
     use_memory(&cluster, "first");
 
-    let (go, before) = (cluster.path("go"), cluster.processes().len());
+    let go = cluster.path("go");
+    let before = cluster.processes().len();
     launch(
         &cluster,
         &child(&root, "long"),

@@ -48,7 +48,8 @@ fn executor_launches_only_within_its_container_and_with_its_privileges() {
         "--user=nobody",
         "--command=echo token $MESOS_EXECUTOR_AUTHENTICATION_TOKEN; sleep 600",
     ]);
-    let (own, token) = (cluster.running("t"), run.wait_for("token "));
+    let own = cluster.running("t");
+    let token = run.wait_for("token ");
     cluster.exec("t", "ln -s /etc containers");
     let fields = json!({ "container_id": child(&own, "ssl"), "command": { "value": "true" } });
     assert!(cluster.call("LAUNCH_CONTAINER", fields).1.contains("a file of its own"));
@@ -117,7 +118,8 @@ fn executor_gains_nothing_from_containers_of_operators_or_volumes_of_its_parent(
     let volume = format!("--volume={}:h:ro", cluster.path("host").display());
     let command = "--command=echo token $MESOS_EXECUTOR_AUTHENTICATION_TOKEN; sleep 600";
     let mut run = cluster.meseta(&["run", "--name=t", "--user=nobody", &volume, command]);
-    let (own, token) = (cluster.running("t"), run.wait_for("token "));
+    let own = cluster.running("t");
+    let token = run.wait_for("token ");
     let of_operator = child(&own, "operator");
     let fields = json!({ "container_id": of_operator, "command": { "value": "sleep 600", "user": "root" } });
     assert_eq!(cluster.call("LAUNCH_NESTED_CONTAINER", fields).0, 200);

@@ -38,9 +38,11 @@ fn results_terminals_and_checks_survive_the_agent() {
         let ending = "command = 'until [ -e $DIR/go ]; do sleep 0.05; done; exit 9'";
         let checked = "command = ['cat', '-n']\ntty = true\n\
                        health = { command = 'touch $DIR/probed; sleep 0.5', interval = 0.1, failures = 1, grace = 0 }";
-        let (ending, _checked) = (cluster.run("ending", ending, &[]), cluster.run("checked", checked, &[]));
+        let ending = cluster.run("ending", ending, &[]);
+        let _checked = cluster.run("checked", checked, &[]);
         cluster.running("ending");
-        let (terminal, root) = (cluster.running("checked"), json!({ "value": "alone" }));
+        let terminal = cluster.running("checked");
+        let root = json!({ "value": "alone" });
         let done = child(&root, "done");
         cluster.launch(&root, "exec sleep 600");
         cluster.launch(&done, "exit 4");

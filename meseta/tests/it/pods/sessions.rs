@@ -96,7 +96,8 @@ fn command_task_with_a_terminal_is_attached_detached_and_logged() {
     task["container"] = json!({ "type": "MESOS", "tty_info": {} });
     framework.accept("LAUNCH", json!({ "task_infos": [task] }));
     framework.expect(1, "TASK_RUNNING");
-    let (container, id) = (cluster.running("shell"), child(&outer, "window"));
+    let container = cluster.running("shell");
+    let id = child(&outer, "window");
 
     let attach = format!("{PROGRAM} attach --master={} shell; echo status $?;", cluster.address);
     let mut screen = cluster.session(&id, &format!("{attach} read a; {attach}"), true);

@@ -79,7 +79,8 @@ const UNUSED_PORTS: &str = "31000-31100";
 fn array_ends_in_a_summary_and_its_history_survives_the_master() {
     let directory = tempfile::tempdir().unwrap();
     let (master, address) = start_master(directory.path());
-    let (_agent, user) = (TidyAgent::start(directory.path(), &address, UNUSED_PORTS), JobsUser::of(&address));
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
     let script = directory.path().join("sim.sh");
     std::fs::write(&script, "#!/bin/sh\necho \"$1 $MESETA_INDEX\"\n[ $MESETA_INDEX -lt 8 ] || exit 3\n")
         .unwrap();
@@ -103,10 +104,8 @@ fn array_ends_in_a_summary_and_its_history_survives_the_master() {
     user.until("next", |job| job["message"].as_str().unwrap().contains("which is busy"));
 
     drop(master);
-    let (port, work_dir) = (
-        address.replace("127.0.0.1:", "--port="),
-        format!("--work_dir={}/master", directory.path().display()),
-    );
+    let port = address.replace("127.0.0.1:", "--port=");
+    let work_dir = format!("--work_dir={}/master", directory.path().display());
     let mut master = Meseta::start(&["master", &port, &work_dir, "--ip=127.0.0.1"]);
     master.wait_for("listening on ");
     user.expect(&["kill", "hog"], 0, "job hog has ended");
@@ -172,7 +171,8 @@ fn scheduler_runs_apart_and_its_tasks_survive_it() {
 fn sidecars_share_a_volume_and_end_with_their_task() {
     let directory = tempfile::tempdir().unwrap();
     let (_master, address) = start_master(directory.path());
-    let (_agent, user) = (TidyAgent::start(directory.path(), &address, UNUSED_PORTS), JobsUser::of(&address));
+    let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
+    let user = JobsUser::of(&address);
     let (path, volumes) = (directory.path().join("pod.json"), json!([{ "path": "box", "shared": "box" }]));
     for (setup, status, result) in [("touch box/ready", 0, "1 succeeded"), ("exit 1", 1, "+setup")] {
         let sidecars = json!([

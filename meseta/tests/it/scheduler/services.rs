@@ -31,7 +31,8 @@ while (1) {
 /// Returns the version that has answered. HAProxy does not repeat a POST that has reached a task.
 fn request(port: u16) -> Result<char, String> {
     let exchange = || {
-        let (mut socket, mut response) = (TcpStream::connect(("127.0.0.1", port))?, String::new());
+        let mut socket = TcpStream::connect(("127.0.0.1", port))?;
+        let mut response = String::new();
         socket.set_read_timeout(Some(TIMEOUT))?;
         socket.write_all(b"POST / HTTP/1.0\r\nContent-Length: 0\r\n\r\n")?;
         socket.read_to_string(&mut response).map(|_| response)
@@ -99,7 +100,9 @@ fn failing_update_under_load_loses_no_request_although_agent_and_leader_are_kill
     for program in ["haproxy", "dig", "perl"] {
         assert!(Command::new(program).arg("-v").output().is_ok(), "{program} is not installed");
     }
-    let (directory, mut masters, port) = (tempfile::tempdir().unwrap(), Masters::start(), free_ports(201));
+    let directory = tempfile::tempdir().unwrap();
+    let mut masters = Masters::start();
+    let port = free_ports(201);
     let all = [1, 2, 3].map(|id| masters.address(id)).join(",");
     let start_agent = |number: u16| {
         TidyAgent::start(
@@ -108,8 +111,9 @@ fn failing_update_under_load_loses_no_request_although_agent_and_leader_are_kill
             &format!("{}-{}", port + 100 * number + 1, port + 100 * number + 100),
         )
     };
-    let (mut agents, user, path) =
-        ([0, 1].map(start_agent), JobsUser::of(&all), directory.path().join("web.json"));
+    let mut agents = [0, 1].map(start_agent);
+    let user = JobsUser::of(&all);
+    let path = directory.path().join("web.json");
     let submit = |version| {
         std::fs::write(&path, file(version, port)).unwrap();
         user.expect(&["submit", path.to_str().unwrap()], 0, "web");

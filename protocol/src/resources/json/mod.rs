@@ -117,7 +117,10 @@ fn parse_one(entry: &Json) -> Result<Resource, Invalid> {
         "RANGES" => Value::Ranges(parse_ranges(entry)?),
         "SET" => Value::Set(parse_set(entry)?),
         other => {
-            return Err(Invalid(format!("'type' is '{}': expected SCALAR, RANGES or SET", other.escape_debug())));
+            return Err(Invalid(format!(
+                "'type' is '{}': expected SCALAR, RANGES or SET",
+                other.escape_debug()
+            )));
         }
     };
     Ok(Resource {

@@ -1,10 +1,10 @@
 //! Conversion of agents.
 
-use crate::validate::Invalid;
 use super::{
     attributes, attributes_to_wire, fault_domain, fault_domain_to_wire, ids, resources, resources_to_wire,
 };
 use crate::AgentInfo;
+use crate::validate::Invalid;
 use crate::wire::v1;
 
 /// Converts an agent from Mesos's message.

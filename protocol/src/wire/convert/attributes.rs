@@ -1,9 +1,9 @@
 //! Conversion of agent attributes.
 
-use crate::validate::Invalid;
 use super::resource::{ranges, ranges_to_wire};
 use crate::limits::MAX_ATTRIBUTES;
 use crate::resources::Scalar;
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{Attribute, AttributeValue, Attributes};
 use v1::value::Type;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::validate::Invalid;
 use super::command;
 use crate::check::{Check, HealthCheck, Probe, ProbeTiming};
 use crate::limits::{MAX_DURATION_NANOS, MAX_GRPC_SERVICE_BYTES};
+use crate::validate::Invalid;
 use crate::validate::excerpt;
 use crate::wire::v1;
 use v1::check_info::Type;
@@ -90,8 +90,9 @@ struct Http<'a> {
 impl Asked<'_> {
     fn probe(&self, kind: Type) -> Result<Probe, Invalid> {
         let what = self.what;
-        let missing =
-            |field: &str, kind: &str| Err(Invalid(format!("Expecting '{field}' to be set for {kind} {what}")));
+        let missing = |field: &str, kind: &str| {
+            Err(Invalid(format!("Expecting '{field}' to be set for {kind} {what}")))
+        };
         match kind {
             Type::Unknown => Err(Invalid(format!("'UNKNOWN' is not a valid {what} type"))),
             Type::Command => self.command.map_or_else(|| missing("command", "COMMAND"), |own| self.run(own)),
@@ -136,7 +137,11 @@ impl Asked<'_> {
         };
         let path = http.path.unwrap_or_default();
         if http.path.is_some() && !path.starts_with('/') {
-            return Err(Invalid(format!("The path '{}' of HTTP {} must start with '/'", excerpt(path), self.what)));
+            return Err(Invalid(format!(
+                "The path '{}' of HTTP {} must start with '/'",
+                excerpt(path),
+                self.what
+            )));
         }
         Ok(Probe::Http {
             secure,
@@ -149,7 +154,9 @@ impl Asked<'_> {
     fn port(&self, kind: &str, number: u32) -> Result<u16, Invalid> {
         match u16::try_from(number) {
             Ok(port) if port > 0 => Ok(port),
-            _ => Err(Invalid(format!("The port {number} of {kind} {} must be between 1 and 65535", self.what))),
+            _ => {
+                Err(Invalid(format!("The port {number} of {kind} {} must be between 1 and 65535", self.what)))
+            }
         }
     }
 }

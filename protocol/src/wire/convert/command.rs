@@ -22,7 +22,8 @@ pub fn command(info: v1::CommandInfo) -> Result<CommandInfo, Invalid> {
     } else {
         Command::Argv { path: info.value.unwrap_or_default(), arguments: info.arguments }
     };
-    let (mut environment, mut secrets) = (Vec::new(), Vec::new());
+    let mut environment = Vec::new();
+    let mut secrets = Vec::new();
     for wire in info.environment.unwrap_or_default().variables {
         match wire.r#type() {
             Type::Secret => secrets.push(secret_variable(wire)?),
@@ -44,12 +45,14 @@ fn variable(variable: v1::environment::Variable) -> Result<(String, String), Inv
         Type::Unknown | Type::Secret => {
             Err(Invalid("Environment variable of type 'UNKNOWN' is not allowed".to_owned()))
         }
-        Type::Value if variable.secret.is_some() => {
-            Err(Invalid(format!("Environment variable '{excerpt}' of type 'VALUE' must not have a secret set")))
-        }
+        Type::Value if variable.secret.is_some() => Err(Invalid(format!(
+            "Environment variable '{excerpt}' of type 'VALUE' must not have a secret set"
+        ))),
         Type::Value => match variable.value {
             Some(value) => Ok((variable.name, value)),
-            None => Err(Invalid(format!("Environment variable '{excerpt}' of type 'VALUE' must have a value set"))),
+            None => Err(Invalid(format!(
+                "Environment variable '{excerpt}' of type 'VALUE' must have a value set"
+            ))),
         },
     }
 }
@@ -58,10 +61,14 @@ fn variable(variable: v1::environment::Variable) -> Result<(String, String), Inv
 fn secret_variable(variable: v1::environment::Variable) -> Result<SecretVariable, Invalid> {
     let excerpt = excerpt(&variable.name);
     let Some(wire) = variable.secret else {
-        return Err(Invalid(format!("Environment variable '{excerpt}' of type 'SECRET' must have a secret set")));
+        return Err(Invalid(format!(
+            "Environment variable '{excerpt}' of type 'SECRET' must have a secret set"
+        )));
     };
     if variable.value.is_some() {
-        return Err(Invalid(format!("Environment variable '{excerpt}' of type 'SECRET' must not have a value set")));
+        return Err(Invalid(format!(
+            "Environment variable '{excerpt}' of type 'SECRET' must not have a value set"
+        )));
     }
     let invalid = |why: &str| format!("Environment variable '{excerpt}' specifies an invalid secret: {why}");
     let (reference, value) = match secret(&wire).map_err(invalid)? {

@@ -1,7 +1,7 @@
 //! Conversion of disks and persistent volumes.
 
-use crate::validate::Invalid;
 use crate::resources::{Disk, DiskSource, PersistentVolume};
+use crate::validate::Invalid;
 use crate::wire::v1;
 use v1::resource::DiskInfo;
 use v1::resource::disk_info::{Persistence, Source, source};
@@ -24,7 +24,9 @@ pub(super) fn disk(wire: &v1::Resource) -> Result<Option<Disk>, Invalid> {
                 return Err(Invalid("Expecting 'host_path' to be unset for persistent volume".to_owned()));
             }
             if mount.source.is_some() || mount.image.is_some() {
-                return Err(Invalid("a persistent volume can have neither a 'source' nor an 'image'".to_owned()));
+                return Err(Invalid(
+                    "a persistent volume can have neither a 'source' nor an 'image'".to_owned(),
+                ));
             }
             Some(PersistentVolume {
                 id: persistence.id.clone(),
@@ -35,7 +37,9 @@ pub(super) fn disk(wire: &v1::Resource) -> Result<Option<Disk>, Invalid> {
                 read_only: mount.mode() == v1::volume::Mode::Ro,
             })
         }
-        (Some(_), None) => return Err(Invalid("Expecting 'volume' to be set for persistent volume".to_owned())),
+        (Some(_), None) => {
+            return Err(Invalid("Expecting 'volume' to be set for persistent volume".to_owned()));
+        }
         (None, Some(_)) => return Err(Invalid("Non-persistent volume not supported".to_owned())),
         (None, None) if wire.shared.is_some() => {
             return Err(Invalid("Only persistent volumes can be shared".to_owned()));
@@ -59,8 +63,10 @@ fn read_source(wire: &Source) -> Result<DiskSource, Invalid> {
             let root = wire.mount.as_ref().and_then(|mount| mount.root.clone());
             Ok(DiskSource::Mount { root: root.ok_or_else(|| missing("mount"))? })
         }
-        _ => Err(Invalid("disks of the types BLOCK and RAW need a resource provider, which is not supported yet"
-            .to_owned())),
+        _ => Err(Invalid(
+            "disks of the types BLOCK and RAW need a resource provider, which is not supported yet"
+                .to_owned(),
+        )),
     }
 }
 

@@ -16,7 +16,8 @@ pub fn executor_call(
 ) -> Result<(FrameworkId, ExecutorId, ExecutorCallKind), CallError> {
     let kind = call.r#type.and_then(|number| Type::try_from(number).ok());
     let kind = expect(kind, "type")?;
-    let (framework_id, executor_id) = (call.framework_id.into(), call.executor_id.into());
+    let framework_id = call.framework_id.into();
+    let executor_id = call.executor_id.into();
     let call = match kind {
         Type::Unknown => return Err(CallError::NotYet(kind.as_str_name())),
         Type::Subscribe => subscribe(&framework_id, expect(call.subscribe, "subscribe")?)?,

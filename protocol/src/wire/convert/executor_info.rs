@@ -1,11 +1,11 @@
 //! Conversion of executors.
 
-use crate::validate::Invalid;
 use super::secret::secrets;
 use super::{
     allocated_to, command, command_to_wire, duration, duration_to_wire, labels, labels_to_wire, resources,
     resources_to_wire,
 };
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{CarriedSecrets, CommandInfo, ExecutorInfo, Resources, Role};
 use v1::executor_info::Type;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::validate::Invalid;
 use super::offer_filters::{offer_filters, offer_filters_to_wire};
 use super::{ids, labels, labels_to_wire};
 use crate::limits::{MAX_DURATION_NANOS, MAX_NAMES_IN_ERROR};
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{Capability, FrameworkInfo, Role, validate};
 use v1::framework_info::Capability as Wire;
@@ -55,9 +55,9 @@ fn capability(wire: &Wire) -> Option<Capability> {
 
 fn roles(one: Option<String>, several: Vec<String>, multi_role: bool) -> Result<BTreeSet<Role>, Invalid> {
     if multi_role && one.is_some() {
-        return Err(
-            Invalid("'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable".to_owned())
-        );
+        return Err(Invalid(
+            "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable".to_owned(),
+        ));
     }
     if !multi_role && !several.is_empty() {
         return Err(Invalid(validate::SEVERAL_ROLES.to_owned()));
@@ -107,9 +107,12 @@ fn general(number: f64) -> String {
     let scientific = format!("{number:.5e}");
     let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or_default();
-    let trimmed = |digits: &str| match digits.contains('.') {
-        true => digits.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => digits.to_owned(),
+    let trimmed = |digits: &str| {
+        if digits.contains('.') {
+            digits.trim_end_matches('0').trim_end_matches('.').to_owned()
+        } else {
+            digits.to_owned()
+        }
     };
     if (-4..6).contains(&exponent) {
         let decimals = usize::try_from(5 - exponent).unwrap_or_default();

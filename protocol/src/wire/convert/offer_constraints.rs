@@ -1,7 +1,7 @@
 //! Conversion of offer constraints.
 
-use crate::validate::Invalid;
 use crate::constraints::{AttributeConstraint, OfferConstraints, Predicate, Selector};
+use crate::validate::Invalid;
 use crate::wire::v1::scheduler as wire;
 use wire::attribute_constraint::selector::PseudoattributeType;
 use wire::attribute_constraint::{self, predicate, selector};

@@ -1,9 +1,9 @@
 //! Conversion of offer operations.
 
-use crate::validate::Invalid;
 use super::executor_info::executor_allocated_to;
 use super::resource::resource_to_wire;
 use super::{allocated_to, executor_info, ids, resources, resources_to_wire, task_info};
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{
     ExecutorInfo, Operation, OperationId, OperationKind, OperationState, OperationStatus, Resource,
@@ -13,7 +13,8 @@ use v1::offer::operation::{LaunchGroup, Type};
 
 /// Converts an operation. Returns `None` for unknown types, which Mesos ignores too.
 pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
-    let (kind, operation_id) = (wire.r#type(), wire.id.clone().map(OperationId::from));
+    let kind = wire.r#type();
+    let operation_id = wire.id.clone().map(OperationId::from);
     let change = match kind {
         Type::Unknown => return None,
         Type::Launch => {
@@ -21,9 +22,10 @@ pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
             return Some(Operation::Launch { tasks: tasks.into_iter().map(task_info).collect() });
         }
         Type::LaunchGroup => return wire.launch_group.map(group),
-        Type::CreateDisk | Type::DestroyDisk => {
-            Err(Invalid(format!("{} needs a resource provider, which is not supported yet", kind.as_str_name())))
-        }
+        Type::CreateDisk | Type::DestroyDisk => Err(Invalid(format!(
+            "{} needs a resource provider, which is not supported yet",
+            kind.as_str_name()
+        ))),
         Type::Reserve
         | Type::Unreserve
         | Type::Create
@@ -67,9 +69,9 @@ pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Op
         Type::Reserve => {
             let reserve = wire.reserve.ok_or_else(missing)?;
             if !reserve.source.is_empty() {
-                return Err(
-                    Invalid("'source' of RESERVE is only for operators: unreserve the resources first".to_owned())
-                );
+                return Err(Invalid(
+                    "'source' of RESERVE is only for operators: unreserve the resources first".to_owned(),
+                ));
             }
             let (resources, role) = read(&reserve.resources)?;
             Ok((ResourceChange::Reserve { resources }, role))

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::validate::Invalid;
 use super::disk::{disk, disk_to_wire};
 use super::labels::{labels, labels_to_wire};
 use crate::Role;
 use crate::limits::{MAX_RANGES, MAX_RESERVATIONS, MAX_SET_ITEMS};
 use crate::resources::{Ranges, Reservation, ReservationKind, Resource, Scalar, Value, name};
+use crate::validate::Invalid;
 use crate::validate::{self, excerpt};
 use crate::wire::v1;
 use v1::resource::reservation_info::Type as Kind;
@@ -146,7 +146,9 @@ fn refined(stack: &[v1::resource::ReservationInfo]) -> Result<Vec<Reservation>, 
         let kind = match Kind::try_from(kind) {
             Ok(Kind::Static) if read.is_empty() => ReservationKind::Static,
             Ok(Kind::Static) => {
-                return Err(Invalid("Invalid refined reservation: A refined reservation cannot be STATIC".to_owned()));
+                return Err(Invalid(
+                    "Invalid refined reservation: A refined reservation cannot be STATIC".to_owned(),
+                ));
             }
             Ok(Kind::Dynamic) => ReservationKind::Dynamic,
             _ => return Err(Invalid("Unsupported 'Resource.ReservationInfo.Type'".to_owned())),
@@ -253,7 +255,8 @@ pub(super) fn resource_to_wire(resource: &Resource, allocated_to: Option<&Role>,
         [only] if !refined => {
             wire.role = Some(only.role.to_string());
             wire.reservation = (only.kind == ReservationKind::Dynamic).then(|| {
-                let (principal, labels) = (only.principal.clone(), labels_to_wire(&only.labels));
+                let principal = only.principal.clone();
+                let labels = labels_to_wire(&only.labels);
                 v1::resource::ReservationInfo { principal, labels, ..Default::default() }
             });
         }

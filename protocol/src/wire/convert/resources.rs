@@ -1,9 +1,9 @@
 //! Conversion of resources.
 
-use crate::validate::Invalid;
 use super::resource::{reservation_to_wire, resource, resource_to_wire};
 use crate::limits::MAX_RESOURCES;
 use crate::resources::check_unique;
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{Resource, Resources, Role};
 

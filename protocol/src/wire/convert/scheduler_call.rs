@@ -90,10 +90,11 @@ fn subscribe(
     if wire.framework_info.id.as_ref().map_or("", |id| &id.value) != outer.value {
         return differs("subscribe");
     }
-    let framework = framework_info(wire.framework_info).map_err(|invalid| CallError::Subscription(invalid.0))?;
+    let framework =
+        framework_info(wire.framework_info).map_err(|invalid| CallError::Subscription(invalid.0))?;
     let suppressed_roles = ids::roles(wire.suppressed_roles);
-    let offer_constraints =
-        offer_constraints(wire.offer_constraints.unwrap_or_default()).map_err(|invalid| CallError::Subscription(invalid.0))?;
+    let offer_constraints = offer_constraints(wire.offer_constraints.unwrap_or_default())
+        .map_err(|invalid| CallError::Subscription(invalid.0))?;
     Ok((framework.id.clone(), Call::Subscribe { framework, suppressed_roles, offer_constraints }))
 }
 
@@ -101,10 +102,11 @@ fn update_framework(id: &FrameworkId, wire: call::UpdateFramework) -> Result<Cal
     if wire.framework_info.id.as_ref().map_or("", |id| &id.value) != id.as_str() {
         return differs("update_framework");
     }
-    let framework = framework_info(wire.framework_info).map_err(|invalid| CallError::Subscription(invalid.0))?;
+    let framework =
+        framework_info(wire.framework_info).map_err(|invalid| CallError::Subscription(invalid.0))?;
     let suppressed_roles = ids::roles(wire.suppressed_roles);
-    let offer_constraints =
-        offer_constraints(wire.offer_constraints.unwrap_or_default()).map_err(|invalid| CallError::Constraints(invalid.0))?;
+    let offer_constraints = offer_constraints(wire.offer_constraints.unwrap_or_default())
+        .map_err(|invalid| CallError::Constraints(invalid.0))?;
     Ok(Call::UpdateFramework { framework, suppressed_roles, offer_constraints })
 }
 

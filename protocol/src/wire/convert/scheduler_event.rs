@@ -64,7 +64,8 @@ pub fn scheduler_event(event: &Event, context: &EventContext) -> v1::scheduler::
             Type::Update
         }
         Event::Message { agent_id, executor_id, data } => {
-            let (agent_id, executor_id) = (agent_id.into(), executor_id.into());
+            let agent_id = agent_id.into();
+            let executor_id = executor_id.into();
             wire.message = Some(event::Message { agent_id, executor_id, data: data.clone() });
             Type::Message
         }

@@ -37,5 +37,6 @@ pub(super) fn secret(secret: &v1::Secret) -> Result<Content<'_>, &'static str> {
 pub(super) fn secrets(fields: &mut impl HasSecrets) -> Result<(), Invalid> {
     let mut secrets = fields.secrets_mut().into_iter();
     let invalid = secrets.find_map(|one| secret(one).err());
-    invalid.map_or(Ok(()), |why| Err(Invalid(format!("The container or a check has an invalid secret: {why}"))))
+    invalid
+        .map_or(Ok(()), |why| Err(Invalid(format!("The container or a check has an invalid secret: {why}"))))
 }

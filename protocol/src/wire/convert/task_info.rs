@@ -1,12 +1,12 @@
 //! Conversion of tasks as frameworks describe them.
 
-use crate::validate::Invalid;
 use super::executor_info::executor_allocated_to;
 use super::secret::secrets;
 use super::{
     allocated_to, command, command_to_wire, duration, duration_to_wire, executor_info, executor_info_to_wire,
     kill_policy, kill_policy_to_wire, labels, labels_to_wire, resources, resources_to_wire,
 };
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{CarriedSecrets, CommandInfo, Resources, TaskInfo};
 

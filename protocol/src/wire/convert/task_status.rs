@@ -1,7 +1,7 @@
 //! Conversion of task statuses.
 
-use crate::validate::Invalid;
 use super::{ids, labels, labels_to_wire, seconds, time, time_to_wire};
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{Carried, Reason, Source, TaskState, TaskStatus};
 

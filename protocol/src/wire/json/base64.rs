@@ -30,7 +30,8 @@ pub(crate) fn encode(bytes: &[u8], out: &mut Vec<u8>) {
 /// # Errors
 /// The first invalid character.
 pub(crate) fn decode(text: &[u8], out: &mut Vec<u8>) -> Result<(), char> {
-    let (mut bits, mut held) = (0u32, 0);
+    let mut bits = 0u32;
+    let mut held = 0;
     for letter in text {
         match VALUES[usize::from(*letter)] {
             u8::MAX if *letter == b'=' => break,

@@ -146,7 +146,9 @@ impl<'a> Parser<'a> {
         // The errors by the name of their field.
         let mut errors: Vec<(&'static str, String)> = Vec::new();
         let base = self.spans.len();
-        let (mut parsed_fields, mut set_fields, mut next_index) = (0u128, 0u128, 0);
+        let mut parsed_fields = 0u128;
+        let mut set_fields = 0u128;
+        let mut next_index = 0;
         self.reader.enter()?;
         if !self.reader.accept(b'}') {
             loop {

@@ -7,8 +7,8 @@ mod parsing;
 mod recorded;
 mod round_trip;
 
-use crate::validate::Invalid;
 use super::{Format, Message, WireMessage, decode, encode};
+use crate::validate::Invalid;
 
 /// The codec of a message type. Tests iterate over the codecs of all types.
 #[derive(Debug, Clone, Copy)]

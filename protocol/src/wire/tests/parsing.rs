@@ -205,7 +205,8 @@ fn protobuf_is_decoded_as_proto2() {
         (Codec::named("mesos.v1.CSIPluginContainerInfo").transcode)(Protobuf, &[10, 3, 2, 99, 1], Json);
     assert_eq!(services.unwrap(), br#"{"services":["NODE_SERVICE","CONTROLLER_SERVICE"]}"#);
     // Two pieces of a message are merged. Each of them lacks required fields.
-    let (user, name) = ([10, 3, 10, 1, b'u'], [10, 3, 18, 1, b'n']);
+    let user = [10, 3, 10, 1, b'u'];
+    let name = [10, 3, 18, 1, b'n'];
     let pieces = [&[0x1a, 5][..], &user, &[0x1a, 5], &name].concat();
     let framework = decode::<Call>(Protobuf, &pieces).unwrap().subscribe.unwrap().framework_info;
     assert_eq!((framework.user.as_str(), framework.name.as_str()), ("u", "n"));

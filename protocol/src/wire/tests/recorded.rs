@@ -59,8 +59,8 @@ fn recorded_calls_are_parsed_completely() {
     let transcode = Codec::named("mesos.v1.scheduler.Call").transcode;
     for line in lines(include_str!("recorded/scheduler-calls.jsonl")) {
         let printed = transcode(Json, line.as_bytes(), Json).unwrap();
-        let (sent, printed) =
-            (serde_json::from_str(line).unwrap(), serde_json::from_slice(&printed).unwrap());
+        let sent = serde_json::from_str(line).unwrap();
+        let printed = serde_json::from_slice(&printed).unwrap();
         assert_contains(&printed, &sent, line);
     }
 }

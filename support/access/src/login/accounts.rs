@@ -238,7 +238,8 @@ impl Login {
             .and_then(|bytes| String::from_utf8(bytes).ok());
         let text = text.ok_or(LoginError::Basic)?;
         let (principal, password) = text.split_once(':').ok_or(LoginError::Basic)?;
-        let (principal, password) = (principal.to_owned(), password.to_owned());
+        let principal = principal.to_owned();
+        let password = password.to_owned();
         let token = match password.parse::<Token>() {
             Ok(token) => (token.id().to_owned(), token.secret().to_owned()),
             Err(_) => (principal.clone(), password.clone()),
@@ -250,7 +251,8 @@ impl Login {
 impl fmt::Debug for PasswordAccount {
     /// Hides the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (principal, role) = (&self.principal, &self.role);
+        let principal = &self.principal;
+        let role = &self.role;
         f.debug_struct("PasswordAccount")
             .field("principal", principal)
             .field("role", role)

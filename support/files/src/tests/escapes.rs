@@ -178,7 +178,8 @@ impl Drop for End<'_> {
 #[test]
 fn concurrent_replacement_does_not_escape() {
     let fixture = fixture();
-    let (root, ended) = (fixture.root(), AtomicBool::new(false));
+    let root = fixture.root();
+    let ended = AtomicBool::new(false);
     fs::write(root.join("d/secret"), "no secret").unwrap();
     std::thread::scope(|threads| {
         threads.spawn(|| {

@@ -80,8 +80,8 @@ impl WriterProcess {
     /// Asserts that all durable records exist as they were written. Returns the number of the newest one.
     fn verify<K: JournalUser>(&self, directory: &Path, keep_all: bool) -> u64 {
         let newest = K::check(K::contents(&K::open(directory).unwrap()), keep_all);
-        let (started, durable) =
-            (self.started.expect("the writer has started"), self.durable.expect("a record is durable"));
+        let started = self.started.expect("the writer has started");
+        let durable = self.durable.expect("a record is durable");
         assert!(newest >= durable, "record {durable} was durable, but the newest one is {newest}");
         assert!(newest > started, "the writer started at record {started}, and the newest one is {newest}");
         newest
@@ -142,7 +142,8 @@ pub(crate) fn full_disk<K: JournalUser>() {
     let mount = Mount::new(root.path(), &["-t", "tmpfs", "-o", &size], Path::new("tmpfs"));
     let directory = mount.path().join(K::DIRECTORY);
     let mut writer = WriterProcess::start::<K>(&directory, true);
-    let (count, larger) = (AtomicU64::new(0), AtomicBool::new(false));
+    let count = AtomicU64::new(0);
+    let larger = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             // The disk is full when nothing becomes durable for a while. If the writer was only slow, this test proves

@@ -179,7 +179,8 @@ fn environment_is_never_wrong_during_an_exec() {
     command.env("COLOUR", "red").args(["-c", r#"exec /bin/sh -c "$0" "$0""#]);
     command.arg(r#"exec /bin/sh -c "$0" "$0""#).process_group(0);
     let child = TestProcess::start(&mut command);
-    let (mut available, mut unavailable) = (0, 0);
+    let mut available = 0;
+    let mut unavailable = 0;
     while available < 2_000 {
         match Environment::read(&child.stat()) {
             Environment::Unavailable => unavailable += 1,

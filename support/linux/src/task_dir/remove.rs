@@ -283,7 +283,8 @@ mod tests {
         let run_command = |command: &[&str]| {
             Command::new(command[0]).args(&command[1..]).status().is_ok_and(|status| status.success())
         };
-        let (from, to) = (dir.path().join("beside"), run.join("mounted"));
+        let from = dir.path().join("beside");
+        let to = run.join("mounted");
         assert!(run_command(&["mount", "--bind", from.to_str().unwrap(), to.to_str().unwrap()]));
         let result = remove_tree(&run, &mut || true);
         assert!(run_command(&["umount", to.to_str().unwrap()]));

@@ -45,7 +45,9 @@ pub(super) fn open_session(
             )
         }
         None => {
-            let (stdin, stdout, stderr) = (io::pipe()?, io::pipe()?, io::pipe()?);
+            let stdin = io::pipe()?;
+            let stdout = io::pipe()?;
+            let stderr = io::pipe()?;
             let streams = [stdin.0.into(), stdout.1.into(), stderr.1.into()];
             (streams, Port::new(stdin.1)?, Port::new(stdout.0)?, Some(Port::new(stderr.0)?))
         }

@@ -161,7 +161,9 @@ pub fn is_guarded(sandbox: &FileStatus) -> bool {
 fn named_users(directory: &TaskDir) -> BTreeMap<u32, u16> {
     let encoded = directory.attribute(ACL_ATTRIBUTE).unwrap_or_default();
     let decode = |mut entry: &[u8]| {
-        let (tag, permissions, user) = (entry.get_u16_le(), entry.get_u16_le(), entry.get_u32_le());
+        let tag = entry.get_u16_le();
+        let permissions = entry.get_u16_le();
+        let user = entry.get_u32_le();
         (tag == NAMED_USER).then_some((user, permissions))
     };
     encoded.get(4..).unwrap_or_default().chunks_exact(8).filter_map(decode).collect()

@@ -78,7 +78,8 @@ pub(crate) fn share_cgroups(inner: &Inner, spec: &ContainerSpec, plan: &mut Laun
         spec.container_id.parent().filter(|_| inner.family.kind(&spec.container_id).shares_cgroups());
     let parent = parent.and_then(|parent| inner.family.find(&parent)?.record());
     if let Some(Heritage { plan: parent, .. }) = parent.as_ref().and_then(|parent| parent.heritage.as_ref()) {
-        (plan.cgroups, plan.oom_score_adjustment) = (parent.cgroups.clone(), parent.oom_score_adjustment);
+        plan.cgroups = parent.cgroups.clone();
+        plan.oom_score_adjustment = parent.oom_score_adjustment;
     }
 }
 
@@ -89,8 +90,8 @@ pub(crate) fn inherit(
     launch: &mut LaunchSpec,
 ) -> Result<Heritage, InheritError> {
     let origin = inner.family.find(&spec.container_id).ok_or(InheritError::Ended)?.origin.clone();
-    let (command, info) =
-        (&spec.executor.command, spec.container.as_ref().map(|info| info.read()).unwrap_or_default());
+    let command = &spec.executor.command;
+    let info = spec.container.as_ref().map(|info| info.read()).unwrap_or_default();
     let mut secrets: Vec<String> = command.secrets.iter().map(|secret| secret.name.clone()).collect();
     let mut root = match &launch.plan.root {
         Some(root) => {
@@ -250,7 +251,8 @@ fn share_volumes(plan: &mut LaunchPlan, sandbox: &Path, parent_sandbox: &Path, v
         }
         let position =
             plan.mounts.iter().position(|own| own.target.starts_with(&target)).unwrap_or(plan.mounts.len());
-        let (source, parent_sandbox) = (Some(source), Some(parent_sandbox.to_owned()));
+        let source = Some(source);
+        let parent_sandbox = Some(parent_sandbox.to_owned());
         plan.mounts.insert(
             position,
             Mount { source, target, parent_sandbox, checks_access, maps_owners, ..Mount::default() },

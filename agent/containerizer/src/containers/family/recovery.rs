@@ -42,7 +42,8 @@ pub(crate) async fn restore(
         let older =
             ContainerOrigin { kind: ContainerKind::Executor, executor: None, user: None, is_elevated: false };
         let origin = record.heritage.as_ref().map_or(older, |heritage| heritage.origin.clone());
-        let (kind, same_boot) = (origin.kind, record.boot_id == inner.records.boot_id);
+        let kind = origin.kind;
+        let same_boot = record.boot_id == inner.records.boot_id;
         let is_wanted = match kind {
             ContainerKind::Executor => requested.contains(id),
             ContainerKind::Session => false,
@@ -90,7 +91,8 @@ pub(crate) async fn recovered(
     records: Vec<ContainerRecord>,
     found: &mut BTreeMap<ContainerId, Found>,
 ) {
-    let (mut in_use, mut ended) = (BTreeSet::new(), Vec::new());
+    let mut in_use = BTreeSet::new();
+    let mut ended = Vec::new();
     for record in records {
         let id = record.container_id.clone();
         let is_executor = inner.family.kind(&id) == ContainerKind::Executor;

@@ -45,7 +45,8 @@ impl Relative {
         sandbox: PathBuf,
         resources: Resources,
     ) -> Arc<Self> {
-        let (resources, stage) = (Mutex::new(resources), watch::Sender::new(Stage::Starting));
+        let resources = Mutex::new(resources);
+        let stage = watch::Sender::new(Stage::Starting);
 
         Arc::new(Self {
             id,

@@ -14,8 +14,8 @@ use super::directories::{self, open_containers};
 use super::origin::ContainerKind;
 use super::relative::Relative;
 use crate::containers::shared::Inner;
-use crate::host::sandbox_mounts::CONTAINERS;
 use crate::host::sandbox_end;
+use crate::host::sandbox_mounts::CONTAINERS;
 
 /// Name of a sandbox while it is removed. No container has it, because dots separate the levels of an ID.
 const REMOVED: &str = ".removed";
@@ -24,7 +24,9 @@ const REMOVED: &str = ".removed";
 pub(crate) fn record_end(inner: &Inner, id: &ContainerId) {
     let is_nested = |kind| matches!(kind, ContainerKind::Nested | ContainerKind::Limited);
     let Some(ended) = inner.family.find(id).filter(|one| is_nested(one.origin.kind)) else { return };
-    match directories::open(&ended.sandbox).and_then(|sandbox| sandbox_end::record(&sandbox, Some(Clock::real().now()))) {
+    match directories::open(&ended.sandbox)
+        .and_then(|sandbox| sandbox_end::record(&sandbox, Some(Clock::real().now())))
+    {
         // A failed launch may have created none.
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             tracing::warn!(container_id = %id, %error, "cannot record the end of a container in its sandbox");

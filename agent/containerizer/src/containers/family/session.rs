@@ -32,7 +32,8 @@ pub(super) fn plan(
         launch.session_directory = Some(launch.sandbox.clone());
         return Ok(root);
     };
-    (launch.session_directory, launch.user) = (Some(working_dir.clone()), None);
+    launch.session_directory = Some(working_dir.clone());
+    launch.user = None;
     let confinement = &mut launch.plan.confinement;
     // The recorded path ends with the agent's process.
     confinement.user_namespace = (*first_id != 0).then(|| format!("/proc/{pid}/ns/user").into());
@@ -84,14 +85,16 @@ fn imitate(pid: i32, launch: &mut LaunchSpec) -> Option<RootKind> {
         return None;
     }
     let read = |name| fs::read(path(name)).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    let (status, variables) = (read("status")?, read("environ")?);
+    let status = read("status")?;
+    let variables = read("environ")?;
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let numbers =
         |name| field(name).unwrap_or_default().split_whitespace().filter_map(|word| word.parse().ok());
     let mask = u64::from_str_radix(field("CapBnd:")?, 16).ok()?;
     let bounding = (0..64).filter(|number| mask >> number & 1 == 1 && *number != MKNOD).collect();
     let plan = &mut launch.plan;
-    (plan.capabilities, plan.no_new_privileges) = (Some(Capabilities { effective: None, bounding }), true);
+    plan.capabilities = Some(Capabilities { effective: None, bounding });
+    plan.no_new_privileges = true;
     plan.confinement.seccomp = Some(SeccompProfile::Default);
     plan.confinement.user = Some(UserIds {
         uid: numbers("Uid:").next()?,

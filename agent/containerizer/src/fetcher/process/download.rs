@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind, Read};
 
 use http::{HeaderValue, StatusCode};
-use ring::digest;
 use net_client::blocking::{HttpOptions, Timeouts, system_tls};
+use ring::digest;
 
 use super::{BUFFER_BYTES, ProcessError, count_progress};
 use crate::fetcher::job::Limits;

@@ -1,8 +1,8 @@
 //! Tests with malicious archives: whatever they contain, nothing changes outside the sandbox.
 
-use std::os::fd::AsFd;
 use std::fs;
 use std::io::{Seek, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 

@@ -283,7 +283,8 @@ fn reap_orphans() {
 /// Returns whether this process certainly has no adopted children. Then nothing is left of a container whose main process it has
 /// reaped. This is much cheaper than a scan.
 fn has_no_orphans() -> bool {
-    let (own, session) = (std::process::id().cast_signed(), own_session());
+    let own = std::process::id().cast_signed();
+    let session = own_session();
     let first = linux::procfs::children(own);
     let second = BTreeSet::from_iter(linux::procfs::children(own));
     // The first list is complete if none of its processes was reaped while it was read.
@@ -321,7 +322,8 @@ fn with_descendants(all: &BTreeMap<i32, Stat>, mut found: BTreeSet<i32>) -> BTre
 /// Returns the running processes that this process has adopted: its children that it has not started.
 fn orphans(all: &BTreeMap<i32, Stat>) -> impl Iterator<Item = &Stat> {
     let own = std::process::id().cast_signed();
-    let (awaited, session) = (awaited().clone(), all.get(&own).map(|stat| stat.session));
+    let awaited = awaited().clone();
+    let session = all.get(&own).map(|stat| stat.session);
     all.values().filter(move |stat| {
         stat.parent == own && stat.is_alive() && Some(stat.session) != session && !awaited.contains(&stat.pid)
     })

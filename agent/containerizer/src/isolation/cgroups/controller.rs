@@ -112,9 +112,10 @@ impl ControllerCgroups {
     /// Returns the path of a recovered container's cgroup.
     pub(super) fn recover(&self, container_id: &ContainerId) -> Result<PathBuf, IsolationError> {
         let path = self.path(container_id);
-        match path.is_dir() {
-            true => Ok(path),
-            false => Err(IsolationError(format!("its cgroup {} no longer exists", path.display()))),
+        if path.is_dir() {
+            Ok(path)
+        } else {
+            Err(IsolationError(format!("its cgroup {} no longer exists", path.display())))
         }
     }
 

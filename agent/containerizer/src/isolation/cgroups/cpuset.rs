@@ -201,7 +201,8 @@ fn parse_cpus(text: &str) -> Option<Cpus> {
     let mut all = Cpus::new();
     for part in text.trim().split(',').filter(|part| !part.is_empty()) {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (u32, u32) = (first.parse().ok()?, last.parse().ok()?);
+        let first: u32 = first.parse().ok()?;
+        let last: u32 = last.parse().ok()?;
         if last >= MAX_CPUS {
             return None;
         }
@@ -219,9 +220,8 @@ fn format_cpus(cpus: &Cpus) -> String {
             _ => parts.push((*cpu, *cpu)),
         }
     }
-    let format_range = |(first, last): &(u32, u32)| match first == last {
-        true => first.to_string(),
-        false => format!("{first}-{last}"),
+    let format_range = |(first, last): &(u32, u32)| {
+        if first == last { first.to_string() } else { format!("{first}-{last}") }
     };
     parts.iter().map(format_range).collect::<Vec<_>>().join(",")
 }
@@ -250,7 +250,8 @@ mod tests {
                 std::fs::write(isolator.cgroups.base.join(name).join("cpuset.cpus"), cpus).unwrap();
             }
             for name in order {
-                let (container_id, state) = (ContainerId::from(name), json!({ "own": name == "own" }));
+                let container_id = ContainerId::from(name);
+                let state = json!({ "own": name == "own" });
                 let container = RecoveredContainer {
                     container_id: &container_id,
                     pid: 1,

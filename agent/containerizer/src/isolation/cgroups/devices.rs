@@ -123,7 +123,8 @@ impl Isolator for DevicesIsolator {
 pub fn parse_allowed(paths: &str) -> Result<Vec<DeviceRule>, DeviceFlagError> {
     let parse = |path: &str| {
         let metadata = fs::metadata(path).during(format_args!("cannot find the device file '{path}'"))?;
-        let (block, kind) = (metadata.file_type().is_block_device(), metadata.file_type());
+        let block = metadata.file_type().is_block_device();
+        let kind = metadata.file_type();
         if !block && !kind.is_char_device() {
             return Err(DeviceFlagError::NotADevice { path: path.to_string() });
         }
@@ -144,7 +145,8 @@ mod tests {
     /// Interprets a program like the kernel.
     fn run(program: &[Instruction], kind: u32, major: u32, minor: u32) -> i32 {
         let words = [kind | 6 << 16, major, minor];
-        let (mut registers, mut at) = ([0_i64; 11], 0);
+        let mut registers = [0_i64; 11];
+        let mut at = 0;
         loop {
             let Instruction { code, registers: which, offset, value } = program[at];
             let into = usize::from(which & 0xf);

@@ -122,9 +122,10 @@ fn oom_score_adjustment(requested: u64) -> i32 {
 /// Checks that the kernel counts the swap of each cgroup.
 fn check_swap_accounting(cgroups: &ControllerCgroups) -> Result<(), UnsupportedError> {
     let file = cgroups.driver.swap_file();
-    match cgroups.base.join(file).exists() {
-        true => Ok(()),
-        false => Err(UnsupportedError::NoSwapAccounting { file, cgroup: cgroups.base.clone() }),
+    if cgroups.base.join(file).exists() {
+        Ok(())
+    } else {
+        Err(UnsupportedError::NoSwapAccounting { file, cgroup: cgroups.base.clone() })
     }
 }
 
@@ -170,7 +171,8 @@ async fn watch(inner: Arc<Inner>, container_id: ContainerId, mut file: OomEvents
         }
     }
     let limitation = {
-        let (inner, container_id) = (inner.clone(), container_id.clone());
+        let inner = inner.clone();
+        let container_id = container_id.clone();
         tokio::task::spawn_blocking(move || inner.limitation(&container_id)).await
     };
     // Fails only if the runtime is shutting down.
@@ -192,7 +194,8 @@ impl Isolator for MemoryIsolator {
     fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
         let container_id = &container.spec.container_id;
         let path = self.inner.cgroups.create(container_id, plan)?;
-        let (resources, limit) = (&container.spec.resources, container.spec.limits.mem);
+        let resources = &container.spec.resources;
+        let limit = container.spec.limits.mem;
         self.set(&path, resources, limit)?;
         if limit > Some(Limit::Amount(resources.mem())) {
             plan.oom_score_adjustment = oom_score_adjustment(bytes(resources.mem()));
@@ -213,8 +216,8 @@ impl Isolator for MemoryIsolator {
         if self.inner.was_oom_killed(container.container_id) {
             // A process was killed while the agent was down.
             let limitation = self.inner.limitation(container.container_id);
-            let (limitations, container_id) =
-                (self.inner.limitations.clone(), container.container_id.clone());
+            let limitations = self.inner.limitations.clone();
+            let container_id = container.container_id.clone();
             // Spawned, because the channel may be full if many containers are affected. Fails only if the
             // agent is shutting down.
             self.runtime.spawn(async move { limitations.send((container_id, limitation)).await });

@@ -50,7 +50,8 @@ impl Driver for V1 {
 
     fn set_cpu(&self, path: &Path, setting: CpuSetting) -> Result<(), CgroupError> {
         let cpu = CpuController::new(path.to_owned(), false);
-        let (file, expected) = (path.join("cpu.shares"), shares(setting.cpus));
+        let file = path.join("cpu.shares");
+        let expected = shares(setting.cpus);
         cpu.set_shares(expected).map_err(write_error(file.clone(), expected))?;
         verify(file.clone(), expected, cpu.shares().map_err(write_error(file, expected))?)?;
         let (quota, period) = match setting.quota {
@@ -82,7 +83,8 @@ impl Driver for V1 {
     }
 
     fn set_memory(&self, path: &Path, bytes: Option<u64>, include_swap: bool) -> Result<(), CgroupError> {
-        let (file, both) = (path.join("memory.limit_in_bytes"), path.join(SWAP));
+        let file = path.join("memory.limit_in_bytes");
+        let both = path.join(SWAP);
         // A new cgroup has no limit, and a container without one never gets one.
         let Some(bytes) = bytes else { return Ok(()) };
         let expected = i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -159,7 +161,8 @@ impl Driver for V1 {
 
     fn set_io(&self, path: &Path, limit: &IoLimit) -> Result<(), CgroupError> {
         let io = BlkIoController::new(path.to_owned(), false);
-        let (major, minor) = (u64::from(limit.device.0), u64::from(limit.device.1));
+        let major = u64::from(limit.device.0);
+        let minor = u64::from(limit.device.1);
         type Set = fn(&BlkIoController, u64, u64, u64) -> cgroups_rs::error::Result<()>;
         let settings: [(Set, Option<u64>); 4] = [
             (BlkIoController::throttle_read_bps_for_device, limit.read_bytes_per_sec),

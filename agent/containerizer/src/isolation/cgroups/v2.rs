@@ -65,7 +65,8 @@ impl Driver for V2 {
 
     fn set_cpu(&self, path: &Path, setting: CpuSetting) -> Result<(), CgroupError> {
         let cpu = CpuController::new(path.to_owned(), true);
-        let (file, expected) = (path.join("cpu.weight"), weight(setting.cpus));
+        let file = path.join("cpu.weight");
+        let expected = weight(setting.cpus);
         cpu.set_shares(expected).map_err(write_error(file.clone(), expected))?;
         verify(file.clone(), expected, cpu.shares().map_err(write_error(file, expected))?)?;
         let file = path.join("cpu.max");

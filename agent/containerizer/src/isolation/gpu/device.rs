@@ -125,7 +125,8 @@ impl fmt::Display for Device {
         match &self.mig {
             None => write!(f, "GPU {} ({}, {})", self.index, self.name, self.uuid),
             Some(mig) => {
-                let (gpu, compute) = (mig.gpu_instance, mig.compute_instance);
+                let gpu = mig.gpu_instance;
+                let compute = mig.compute_instance;
                 write!(f, "instance {gpu}/{compute} of GPU {} ({}, {})", self.index, self.name, self.uuid)
             }
         }

@@ -207,9 +207,10 @@ impl Isolator for GpuIsolator {
         unhealthy.map_or(Ok(()), |unhealthy| Err(lost(unhealthy)))?;
         // Access persists across restarts, but the agent may have exited between storing a changed assignment
         // and granting it.
-        match self.inner.assignment_file(container.container_id).exists() {
-            true => self.inner.grant(container.container_id, &devices),
-            false => Ok(()),
+        if self.inner.assignment_file(container.container_id).exists() {
+            self.inner.grant(container.container_id, &devices)
+        } else {
+            Ok(())
         }
     }
 

@@ -24,9 +24,10 @@ pub(super) fn select(
     if count >= free.len() {
         return (count == free.len()).then_some(free);
     }
-    match combinations(free.len(), count) <= MAX_COMBINATIONS {
-        true => select_exhaustively(scores, owned, &free, count),
-        false => select_greedily(scores, owned, &free, count),
+    if combinations(free.len(), count) <= MAX_COMBINATIONS {
+        select_exhaustively(scores, owned, &free, count)
+    } else {
+        select_greedily(scores, owned, &free, count)
     }
 }
 

@@ -101,7 +101,8 @@ impl Isolator for PortsIsolator {
     }
 
     fn recover(&self, container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
-        let (pid, ports) = (Some(container.pid), container.resources.ranges("ports"));
+        let pid = Some(container.pid);
+        let ports = container.resources.ranges("ports");
         let listener = Listener { pid, ports, ..Listener::default() };
         self.inner.lock().insert(container.container_id.clone(), listener);
         Ok(())
@@ -305,7 +306,8 @@ mod tests {
             fs::create_dir_all(temp.path().join("c/inner")).unwrap();
             fs::write(temp.path().join("c/inner/cgroup.procs"), format!("{}\n", std::process::id())).unwrap();
             let isolator = PortsIsolator::create(&context).unwrap();
-            let (container_id, state): (ContainerId, _) = ("c".into(), Value::Null);
+            let container_id: ContainerId = "c".into();
+            let state = Value::Null;
             let own: Resources = format!("ports:[{port}-{port}]").parse().unwrap();
             let container = RecoveredContainer {
                 container_id: &container_id,

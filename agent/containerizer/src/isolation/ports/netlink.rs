@@ -39,7 +39,8 @@ pub(super) fn listening(table: Table) -> io::Result<ListeningSockets> {
 
 /// Parses a socket. Returns its inode and port if it is listening.
 fn parse_socket(body: &[u8], table: Table) -> io::Result<Option<(u64, u16)>> {
-    let socket: &[u8; SOCKET_BYTES] = body.first_chunk().ok_or_else(|| netlink::invalid("a truncated socket"))?;
+    let socket: &[u8; SOCKET_BYTES] =
+        body.first_chunk().ok_or_else(|| netlink::invalid("a truncated socket"))?;
     let port = u16::from_be_bytes([socket[PORT], socket[PORT + 1]]);
     let inode = u32::from_ne_bytes([socket[INODE], socket[INODE + 1], socket[INODE + 2], socket[INODE + 3]]);
     let is_listening = socket[FAMILY] == table.family() && socket[STATE] == table.state();

@@ -73,7 +73,6 @@ impl Table {
         }
     }
 
-
     fn path(self) -> &'static str {
         match self {
             Tcp4 => "/proc/net/tcp",
@@ -104,8 +103,9 @@ pub(super) fn from_proc(table: Table) -> io::Result<ListeningSockets> {
         }
         file => file?,
     };
-    let (mut lines, mut line, mut found) =
-        (BufReader::with_capacity(1 << 16, file), Vec::new(), ListeningSockets::default());
+    let mut lines = BufReader::with_capacity(1 << 16, file);
+    let mut line = Vec::new();
+    let mut found = ListeningSockets::default();
     loop {
         line.clear();
         if lines.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? == 0 {

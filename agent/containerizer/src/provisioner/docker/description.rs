@@ -53,7 +53,8 @@ pub(crate) fn limits(
         Some(Limit::Infinite) => None,
         None => default,
     };
-    let (cpus, memory) = (resources.scalar("cpus").millis(), resources.scalar("mem").millis());
+    let cpus = resources.scalar("cpus").millis();
+    let memory = resources.scalar("mem").millis();
     let memory = millis(limits.mem, Some(memory))
         .map(|millis| (millis.saturating_mul(1 << 20) / 1000).max(MIN_MEMORY_BYTES));
     let quota = millis(limits.cpus, settings.enable_cfs.then_some(cpus));

@@ -46,7 +46,8 @@ pub(crate) fn translate(info: &mut ContainerInfo, spec: &mut ContainerSpec) -> R
     let image = Image { cached: Some(!docker.force_pull_image()), ..container::image(&docker.image) };
     let mut mesos = MesosInfo { image: Some(image), ..Default::default() };
     for parameter in docker.parameters {
-        let (key, value) = (parameter.key.as_str(), parameter.value);
+        let key = parameter.key.as_str();
+        let value = parameter.value;
         let invalid = || DockerError::InvalidParameter { key: key.to_string() };
         match key {
             // Labels only describe a container to clients of Docker, and every container has an init process.

@@ -72,7 +72,8 @@ fn report(report: &ProxyReport) {
 
 /// Copies a stream in which Docker multiplexes standard output and standard error.
 fn copy_output(stream: Reply) -> io::Result<()> {
-    let (mut stream, mut header) = (stream.into_reader(), [0; 8]);
+    let mut stream = stream.into_reader();
+    let mut header = [0; 8];
     loop {
         match stream.read_exact(&mut header) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
@@ -240,7 +241,8 @@ impl DockerContainer {
 
     /// Repeats a request until the timeout, because the daemon may be restarting.
     fn retry(&self, request: impl Fn(&SocketClient) -> io::Result<Value>) -> io::Result<Value> {
-        let (client, clock) = (&self.daemon.client, Clock::real());
+        let client = &self.daemon.client;
+        let clock = Clock::real();
         let deadline = clock.now() + client.timeout;
         loop {
             match request(client) {

@@ -60,7 +60,8 @@ impl ImageArchive {
     }
 
     fn open(file: File) -> io::Result<Self> {
-        let (mut members, mut links) = (BTreeMap::new(), Vec::new());
+        let mut members = BTreeMap::new();
+        let mut links = Vec::new();
         // Raw entries, because the names are short, and extended headers would be read without a limit.
         for entry in tar::Archive::new(&file).entries_with_seek()?.raw(true).take(MAX_MEMBERS) {
             let entry = entry?;

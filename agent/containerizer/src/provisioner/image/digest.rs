@@ -53,12 +53,13 @@ impl Digest {
 
     /// Checks that content has this digest.
     pub(super) fn verify(&self, actual: &Self) -> io::Result<()> {
-        match self == actual {
-            true => Ok(()),
-            false => Err(io::Error::new(
+        if self == actual {
+            Ok(())
+        } else {
+            Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("the content has the digest {actual} instead of {self}"),
-            )),
+            ))
         }
     }
 }

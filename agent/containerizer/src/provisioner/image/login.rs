@@ -71,7 +71,8 @@ impl Logins {
     fn parse_with_path(bytes: &[u8], path: &str) -> Result<Self, LoginsError> {
         let mut document: Value = serde_json::from_slice(bytes).unwrap_or_default();
         let mut take = |key: &str| document.as_object_mut()?.remove(key).filter(|value| value != "");
-        let (store, helpers) = (take("credsStore"), take("credHelpers").unwrap_or_default());
+        let store = take("credsStore");
+        let helpers = take("credHelpers").unwrap_or_default();
         let mut logins = BTreeMap::new();
         if !helpers.is_null() && !helpers.is_object() {
             return Err(LoginsError::Helpers);

@@ -83,8 +83,8 @@ pub(super) fn select(
             is_supported(platform.map(Platform::os), platform.map(Platform::architecture))
         });
         // The lowest variant runs on all CPUs of an architecture.
-        let chosen =
-            supported.min_by_key(|one| (one.platform().is_none(), one.platform().as_ref().map(Platform::variant)));
+        let chosen = supported
+            .min_by_key(|one| (one.platform().is_none(), one.platform().as_ref().map(Platform::variant)));
         let chosen = Descriptor::try_from(chosen.ok_or_else(other_platform)?)?;
         document = fetch(&chosen.digest)?;
         chosen.digest.verify(&Digest::of(&document))?;

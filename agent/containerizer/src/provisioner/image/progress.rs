@@ -73,7 +73,8 @@ impl PullProgress {
         if let Some(error) = &*lock(&self.trouble) {
             return format!("retrying after: {error}");
         }
-        let (received, total) = (self.received_bytes.load(Relaxed), self.total_bytes.load(Relaxed));
+        let received = self.received_bytes.load(Relaxed);
+        let total = self.total_bytes.load(Relaxed);
         let layer = self.unpacking.load(Relaxed);
         if layer > 0 {
             format!("unpacking layer {layer} of {}", self.layers.load(Relaxed))

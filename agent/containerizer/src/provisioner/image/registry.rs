@@ -135,8 +135,8 @@ impl Repository {
         if self.origin.starts_with("https://") && !realm.starts_with("https://") {
             return Err(io::Error::other("the registry demands a login without TLS"));
         }
-        let (service, scope) =
-            (escape(parameter("service")), escape(&format!("repository:{}:pull", self.name)));
+        let service = escape(parameter("service"));
+        let scope = escape(&format!("repository:{}:pull", self.name));
         let url =
             format!("{realm}{}service={service}&scope={scope}", if realm.contains('?') { '&' } else { '?' });
         let login = self.basic.as_deref().map(|value| ("authorization", value));

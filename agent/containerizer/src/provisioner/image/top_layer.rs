@@ -49,7 +49,8 @@ impl TopLayers {
             let about = fs::metadata(self.source.join(name)).ok().filter(fs::Metadata::is_file)?;
             Some((about.ino(), about.size(), about.ctime(), about.ctime_nsec()))
         });
-        let (inputs, mut newest) = (LayerInputs { first_id, versions }, lock(&self.newest));
+        let inputs = LayerInputs { first_id, versions };
+        let mut newest = lock(&self.newest);
         if let Some((_, lease)) = newest.as_ref().filter(|(known, _)| *known == inputs) {
             return Ok(lease.clone());
         }
@@ -64,7 +65,8 @@ impl TopLayers {
         let digests = Vec::from_iter(contents.iter().map(|content| Digest::of(content).to_string()));
         let id = Digest::of(format!("{first_id} {}", digests.join(" ")));
         let name = format!("{TOP_LAYER_PREFIX}{}", &id.hex()[..20]);
-        let (staged, layer) = (store.path("staging").join(&name), store.path("layers").join(&name));
+        let staged = store.path("staging").join(&name);
+        let layer = store.path("layers").join(&name);
         // First, so that the layer is not collected as soon as it exists.
         let lease = store.lease(StoredImage {
             name: TOP_LAYER_PREFIX.into(),

@@ -26,7 +26,11 @@ pub(crate) fn read_file(store: &Path, layers: &[String], path: &str) -> io::Resu
             Ok(file) => return Ok(String::from_utf8_lossy(&read_document(file)?).into_owned()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             // A link, a whiteout or another special file hides the files of lower layers.
-            Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::NotADirectory) => break,
+            Err(error)
+                if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::NotADirectory) =>
+            {
+                break;
+            }
             Err(error) => return Err(error),
         }
     }
@@ -67,9 +71,10 @@ pub(crate) fn within_range(
 ) -> Result<(UserIds, Option<String>), ImageUserError> {
     let (mut user, home) = found.ok_or_else(|| ImageUserError::Unknown { name: name.to_string() })?;
     user.groups.retain(|group| *group < ID_COUNT);
-    match user.uid.max(user.gid) < ID_COUNT {
-        true => Ok((user, home)),
-        false => Err(ImageUserError::OutOfRange { name: name.to_string() }),
+    if user.uid.max(user.gid) < ID_COUNT {
+        Ok((user, home))
+    } else {
+        Err(ImageUserError::OutOfRange { name: name.to_string() })
     }
 }
 
@@ -77,7 +82,8 @@ pub(crate) fn within_range(
 mod tests {
     #[test]
     fn users_of_images_are_found_by_name_and_number() {
-        let (passwd, groups) = ("broken\n7:x:0:0::/:\napp:x:5:6::/app:/bin/sh", "staff:x:9:other,app");
+        let passwd = "broken\n7:x:0:0::/:\napp:x:5:6::/app:/bin/sh";
+        let groups = "staff:x:9:other,app";
         let find = |user| {
             crate::provisioner::image::users::find(user, passwd, groups).map(|(ids, _)| (ids.uid, ids.groups))
         };

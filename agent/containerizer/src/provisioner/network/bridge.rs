@@ -12,12 +12,12 @@ use linux::netlink::route::{self, InterfacePair};
 use protocol::ContainerId;
 use protocol::wire::v1::NetworkInfo;
 
+use super::conntrack;
 use super::error::NetworkError;
 use super::nftables::{Chain, Term, replace_table};
 use super::request::protocol_name;
 use super::settings::NetworkSettings;
 use super::subnet::Subnet;
-use super::conntrack;
 use crate::host::context::During;
 use crate::host::namespace::in_namespace;
 
@@ -30,7 +30,8 @@ const DEFAULT_MTU: u32 = 1500;
 /// Creates the bridge and its rules, or restores them. Returns its name.
 fn prepare(subnet: Subnet) -> io::Result<String> {
     let name = format!("{BRIDGE_PREFIX}{:08x}", subnet.address.to_bits());
-    let (inbound, outbound) = (Term::OutputInterface(&name, true), Term::InputInterface(&name, true));
+    let inbound = Term::OutputInterface(&name, true);
+    let outbound = Term::InputInterface(&name, true);
     let masqueraded = vec![
         vec![Term::From(subnet), Term::OutputInterface(&name, false), Term::Masquerade],
         vec![Term::From(subnet), Term::Redirected(true), Term::Masquerade],
@@ -92,7 +93,14 @@ pub(super) fn add(
         })?;
         let name = format!("veth-m{:08x}", address.to_bits());
         let namespace = namespace.as_fd();
-        match route::add_pair(&InterfacePair { name: &name, bridge: &bridge, peer: interface, namespace, address, mtu }) {
+        match route::add_pair(&InterfacePair {
+            name: &name,
+            bridge: &bridge,
+            peer: interface,
+            namespace,
+            address,
+            mtu,
+        }) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             added => break added.map(|()| address).during("cannot create the interface")?,
         }

@@ -274,7 +274,8 @@ fn read_config(path: &Path) -> io::Result<(NetworkConfig, Map<String, Value>)> {
 
 /// Runs a plugin, whose standard error is that of the agent. Returns its status and output.
 fn run(mut command: Command, input: &Value, directory: &Path) -> io::Result<(ExitStatus, Vec<u8>)> {
-    let (input_path, output_path) = (directory.join("cni-input"), directory.join("cni-output"));
+    let input_path = directory.join("cni-input");
+    let output_path = directory.join("cni-output");
     // A plugin outlives a killed agent, and DEL must not overtake its ADD. It holds this lock as its standard input.
     if let Ok(earlier) = File::open(&input_path)
         && earlier.try_lock().is_err()

@@ -14,12 +14,12 @@ use protocol::wire::v1::NetworkInfo;
 use protocol::{Carried, ContainerId};
 use serde::{Deserialize, Serialize};
 
+use super::bridge;
 use super::cni::{Interface, PluginChain};
 use super::dns::{self, NetworkMode};
 use super::error::NetworkError;
 use super::request::describe_address;
 use super::settings::NetworkSettings;
-use super::bridge;
 use crate::host::context::{During, StepError};
 use crate::host::{files, namespace};
 use crate::plan::layout::NAME_FILES;
@@ -131,7 +131,8 @@ impl ContainerNetwork<'_> {
         let record = |all: &Vec<Attachment>| {
             files::write_json(&self.directory.join(RECORD), all).during("cannot record it")
         };
-        let (index, Self { container_id, directory }) = (all.len(), self);
+        let index = all.len();
+        let Self { container_id, directory } = self;
         all.push(Attachment { interface: format!("eth{index}"), plugins, status: None });
         record(all)?;
         let Attachment { interface: name, plugins, status } = &mut all[index];

@@ -67,8 +67,10 @@ impl Term<'_> {
         let connection = |key, bits: u32, any: bool| {
             vec![expression("ct", &[REGISTER, key], &[]), mask(bits.to_ne_bytes()), compare(!any, &[0; 4])]
         };
-        let (established_or_related, destination_translated) = (0b110, 1 << 5);
-        let (address_type, of_destination) = (3, 2);
+        let established_or_related = 0b110;
+        let destination_translated = 1 << 5;
+        let address_type = 3;
+        let of_destination = 2;
         match *self {
             Self::From(subnet) => address(12, subnet),
             Self::To(subnet) => address(16, subnet),

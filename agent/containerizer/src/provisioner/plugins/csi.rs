@@ -117,8 +117,8 @@ impl CsiMount {
         let endpoint = info.endpoints.iter().find(|endpoint| endpoint.csi_service() == Service::NodeService);
         let endpoint = endpoint.ok_or(VolumePluginError::NoEndpoint)?;
         let socket = PathBuf::from(endpoint.endpoint.trim_start_matches("unix://"));
-        let reply: NodeCapabilities = grpc::call(&socket, "csi.v1.Node/NodeGetCapabilities", ())
-            .during("the CSI plugin has failed")?;
+        let reply: NodeCapabilities =
+            grpc::call(&socket, "csi.v1.Node/NodeGetCapabilities", ()).during("the CSI plugin has failed")?;
         let stages = reply.capabilities.iter().any(|capability| capability.rpc == Some(STAGES));
         let directory = info
             .target_path_root

@@ -147,9 +147,7 @@ impl VolumePlugins {
                 let reply =
                     call_docker(&socket, "VolumeDriver.Mount", &request).during("its driver has failed")?;
                 record(&PluginMount::Docker { socket, request, mounted: true })?;
-                reply.mount_point
-                    .filter(|path| path.is_absolute())
-                    .ok_or(VolumePluginError::NoMountPoint)
+                reply.mount_point.filter(|path| path.is_absolute()).ok_or(VolumePluginError::NoMountPoint)
             }
             _ => Err(VolumePluginError::NoSource),
         }

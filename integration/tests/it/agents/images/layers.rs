@@ -66,7 +66,8 @@ fn odd_layers_give_the_files_that_the_specification_demands() {
 fn no_layer_reaches_files_of_the_host() {
     let test = ImageCluster::start("", &[]);
     write("/run/host/victim", "intact");
-    let (new, up) = (TarLayer::new, "../../../../../../../../run/host");
+    let new = TarLayer::new;
+    let up = "../../../../../../../../run/host";
     let cases = [
         (vec![new().file(&format!("{up}/victim"), "x").file("/run/host/new", "x")], None),
         (vec![new().file("run/host/own", "").link("a", "/run/host").file("a/victim", "x")], None),

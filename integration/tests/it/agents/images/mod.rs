@@ -98,7 +98,8 @@ impl ImageCluster {
         assert!(try_shell(&needs).is_ok(), "this test needs root, a static busybox, and: ip nft {tools}");
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
         shell("mount --make-rprivate /; mount -t tmpfs -o mode=755 run /run; ip link set lo up");
-        let (cluster, registry) = (TestCluster::without_agent(), FakeRegistry::start());
+        let cluster = TestCluster::without_agent();
+        let registry = FakeRegistry::start();
         registry.push("busybox", &json!({}), &[TarLayer::busybox()]);
         Self {
             framework: TestFramework::start(&cluster, "images", true),
@@ -149,8 +150,9 @@ impl ImageCluster {
 
     /// Launches a task that is given as Mesos's JSON, with exactly these resources.
     fn launch_using(&self, id: &str, resources: Resources, mut task: Value) {
-        (task["name"], task["task_id"], task["agent_id"]) =
-            (json!(id), json!({"value": id}), json!({"value": "a"}));
+        task["name"] = json!(id);
+        task["task_id"] = json!({"value": id});
+        task["agent_id"] = json!({"value": "a"});
         let mut task = convert::task_info(wire::decode(Format::Json, task.to_string().as_bytes()).unwrap());
         task.command = task.command.map(|command| command.env(CLUSTER_VARIABLE, &self.cluster.name));
         self.framework.launch_on([id], resources.clone(), move |agent_id| Operation::Launch {

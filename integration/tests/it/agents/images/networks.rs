@@ -94,7 +94,8 @@ fn cni_networks_are_added_and_deleted_even_after_a_reboot() {
     let script = "cat /etc/resolv.conf; hostname -i; echo $LIBPROCESS_IP; not touch /etc/hosts";
     assert_eq!(test.run("names", in_network("front", script)), "nameserver 10.1.0.53 10.1.0.3 10.1.0.3");
     test.cluster.kill_agent();
-    let (pid, work_dir) = (container_status(&status).executor_pid(), test.cluster.work_dir());
+    let pid = container_status(&status).executor_pid();
+    let work_dir = test.cluster.work_dir();
     shell(&format!(
         "kill -9 {pid}; cd {}; for at in provisioner/*/network; do umount -l $at || true; done; rm -r run/containers /run/networks",
         work_dir.display()
@@ -134,7 +135,8 @@ fn crashes_during_launches_leak_no_address_rule_mount_or_layer() {
     let mut test = ImageCluster::start("/usr/lib/cni/bridge iptables", &CNI_FLAGS);
     write_networks();
     for round in 0..12 {
-        let (name, port) = (format!("t{round}"), 31000 + round);
+        let name = format!("t{round}");
+        let port = 31000 + round;
         test.registry.push(
             &name,
             &json!({}),

@@ -101,7 +101,9 @@ pub(super) struct FakeRegistry {
 
 /// Reads a request. Returns its head in lower case, and its body.
 pub(super) fn read_request(stream: impl Read) -> io::Result<(String, String)> {
-    let (mut stream, mut head, mut body) = (BufReader::new(stream), String::new(), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
+    let mut body = String::new();
     if !stream.fill_buf()?.first().is_some_and(u8::is_ascii_uppercase) {
         return Err(io::Error::other("the client tries TLS"));
     }
@@ -189,8 +191,9 @@ impl FakeRegistry {
             ),
         };
         let document: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let (kind, length, own) =
-            (document["mediaType"].as_str().unwrap_or("application/json"), body.len(), self.address);
+        let kind = document["mediaType"].as_str().unwrap_or("application/json");
+        let length = body.len();
+        let own = self.address;
         write!(
             stream,
             "HTTP/1.1 {status} -\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\nConnection: close\r\n"

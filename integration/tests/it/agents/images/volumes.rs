@@ -128,9 +128,10 @@ fn share_volume(mut test: ImageCluster, source: &Value, calls: &PluginCalls) -> 
 fn docker_volume_plugins_mount_and_unmount_for_each_container() {
     let test = ImageCluster::start("", &[]);
     fs::create_dir_all("/run/docker/plugins").unwrap();
-    let (listener, calls) =
-        (UnixListener::bind("/run/docker/plugins/fake.sock").unwrap(), PluginCalls::default());
-    let (seen, data) = (calls.clone(), test.cluster.shared_dir());
+    let listener = UnixListener::bind("/run/docker/plugins/fake.sock").unwrap();
+    let calls = PluginCalls::default();
+    let seen = calls.clone();
+    let data = test.cluster.shared_dir();
     std::thread::spawn(move || {
         let mut exists = false;
         for mut stream in listener.incoming().flatten() {

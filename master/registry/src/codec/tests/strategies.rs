@@ -194,10 +194,8 @@ fn some_resources() -> impl Strategy<Value = Resources> {
                 labels,
             }
         });
-    let source = (any::<bool>(), text()).prop_map(|(mount, root)| match mount {
-        true => DiskSource::Mount { root },
-        false => DiskSource::Path { root },
-    });
+    let source = (any::<bool>(), text())
+        .prop_map(|(mount, root)| if mount { DiskSource::Mount { root } } else { DiskSource::Path { root } });
     let volume = (text(), any::<[bool; 2]>(), of(text()), text()).prop_map(
         |(id, [shared, read_only], principal, container_path)| PersistentVolume {
             id,

@@ -106,7 +106,8 @@ impl ModelCheck {
             Op::Append { count, bytes, back, new_term } => {
                 let hard_state = &mut self.model.hard_state;
                 hard_state.term += u64::from(new_term);
-                let (hard_state, commit) = (*hard_state, hard_state.commit);
+                let commit = hard_state.commit;
+                let hard_state = *hard_state;
                 let first = (self.last() + 1).saturating_sub(back).max(commit + 1);
                 let entries: Vec<Entry> =
                     (first..first + count).map(|index| entry(index, hard_state.term, bytes)).collect();
@@ -139,7 +140,8 @@ impl ModelCheck {
     }
 
     fn save(&mut self, share: u64) {
-        let (contents, commit) = (self.model.snapshot.position.index, self.model.hard_state.commit);
+        let contents = self.model.snapshot.position.index;
+        let commit = self.model.hard_state.commit;
         let index = contents + (commit - contents) * share / 4;
         let Some(entry) = self.model.entries.iter().find(|entry| entry.index == index) else { return };
         let snapshot_written = snapshot(index, entry.term);

@@ -202,7 +202,8 @@ impl Replica {
             return;
         }
         self.snapshots.bytes = bytes;
-        let (entries, bytes) = (self.config.kept_entries, self.config.snapshot_bytes);
+        let entries = self.config.kept_entries;
+        let bytes = self.config.snapshot_bytes;
         let before = self.node.mut_store().compact(position, entries, bytes);
         out.push(Output::Compact { before });
     }

@@ -230,7 +230,9 @@ impl Replica {
         let best = able.max_by_key(|id| (progress(id), std::cmp::Reverse(*id)));
         match (best, to) {
             (Some(to), _) => Ok(VecDeque::from([Step::HandOver { to, done }])),
-            (None, Some(to)) if !self.votes(to) => Err(Invalid(format!("master {to} cannot lead: it does not vote"))),
+            (None, Some(to)) if !self.votes(to) => {
+                Err(Invalid(format!("master {to} cannot lead: it does not vote")))
+            }
             (None, Some(to)) => Err(Invalid(format!("master {to} cannot lead: it does not respond"))),
             (None, None) => Err(Invalid("no other voting master responds, so none can take over".to_owned())),
         }
@@ -343,7 +345,8 @@ impl Replica {
         }
         self.drive_change(out);
         let Some(change) = &self.change else { return };
-        let (request_id, since) = (change.request_id, change.since);
+        let request_id = change.request_id;
+        let since = change.since;
         let response = match change.steps.front() {
             Some(Step::HandOver { done, .. }) if !self.is_raft_leader() => {
                 match (&self.disposition, done) {

@@ -14,7 +14,8 @@ use crate::{DiskId, MemberId, Operation, VERSION};
 impl Replica {
     /// Returns a parcel from this replica.
     pub(super) fn parcel(&self, to: MemberId, body: Body) -> Parcel {
-        let (from, disk) = (self.identity.id, self.identity.disk);
+        let from = self.identity.id;
+        let disk = self.identity.disk;
         Parcel { cluster: self.identity.cluster, from, disk, to, version: VERSION, body }
     }
 
@@ -190,7 +191,8 @@ impl Replica {
 
     /// Returns the reason for which a parcel's sender is rejected.
     fn rejection_reason(&self, parcel: &Parcel) -> Option<String> {
-        let (id, state) = (parcel.from, &self.state);
+        let id = parcel.from;
+        let state = &self.state;
         if let (Some(ours), Some(theirs)) = (self.identity.cluster, parcel.cluster)
             && ours != theirs
         {

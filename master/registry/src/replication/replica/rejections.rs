@@ -1,9 +1,9 @@
 //! Reasons to reject a membership change.
 
-use protocol::validate::Invalid;
 use super::Replica;
 use crate::MemberId;
 use crate::replication::limits::MAX_MEMBERS;
+use protocol::validate::Invalid;
 
 impl Replica {
     /// Returns whether a master has sent a message recently. Always true for this one.
@@ -51,7 +51,9 @@ impl Replica {
         if port.and_then(|(_, port)| port.parse::<u16>().ok()).is_none_or(|port| port == 0)
             || address.len() > 261
         {
-            return Err(Invalid(format!("expected host:port as the address of master {id}, not {address:?}")));
+            return Err(Invalid(format!(
+                "expected host:port as the address of master {id}, not {address:?}"
+            )));
         }
         let other =
             self.state.masters.iter().find(|(other, member)| **other != id && member.address == address);
@@ -66,7 +68,9 @@ impl Replica {
         let stay = self.members.voters.iter().map(|id| MemberId(*id)).filter(|id| *id != leaves);
         let after: Vec<MemberId> = stay.chain(comes).collect();
         if after.is_empty() {
-            return Err(Invalid(format!("master {leaves} is the last one that votes: add another master first")));
+            return Err(Invalid(format!(
+                "master {leaves} is the last one that votes: add another master first"
+            )));
         }
         let silent: Vec<String> =
             after.iter().filter(|id| !self.responds(**id)).map(MemberId::to_string).collect();

@@ -67,7 +67,9 @@ impl Replica {
     fn pull(&mut self, out: &mut Vec<Output>) {
         let Some(pulling) = &mut self.transfer else { return };
         pulling.requested_at = self.ticks;
-        let (to, index, offset) = (pulling.from, pulling.position.index, pulling.bytes.len() as u64);
+        let to = pulling.from;
+        let index = pulling.position.index;
+        let offset = pulling.bytes.len() as u64;
         self.send(to, Body::Pull { index, offset }, out);
     }
 
@@ -148,7 +150,9 @@ impl Replica {
         let Some(pulling) = &self.transfer else { return };
         let log = &self.node.raft.raft_log;
         let needless = pulling.position.index <= log.committed;
-        let (requested_at, came, waits) = (pulling.requested_at, pulling.came, pulling.state.is_none());
+        let requested_at = pulling.requested_at;
+        let came = pulling.came;
+        let waits = pulling.state.is_none();
         if waits && (needless || self.passed(came, SNAPSHOT_ELECTIONS)) {
             self.transfer = None;
         } else if waits && self.passed(requested_at, RETRY_ELECTIONS) {

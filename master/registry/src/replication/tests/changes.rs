@@ -189,7 +189,8 @@ fn invalid_changes_are_rejected_with_a_reason() {
     let mut group = Group::new(3, 3, 1, Duration::ZERO);
     let leader = group.await_leader(&[]);
     group.run(3);
-    let (a, b) = (1 + leader % 3, 1 + (1 + leader) % 3);
+    let a = 1 + leader % 3;
+    let b = 1 + (1 + leader) % 3;
     let at = |id: u64, address: &str| MembersRequest::Add { id: MemberId(id), address: address.to_owned() };
     let table = [
         (remove(9), "there is no master 9; there are 1, 2, 3"),

@@ -130,7 +130,8 @@ impl Group {
     pub(super) fn insert(&mut self, id: u64, recovered: Recovered, config: ReplicaConfig, pace: Duration) {
         let member = MemberId(id);
         self.disks.borrow_mut().insert(member, Disk::new(recovered, self.seed ^ id));
-        let (disks, ledger) = (self.disks.clone(), self.ledger.clone());
+        let disks = self.disks.clone();
+        let ledger = self.ledger.clone();
         let factory = move |incarnation| {
             let host =
                 ReplicaHost::new(config.clone(), member, incarnation, disks.clone(), ledger.clone(), pace);
@@ -146,7 +147,8 @@ impl Group {
         disks.borrow_mut().insert(member, Disk::new(recovered, self.seed ^ id));
         let ledger = self.ledger.clone();
         let factory = move |incarnation| {
-            let (disks, ledger) = (disks.clone(), ledger.clone());
+            let disks = disks.clone();
+            let ledger = ledger.clone();
             let host = ReplicaHost::new(config.clone(), member, incarnation, disks, ledger, Duration::ZERO);
             Box::new(host) as Box<dyn Host<Message = SimMessage>>
         };

@@ -38,7 +38,8 @@ impl fmt::Debug for SimMessage {
                 Body::Raft(messages) => {
                     f.write_str("raft")?;
                     for message in messages {
-                        let (index, entries) = (message.index, message.entries.len());
+                        let index = message.index;
+                        let entries = message.entries.len();
                         write!(f, " {}:{}:{index}+{entries}", message.kind, message.term)?;
                         write!(f, "c{}{}", message.commit, if message.reject { "!" } else { "" })?;
                     }

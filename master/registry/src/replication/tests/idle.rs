@@ -62,7 +62,8 @@ fn new_disk_ignores_the_removal_of_the_old_one() {
         group.wipe(lost, blank(lost, 2));
         // Waits until it counts as not responding.
         group.run(6);
-        let (id, address) = (MemberId(lost), address(lost));
+        let id = MemberId(lost);
+        let address = address(lost);
         let replaces =
             group.send_request(leader, MembersRequest::Replace { old: id, new: id, address, disk: None });
         group.run(2);

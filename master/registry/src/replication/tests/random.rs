@@ -55,7 +55,9 @@ fn requests(random: &mut Random, all_members: u64) -> Vec<(Time, u64, MembersReq
     while at < START_TIME + TROUBLE {
         at = at + Duration::from_millis(random.below(3000));
         let member = |random: &mut Random| 1 + random.below(all_members);
-        let (whom, id, other) = (member(random), member(random), member(random));
+        let whom = member(random);
+        let id = member(random);
+        let other = member(random);
         let request = match random.below(10) {
             0 => MembersRequest::Status,
             1..4 => MembersRequest::Registry,

@@ -207,7 +207,8 @@ fn odd_message(random: &mut Random, term: u64) -> RaftMessage {
         _ => n.saturating_add(random.below(4)).saturating_sub(random.below(3)),
     };
     let from = if random.chance(950) { 2 + random.below(2) } else { random.below(9) };
-    let (term, index) = (near(random, term), random.below(8));
+    let term = near(random, term);
+    let index = random.below(8);
     let entries = (1..=random.below(4))
         .map(|offset| Entry {
             kind: [EntryKind::Normal, EntryKind::ChangeV2, EntryKind::Change]

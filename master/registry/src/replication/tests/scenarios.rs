@@ -121,8 +121,10 @@ fn lagging_follower_fetches_a_snapshot_while_newer_ones_are_taken() {
         let behind = 1 + leader % 3;
         group.crash(behind);
         group.run(60);
-        let (pieces, indexes) = (Rc::new(Cell::new(0)), Rc::new(Cell::new((0, 0))));
-        let (count, seen) = (pieces.clone(), indexes.clone());
+        let pieces = Rc::new(Cell::new(0));
+        let indexes = Rc::new(Cell::new((0, 0)));
+        let count = pieces.clone();
+        let seen = indexes.clone();
         group.sim.observe(Box::new(move |_, what| {
             if let SimEvent::Delivered { message: SimMessage::Parcel(parcel), .. } = what
                 && let Body::Piece { index, .. } = parcel.body

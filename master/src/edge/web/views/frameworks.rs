@@ -102,7 +102,8 @@ impl Selection<'_> {
     }
 
     pub(super) fn framework_list(&self) -> Value {
-        let (query, column) = (self.query, self.query.column());
+        let query = self.query;
+        let column = self.query.column();
         let found = self.frameworks().filter(|FrameworkView { id, info, .. }| {
             let roles = info.roles.iter().map(|role| role.as_str());
             query.role.as_ref().is_none_or(|wanted| info.roles.iter().any(|role| role.is_in(wanted)))
@@ -141,7 +142,8 @@ impl Selection<'_> {
     }
 
     pub(super) fn offer_list(&self) -> Value {
-        let (query, column) = (self.query, self.query.column());
+        let query = self.query;
+        let column = self.query.column();
         let all =
             self.frameworks().flat_map(|view| view.offers.iter().map(move |(id, offer)| (view, id, offer)));
         let found = all.filter(|(view, id, offer)| {

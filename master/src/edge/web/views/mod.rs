@@ -109,7 +109,8 @@ impl Selection<'_> {
         let frameworks: BTreeMap<_, _> =
             self.snapshot.all_frameworks().map(|view| (&view.id, view)).collect();
         let task = |event: &TimelineEvent| {
-            let (framework, id) = (frameworks.get(event.framework.as_ref()?)?, event.task.as_ref()?);
+            let framework = frameworks.get(event.framework.as_ref()?)?;
+            let id = event.task.as_ref()?;
             let tables = [&framework.tasks, &framework.unreachable_tasks, &framework.completed_tasks];
             tables.into_iter().find_map(|table| table.get(id))
         };

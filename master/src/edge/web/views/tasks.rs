@@ -92,12 +92,14 @@ impl Selection<'_> {
     }
 
     pub(super) fn task_list(&self) -> Value {
-        let (query, column) = (self.query, self.query.column());
+        let query = self.query;
+        let column = self.query.column();
         let hosts = RefCell::new(HashMap::new());
         let host = |id| *hosts.borrow_mut().entry(id).or_insert_with(|| self.host(id));
         let found = self.tasks().filter(|(framework, TaskView { task, role })| {
             query.search.is_empty() || {
-                let (id, host) = (task.task_id.as_str(), host(&task.agent_id));
+                let id = task.task_id.as_str();
+                let host = host(&task.agent_id);
                 let texts = [id, &task.name, host, &framework.info.name, role.as_str(), task.state.name()];
                 query.finds(
                     texts.into_iter().chain(task.labels.iter().filter_map(|label| label.value.as_deref())),
@@ -172,7 +174,8 @@ impl Selection<'_> {
         let first = now.saturating_sub(PERIOD.as_secs());
         let mut changes: BTreeMap<u64, [MainAmounts; 2]> = BTreeMap::new();
         for (_, view) in self.tasks() {
-            let (statuses, amounts) = (&view.task.statuses, MainAmounts::of(&view.task.resources));
+            let statuses = &view.task.statuses;
+            let amounts = MainAmounts::of(&view.task.resources);
             let start = nanos(statuses.first()).map_or(now, step).clamp(first, now);
             let end = (!view.holds()).then(|| nanos(statuses.last()).map_or(start, step).clamp(start, now));
             for (side, at) in [start].into_iter().chain(end).enumerate() {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::validate::Invalid;
 use super::super::{
     agent_info, allocated_to, duration_to_wire, executor_info, executor_info_to_wire, framework_info,
     framework_info_to_wire, ids, kill_policy, kill_policy_to_wire, labels, resources, resources_to_wire,
@@ -12,6 +11,7 @@ use super::{Packet, pack, status_update, unpack};
 use crate::messages::{AgentCall, AgentEvent};
 use crate::resources::created;
 use crate::user::user_of;
+use crate::validate::Invalid;
 use crate::wire::v1::{self, internal};
 use crate::{AgentId, AgentInfo, Carried, FrameworkId, FrameworkInfo, Resources, Task, TaskId, TaskState};
 
@@ -118,7 +118,8 @@ fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport,
         operations: Vec::new(),
     };
     // Unsupported features of ended tasks must not exclude the agent.
-    let (mut frameworks, mut tasks) = (Vec::new(), Vec::new());
+    let mut frameworks = Vec::new();
+    let mut tasks = Vec::new();
     for completed in wire.completed_frameworks {
         frameworks.extend(framework_info(completed.framework_info));
         tasks.extend(completed.tasks.into_iter().flat_map(task));

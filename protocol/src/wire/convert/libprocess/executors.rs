@@ -1,12 +1,12 @@
 //! Messages between executor drivers and an agent.
 
-use crate::validate::Invalid;
 use super::super::{
     agent_info_to_wire, executor_info_to_wire, framework_info_to_wire, ids, kill_policy_to_wire, task_info,
     task_info_to_wire,
 };
 use super::{Packet, pack, status_update, unpack};
 use crate::messages::{ExecutorCallKind, ExecutorEvent};
+use crate::validate::Invalid;
 use crate::wire::v1::internal;
 use crate::{AgentId, Capability, ExecutorId, FrameworkId, FrameworkInfo, Source, StatusUpdate};
 
@@ -83,7 +83,8 @@ pub fn write_event(
     driver: &ExecutorDriverContext,
     reconnects: bool,
 ) -> Option<Packet> {
-    let (framework_id, slave_id) = (driver.framework.id.as_ref()?.into(), (&driver.agent_id).into());
+    let framework_id = driver.framework.id.as_ref()?.into();
+    let slave_id = (&driver.agent_id).into();
     let refined = driver.framework.can(Capability::ReservationRefinement);
     Some(match event {
         ExecutorEvent::Subscribed { agent, .. } if reconnects => {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::validate::Invalid;
 use super::super::operation::operation;
 use super::super::scheduler_event::wait_status;
 use super::super::{
@@ -12,6 +11,7 @@ use super::super::{
 use super::{MESETA_AGENT_VERSION, Packet, pack, status_update_to_wire, unpack};
 use crate::messages::{AgentCall, AgentEvent, AgentOperation, OperationResult};
 use crate::resources::created;
+use crate::validate::Invalid;
 use crate::wire::v1::agent_info::capability::Type;
 use crate::wire::v1::{self, internal};
 use crate::{AgentId, AgentInfo, ExecutorInfo, FrameworkId, FrameworkInfo, Operation, Task, Uuid};
@@ -39,7 +39,8 @@ pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<
     Ok(match name {
         "RunTaskMessage" => {
             let internal::RunTaskMessage { framework, task, pid, launch_executor, .. } = unpack(body)?;
-            let (framework, task) = (framework_info(framework)?, task_info(task));
+            let framework = framework_info(framework)?;
+            let task = task_info(task);
             Some((
                 AgentEvent::RunTask {
                     framework,

@@ -17,8 +17,8 @@ pub mod schedulers;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::validate::Invalid;
 use super::{ids, task_status, task_status_to_wire};
+use crate::validate::Invalid;
 use crate::wire::v1::{self, internal};
 use crate::wire::{self, Format, WireMessage};
 use crate::{FrameworkId, StatusUpdate, TaskState, TaskStatus};
@@ -49,7 +49,8 @@ pub fn pack<M: WireMessage>(message: &M) -> Packet {
 /// The bytes are no such message, or lack required fields.
 pub fn unpack<M: WireMessage>(body: &[u8]) -> Result<M, Invalid> {
     let count = |message, number| unknown_fields().get_or_insert((0, message, number)).0 += 1;
-    wire::from_bytes(body, count).ok_or_else(|| Invalid(wire::DecodeError::protobuf(M::TABLE.name).to_string()))
+    wire::from_bytes(body, count)
+        .ok_or_else(|| Invalid(wire::DecodeError::protobuf(M::TABLE.name).to_string()))
 }
 
 /// Returns the number of skipped fields, with the message and the number of the first one.

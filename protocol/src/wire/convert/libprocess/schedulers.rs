@@ -1,6 +1,5 @@
 //! Messages between scheduler drivers and a master.
 
-use crate::validate::Invalid;
 use super::super::scheduler_call::{accept, reconcile, request};
 use super::super::scheduler_event::wait_status;
 use super::super::{
@@ -9,6 +8,7 @@ use super::super::{
 use super::{Packet, pack, status_update_to_wire, unpack};
 use crate::FrameworkId;
 use crate::messages::{Call, Event, SchedulerCall};
+use crate::validate::Invalid;
 use crate::wire::bytes::{Cursor, Malformed, WireType, put_delimited};
 use crate::wire::v1::scheduler::call;
 use crate::wire::v1::{self, internal};
@@ -53,14 +53,18 @@ pub fn read_call(name: &str, body: &[u8]) -> Result<Option<(SchedulerCall, bool)
 /// Converts an unversioned call to one of v1, and returns its `force`. That second field of `Subscribe` is their only difference.
 fn renumber(body: &[u8]) -> Result<(Vec<u8>, bool), Malformed> {
     const SUBSCRIBE: u32 = 3;
-    let (mut fields, mut call, mut force) = (Cursor::new(body), Vec::with_capacity(body.len()), false);
+    let mut fields = Cursor::new(body);
+    let mut call = Vec::with_capacity(body.len());
+    let mut force = false;
     while !fields.is_at_end() {
-        let (start, field) = (fields.at, fields.field()?);
+        let start = fields.at;
+        let field = fields.field()?;
         if field.number != SUBSCRIBE {
             call.extend_from_slice(&body[start..fields.at]);
             continue;
         }
-        let (mut inner, mut subscribe) = (Cursor::new(field.content), Vec::new());
+        let mut inner = Cursor::new(field.content);
+        let mut subscribe = Vec::new();
         while !inner.is_at_end() {
             let field = inner.field()?;
             match (field.number, field.wire_type) {
@@ -175,9 +179,10 @@ pub fn write_event(event: &Event, driver: &DriverContext, master: &str) -> Optio
     Some(match event {
         Event::Subscribed { master, .. } => {
             let master_info = master_info_to_wire(master);
-            match driver.reconnects {
-                true => pack(&internal::FrameworkReregisteredMessage { framework_id, master_info }),
-                false => pack(&internal::FrameworkRegisteredMessage { framework_id, master_info }),
+            if driver.reconnects {
+                pack(&internal::FrameworkReregisteredMessage { framework_id, master_info })
+            } else {
+                pack(&internal::FrameworkRegisteredMessage { framework_id, master_info })
             }
         }
         Event::Offers(offers) => pack(&internal::ResourceOffersMessage {

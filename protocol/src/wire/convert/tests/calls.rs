@@ -1,8 +1,8 @@
 //! Valid and invalid calls. The errors are those recorded from Mesos.
 
-use crate::validate::Invalid;
 use super::read;
 use crate::messages::{Call, ExecutorCallKind, ReconcileOperation};
+use crate::validate::Invalid;
 use crate::wire::convert::{
     CallError, executor_call, resource_change, resource_change_to_wire, scheduler_call,
 };
@@ -87,7 +87,8 @@ fn different_ids_are_rejected() {
     let subscribe = |outer: &str, inner: &str| {
         format!(r#"{{"type": "SUBSCRIBE", {outer} "subscribe": {{"framework_info": {{{info} {inner}}}}}}}"#)
     };
-    let (outer, inner) = (r#""framework_id": {"value": "a"},"#, r#", "id": {"value": "b"}"#);
+    let outer = r#""framework_id": {"value": "a"},"#;
+    let inner = r#", "id": {"value": "b"}"#;
     for json in [subscribe(outer, inner), subscribe(outer, ""), subscribe("", inner)] {
         assert_eq!(invalid(&json), "'framework_id' differs from 'subscribe.framework_info.id'");
     }
@@ -275,7 +276,8 @@ fn operations_on_resources_are_converted() {
         |more: &str| format!(r#"{{"name": "disk", "type": "SCALAR", "scalar": {{"value": 4}}, {more}}}"#);
     let reserved = r#""allocation_info": {"role": "a"}, "reservations": [{"type": "DYNAMIC", "role": "a"}]"#;
     let volume = r#""disk": {"persistence": {"id": "v"}, "volume": {"container_path": "p", "mode": "RW"}}"#;
-    let (space, volume) = (resource(reserved), resource(&format!("{reserved}, {volume}")));
+    let space = resource(reserved);
+    let volume = resource(&format!("{reserved}, {volume}"));
     for (json, expected) in [
         (
             format!(r#"{{"type": "RESERVE", "reserve": {{"resources": [{space}]}}}}"#),

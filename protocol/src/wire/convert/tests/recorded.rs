@@ -175,7 +175,10 @@ fn check_agent(recorded: &v1::AgentInfo) {
 
 #[test]
 fn recorded_responses_survive_the_conversion() {
-    let (mut tasks, mut frameworks, mut agents, mut executors) = (0, 0, 0, 0);
+    let mut tasks = 0;
+    let mut frameworks = 0;
+    let mut agents = 0;
+    let mut executors = 0;
     for answer in lines(MASTER).filter(|line| line.contains("GET_")).map(read::<v1::master::Response>) {
         let frameworks_of =
             answer.get_frameworks.iter().flat_map(|f| f.frameworks.iter().chain(&f.completed_frameworks));

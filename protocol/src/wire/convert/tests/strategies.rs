@@ -61,10 +61,8 @@ fn a_value() -> impl Strategy<Value = Value> {
 }
 
 fn a_disk() -> impl Strategy<Value = Resource> {
-    let source = (any::<bool>(), name()).prop_map(|(mount, root)| match mount {
-        true => DiskSource::Mount { root },
-        false => DiskSource::Path { root },
-    });
+    let source = (any::<bool>(), name())
+        .prop_map(|(mount, root)| if mount { DiskSource::Mount { root } } else { DiskSource::Path { root } });
     let volume = (name(), any::<[bool; 2]>(), of(text()), name()).prop_map(
         |(id, [shared, read_only], principal, container_path)| PersistentVolume {
             id,
@@ -119,11 +117,13 @@ prop_compose! {
         uris in vec(a_uri(), 0..2),
         user in of(text()),
     ) -> CommandInfo {
-        let secrets = secrets.into_iter().map(|(name, text, is_value)| match is_value {
-            true => SecretVariable { name, reference: None, value: Some(SecretText::new(text)) },
-            false => SecretVariable { name, reference: Some(text), value: None },
-        });
-        let (environment, secrets) = (Environment(environment), secrets.collect());
+        let secrets = secrets.into_iter().map(|(name, text, is_value)| if is_value {
+SecretVariable { name, reference: None, value: Some(SecretText::new(text)) }
+} else {
+SecretVariable { name, reference: Some(text), value: None }
+});
+        let environment = Environment(environment);
+        let secrets = secrets.collect();
         CommandInfo { command, environment, secrets, uris, user }
     }
 }

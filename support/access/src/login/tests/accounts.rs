@@ -29,7 +29,8 @@ pub(super) fn password(principal: &str, password: &str) -> PasswordAccount {
 pub(super) fn accounts_with(token: &Token) -> Accounts {
     let accounts = Accounts::default();
     accounts.set_passwords([password("marathon", "s3:cret"), password("alice", "wonderland")]);
-    let (hash, expires) = (token.secret_hash(), Some(at(100)));
+    let hash = token.secret_hash();
+    let expires = Some(at(100));
     let account = TokenAccount { hash, principal: "bob".into(), role: "operator".into(), expires };
     accounts.set_tokens(BTreeMap::from([(token.id().to_owned(), account)]));
     accounts

@@ -71,10 +71,7 @@ impl Drop for Library {
     fn drop(&mut self) {
         if let Some(nvml) = self.0.take() {
             // The wrapper would call the function without checking that it exists.
-            match nvml.lib().nvmlShutdown.is_ok() {
-                true => drop(nvml),
-                false => std::mem::forget(nvml),
-            }
+            if nvml.lib().nvmlShutdown.is_ok() { drop(nvml) } else { std::mem::forget(nvml) }
         }
     }
 }

@@ -45,7 +45,8 @@ async fn container_can_only_open_its_own_gpus() {
     }
     let fake = FakeDriver::with_gpus(2);
     let mut gpu = GpuSettings::find(Some(&fake.library()), "").unwrap();
-    (gpu.dev, gpu.proc) = (temp.path().join("dev"), temp.path().join("proc"));
+    gpu.dev = temp.path().join("dev");
+    gpu.proc = temp.path().join("proc");
     let (context, _limitations, _totals) = isolator_context(temp.path(), gpu);
     fs::create_dir_all(&context.runtime_dir).unwrap();
     let isolators = Isolators::from_names("cgroups/devices,gpu", &context).unwrap();

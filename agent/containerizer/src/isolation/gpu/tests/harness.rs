@@ -105,7 +105,8 @@ impl GpuHarness {
     }
 
     fn with(fake: FakeDriver, directory: TempDir, mut gpu: GpuSettings) -> Self {
-        (gpu.dev, gpu.proc) = (directory.path().join("dev"), directory.path().join("proc"));
+        gpu.dev = directory.path().join("dev");
+        gpu.proc = directory.path().join("proc");
         let (context, limitations, totals) = isolator_context(directory.path(), gpu);
         std::fs::create_dir_all(&context.runtime_dir).unwrap();
         let grants = Arc::new(Grants::default());
