@@ -156,7 +156,7 @@ impl EqualTasks {
             self.unlaunched -= 1;
             let id = format!("task-{}", self.unlaunched);
             let mut task = TaskInfo::command(id, offer.agent_id.clone(), resources, self.command.clone());
-            task.set_unread(v1::TaskInfo { container: self.container.clone(), ..Default::default() });
+            task.set_details(v1::TaskInfo { container: self.container.clone(), ..Default::default() });
             tasks.push(task);
         }
         tasks

@@ -35,7 +35,7 @@ impl Counter {
         }
         match request.json() {
             Ok(visits) => self.visits = visits,
-            Err(reason) => return HttpResponse::bad_request(reason),
+            Err(error) => return HttpResponse::bad_request(format!("The body is not valid: {error}")),
         }
         HttpResponse::empty(StatusCode::OK)
     }

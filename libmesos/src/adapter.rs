@@ -75,7 +75,8 @@ impl Adapter {
                 driver.abort();
             }
             drop(is_subscribed);
-            thread::park_timeout(HEARTBEAT_INTERVAL);
+            #[allow(clippy::disallowed_methods, reason = "heartbeats follow the real time")]
+            thread::sleep(HEARTBEAT_INTERVAL);
         }
     }
 }

@@ -153,7 +153,8 @@ impl Edge<Master> for MasterEdge {
         self.api.begin(shell);
         tokio::spawn(history::sample(self.api.clone()));
         self.shell = Some(shell.clone());
-        let (shell, clock) = (shell.clone(), shell.me().node().clock().clone());
+        let clock = shell.me().node().clock().clone();
+        let shell = shell.clone();
         let report = async move |hosts| shell.feed(Input::Whitelist { hosts }).await.is_ok();
         let watch = |path| tokio::task::spawn_local(whitelist::watch(path, clock, report));
         self.watcher = self.whitelist.take().map(watch);

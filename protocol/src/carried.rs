@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// A wire message in its protobuf encoding. Two values are equal if their encodings are.
 ///
-/// Types of the vocabulary have at most one field of this type, `unread`. It holds the fields of Mesos's message that
+/// Types of the vocabulary have at most one field of this type, `details`. It holds the fields of Mesos's message that
 /// the type does not model, so that they can be stored, printed and passed on.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]

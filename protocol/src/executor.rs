@@ -31,11 +31,13 @@ pub struct ExecutorInfo {
     pub shutdown_grace_period: Option<Duration>,
     /// Labels for other tools. Meseta does not interpret them.
     pub labels: Vec<Label>,
-    /// The type, container, discovery and source of the executor. [`ExecutorInfo::set_unread`] sets fields with secrets.
-    pub unread: Option<Carried<wire::v1::ExecutorInfo>>,
-    /// The values of the secrets in `unread`.
-    #[serde(default)]
-    pub unread_secrets: CarriedSecrets,
+    /// The type, container, discovery and source of the executor. [`ExecutorInfo::set_details`] sets fields with secrets.
+    // Checkpoints of agents store the name of the field.
+    #[serde(rename = "unread")]
+    pub details: Option<Carried<wire::v1::ExecutorInfo>>,
+    /// The values of the secrets in `details`.
+    #[serde(default, rename = "unread_secrets")]
+    pub details_secrets: CarriedSecrets,
 }
 
 impl ExecutorInfo {
@@ -50,8 +52,8 @@ impl ExecutorInfo {
             data: Bytes::new(),
             shutdown_grace_period: None,
             labels: Vec::new(),
-            unread: None,
-            unread_secrets: CarriedSecrets::default(),
+            details: None,
+            details_secrets: CarriedSecrets::default(),
         }
     }
 
@@ -61,7 +63,7 @@ impl ExecutorInfo {
     /// The value of a secret is missing.
     pub fn check_secret_values(&self) -> Result<(), MissingSecret> {
         self.command.check_secret_values()?;
-        self.unread_secrets.check(self.unread.as_ref())
+        self.details_secrets.check(self.details.as_ref())
     }
 
     /// Adds the values of the secrets of the cluster, which `reveal` returns for their names.
@@ -73,22 +75,22 @@ impl ExecutorInfo {
         reveal: &mut impl FnMut(&str) -> Result<Bytes, Invalid>,
     ) -> Result<(), Invalid> {
         self.command.reveal_secrets(reveal)?;
-        self.unread_secrets.reveal(self.unread.as_ref(), reveal)
+        self.details_secrets.reveal(self.details.as_ref(), reveal)
     }
 
     /// Removes the values of secrets, for records.
     pub fn remove_secret_values(&mut self) {
         self.command.remove_secret_values();
-        self.unread_secrets.remove();
+        self.details_secrets.remove();
     }
 
     /// Sets the type, container, discovery and source of the executor. Their secrets are stored apart.
-    pub fn set_unread(&mut self, fields: wire::v1::ExecutorInfo) {
-        (self.unread, self.unread_secrets) = CarriedSecrets::split(fields);
+    pub fn set_details(&mut self, fields: wire::v1::ExecutorInfo) {
+        (self.details, self.details_secrets) = CarriedSecrets::split(fields);
     }
 
     /// Returns the type, container, discovery and source of the executor, with the values of secrets that are available.
-    pub fn read_unread(&self) -> wire::v1::ExecutorInfo {
-        self.unread_secrets.join(self.unread.as_ref())
+    pub fn details(&self) -> wire::v1::ExecutorInfo {
+        self.details_secrets.join(self.details.as_ref())
     }
 }

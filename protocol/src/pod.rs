@@ -82,12 +82,14 @@ impl ExecutorInfo {
     pub fn default_executor(executor_id: impl Into<ExecutorId>, resources: Resources) -> Self {
         let mut info = Self { resources, ..Self::new(executor_id, CommandInfo::argv("", [""; 0])) };
         let kind = Some(v1::executor_info::Type::Default.into());
-        info.set_unread(v1::ExecutorInfo { r#type: kind, ..Default::default() });
+        info.set_details(v1::ExecutorInfo { r#type: kind, ..Default::default() });
         info
     }
 
     /// Whether this is the default executor, which the agent provides.
     pub fn is_default(&self) -> bool {
-        self.unread.as_ref().is_some_and(|unread| unread.read().r#type() == v1::executor_info::Type::Default)
+        self.details
+            .as_ref()
+            .is_some_and(|details| details.read().r#type() == v1::executor_info::Type::Default)
     }
 }

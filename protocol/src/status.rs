@@ -42,7 +42,9 @@ pub struct TaskStatus {
     /// The exit status of the task's process, or 128 + the signal that killed it. Mesos has it only in `message`.
     pub exit_status: Option<i32>,
     /// The result of the task's check, the status of its container, and the resource limit that it exceeded.
-    pub unread: Option<Carried<wire::v1::TaskStatus>>,
+    // Checkpoints of agents store the name of the field.
+    #[serde(rename = "unread")]
+    pub details: Option<Carried<wire::v1::TaskStatus>>,
 }
 
 impl TaskStatus {
@@ -63,7 +65,7 @@ impl TaskStatus {
             labels: Vec::new(),
             unreachable_time: None,
             exit_status: None,
-            unread: None,
+            details: None,
         }
     }
 
@@ -78,9 +80,9 @@ impl TaskStatus {
     /// Sets the last result of the task's check.
     #[must_use]
     pub fn with_check(mut self, status: CheckStatus) -> Self {
-        let carried = self.unread.as_ref().map(Carried::read).unwrap_or_default();
+        let carried = self.details.as_ref().map(Carried::read).unwrap_or_default();
         let check_status = Some(status.to_wire());
-        self.unread = Carried::new(&wire::v1::TaskStatus { check_status, ..carried });
+        self.details = Carried::new(&wire::v1::TaskStatus { check_status, ..carried });
         self
     }
 }

@@ -38,11 +38,13 @@ pub struct TaskInfo {
     pub labels: Vec<Label>,
     /// The role in the allocation info of the task's resources. If it is set, it must be the role of the offer.
     pub allocated_to: Option<Role>,
-    /// The container, checks, discovery and limits of the task. [`TaskInfo::set_unread`] sets fields with secrets.
-    pub unread: Option<Carried<wire::v1::TaskInfo>>,
-    /// The values of the secrets in `unread`.
-    #[serde(default)]
-    pub unread_secrets: CarriedSecrets,
+    /// The container, checks, discovery and limits of the task. [`TaskInfo::set_details`] sets fields with secrets.
+    // Checkpoints of agents store the name of the field.
+    #[serde(rename = "unread")]
+    pub details: Option<Carried<wire::v1::TaskInfo>>,
+    /// The values of the secrets in `details`.
+    #[serde(default, rename = "unread_secrets")]
+    pub details_secrets: CarriedSecrets,
     /// An error that was found when the task was converted from Mesos's message. Such a task is rejected with this
     /// message.
     pub problem: Option<String>,
@@ -69,8 +71,8 @@ impl TaskInfo {
             max_completion_time: None,
             labels: Vec::new(),
             allocated_to: None,
-            unread: None,
-            unread_secrets: CarriedSecrets::default(),
+            details: None,
+            details_secrets: CarriedSecrets::default(),
             problem: None,
         }
     }
@@ -97,7 +99,7 @@ impl TaskInfo {
     pub fn check_secret_values(&self) -> Result<(), MissingSecret> {
         self.command.iter().try_for_each(CommandInfo::check_secret_values)?;
         self.executor.iter().try_for_each(ExecutorInfo::check_secret_values)?;
-        self.unread_secrets.check(self.unread.as_ref())
+        self.details_secrets.check(self.details.as_ref())
     }
 
     /// Adds the values of the secrets of the cluster, which `reveal` returns for their names.
@@ -110,29 +112,29 @@ impl TaskInfo {
     ) -> Result<(), Invalid> {
         self.command.iter_mut().try_for_each(|command| command.reveal_secrets(reveal))?;
         self.executor.iter_mut().try_for_each(|executor| executor.reveal_secrets(reveal))?;
-        self.unread_secrets.reveal(self.unread.as_ref(), reveal)
+        self.details_secrets.reveal(self.details.as_ref(), reveal)
     }
 
     /// Removes the values of secrets, for records.
     pub fn remove_secret_values(&mut self) {
         self.command.iter_mut().for_each(CommandInfo::remove_secret_values);
         self.executor.iter_mut().for_each(ExecutorInfo::remove_secret_values);
-        self.unread_secrets.remove();
+        self.details_secrets.remove();
     }
 
     /// Sets the container, checks, discovery and limits of the task. Their secrets are stored apart.
-    pub fn set_unread(&mut self, fields: wire::v1::TaskInfo) {
-        (self.unread, self.unread_secrets) = CarriedSecrets::split(fields);
+    pub fn set_details(&mut self, fields: wire::v1::TaskInfo) {
+        (self.details, self.details_secrets) = CarriedSecrets::split(fields);
     }
 
     /// Returns the container, checks, discovery and limits of the task, with the values of secrets that are available.
-    pub fn read_unread(&self) -> wire::v1::TaskInfo {
-        self.unread_secrets.join(self.unread.as_ref())
+    pub fn details(&self) -> wire::v1::TaskInfo {
+        self.details_secrets.join(self.details.as_ref())
     }
 
     /// Returns the limits of a valid task. An invalid task has none.
     pub fn limits(&self) -> ResourceLimits {
-        let limits = self.unread.as_ref().map(|unread| unread.read().limits).unwrap_or_default();
+        let limits = self.details.as_ref().map(|details| details.read().limits).unwrap_or_default();
         ResourceLimits::from_wire(&limits, &self.resources).unwrap_or_default()
     }
 
@@ -205,7 +207,9 @@ pub struct Task {
     /// How to kill the task.
     pub kill_policy: Option<KillPolicy>,
     /// The container, health check, discovery and limits of the task.
-    pub unread: Option<Carried<wire::v1::Task>>,
+    // Checkpoints of agents store the name of the field.
+    #[serde(rename = "unread")]
+    pub details: Option<Carried<wire::v1::Task>>,
 }
 
 impl Task {
@@ -227,8 +231,8 @@ impl Task {
             user: info.command.as_ref().and_then(|command| command.user.clone()),
             labels: info.labels.clone(),
             kill_policy: info.kill_policy,
-            unread: info.unread.as_ref().and_then(|unread| {
-                let wire::v1::TaskInfo { container, health_check, discovery, limits, .. } = unread.read();
+            details: info.details.as_ref().and_then(|details| {
+                let wire::v1::TaskInfo { container, health_check, discovery, limits, .. } = details.read();
                 Carried::new(&wire::v1::Task {
                     container,
                     health_check,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use driver::{DriverHandle, seed};
@@ -163,7 +163,7 @@ impl SchedulerDriver {
 
     /// Starts the driver: it finds the leading master and subscribes.
     pub fn start(&self) -> Status {
-        let startup = self.startup.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let startup = libactor::sync::lock(&self.startup).take();
         if let Some(startup) = startup
             && self.handle.start()
         {

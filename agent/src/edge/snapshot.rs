@@ -186,7 +186,7 @@ impl<'a> ExecutorRun<'a> {
 
     /// Deprecated field that some tools still group by. For a command task it is the task's id. Source: Mesos.
     pub fn source(&self) -> String {
-        let configured = self.info.unread.as_ref().and_then(|unread| unread.read().source);
+        let configured = self.info.details.as_ref().and_then(|details| details.read().source);
         let generated = || self.command_executor.then(|| self.info.executor_id.to_string());
         configured.or_else(generated).unwrap_or_default()
     }

@@ -189,7 +189,7 @@ fn kind(run: &ExecutorRun<'_>) -> Option<&'static str> {
     if run.command_executor {
         return None;
     }
-    let configured = run.info.unread.as_ref().and_then(|unread| unread.read().r#type);
+    let configured = run.info.details.as_ref().and_then(|details| details.read().r#type);
     let configured = configured.and_then(|number| Type::try_from(number).ok());
     Some(configured.filter(|kind| *kind != Type::Unknown).unwrap_or(Type::Custom).as_str_name())
 }

@@ -23,13 +23,13 @@ impl TaskChecks {
     /// # Errors
     /// If a check is invalid, or has a secret whose value is not available.
     pub(crate) fn from_task(task: &TaskInfo) -> Result<Self, LaunchFailure> {
-        if task.unread.is_none() {
+        if task.details.is_none() {
             return Ok(Self::default());
         }
         task.check_secret_values()?;
-        let unread = task.read_unread();
-        let health = unread.health_check.as_ref().map(convert::health_check).transpose();
-        let general = unread.check.as_ref().map(convert::check).transpose();
+        let details = task.details();
+        let health = details.health_check.as_ref().map(convert::health_check).transpose();
+        let general = details.check.as_ref().map(convert::check).transpose();
         Ok(Self {
             health: health.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,
             general: general.map_err(|invalid| LaunchFailure::InvalidCheck(invalid.0))?,

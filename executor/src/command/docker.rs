@@ -85,8 +85,8 @@ impl DockerTask {
 
     /// Adds the addresses of the container to a status.
     pub(super) fn describe(&self, status: &mut TaskStatus) {
-        let carried = status.unread.as_ref().map(Carried::read).unwrap_or_default();
-        status.unread = Carried::new(&v1::TaskStatus { container_status: self.networks.clone(), ..carried });
+        let carried = status.details.as_ref().map(Carried::read).unwrap_or_default();
+        status.details = Carried::new(&v1::TaskStatus { container_status: self.networks.clone(), ..carried });
     }
 
     /// Kills a container whose proxy has exited, without the daemon, and adds the cause of a failure to the terminal status.

@@ -76,7 +76,7 @@ pub(super) fn launch(task: &TaskInfo, context: &LaunchContext) -> Result<Launche
         if let Some(reports) = &reports {
             command.stdin(duplicate(reports)?);
         }
-        if task.unread.as_ref().and_then(|fields| fields.read().container?.tty_info).is_some() {
+        if task.details.as_ref().and_then(|fields| fields.read().container?.tty_info).is_some() {
             process::give_terminal(&mut command);
         }
         if let TaskOutput::Files { stdout, stderr } = &context.output {

@@ -95,7 +95,7 @@ impl TaskContainer {
         environment.push(("MESOS_TASK_ID".to_owned(), task.task_id.to_string()));
         environment.push(("MESOS_TASK_NAME".to_owned(), task.name.clone()));
         command.environment.0.splice(..0, environment);
-        let fields = task.read_unread();
+        let fields = task.details();
         let launch_container = Some(call::LaunchContainer {
             container_id: (&self.id).into(),
             command: Some(convert::command_to_wire(&command)),

@@ -363,12 +363,12 @@ impl PodMember {
         });
         let status = terminal_status(self.status(TaskState::Running), &result, reason);
         let Some(exceeded) = end.reason.and_then(Reason::from_number) else { return self.with_cause(status) };
-        let unread = Carried::new(&v1::TaskStatus { limitation: end.limitation, ..self.carried() });
+        let details = Carried::new(&v1::TaskStatus { limitation: end.limitation, ..self.carried() });
         TaskStatus {
             state: TaskState::Failed,
             reason: Some(exceeded),
             message: end.message,
-            unread,
+            details,
             ..status
         }
     }
@@ -394,7 +394,7 @@ impl PodMember {
     /// Returns a status with the container and the last check results.
     fn status(&self, state: TaskState) -> TaskStatus {
         let status = TaskStatus::new(self.task.task_id.clone(), state, Source::Executor);
-        TaskStatus { healthy: self.healthy, unread: Carried::new(&self.carried()), ..status }
+        TaskStatus { healthy: self.healthy, details: Carried::new(&self.carried()), ..status }
     }
 
     fn carried(&self) -> v1::TaskStatus {

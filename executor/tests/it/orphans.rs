@@ -102,10 +102,10 @@ fn descendants_of_a_finished_check_command_are_killed() {
             interval_seconds: Some(1000.0),
             ..Default::default()
         };
-        let unread = v1::TaskInfo { check: Some(check), ..Default::default() };
+        let details = v1::TaskInfo { check: Some(check), ..Default::default() };
         let mut task =
             TaskInfo::command("t", "a".into(), Resources::default(), CommandInfo::shell("exec sleep 1000"));
-        task.unread = Carried::new(&unread);
+        task.details = Carried::new(&details);
         let pid = agent.launch_task(task).await;
         for reason in [None, None, Some(Reason::TaskCheckStatusUpdated)] {
             assert_eq!(agent.update().await.reason, reason);

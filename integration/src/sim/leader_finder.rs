@@ -54,7 +54,8 @@ impl LeaderFinder {
         match masters {
             MasterAddresses::Fixed(pid) => Self::Fixed(Some(Leader { pid: pid.clone(), epoch: 1 })),
             MasterAddresses::Elected(masters) if http => {
-                let (masters, next) = (masters.clone(), seed as usize % masters.len());
+                let next = seed as usize % masters.len();
+                let masters = masters.clone();
                 Self::Http(HttpClient {
                     masters,
                     next,

@@ -20,21 +20,21 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Launches one task with its first offer, and forwards its status updates to the test.
 struct CheckedTaskScheduler {
-    unread: Option<v1::TaskInfo>,
+    details: Option<v1::TaskInfo>,
     updates: SyncSender<TaskStatus>,
 }
 
 impl Scheduler for CheckedTaskScheduler {
     fn resource_offers(&mut self, driver: &SchedulerDriver, offers: Vec<Offer>) {
         for offer in offers {
-            let Some(unread) = self.unread.take() else {
+            let Some(details) = self.details.take() else {
                 driver.decline_offer(offer.id);
                 continue;
             };
             let resources = "cpus:0.1;mem:32".parse().unwrap();
             let command = CommandInfo::shell("exec sleep 1000");
             let mut task = TaskInfo::command("t", offer.agent_id.clone(), resources, command);
-            task.unread = Carried::new(&unread);
+            task.details = Carried::new(&details);
             driver.launch_tasks([offer.id], vec![task]);
         }
     }
@@ -44,11 +44,11 @@ impl Scheduler for CheckedTaskScheduler {
     }
 }
 
-fn launch_task(cluster: &Cluster, unread: v1::TaskInfo) -> (SchedulerDriver, Receiver<TaskStatus>) {
+fn launch_task(cluster: &Cluster, details: v1::TaskInfo) -> (SchedulerDriver, Receiver<TaskStatus>) {
     let (updates, received) = sync_channel(10_000);
     let mut framework = FrameworkInfo::new("test");
     framework.capabilities.insert(Capability::TaskKillingState);
-    let scheduler = CheckedTaskScheduler { unread: Some(unread), updates };
+    let scheduler = CheckedTaskScheduler { details: Some(details), updates };
     let driver = SchedulerDriver::new(scheduler, framework, &cluster.masters()).unwrap();
     driver.start();
     (driver, received)
@@ -133,8 +133,8 @@ fn reconciliation_returns_the_newest_check_result() {
     };
     let (driver, received) = launch_task(&cluster, v1::TaskInfo { check: Some(check), ..Default::default() });
     let result = |status: &TaskStatus| {
-        let unread = status.unread.as_ref().expect("the update must have a check result").read();
-        unread
+        let details = status.details.as_ref().expect("the update must have a check result").read();
+        details
             .check_status
             .and_then(|info| info.http)
             .expect("the result must be of an HTTP check")

@@ -72,7 +72,8 @@ fn uris_are_fetched_and_old_sandboxes_are_removed() {
     assert!(message.contains("SHA-256") && message.contains(&"0".repeat(64)), "{message}");
 
     while !find_in_sandboxes(directory.path(), "file").is_empty() {
-        std::thread::park_timeout(std::time::Duration::from_millis(50));
+        #[allow(clippy::disallowed_methods, reason = "polls a state that has no event")]
+        std::thread::sleep(std::time::Duration::from_millis(50));
     }
 }
 
@@ -119,7 +120,8 @@ fn tasks_that_exceed_disk_or_port_limits_are_terminated() {
         sizes.map(|path| std::fs::metadata(path).map_or(0, |about| about.len())).all(|size| size <= 1 << 20)
     };
     while !bounded() {
-        std::thread::park_timeout(std::time::Duration::from_millis(50));
+        #[allow(clippy::disallowed_methods, reason = "polls a state that has no event")]
+        std::thread::sleep(std::time::Duration::from_millis(50));
     }
     let all = find_in_sandboxes(directory.path(), "stdout");
     assert!(

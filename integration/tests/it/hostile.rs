@@ -170,7 +170,8 @@ impl IsolationHarness {
             if let Some(statistics) = last.clone().filter(|statistics| condition(statistics)) {
                 return (statistics, slowest);
             }
-            std::thread::park_timeout(POLL_INTERVAL);
+            #[allow(clippy::disallowed_methods, reason = "polls a state that has no event")]
+            std::thread::sleep(POLL_INTERVAL);
         }
         panic!("timeout: the statistics of {id} are {last:?}");
     }

@@ -223,7 +223,10 @@ impl ApiCall<'_> {
     }
 
     fn put_scheduled(&mut self) -> Result<(), Refusal> {
-        let mut body: Value = self.request.json().map_err(Refusal::Invalid)?;
+        let mut body: Value = self
+            .request
+            .json()
+            .map_err(|error| Refusal::Invalid(format!("The body is not valid: {error}")))?;
         // The examples in Chronos's manual have these numbers as strings.
         for name in ["cpus", "mem", "disk"] {
             if let Ok(number) = text(&body[name]).parse::<f64>() {

@@ -32,7 +32,7 @@ pub(super) fn message_of(status: &TaskStatus) -> String {
 
 /// Returns the result of a readiness check, if the status has one.
 fn passes(check: &CheckSpec, status: &TaskStatus) -> Option<bool> {
-    let result = status.unread.as_ref()?.read().check_status?;
+    let result = status.details.as_ref()?.read().check_status?;
     let is_good = |code| {
         if check.statuses.is_empty() { (200..400).contains(&code) } else { check.statuses.contains(&code) }
     };

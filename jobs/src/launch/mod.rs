@@ -180,7 +180,7 @@ impl TaskContext<'_> {
     fn executor(&self, resources: Resources) -> ExecutorInfo {
         let mut executor = ExecutorInfo::default_executor(self.task.id.as_str(), resources);
         executor.framework_id = Some(self.task.framework_id.clone());
-        executor.set_unread(v1::ExecutorInfo { container: self.pod_container(), ..executor.read_unread() });
+        executor.set_details(v1::ExecutorInfo { container: self.pod_container(), ..executor.details() });
         executor
     }
 

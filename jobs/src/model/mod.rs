@@ -88,7 +88,7 @@ pub(crate) fn command(task: &TaskInfo) -> &str {
 }
 
 pub(crate) fn image(task: &TaskInfo) -> Option<String> {
-    image_name(&task.read_unread().container?).map(str::to_owned)
+    image_name(&task.details().container?).map(str::to_owned)
 }
 
 /// Returns the value of a task's variable.
@@ -213,7 +213,7 @@ impl ModelCluster {
         let is_well = command(&info) != "sick";
         let mut status =
             TaskStatus::new(id.clone(), state, Source::Executor).with_check(CheckStatus::Tcp(Some(is_well)));
-        status.healthy = info.read_unread().health_check.map(|_| is_well);
+        status.healthy = info.details().health_check.map(|_| is_well);
         status.message = state.is_terminal().then(|| "ended".into());
         refine(&mut status);
         self.inputs.push_back(Input::Driver(framework_id, Callback::Update(status)));

@@ -96,9 +96,9 @@ impl HttpRequest {
     /// Parses the body as JSON.
     ///
     /// # Errors
-    /// The reason why the body is not valid.
-    pub fn json<T: DeserializeOwned>(&self) -> Result<T, String> {
-        serde_json::from_slice(&self.body).map_err(|error| format!("The body is not valid: {error}"))
+    /// The body is not JSON, or does not have the shape of `T`.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+        serde_json::from_slice(&self.body)
     }
 }
 

@@ -170,7 +170,8 @@ async fn connections_cannot_claim_the_address_of_the_node() {
 async fn other_users_cannot_claim_the_address_of_another_process() {
     use std::os::unix::process::CommandExt;
     local(async {
-        let (node, master) = (node().await, node().await);
+        let master = node().await;
+let node = node().await;
         let (_, mut events) = witness(&node, "a");
         let claim = |user: u32| {
             let port = node.address().port();

@@ -155,7 +155,8 @@ async fn revoked_node_is_disconnected_and_rejected() {
     local(async {
         let (master, _) = master().await;
         let (receiver, _events) = witness(&master, "receiver");
-        let (agent, other) = (member("agent", None).await, member("agent", None).await);
+        let agent = member("agent", None).await;
+        let other = member("agent", None).await;
         assert_eq!(agent.ask(&receiver, Double(2), DAY).await.unwrap(), 4);
         assert_eq!(other.ask(&receiver, Double(2), DAY).await.unwrap(), 4);
         let name = agent.security().certificate().unwrap().identity().node.clone();

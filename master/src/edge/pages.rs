@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use access::Subject;
 use api::tasks::TaskQuery;
@@ -203,7 +203,7 @@ impl Pages {
     }
 
     fn waiting(&self) -> MutexGuard<'_, BTreeMap<Key, PendingPage>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.waiting)
     }
 
     fn produce(ticket: PageTicket, out: &mut dyn Write) -> io::Result<()> {

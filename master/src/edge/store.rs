@@ -189,7 +189,10 @@ impl StoreServer {
                     other,
                 ));
             }
-            (false, &Method::POST) => request.json::<TransactionBody>().map_err(StoreError::Invalid)?.into(),
+            (false, &Method::POST) => {
+                let invalid = |error| StoreError::Invalid(format!("The body is not valid: {error}"));
+                request.json::<TransactionBody>().map_err(invalid)?.into()
+            }
             (false, other) => return Ok(HttpResponse::method_not_allowed(&[Method::POST], other)),
         };
         let page = self.serve(&request.identity, StoreRequest::Write(transaction)).await?;

@@ -1,6 +1,6 @@
 //! A queue between the two machines of a master process.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
@@ -74,7 +74,7 @@ impl<T> HandoffQueue<T> {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State<T>> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.0.state)
     }
 }
 

@@ -183,7 +183,8 @@ pub(crate) fn wait_until_gone(text: &str) {
             return;
         }
         assert!(start.elapsed() < TIMEOUT, "processes are still running: {left:?}");
-        std::thread::park_timeout(POLL_INTERVAL);
+        #[allow(clippy::disallowed_methods, reason = "polls a state that has no event")]
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -192,7 +193,8 @@ pub(crate) fn wait_until(description: &str, condition: impl Fn() -> bool) {
     let start = std::time::Instant::now();
     while !condition() {
         assert!(start.elapsed() < TIMEOUT, "{description}");
-        std::thread::park_timeout(POLL_INTERVAL);
+        #[allow(clippy::disallowed_methods, reason = "polls a state that has no event")]
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

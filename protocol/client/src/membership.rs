@@ -148,7 +148,16 @@ impl Client {
         let mut first_leader = None;
         let mut disk = None;
         loop {
-            let cluster = self.status()?;
+            let cluster = match self.status() {
+                Ok(cluster) => cluster,
+                // The masters are starting or overloaded, which passes.
+                Err(ClientError::NoLeader(problem)) if self.clock().now() < end => {
+                    progress.report(problem);
+                    self.pause();
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            };
             let remaining = if was_interrupted {
                 remaining_change(&cluster, change, first_leader)
             } else {

@@ -417,13 +417,13 @@ pub fn executor(executor: &ExecutorInfo) -> Result<(), Invalid> {
     if executor.is_default() {
         pod::default_executor(executor)?;
     } else {
-        image::command(&executor.command, || executor.read_unread().container)
+        image::command(&executor.command, || executor.details().container)
             .map_err(|error| error.within(&location()))?;
     }
     resources(&executor.resources).map_err(|error| error.within(&location()))?;
-    if let Some(unread) = &executor.unread {
-        no_clear_secrets(unread)?;
-        unsupported::executor(&executor.read_unread())?;
+    if let Some(details) = &executor.details {
+        no_clear_secrets(details)?;
+        unsupported::executor(&executor.details())?;
     }
     duration("shutdown grace period of the executor", executor.shutdown_grace_period)
 }
@@ -463,7 +463,7 @@ fn validate_task(
             resources(&together)
                 .map_err(|error| error.within("The task and its executor together are invalid"))?;
         }
-        (None, Some(task_command)) => image::command(task_command, || task.read_unread().container)
+        (None, Some(task_command)) => image::command(task_command, || task.details().container)
             .map_err(|error| error.within("The task's command is invalid"))?,
         (Some(_), Some(_)) => {
             return invalid("The task has both an executor and a command: set exactly one".into());
@@ -476,9 +476,9 @@ fn validate_task(
         return invalid("The task uses no resources: set some, such as cpus:0.1;mem:32".into());
     }
     resources(&task.resources).map_err(|error| error.within("The task's resources are invalid"))?;
-    if let Some(unread) = &task.unread {
-        no_clear_secrets(unread)?;
-        let fields = task.read_unread();
+    if let Some(details) = &task.details {
+        no_clear_secrets(details)?;
+        let fields = task.details();
         checks(&fields)?;
         if default_executor.is_none() {
             unsupported::task(&fields, &task.resources, task_executor.is_none())?;
@@ -489,9 +489,9 @@ fn validate_task(
 }
 
 /// Checks that the fields to be passed on contain no values of secrets, because records and pages have these fields.
-fn no_clear_secrets<T: HasSecrets>(unread: &Carried<T>) -> Result<(), Invalid> {
-    let is_clear = unread.read().secrets_mut().iter().any(|secret| secret.value.is_some());
-    let error = "'unread' contains the value of a secret: use 'set_unread' for fields with secrets";
+fn no_clear_secrets<T: HasSecrets>(details: &Carried<T>) -> Result<(), Invalid> {
+    let is_clear = details.read().secrets_mut().iter().any(|secret| secret.value.is_some());
+    let error = "'details' contains the value of a secret: use 'set_details' for fields with secrets";
     if is_clear { invalid(error.into()) } else { Ok(()) }
 }
 

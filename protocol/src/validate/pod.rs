@@ -19,7 +19,7 @@ pub fn group_member(task: &TaskInfo, executor: &ExecutorInfo) -> Result<(), Inva
     if executor.is_default() {
         return validate_task(task, Some(executor), |_| Ok(()));
     }
-    if task.unread.as_ref().is_some_and(|unread| !unread.read().limits.is_empty()) {
+    if task.details.as_ref().is_some_and(|details| !details.read().limits.is_empty()) {
         return invalid(LIMITS_NEED_CGROUPS.into());
     }
     validate_task(task, task.command.is_none().then_some(executor), |_| Ok(()))
@@ -46,7 +46,7 @@ pub fn group(executor: &ExecutorInfo, tasks: &[TaskInfo]) -> Result<(), Invalid>
 
 /// Validates the container of a default executor. Source of the messages: Mesos.
 pub(super) fn default_executor(executor: &ExecutorInfo) -> Result<(), Invalid> {
-    let Some(info) = executor.read_unread().container else { return Ok(()) };
+    let Some(info) = executor.details().container else { return Ok(()) };
     if info.r#type() != container_info::Type::Mesos {
         return invalid("'ExecutorInfo.container.type' must be 'MESOS' for 'DEFAULT' executor".into());
     }
@@ -61,7 +61,7 @@ pub(super) fn member(task: &TaskInfo) -> Result<(), Invalid> {
     if task.command.is_none() {
         return invalid("'TaskInfo.command' must be set for a task of the 'DEFAULT' executor".into());
     }
-    let fields = task.read_unread();
+    let fields = task.details();
     let policy = MemberPolicy::from_labels(&task.labels)?;
     let can_be_ready = match policy.readiness {
         None => true,

@@ -65,8 +65,8 @@ fn executor_size(executor: &ExecutorInfo) -> usize {
         + text(executor.name.as_ref())
         + executor.data.len()
         + labels(&executor.labels)
-        + executor.unread.as_ref().map_or(0, Carried::len)
-        + executor.unread_secrets.len()
+        + executor.details.as_ref().map_or(0, Carried::len)
+        + executor.details_secrets.len()
 }
 
 fn task_size(task: &TaskInfo) -> usize {
@@ -74,8 +74,8 @@ fn task_size(task: &TaskInfo) -> usize {
         + task.command.as_ref().map_or(0, command)
         + task.data.len()
         + labels(&task.labels)
-        + task.unread.as_ref().map_or(0, Carried::len)
-        + task.unread_secrets.len()
+        + task.details.as_ref().map_or(0, Carried::len)
+        + task.details_secrets.len()
 }
 
 /// Estimates the size of a task's record with its statuses, in bytes.
@@ -84,13 +84,13 @@ pub fn task_record_size(task: &Task) -> usize {
         text(status.message.as_ref())
             + status.data.len()
             + labels(&status.labels)
-            + status.unread.as_ref().map_or(0, Carried::len)
+            + status.details.as_ref().map_or(0, Carried::len)
     };
     size_of::<Task>()
         + task.name.len()
         + labels(&task.labels)
         + list(&task.statuses, status)
-        + task.unread.as_ref().map_or(0, Carried::len)
+        + task.details.as_ref().map_or(0, Carried::len)
 }
 
 /// Estimates the size of resources, in bytes.

@@ -217,9 +217,9 @@ fn resources_must_be_unambiguous() {
 }
 
 /// Returns a command task and a task with a custom executor that both have these fields.
-fn tasks_with(unread: &v1::TaskInfo) -> [TaskInfo; 2] {
+fn tasks_with(details: &v1::TaskInfo) -> [TaskInfo; 2] {
     let custom = ExecutorInfo::new("e1", CommandInfo::argv("run", ["run"]));
-    let plain = TaskInfo { unread: Carried::new(unread), ..valid_task() };
+    let plain = TaskInfo { details: Carried::new(details), ..valid_task() };
     [plain.clone(), TaskInfo { command: None, executor: Some(custom), ..plain }]
 }
 
@@ -231,9 +231,9 @@ fn unsupported_fields_are_rejected() {
         tasks_with(&v1::TaskInfo { container: Some(container.clone()), ..Default::default() });
     assert_rejected(task(&command), "The container of the task is invalid: 'hostname'");
     assert_eq!(task(&custom), Ok(()), "the executor's to read");
-    let unread = v1::ExecutorInfo { container: Some(container), ..Default::default() };
+    let details = v1::ExecutorInfo { container: Some(container), ..Default::default() };
     let mut with = custom.executor.clone().unwrap();
-    with.unread = Carried::new(&unread);
+    with.details = Carried::new(&details);
     assert_rejected(
         task(&TaskInfo { executor: Some(with), ..custom }),
         "The container of the executor is invalid: 'hostname'",
@@ -265,9 +265,9 @@ fn fields_for_display_are_accepted() {
     let network_infos = vec![v1::NetworkInfo::default()];
     let container = v1::ContainerInfo { r#type: 2, network_infos, ..Default::default() };
     let discovery = v1::DiscoveryInfo { name: Some("n".into()), ..Default::default() };
-    let unread =
+    let details =
         v1::TaskInfo { container: Some(container), discovery: Some(discovery), ..Default::default() };
-    for task_info in tasks_with(&unread) {
+    for task_info in tasks_with(&details) {
         assert_eq!(task(&task_info), Ok(()));
     }
 }
@@ -357,7 +357,7 @@ fn references_are_replaced_by_values() {
     task_info.reveal_secrets(reveal).unwrap();
     assert_eq!((revealed, task_info.check_secret_values()), (3, Ok(())));
     assert_eq!(task(&task_info), Ok(()));
-    let fields = task_info.read_unread();
+    let fields = task_info.details();
     let volume = fields.container.unwrap().volumes[0].source.clone().unwrap().secret.unwrap();
     assert_eq!(volume.value.unwrap().data, "value of db");
     let health_check = crate::wire::convert::health_check(&fields.health_check.unwrap()).unwrap();
@@ -375,7 +375,7 @@ fn binary_secrets_become_files_and_are_refused_as_variables() {
         let reveal = &mut |_: &str| Ok(value.into());
         let mut with_file = task_from_json(&format!(r#""command": {plain}, {}"#, container_with(reference)));
         with_file.reveal_secrets(reveal).unwrap();
-        let volume = with_file.read_unread().container.unwrap().volumes.remove(0);
+        let volume = with_file.details().container.unwrap().volumes.remove(0);
         assert_eq!(volume.source.unwrap().secret.unwrap().value.unwrap().data, value);
         let in_check =
             format!(r#""command": {plain}, "health_check": {{"type": "COMMAND", "command": {secret}}}"#);
@@ -401,8 +401,8 @@ fn invalid_secrets_are_rejected() {
     // Pages show these fields.
     let with_secret =
         task_from_json(&format!(r#""command": {{"value": "true"}}, {}"#, container_with(SECRET)));
-    let clear = TaskInfo { unread: Carried::new(&with_secret.read_unread()), ..with_secret };
-    assert_rejected(task(&clear), "use 'set_unread' for fields with secrets");
+    let clear = TaskInfo { details: Carried::new(&with_secret.details()), ..with_secret };
+    assert_rejected(task(&clear), "use 'set_details' for fields with secrets");
 }
 
 #[test]
@@ -452,12 +452,12 @@ fn descriptions_are_limited_in_size() {
     let full = Environment(vec![("A".into(), "x".repeat(MAX_TASK_BYTES))]);
     let command = CommandInfo { environment: full, ..CommandInfo::shell("") };
     assert_rejected(task(&task_with(command)), "The description of the task has");
-    let unread = v1::TaskInfo {
+    let details = v1::TaskInfo {
         discovery: Some(v1::DiscoveryInfo { name: Some("x".repeat(MAX_TASK_BYTES)), ..Default::default() }),
         ..Default::default()
     };
     assert_rejected(
-        task(&TaskInfo { unread: Carried::new(&unread), ..valid_task() }),
+        task(&TaskInfo { details: Carried::new(&details), ..valid_task() }),
         "The description of the task has",
     );
 

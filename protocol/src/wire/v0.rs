@@ -267,18 +267,18 @@ impl Serialize for V0Task<'_> {
         if !task.labels.is_empty() {
             map.serialize_entry("labels", &V0Labels(&task.labels))?;
         }
-        let unread = task.unread.as_ref().map(Carried::read).unwrap_or_default();
-        if !unread.limits.is_empty() {
-            let limits = unread.limits.iter().map(|(name, limit)| (name, V0Limit(limit.value)));
+        let details = task.details.as_ref().map(Carried::read).unwrap_or_default();
+        if !details.limits.is_empty() {
+            let limits = details.limits.iter().map(|(name, limit)| (name, V0Limit(limit.value)));
             map.serialize_entry("limits", &limits.collect::<BTreeMap<_, _>>())?;
         }
-        if let Some(discovery) = &unread.discovery {
+        if let Some(discovery) = &details.discovery {
             map.serialize_entry("discovery", &V0Message(discovery))?;
         }
-        if let Some(container) = &unread.container {
+        if let Some(container) = &details.container {
             map.serialize_entry("container", &V0Message(container))?;
         }
-        if let Some(health_check) = &unread.health_check {
+        if let Some(health_check) = &details.health_check {
             map.serialize_entry("health_check", &V0Message(health_check))?;
         }
         map.end()
@@ -334,7 +334,7 @@ impl Serialize for V0Status<'_> {
         if !status.labels.is_empty() {
             map.serialize_entry("labels", &V0Labels(&status.labels))?;
         }
-        if let Some(container) = status.unread.as_ref().and_then(|unread| unread.read().container_status) {
+        if let Some(container) = status.details.as_ref().and_then(|details| details.read().container_status) {
             let container = v1::ContainerStatus { executor_pid: None, ..container };
             map.serialize_entry("container_status", &V0Message(&container))?;
         }
@@ -400,7 +400,7 @@ mod tests {
         assert_eq!((&value["executor_id"], &value["role"]), (&json!(""), &json!("*")));
         assert_eq!(value.get("labels"), None);
         task.command_executor = false;
-        let unread = v1::Task {
+        let details = v1::Task {
             limits: BTreeMap::from([
                 ("cpus".to_owned(), v1::value::Scalar { value: f64::INFINITY }),
                 ("mem".to_owned(), v1::value::Scalar { value: 64.0 }),
@@ -408,15 +408,15 @@ mod tests {
             discovery: Some(v1::DiscoveryInfo { name: Some("web".into()), ..Default::default() }),
             ..Default::default()
         };
-        task.unread = Carried::new(&unread);
+        task.details = Carried::new(&details);
         let container_status = v1::ContainerStatus {
             container_id: Some(v1::ContainerId { value: "c".into(), parent: None }),
             executor_pid: Some(7),
             ..Default::default()
         };
         let mut status = TaskStatus::new("t".into(), crate::TaskState::Running, crate::Source::Executor);
-        let unread = v1::TaskStatus { container_status: Some(container_status), ..Default::default() };
-        status.unread = Carried::new(&unread);
+        let details = v1::TaskStatus { container_status: Some(container_status), ..Default::default() };
+        status.details = Carried::new(&details);
         task.statuses.push(status);
         let value = json_of(V0Task { task: &task, role: None });
         assert_eq!(

@@ -34,8 +34,8 @@ pub fn authorize_task(
     if !kinds.into_iter().any(|kind| acls.restrict(kind)) {
         return Ok(());
     }
-    let of_task = task.unread.as_ref().and_then(|unread| unread.read().container);
-    let of_executor = executor.and_then(|executor| executor.unread.as_ref()?.read().container);
+    let of_task = task.details.as_ref().and_then(|details| details.read().container);
+    let of_executor = executor.and_then(|executor| executor.details.as_ref()?.read().container);
     let user = own_user.or(executor_user).unwrap_or(AGENT_USER);
     [of_task, of_executor]
         .iter()

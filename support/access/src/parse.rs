@@ -124,7 +124,9 @@ fn acl(kind: ActionKind, objects: &str, entities: Vec<(String, JsonEntity)>) -> 
             "principals" => (&mut principals, ObjectType::Text),
             name if name == objects => (&mut permitted, kind.object_type()),
             _ => {
-                return Err(Invalid(format!("unknown field '{name}': expected 'principals' and '{objects}'")));
+                return Err(Invalid(format!(
+                    "unknown field '{name}': expected 'principals' and '{objects}'"
+                )));
             }
         };
         *target = Some(self::entity(entity, object_type).map_err(|problem| format!("'{name}' {problem}"))?);

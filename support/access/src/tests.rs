@@ -208,8 +208,8 @@ fn decisions_are_explained() {
 
 fn task(user: Option<&str>, container: v1::ContainerInfo) -> TaskInfo {
     let command = CommandInfo { user: user.map(Into::into), ..CommandInfo::shell("true") };
-    let unread = Carried::new(&v1::TaskInfo { container: Some(container), ..Default::default() });
-    TaskInfo { unread, ..TaskInfo::command("t", AgentId::from("a"), Resources::default(), command) }
+    let details = Carried::new(&v1::TaskInfo { container: Some(container), ..Default::default() });
+    TaskInfo { details, ..TaskInfo::command("t", AgentId::from("a"), Resources::default(), command) }
 }
 
 #[test]

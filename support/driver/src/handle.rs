@@ -65,7 +65,7 @@ impl<I> DriverHandle<I> {
 
     /// Ignores that another thread panicked: every change is one assignment, so the state is never inconsistent.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.0.state)
     }
 
     /// Returns the driver's status.

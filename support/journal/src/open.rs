@@ -82,7 +82,7 @@ pub(super) fn retry_while_locked(
 ) -> Result<sled::Db, sled::Error> {
     for _ in 0..SLED_LOCK_ATTEMPTS {
         match open() {
-            Err(sled::Error::Io(error)) if is_locked(&error) => thread::park_timeout(LOCK_RETRY_INTERVAL),
+            Err(sled::Error::Io(error)) if is_locked(&error) => wait_for_lock(),
             result => return result,
         }
     }
@@ -99,11 +99,16 @@ pub(super) fn retry_while_locked(
 pub fn lock(file: &File) -> Result<(), TryLockError> {
     for _ in 0..FILE_LOCK_ATTEMPTS {
         match file.try_lock() {
-            Err(TryLockError::WouldBlock) => thread::park_timeout(LOCK_RETRY_INTERVAL),
+            Err(TryLockError::WouldBlock) => wait_for_lock(),
             result => return result,
         }
     }
     file.try_lock()
+}
+
+#[allow(clippy::disallowed_methods, reason = "no event announces that another process has released a lock")]
+fn wait_for_lock() {
+    thread::sleep(LOCK_RETRY_INTERVAL);
 }
 
 /// Whether sled failed because its lock is held. It has no error variant for that.

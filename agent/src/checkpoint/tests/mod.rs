@@ -71,7 +71,7 @@ fn task(id: &str, bytes: usize) -> Record {
     info.labels = label();
     let mut task = Task::new("F1".into(), &info, TaskState::Running);
     task.statuses.push(status(id, 1));
-    task.unread = Carried::new(&protocol::wire::v1::Task { name: "n".into(), ..Default::default() });
+    task.details = Carried::new(&protocol::wire::v1::Task { name: "n".into(), ..Default::default() });
     Record::Task(TaskRecord { task, info: Some(info), group: vec![id.into(), "other".into()], order: 9 })
 }
 

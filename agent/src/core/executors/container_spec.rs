@@ -46,9 +46,9 @@ impl Agent {
         let resources = tasks.chain([&info.resources]).sum();
         let environment = self.environment(framework_id, info, first, container_id);
         let (container, task_limits) = if first.executor.is_some() {
-            (info.read_unread().container, Default::default())
+            (info.details().container, Default::default())
         } else {
-            let details = first.read_unread();
+            let details = first.details();
             (details.container, details.limits)
         };
         let mut executor = info.clone();
@@ -138,7 +138,7 @@ impl Agent {
 /// Adds the container's id, address and images to a status update of an executor; tools find tasks by this address. Values that
 /// the executor has set itself are kept. Source: Mesos, `Slave::_statusUpdate`.
 pub(in crate::core) fn add_container_status(status: &mut TaskStatus, executor: &Executor, agent: IpAddr) {
-    let mut carried = status.unread.as_ref().map(Carried::read).unwrap_or_default();
+    let mut carried = status.details.as_ref().map(Carried::read).unwrap_or_default();
     let container = carried.container_status.get_or_insert_default();
     if container.container_id.is_none() {
         let value = executor.container_id.to_string();
@@ -158,16 +158,16 @@ pub(in crate::core) fn add_container_status(status: &mut TaskStatus, executor: &
         });
     }
     container.executor_pid = container.executor_pid.or(executor.os_pid);
-    status.unread = Carried::new(&carried);
+    status.details = Carried::new(&carried);
     status.labels.extend(executor.images.iter().map(ResolvedImage::to_label));
 }
 
 /// Adds the exceeded limit to a terminal update. Source: Mesos, `TaskStatus.limitation`.
 pub(in crate::core) fn add_limitation(status: &mut TaskStatus, limitation: &Limitation) {
-    let mut carried = status.unread.as_ref().map(Carried::read).unwrap_or_default();
+    let mut carried = status.details.as_ref().map(Carried::read).unwrap_or_default();
     let resources = wire::convert::resources_to_wire(&limitation.resources, None, true);
     carried.limitation = Some(wire::v1::TaskResourceLimitation { resources });
-    status.unread = Carried::new(&carried);
+    status.details = Carried::new(&carried);
 }
 
 /// Returns the role that the task's resources are allocated to, if it is known.
@@ -187,7 +187,7 @@ pub(in crate::core) fn command_executor_info(framework_id: &FrameworkId, task: &
     info.framework_id = Some(framework_id.clone());
     info.name =
         Some(format!("Command Executor (Task: {}) (Command: {})", task.task_id, abbreviate_command(command)));
-    info.unread = Carried::new(&wire::v1::ExecutorInfo {
+    info.details = Carried::new(&wire::v1::ExecutorInfo {
         source: Some(task.task_id.to_string()),
         ..Default::default()
     });
@@ -253,7 +253,7 @@ mod tests {
         };
         let mut status =
             TaskStatus::new("t".into(), protocol::TaskState::Running, protocol::Source::Executor);
-        status.unread = Carried::new(&own);
+        status.details = Carried::new(&own);
         let executor = Executor {
             info: ExecutorInfo::new("e", CommandInfo::shell("")),
             command_executor: false,
@@ -278,7 +278,7 @@ mod tests {
             container_resources: Default::default(),
         };
         add_container_status(&mut status, &executor, "::1".parse().unwrap());
-        let reported = status.unread.unwrap().read().container_status.unwrap();
+        let reported = status.details.unwrap().read().container_status.unwrap();
         assert_eq!(reported.network_infos, own.container_status.unwrap().network_infos);
         assert_eq!((reported.container_id.unwrap().value.as_str(), reported.executor_pid), ("c", Some(7)));
     }

@@ -18,6 +18,7 @@ use std::time::Duration;
 use libactor::{Pid, Time};
 use protocol::messages::{ExecutorCallKind, ExecutorEvent};
 use protocol::notation::Span;
+use protocol::validate::Invalid;
 use protocol::{ContainerId, ExecutorId, FrameworkId, Reason, StatusUpdate, TaskInfo, TaskState, TaskStatus};
 
 use crate::core::limits::EXECUTOR_HEARTBEAT_INTERVAL;
@@ -344,28 +345,28 @@ fn forbidden(message: &str) -> HttpRejection {
 }
 
 /// Checks that need no knowledge of the executor. Source: Mesos.
-fn validate_update(caller: &Caller, status: &TaskStatus) -> Result<(), String> {
+fn validate_update(caller: &Caller, status: &TaskStatus) -> Result<(), Invalid> {
     if status.uuid.is_none() {
         return Err("Expecting 'uuid' to be present".into());
     }
     let executor_id = &caller.executor_id;
     if let Some(named) = status.executor_id.as_ref().filter(|named| *named != executor_id) {
-        return Err(format!(
+        return Err(Invalid(format!(
             "ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {named}"
-        ));
+        )));
     }
     if status.source != protocol::Source::Executor {
-        return Err(format!(
+        return Err(Invalid(format!(
             "Received Call from executor {executor_id} of framework {} with invalid source, expecting \
              'SOURCE_EXECUTOR'",
             caller.framework_id
-        ));
+        )));
     }
     if status.state == TaskState::Staging {
-        return Err(format!(
+        return Err(Invalid(format!(
             "Received TASK_STAGING from executor {executor_id} of framework {} which is not allowed",
             caller.framework_id
-        ));
+        )));
     }
     Ok(())
 }

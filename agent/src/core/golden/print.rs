@@ -180,7 +180,7 @@ fn status(runner: &mut ScriptRunner, status: &TaskStatus) -> String {
         text.push_str(&format!(" executor={executor}"));
     }
     if status.source == Source::Executor {
-        let container = status.unread.as_ref().and_then(|unread| unread.read().container_status).unwrap();
+        let container = status.details.as_ref().and_then(|details| details.read().container_status).unwrap();
         let id = container.container_id.unwrap().value;
         assert!(runner.containers.iter().any(|known| known.as_str() == id), "the update names its container");
         assert_eq!(container.network_infos[0].ip_addresses[0].ip_address.as_deref(), Some("10.0.0.9"));
@@ -191,7 +191,7 @@ fn status(runner: &mut ScriptRunner, status: &TaskStatus) -> String {
     if let Some(message) = &status.message {
         text.push_str(&format!(" '{message}'"));
     }
-    let limitation = status.unread.as_ref().and_then(|unread| unread.read().limitation);
+    let limitation = status.details.as_ref().and_then(|details| details.read().limitation);
     if let Some(limitation) = limitation {
         let names: Vec<String> = limitation.resources.into_iter().map(|resource| resource.name).collect();
         text.push_str(&format!(" limitation={}", names.join(",")));

@@ -21,6 +21,7 @@ use libactor::Time;
 use protocol::messages::{AgentCall, AgentOperation, OperationOutcome, OperationResult};
 use protocol::resources::Resource;
 use protocol::resources::created::combine;
+use protocol::validate::Invalid;
 use protocol::{ResourceChange, Resources, Uuid};
 
 use crate::core::checkpoint::{Record, RecordKey, ResourcesRecord, VolumeChange};
@@ -64,9 +65,9 @@ impl Agent {
         let mut result = OperationResult { uuid, framework_id, operation_id, outcome, message };
         let name = change.kind().name();
         if let Err(message) = self.change_resources(&change) {
-            tracing::warn!(%uuid, operation = name, message, "operation dropped");
+            tracing::warn!(%uuid, operation = name, %message, "operation dropped");
             result.outcome = OperationOutcome::Dropped;
-            result.message = message;
+            result.message = message.0;
             return self.operation_completed(now, result, out);
         }
         tracing::info!(%uuid, operation = name, total = %self.config.info.resources, "resources changed");
@@ -81,12 +82,14 @@ impl Agent {
     }
 
     /// Changes the total resources of the agent, unless the change concerns resources that are in use.
-    fn change_resources(&mut self, change: &ResourceChange) -> Result<(), String> {
+    fn change_resources(&mut self, change: &ResourceChange) -> Result<(), Invalid> {
         if self.shutdown.is_some() {
-            return Err("the agent is shutting down".to_owned());
+            return Err(Invalid("the agent is shutting down".to_owned()));
         }
         if self.operations.results.len() + self.operations.volume_changes.len() >= MAX_OPERATIONS {
-            return Err(format!("the agent has reached its limit of {MAX_OPERATIONS} pending operations"));
+            return Err(Invalid(format!(
+                "the agent has reached its limit of {MAX_OPERATIONS} pending operations"
+            )));
         }
         if let ResourceChange::Create { volumes } = change {
             self.check_missing_volumes(volumes)?;
@@ -242,13 +245,13 @@ impl Agent {
     }
 
     /// Checks that new volumes have other IDs than those on missing disks.
-    fn check_missing_volumes(&self, volumes: &Resources) -> Result<(), String> {
+    fn check_missing_volumes(&self, volumes: &Resources) -> Result<(), Invalid> {
         let missing =
             |volume: &&Resource| self.operations.missing.iter().any(|one| is_same_volume(one, volume));
         match volumes.iter().find(missing) {
-            Some(volume) => Err(format!(
+            Some(volume) => Err(Invalid(format!(
                 "the persistent volume {volume} exists on a disk that is missing at present; use another ID"
-            )),
+            ))),
             None => Ok(()),
         }
     }

@@ -2,6 +2,7 @@
 
 use libactor::Time;
 use protocol::messages::{OperationOutcome, OperationResult};
+use protocol::validate::Invalid;
 use protocol::{ResourceChange, Resources, Uuid};
 
 use super::is_same_volume;
@@ -56,13 +57,13 @@ impl Agent {
     }
 
     /// Checks that no container will continue to use these volumes. Those of terminating executors end soon.
-    pub(super) fn check_unmounted(&self, volumes: &Resources) -> Result<(), String> {
+    pub(super) fn check_unmounted(&self, volumes: &Resources) -> Result<(), Invalid> {
         let continues = |executor: &&Executor| !matches!(executor.state, ExecutorState::Terminating(_));
         match self.executors_with(volumes).find(continues) {
-            Some(executor) => Err(format!(
+            Some(executor) => Err(Invalid(format!(
                 "the container of the executor '{}' has the volume; shut the executor down first",
                 executor.info.executor_id
-            )),
+            ))),
             None => Ok(()),
         }
     }

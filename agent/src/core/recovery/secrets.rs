@@ -67,10 +67,10 @@ fn container() -> v1::ContainerInfo {
 fn records_have_no_secrets_and_interrupted_launches_fail_clearly() {
     let custom = ExecutorInfo::new("e", command());
     let mut mounting = ExecutorInfo::new("e", CommandInfo::shell("true"));
-    mounting.set_unread(v1::ExecutorInfo { container: Some(container()), ..Default::default() });
+    mounting.set_details(v1::ExecutorInfo { container: Some(container()), ..Default::default() });
     let resources = || "cpus:1".parse().unwrap();
     let mut mounting_task = TaskInfo::command("t", "S".into(), resources(), CommandInfo::shell("true"));
-    mounting_task.set_unread(v1::TaskInfo { container: Some(container()), ..Default::default() });
+    mounting_task.set_details(v1::TaskInfo { container: Some(container()), ..Default::default() });
     for (task, in_environment, in_volume) in [
         // The command executor gets the variable with the task.
         (TaskInfo::command("t", "S".into(), resources(), command()), false, false),

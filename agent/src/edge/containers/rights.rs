@@ -155,7 +155,7 @@ async fn check_declared(
     let declares = |task: &Task| {
         user.is_none_or(|user| task.user.as_deref() == Some(user))
             && (privileged.is_none()
-                || task.unread.as_ref().map(Carried::read).and_then(|task| task.container) == privileged)
+                || task.details.as_ref().map(Carried::read).and_then(|task| task.container) == privileged)
     };
     let snapshot = api.snapshot().await?;
     let is_declared = parent.executor.as_ref().is_some_and(|(framework_id, executor_id)| {

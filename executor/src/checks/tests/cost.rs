@@ -32,8 +32,8 @@ fn task(number: usize, port: u16) -> TaskInfo {
     } else {
         check.tcp = Some(v1::health_check::TcpCheckInfo { port: port.into(), ..Default::default() });
     }
-    let unread = v1::TaskInfo { health_check: Some(check), ..Default::default() };
-    TaskInfo { unread: Carried::new(&unread), ..(*prober().task).clone() }
+    let details = v1::TaskInfo { health_check: Some(check), ..Default::default() };
+    TaskInfo { details: Carried::new(&details), ..(*prober().task).clone() }
 }
 
 /// Returns the CPU time of this process, in ticks of 10 ms.

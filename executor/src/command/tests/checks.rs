@@ -55,12 +55,12 @@ fn general_check(text: &str) -> v1::CheckInfo {
 /// A task that runs until it is killed.
 fn checked_task(health_check: Option<v1::HealthCheck>, check: Option<v1::CheckInfo>) -> TaskInfo {
     let mut task = shell("exec sleep 1000");
-    task.set_unread(v1::TaskInfo { health_check, check, ..Default::default() });
+    task.set_details(v1::TaskInfo { health_check, check, ..Default::default() });
     task
 }
 
 fn check_of(status: &TaskStatus) -> Option<v1::CheckStatusInfo> {
-    status.unread.as_ref()?.read().check_status
+    status.details.as_ref()?.read().check_status
 }
 
 /// An HTTP server that counts requests and responds with a status code that the test sets. With 0, it never responds.

@@ -95,10 +95,14 @@ impl OfferDemand {
     fn framework_called(&mut self, now: Time, from: &Pid, to: &Pid, call: &Call, roles: &BTreeSet<Role>) {
         let Some(demand) = self.demands.get_mut(&(to.clone(), from.clone())) else { return };
         demand.declined.retain(|declined| declined.until > now);
-        let named = |named: &BTreeSet<Role>| match named.is_empty() {
-            true => roles.clone(),
-            false if named.is_subset(roles) => named.clone(),
-            false => BTreeSet::new(),
+        let named = |named: &BTreeSet<Role>| {
+            if named.is_empty() {
+                roles.clone()
+            } else if named.is_subset(roles) {
+                named.clone()
+            } else {
+                BTreeSet::new()
+            }
         };
         match call {
             Call::Suppress { roles } => demand.suppressed.extend(named(roles)),

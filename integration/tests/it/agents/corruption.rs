@@ -49,10 +49,10 @@ fn copy(from: &Path, to: &Path) {
 
 fn files(directory: &Path, found: &mut Vec<PathBuf>) {
     for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
-        match path.is_dir() {
-            true => files(&path, found),
-            false if fs::metadata(&path).unwrap().len() > 0 => found.push(path),
-            false => {}
+        if path.is_dir() {
+            files(&path, found);
+        } else if fs::metadata(&path).unwrap().len() > 0 {
+            found.push(path);
         }
     }
     found.sort();

@@ -73,7 +73,7 @@ impl TestCluster {
         let member = format!("{id}={address}");
         let masters = format!("--master={}", self.addresses());
         let exit = Daemon::start(&["masters", "add", &member, &masters]).wait();
-        assert_eq!(exit.code, Some(0), "{:#?} {:#?}", exit.log, master.log());
+        assert_eq!(exit.code, Some(0), "{:#?} {:#?}", master.log(), exit.log);
         self.masters.insert(id, (address, master));
     }
 

@@ -42,7 +42,7 @@ fn force_pull_gets_a_new_build_at_a_restart_and_a_rollback_returns_to_the_old_on
     cluster.build = Some('b');
     cluster.jobs.scale(&id("web"), 3).unwrap();
     cluster.run(9);
-    let pinned = cluster.launched[2].read_unread().container.unwrap().mesos.unwrap().image.unwrap();
+    let pinned = cluster.launched[2].details().container.unwrap().mesos.unwrap().image.unwrap();
     assert!(pinned.cached(), "a pinned build needs no registry");
     assert_eq!(requests(cluster), "-aa");
     cluster.jobs.restart(&id("web")).unwrap();

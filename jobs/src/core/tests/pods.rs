@@ -65,7 +65,7 @@ fn fields_of_containers_reach_their_tasks() {
 
     let policy = MemberPolicy { readiness: Some(Readiness::Check), ..MemberPolicy::default() };
     assert_eq!(MemberPolicy::from_labels(&own.labels), Ok(policy));
-    let fields = own.read_unread();
+    let fields = own.details();
     assert!(ResourceLimits::from_wire(&fields.limits, &own.resources).unwrap().mem.is_some());
     assert!(!fields.container.unwrap().linux_info.unwrap().share_cgroups());
 
@@ -73,7 +73,7 @@ fn fields_of_containers_reach_their_tasks() {
     assert_eq!(MemberPolicy::from_labels(&sidecar.labels), Ok(policy));
     assert_eq!(sidecar.command.as_ref().unwrap().user.as_deref(), Some("app"));
     assert_eq!(sidecar.max_completion_time, None);
-    let fields = sidecar.read_unread();
+    let fields = sidecar.details();
     assert_eq!(fields.health_check.unwrap().http.unwrap().scheme(), "grpc");
     let container = fields.container.unwrap();
     assert!(container.tty_info.is_some() && container.linux_info.is_none() && container.hostname.is_none());

@@ -82,7 +82,8 @@ impl<N: Display, T> SorterClient<N, T> {
     fn refresh_key(&mut self, order: &dyn SortOrder) {
         let name = &self.name.to_string();
         let SortKey { share, grants: offers, .. } = self.key;
-        let (share, weight) = (share.millionths(), share.weight());
+        let weight = share.weight();
+        let share = share.millionths();
         self.key.custom = order.key(&SortedClient { name, share, weight, offers });
     }
 }

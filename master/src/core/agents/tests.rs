@@ -206,7 +206,7 @@ fn reconciliation_does_not_run_ahead_of_status_updates() {
         user: None,
         labels: Vec::new(),
         kill_policy: None,
-        unread: None,
+        details: None,
     };
     let out = agent(&mut master, reregister("S1", vec![task]));
     feed(&mut master, applied(&out).remove(0));

@@ -284,9 +284,9 @@ fn same_executor(running: &ExecutorInfo, requested: &ExecutorInfo) -> bool {
         data,
         shutdown_grace_period,
         labels,
-        unread,
+        details,
         // Records have no values.
-        unread_secrets: _,
+        details_secrets: _,
     } = running;
     *executor_id == requested.executor_id
         && same_command(command, &requested.command)
@@ -294,6 +294,6 @@ fn same_executor(running: &ExecutorInfo, requested: &ExecutorInfo) -> bool {
         && *data == requested.data
         && *shutdown_grace_period == requested.shutdown_grace_period
         && *labels == requested.labels
-        && *unread == requested.unread
+        && *details == requested.details
         && *resources == requested.resources
 }

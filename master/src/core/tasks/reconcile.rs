@@ -130,7 +130,7 @@ fn latest_status(record: &TaskRecord, now: UnixTime) -> TaskStatus {
         status.healthy = last.healthy;
         status.labels = last.labels.clone();
         status.exit_status = last.exit_status;
-        status.unread = last.unread.clone();
+        status.details = last.details.clone();
     }
     status
 }

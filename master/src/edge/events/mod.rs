@@ -12,7 +12,7 @@ mod records;
 mod subscriber;
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use libactor::http::{self, HttpBody, StreamLimits};
 use libactor::{Clock, Gauge, Node};
@@ -136,7 +136,7 @@ impl EventHub {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.state)
     }
 }
 

@@ -110,7 +110,7 @@ pub(super) fn container_id(task: &Task) -> Option<v1::ContainerId> {
     task.statuses
         .iter()
         .rev()
-        .find_map(|status| status.unread.as_ref()?.read().container_status?.container_id)
+        .find_map(|status| status.details.as_ref()?.read().container_status?.container_id)
 }
 
 /// Returns the directory of a task within the sandbox of its executor. Source: Mesos, whose default executor

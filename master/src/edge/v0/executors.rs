@@ -27,8 +27,8 @@ impl Serialize for Executor<'_> {
         if !info.labels.is_empty() {
             map.serialize_entry("labels", &V0Labels(&info.labels))?;
         }
-        let unread: Option<wire::v1::ExecutorInfo> = info.unread.as_ref().map(|unread| unread.read());
-        if let Some(kind) = unread.filter(|unread| unread.r#type.is_some()) {
+        let details: Option<wire::v1::ExecutorInfo> = info.details.as_ref().map(|details| details.read());
+        if let Some(kind) = details.filter(|details| details.r#type.is_some()) {
             map.serialize_entry("type", kind.r#type().as_str_name())?;
         }
         map.serialize_entry("slave_id", agent_id)?;

@@ -52,7 +52,7 @@ pub(crate) struct Task<'a>(pub(crate) &'a TaskView);
 impl Serialize for Task<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let task = &self.0.task;
-        let unread: wire::v1::Task = task.unread.as_ref().map(|unread| unread.read()).unwrap_or_default();
+        let details: wire::v1::Task = task.details.as_ref().map(|details| details.read()).unwrap_or_default();
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("id", &task.task_id)?;
         map.serialize_entry("name", &task.name)?;
@@ -62,8 +62,8 @@ impl Serialize for Task<'_> {
         map.serialize_entry("slave_id", &task.agent_id)?;
         map.serialize_entry("state", task.state.name())?;
         map.serialize_entry("resources", &Summary(&task.resources))?;
-        if !unread.limits.is_empty() {
-            let limits = unread.limits.iter().map(|(name, limit)| (name, limit.value));
+        if !details.limits.is_empty() {
+            let limits = details.limits.iter().map(|(name, limit)| (name, limit.value));
             map.serialize_entry("limits", &limits.collect::<std::collections::BTreeMap<_, _>>())?;
         }
         map.serialize_entry("role", &self.0.role)?;
@@ -74,13 +74,13 @@ impl Serialize for Task<'_> {
         if !task.labels.is_empty() {
             map.serialize_entry("labels", &V0Labels(&task.labels))?;
         }
-        if let Some(discovery) = &unread.discovery {
+        if let Some(discovery) = &details.discovery {
             map.serialize_entry("discovery", &wire_json::message(discovery))?;
         }
-        if let Some(container) = &unread.container {
+        if let Some(container) = &details.container {
             map.serialize_entry("container", &wire_json::message(container))?;
         }
-        if let Some(health_check) = &unread.health_check {
+        if let Some(health_check) = &details.health_check {
             map.serialize_entry("health_check", &wire_json::message(health_check))?;
         }
         map.end()
@@ -98,8 +98,8 @@ impl Serialize for Status<'_> {
         if !status.labels.is_empty() {
             map.serialize_entry("labels", &V0Labels(&status.labels))?;
         }
-        let unread: Option<wire::v1::TaskStatus> = status.unread.as_ref().map(|unread| unread.read());
-        if let Some(container) = unread.and_then(|unread| unread.container_status) {
+        let details: Option<wire::v1::TaskStatus> = status.details.as_ref().map(|details| details.read());
+        if let Some(container) = details.and_then(|details| details.container_status) {
             map.serialize_entry("container_status", &Container(&container))?;
         }
         if let Some(healthy) = status.healthy {

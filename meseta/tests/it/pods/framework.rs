@@ -8,7 +8,7 @@ pub(super) struct HttpFramework<'a> {
     stream_id: String,
     id: Value,
     /// Events that have arrived before the awaited ones.
-    unread: Vec<Value>,
+    details: Vec<Value>,
 }
 
 impl<'a> HttpFramework<'a> {
@@ -22,7 +22,7 @@ impl<'a> HttpFramework<'a> {
             events: RecordReader::new(response),
             stream_id,
             id: Value::Null,
-            unread: Vec::new(),
+            details: Vec::new(),
         };
         framework.id = framework.next("subscribed")["framework_id"].take();
         framework
@@ -34,10 +34,10 @@ impl<'a> HttpFramework<'a> {
 
     pub(super) fn next(&mut self, kind: &str) -> Value {
         loop {
-            if let Some(index) = self.unread.iter().position(|event| event.get(kind).is_some()) {
-                return self.unread.remove(index)[kind].take();
+            if let Some(index) = self.details.iter().position(|event| event.get(kind).is_some()) {
+                return self.details.remove(index)[kind].take();
             }
-            self.unread.push(serde_json::from_slice(&self.events.record().unwrap()).unwrap());
+            self.details.push(serde_json::from_slice(&self.events.record().unwrap()).unwrap());
         }
     }
 
@@ -67,7 +67,7 @@ impl<'a> HttpFramework<'a> {
         loop {
             let offers = self.next("offers");
             if [text, "cpus"].iter().all(|text| offers.to_string().contains(text)) {
-                return self.unread.insert(0, json!({ "offers": offers }));
+                return self.details.insert(0, json!({ "offers": offers }));
             }
             let decline =
                 json!({ "offer_ids": [offers["offers"][0]["id"]], "filters": { "refuse_seconds": 0 } });

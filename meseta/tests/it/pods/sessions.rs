@@ -52,8 +52,8 @@ fn exec_has_the_environment_of_the_task_and_passes_streams_signals_and_status() 
 fn hundred_megabytes_pass_in_order_at_the_pace_of_the_reader() {
     let cluster = PodCluster::start(&[]);
     let (_run, task) = cluster.sleeper(&[]);
-    let _unread =
-        cluster.session(&child(&task, "unread"), "head -c 100000000 /dev/zero; touch written", false);
+    let _details =
+        cluster.session(&child(&task, "details"), "head -c 100000000 /dev/zero; touch written", false);
     let script = "head -c 100000000 /dev/urandom > data; $EXEC --via=master -i p cat < data | cmp - data && echo equal";
     assert_eq!(cluster.shell(script), "equal");
     cluster.exec("p", "test ! -e written");

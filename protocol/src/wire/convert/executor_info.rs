@@ -40,17 +40,17 @@ pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
         note(format!("Executor uses invalid resources: Invalid resources: {why}"));
         Resources::new()
     });
-    let mut unread = v1::ExecutorInfo {
+    let mut details = v1::ExecutorInfo {
         r#type: info.r#type,
         container: info.container,
         discovery: info.discovery,
         source: info.source,
         ..Default::default()
     };
-    if let Err(why) = secrets(&mut unread) {
+    if let Err(why) = secrets(&mut details) {
         note(why.0);
     }
-    let (unread, unread_secrets) = CarriedSecrets::split(unread);
+    let (details, details_secrets) = CarriedSecrets::split(details);
     let info = ExecutorInfo {
         executor_id: info.executor_id.into(),
         framework_id: info.framework_id.map(Into::into),
@@ -60,8 +60,8 @@ pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
         data: info.data.unwrap_or_default(),
         shutdown_grace_period: grace.flatten(),
         labels: labels(info.labels),
-        unread,
-        unread_secrets,
+        details,
+        details_secrets,
     };
     (info, problem)
 }
@@ -90,16 +90,16 @@ pub fn executor_info_to_wire(
     allocated_to: Option<&Role>,
     refined: bool,
 ) -> v1::ExecutorInfo {
-    let unread = info.read_unread();
+    let details = info.details();
     v1::ExecutorInfo {
         executor_id: (&info.executor_id).into(),
         framework_id: info.framework_id.as_ref().map(Into::into),
-        command: (unread.r#type() != Type::Default).then(|| command_to_wire(&info.command)),
+        command: (details.r#type() != Type::Default).then(|| command_to_wire(&info.command)),
         resources: resources_to_wire(&info.resources, allocated_to, refined),
         name: info.name.clone(),
         data: (!info.data.is_empty()).then(|| info.data.clone()),
         shutdown_grace_period: info.shutdown_grace_period.map(duration_to_wire),
         labels: labels_to_wire(&info.labels),
-        ..unread
+        ..details
     }
 }

@@ -210,7 +210,7 @@ fn member(
     };
     task.allocated_to = task.allocated_to.or(role);
     if command.is_some() && !executor.is_default() {
-        task.set_unread(v1::TaskInfo { command, ..task.read_unread() });
+        task.set_details(v1::TaskInfo { command, ..task.details() });
         task.command = None;
     }
     task

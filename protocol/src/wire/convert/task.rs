@@ -8,7 +8,7 @@ use crate::{Carried, Role, Task};
 /// to the given role, or to the one that they name. A command task names no executor.
 pub fn task_to_wire(task: &Task, allocated_to: Option<&Role>, refined: bool) -> v1::Task {
     let allocated_to = allocated_to.or(task.allocated_to.as_ref());
-    let unread = task.unread.as_ref().map(Carried::read).unwrap_or_default();
+    let details = task.details.as_ref().map(Carried::read).unwrap_or_default();
     v1::Task {
         name: task.name.clone(),
         task_id: (&task.task_id).into(),
@@ -27,6 +27,6 @@ pub fn task_to_wire(task: &Task, allocated_to: Option<&Role>, refined: bool) -> 
         labels: labels_to_wire(&task.labels),
         kill_policy: task.kill_policy.map(kill_policy_to_wire),
         user: task.user.clone(),
-        ..unread
+        ..details
     }
 }

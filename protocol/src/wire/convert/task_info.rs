@@ -63,7 +63,7 @@ pub fn task_info(info: v1::TaskInfo) -> TaskInfo {
         }
         executor
     });
-    let mut unread = v1::TaskInfo {
+    let mut details = v1::TaskInfo {
         container: info.container,
         health_check: info.health_check,
         check: info.check,
@@ -71,10 +71,10 @@ pub fn task_info(info: v1::TaskInfo) -> TaskInfo {
         limits: info.limits,
         ..Default::default()
     };
-    if let Err(why) = secrets(&mut unread) {
+    if let Err(why) = secrets(&mut details) {
         problem.note(why);
     }
-    let (unread, unread_secrets) = CarriedSecrets::split(unread);
+    let (details, details_secrets) = CarriedSecrets::split(details);
     TaskInfo {
         name: info.name,
         task_id: info.task_id.into(),
@@ -87,8 +87,8 @@ pub fn task_info(info: v1::TaskInfo) -> TaskInfo {
         max_completion_time: info.max_completion_time.and_then(duration),
         labels: labels(info.labels),
         allocated_to: role,
-        unread,
-        unread_secrets,
+        details,
+        details_secrets,
         problem: problem.0,
     }
 }
@@ -96,18 +96,18 @@ pub fn task_info(info: v1::TaskInfo) -> TaskInfo {
 /// Converts a task to Mesos's message, including the fields that were passed on, but without its problem.
 pub fn task_info_to_wire(info: &TaskInfo, refined: bool) -> v1::TaskInfo {
     let role = info.allocated_to.as_ref();
-    let unread = info.read_unread();
+    let details = info.details();
     v1::TaskInfo {
         name: info.name.clone(),
         task_id: (&info.task_id).into(),
         agent_id: (&info.agent_id).into(),
         resources: resources_to_wire(&info.resources, role, refined),
         executor: info.executor.as_ref().map(|executor| executor_info_to_wire(executor, role, refined)),
-        command: info.command.as_ref().map(command_to_wire).or(unread.command.clone()),
+        command: info.command.as_ref().map(command_to_wire).or(details.command.clone()),
         kill_policy: info.kill_policy.map(kill_policy_to_wire),
         data: (!info.data.is_empty()).then(|| info.data.clone()),
         labels: labels_to_wire(&info.labels),
         max_completion_time: info.max_completion_time.map(duration_to_wire),
-        ..unread
+        ..details
     }
 }

@@ -13,7 +13,7 @@ use crate::{Carried, Reason, Source, TaskState, TaskStatus};
 pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, Invalid> {
     let state = TaskState::from_number(status.state)
         .ok_or_else(|| format!("{} is not a valid task state", status.state))?;
-    let unread = v1::TaskStatus {
+    let details = v1::TaskStatus {
         check_status: status.check_status,
         container_status: status.container_status,
         limitation: status.limitation,
@@ -34,14 +34,14 @@ pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, Invalid> {
         labels: labels(status.labels),
         unreachable_time: status.unreachable_time.and_then(time),
         exit_status: None,
-        unread: Carried::new(&unread),
+        details: Carried::new(&details),
     })
 }
 
 /// Converts a status to Mesos's message, including the fields that were passed on. Mesos has no field for the
 /// exit status, so it is only in the text.
 pub fn task_status_to_wire(status: &TaskStatus) -> v1::TaskStatus {
-    let unread = status.unread.as_ref().map(Carried::read).unwrap_or_default();
+    let details = status.details.as_ref().map(Carried::read).unwrap_or_default();
     v1::TaskStatus {
         task_id: (&status.task_id).into(),
         state: status.state.number().into(),
@@ -56,6 +56,6 @@ pub fn task_status_to_wire(status: &TaskStatus) -> v1::TaskStatus {
         healthy: status.healthy,
         labels: labels_to_wire(&status.labels),
         unreachable_time: status.unreachable_time.map(time_to_wire),
-        ..unread
+        ..details
     }
 }

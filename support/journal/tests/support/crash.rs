@@ -151,7 +151,8 @@ pub(crate) fn full_disk<K: JournalUser>() {
             let mut before = 0;
             let mut idle = 0;
             while idle < 10 {
-                std::thread::park_timeout(Duration::from_millis(100));
+                #[allow(clippy::disallowed_methods, reason = "polls a state that has no event")]
+                std::thread::sleep(Duration::from_millis(100));
                 let now = count.load(Ordering::Relaxed);
                 idle = if now > 0 && now == before { idle + 1 } else { 0 };
                 before = now;

@@ -70,7 +70,8 @@ fn kill_all(is_orphan: impl Fn(&Environment) -> bool, orphans: &mut Orphans) -> 
         remaining.pids.iter().copied().for_each(os::kill);
         orphans.killed.extend(&remaining.pids);
         // No event announces the end of an `exec`, or the exit of a process that is not a child.
-        std::thread::park_timeout(pause);
+        #[allow(clippy::disallowed_methods, reason = "the kernel has no event for this")]
+        std::thread::sleep(pause);
         pause = MAX_PAUSE.min(pause * 2);
     }
     Ok(remaining)

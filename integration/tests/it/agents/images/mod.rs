@@ -289,7 +289,7 @@ fn health_check(kind: &str, details: Value) -> Value {
 }
 
 fn container_status(status: &TaskStatus) -> v1::ContainerStatus {
-    status.unread.as_ref().unwrap().read().container_status.unwrap()
+    status.details.as_ref().unwrap().read().container_status.unwrap()
 }
 
 fn addresses(status: &TaskStatus) -> Vec<String> {

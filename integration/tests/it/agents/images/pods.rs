@@ -16,7 +16,7 @@ impl ImageCluster {
         let each: Resources = "cpus:0.1;mem:64;disk:1".parse().unwrap();
         let mut executor = ExecutorInfo::default_executor("pod", each.clone());
         let container = Some(wire::decode(Format::Json, container.to_string().as_bytes()).unwrap());
-        executor.set_unread(v1::ExecutorInfo { container, ..executor.read_unread() });
+        executor.set_details(v1::ExecutorInfo { container, ..executor.details() });
         let total = [&each; 3].into_iter().sum();
         self.framework.launch_on([tasks[0].0, tasks[1].0], total, move |agent_id| {
             let tasks = tasks.map(|(id, task)| {

@@ -148,7 +148,7 @@ fn task(wire: v1::Task) -> Result<Task, Invalid> {
         user: wire.user,
         labels: labels(wire.labels),
         kill_policy: wire.kill_policy.map(kill_policy),
-        unread: Carried::new(&v1::Task { container, health_check, discovery, limits, ..Default::default() }),
+        details: Carried::new(&v1::Task { container, health_check, discovery, limits, ..Default::default() }),
     })
 }
 

@@ -149,7 +149,7 @@ fn check_task(recorded: &v1::Task) {
         user: recorded.user.clone(),
         labels: labels(recorded.labels.clone()),
         kill_policy: recorded.kill_policy.map(kill_policy),
-        unread: None,
+        details: None,
     };
     let again = task_to_wire(&task, role.as_ref(), true);
     let expected = v1::Task { resources: sorted(recorded.resources.clone()), ..recorded.clone() };

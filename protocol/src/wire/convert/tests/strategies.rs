@@ -175,11 +175,11 @@ prop_compose! {
         data in bytes(),
         shutdown_grace_period in of(any_duration()),
         labels in labels(),
-        unread in (of(Just(2)), of(a_container()), of(discovery()), of(text())),
+        details in (of(Just(2)), of(a_container()), of(discovery()), of(text())),
     ) -> ExecutorInfo {
-        let (r#type, container, discovery, source) = unread;
-        let unread = v1::ExecutorInfo { r#type, container, discovery, source, ..Default::default() };
-        let (unread, unread_secrets) = CarriedSecrets::split(unread);
+        let (r#type, container, discovery, source) = details;
+        let details = v1::ExecutorInfo { r#type, container, discovery, source, ..Default::default() };
+        let (details, details_secrets) = CarriedSecrets::split(details);
         ExecutorInfo {
             executor_id: ids.0.into(),
             framework_id: ids.1.map(Into::into),
@@ -189,8 +189,8 @@ prop_compose! {
             data,
             shutdown_grace_period,
             labels,
-            unread,
-            unread_secrets,
+            details,
+            details_secrets,
         }
     }
 }
@@ -249,7 +249,7 @@ prop_compose! {
         max_completion_time in of(any_duration()),
         labels in labels(),
         role in of("[a-z]{1,3}"),
-        unread in carried_of_a_task().boxed(),
+        details in carried_of_a_task().boxed(),
     ) -> TaskInfo {
         // Only resources name a role.
         let any = !resources.is_empty() || executor.as_ref().is_some_and(|own| !own.resources.is_empty());
@@ -265,8 +265,8 @@ prop_compose! {
             max_completion_time,
             labels,
             allocated_to: role.filter(|_| any).map(Into::into),
-            unread: unread.0,
-            unread_secrets: unread.1,
+            details: details.0,
+            details_secrets: details.1,
             problem: None,
         }
     }
@@ -304,7 +304,7 @@ prop_compose! {
             labels,
             unreachable_time,
             exit_status: None,
-            unread: Carried::new(&v1::TaskStatus { container_status, ..Default::default() }),
+            details: Carried::new(&v1::TaskStatus { container_status, ..Default::default() }),
         }
     }
 }

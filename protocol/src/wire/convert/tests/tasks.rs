@@ -366,7 +366,7 @@ fn a_shell_command_has_no_arguments() {
         (uri.executable, uri.extract, uri.cache, uri.output_file.as_deref()),
         (true, true, false, Some("z"))
     );
-    assert_eq!(Carried::new(&v1::TaskInfo::default()), task.unread);
+    assert_eq!(Carried::new(&v1::TaskInfo::default()), task.details);
 }
 
 /// The command of such a task is a part of its records, because Meseta does not interpret it.
