@@ -44,6 +44,7 @@
 //! assert!(matches!(&outputs[1], Output::ToMaster { call: AgentCall::Register { .. }, .. }));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests create their own files"))]
 
 pub mod access;
 pub mod checkpoint;

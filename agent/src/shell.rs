@@ -143,11 +143,8 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
     let started = node.clock().now();
     let machine = Agent::recover(options.config.clone(), options.seed, started, records)?;
     node.metrics().counter("slave/recovery_errors").add(errors);
-    let recovery = RecoveryTime {
-        started,
-        clock: node.clock().clone(),
-        gauge: node.metrics().gauge("slave/recovery_time_secs"),
-    };
+    let gauge = node.metrics().gauge("slave/recovery_time_secs");
+    let recovery = RecoveryTime { started, clock: node.clock().clone(), gauge };
     let (exit_sender, exit) = watch::channel(None);
     let name = options.config.pid.name().to_string();
     let feeder = Arc::new(Feeder::default());
@@ -178,12 +175,8 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
     let volumes = Volumes::new(options.work_dir.clone(), feeder, &machine.config().info.resources);
     let sandboxes = Sandboxes::new(api.files.clone(), options.work_dir.clone());
     sandboxes.recover(&machine);
-    let sandbox_gc = Arc::new(Collector::spawn(
-        node,
-        &format!("{name}-sandbox-gc"),
-        options.sandbox_gc,
-        options.work_dir,
-    )?);
+    let collector_name = format!("{name}-sandbox-gc");
+    let sandbox_gc = Arc::new(Collector::spawn(node, &collector_name, options.sandbox_gc, options.work_dir)?);
     options.containerizer.spawn(node, &name)?;
     let edge = AgentEdge {
         readiness: AgentReadiness::install(node, status.clone(), api.work_dir.clone()),

@@ -18,6 +18,7 @@
 //! of sandboxes. They appear in `/__processes__`, but accept messages only from their own process.
 //!
 //! The *main process* of a container is the one that the launcher forked for it; it becomes the executor.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests create their own files"))]
 
 mod containers;
 mod event;

@@ -56,6 +56,7 @@ pub(super) fn open(directory: &Path, strict: bool, verify: Verify<'_>) -> Result
 
 /// Moves a damaged checkpoint away and creates a new one from its readable records. `errors` is the number of
 /// unreadable ones.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 fn replace_damaged(
     directory: &Path,
     reason: &str,
@@ -124,6 +125,7 @@ fn resume(
 }
 
 /// Saves the bytes of unreadable records, each in a file of its own.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 fn set_aside(
     directory: &Path,
     index: &RecordIndex,

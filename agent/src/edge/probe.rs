@@ -172,10 +172,12 @@ fn without_system_share(total: u64, system_share: u64) -> u64 {
 }
 
 /// Returns the nearest existing ancestor, because the work directory may not exist yet.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 fn nearest_existing(path: &Path) -> &Path {
     path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn memory_mb() -> io::Result<u64> {
     let text = std::fs::read_to_string("/proc/meminfo")?;
     parse_meminfo(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no line MemTotal"))

@@ -43,6 +43,7 @@ pub(crate) fn files(log_file: Option<&Path>) -> Files {
 }
 
 impl Sandboxes {
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(crate) fn new(files: Files, work_dir: PathBuf) -> Arc<Self> {
         // If the directory does not exist, there are no sandboxes to serve.
         let canonical_work_dir = work_dir.canonicalize().unwrap_or_else(|_| work_dir.clone());
@@ -84,6 +85,7 @@ impl Sandboxes {
     /// Starts to serve a sandbox after its launch or recovery. `exists` means that the sandbox certainly exists;
     /// otherwise the file system is checked, which may block. The path contains no links, because only the agent writes
     /// to the directories above it.
+    #[expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
     pub(crate) fn attach(&self, container_id: &ContainerId, exists: bool) {
         let Some((directory, paths)) = self.lock().launching.remove(container_id) else { return };
         if !exists && !directory.is_dir() {

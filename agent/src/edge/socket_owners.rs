@@ -49,6 +49,7 @@ impl SocketOwners {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn has_socket(pid: i32, inode: u32) -> bool {
     let socket = format!("socket:[{inode}]");
     let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();

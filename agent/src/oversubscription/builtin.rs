@@ -79,6 +79,7 @@ impl LoadController {
     }
 
     /// Describes the threshold that the load exceeds, if there is one.
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     fn overload(&self) -> Result<Option<String>, OversubscriptionError> {
         let path = &self.file;
         let text = std::fs::read_to_string(&self.file)

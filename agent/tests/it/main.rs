@@ -1,4 +1,5 @@
 //! The agent at work: its actor between a master and executors that the tests play, and containers as real processes.
+#![allow(clippy::disallowed_methods, reason = "tests create their own files")]
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "helpers of tests are tests too")]
 
 mod access;

@@ -110,9 +110,9 @@ impl fmt::Display for Scalar {
         if rest == 0 {
             return write!(f, "{units}");
         }
-        if rest % 100 == 0 {
+        if rest.is_multiple_of(100) {
             write!(f, "{units}.{}", rest / 100)
-        } else if rest % 10 == 0 {
+        } else if rest.is_multiple_of(10) {
             write!(f, "{units}.{:02}", rest / 10)
         } else {
             write!(f, "{units}.{rest:03}")

@@ -78,6 +78,7 @@ impl ProcessContainerizer {
     /// # Errors
     /// A directory cannot be created, this host does not support the requested launcher, or `--isolation`
     /// names an unknown or unsupported isolator.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub fn new(config: ProcessConfig) -> Result<(Self, mpsc::Receiver<ContainerEvent>), ContainerizerError> {
         let in_work_dir = |source| ContainerizerError::WorkDir { path: config.work_dir.clone(), source };
         std::fs::create_dir_all(&config.work_dir).map_err(in_work_dir)?;

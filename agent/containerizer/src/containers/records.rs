@@ -98,6 +98,7 @@ impl ContainerRecords {
     ///
     /// # Errors
     /// The file cannot be read or written.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(super) fn open(runtime_dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(runtime_dir)?;
         let log = Log::open(runtime_dir.join(FILE_NAME))?;
@@ -146,6 +147,7 @@ impl ContainerRecords {
 }
 
 impl Log {
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn open(path: PathBuf) -> io::Result<Self> {
         let text = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -187,6 +189,7 @@ impl Log {
 }
 
 /// Returns the records in a runtime directory without changing it. Empty if there are none.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 pub(super) fn read(runtime_dir: &Path) -> BTreeMap<ContainerId, ContainerRecord> {
     let path = runtime_dir.join(FILE_NAME);
     fs::read(&path).map(|text| parse(&path, &text)).unwrap_or_default()
@@ -201,6 +204,7 @@ pub fn has_running_containers(runtime_dir: &Path) -> bool {
     read(runtime_dir).values().any(is_running)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
@@ -224,6 +228,7 @@ fn parse(path: &Path, text: &[u8]) -> BTreeMap<ContainerId, ContainerRecord> {
 }
 
 /// Writes a new file and renames it over the old one, so that there is a complete file at every moment.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 fn replace_file(path: &Path, records: &BTreeMap<ContainerId, Vec<u8>>) -> io::Result<(File, u64)> {
     let new = path.with_extension("new");
     match fs::remove_file(&new) {

@@ -1,4 +1,5 @@
 //! Creates sandboxes, the working directories of executors.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes above the outermost sandbox")]
 
 use std::fs;
 use std::io;

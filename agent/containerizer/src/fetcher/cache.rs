@@ -29,6 +29,7 @@ pub(super) struct Cache {
 
 impl Cache {
     /// Opens the cache and deletes the files of previous agent processes.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(super) fn open(
         address: Address<FetcherMessage>,
         directory: PathBuf,

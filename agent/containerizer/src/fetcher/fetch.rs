@@ -1,4 +1,5 @@
 //! The task that fetches the URIs of one container.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::fs::File;
 use std::io;

@@ -129,6 +129,7 @@ impl UnlistedFile {
 }
 
 impl Drop for UnlistedFile {
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn drop(&mut self) {
         if !self.is_kept
             && let Err(error) = fs::remove_file(&self.path)

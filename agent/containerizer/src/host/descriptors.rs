@@ -24,6 +24,7 @@ pub(crate) async fn wait_until_free() {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn open_some() -> io::Result<()> {
     let files: io::Result<Vec<File>> = (0..NEEDED).map(|_| File::open("/dev/null")).collect();
     files.map(drop)

@@ -9,6 +9,7 @@
 //!                          full      the container that exceeds its 'disk' the most is killed
 //!                          none      the store releases the reserve, and waits until it can write
 //! ```
+#![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::fs::{self, File};
 use std::io;

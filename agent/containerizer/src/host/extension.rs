@@ -53,6 +53,7 @@ impl Plugin {
     ///
     /// # Errors
     /// The text is not the absolute path of an executable file.
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub fn find(path: &str) -> Result<Self, PluginError> {
         if !path.starts_with('/') {
             return Err(PluginError::NotAPath { path: path.to_string() });

@@ -2,6 +2,10 @@
 //!
 //! These functions follow links, so no task may control a directory on their paths. For sandboxes, volumes and
 //! layers, use [`TaskDir`].
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the callers pass directories of the agent, and paths of the host"
+)]
 
 use std::fs::{self, DirBuilder, File};
 use std::io;

@@ -38,6 +38,7 @@ pub(crate) fn pivot(root: &Path) -> io::Result<()> {
 }
 
 /// Creates a mount namespace that has only an empty, read-only root directory. `mount_point` is any directory.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(crate) fn create_empty_mounts(mount_point: &Path) -> io::Result<File> {
     on_own_thread(|| {
         unshare_mounts()?;
@@ -48,6 +49,7 @@ pub(crate) fn create_empty_mounts(mount_point: &Path) -> io::Result<File> {
 }
 
 /// Creates a user namespace with maps in the format of `/proc/PID/uid_map`.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(crate) fn create_user_namespace(users: &str, groups: &str) -> io::Result<File> {
     let (mut reader, writer) = io::pipe()?;
     let Some(pid) = syscalls::clone_process(syscalls::CLONE_NEWUSER, None)? else {

@@ -179,6 +179,7 @@ impl From<Statvfs> for DiskSpace {
 }
 
 /// Creates a file that occupies this number of bytes on the disk.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 pub(crate) fn allocate_file(path: &Path, bytes: u64) -> io::Result<()> {
     let file = std::fs::File::create_new(path)?;
     let length = i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -217,6 +218,7 @@ pub(crate) fn parse_version(text: &str) -> Vec<u32> {
 }
 
 /// Returns the version of the running kernel, or no numbers if that is unknown.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(crate) fn kernel_version() -> Vec<u32> {
     parse_version(&std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default())
 }

@@ -24,6 +24,7 @@ impl Overlay {
     ///
     /// # Errors
     /// One of them has further files, or the overlay was never mounted.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(crate) fn remove_unchanged(directory: &Path, changes: &Path) -> io::Result<()> {
         fs::remove_dir(changes)?;
         let base = TaskDir::open(directory)?;
@@ -34,6 +35,7 @@ impl Overlay {
     }
 
     /// Creates the upper and the work directory of overlayfs, and returns them.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn create_directories(&self) -> io::Result<[PathBuf; 2]> {
         let upper = self.changes.clone().unwrap_or_else(|| self.directory.join("upper"));
         files::create_private(&upper)?;

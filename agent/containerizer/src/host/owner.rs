@@ -24,6 +24,7 @@ pub(crate) struct Owner(u64);
 
 impl Owner {
     /// Returns the identity of an existing work directory.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(crate) fn of(work_dir: &Path) -> io::Result<Self> {
         let about = fs::metadata(work_dir)?;
         let parts = [work_dir.as_os_str().as_bytes(), &about.dev().to_le_bytes(), &about.ino().to_le_bytes()];

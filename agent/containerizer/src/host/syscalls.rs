@@ -112,6 +112,7 @@ pub(crate) fn clone_process(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::R
 }
 
 /// Works like [`clone_process`] under seccomp profiles that hide `clone3`, as those of Docker and of Meseta's own images do.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn clone_with_older_call(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> io::Result<Option<i32>> {
     // SAFETY: as in `clone_process`. All pointers are null.
     let pid = checked(unsafe {

@@ -44,6 +44,7 @@ pub(crate) fn open(size: TerminalSize, neighbor: Option<i32>) -> io::Result<(Fil
     Ok((master, device))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn open_multiplexer_of_host() -> io::Result<File> {
     let flags = (OFlag::O_NOCTTY | OFlag::O_NONBLOCK).bits();
     File::options().read(true).write(true).custom_flags(flags).open("/dev/ptmx")

@@ -1,4 +1,5 @@
 //! Resource usage of containers, read from `/proc` and cgroups.
+#![expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,5 @@
 //! `filesystem/linux`: volumes, persistent volumes, and a private `/tmp`.
+#![expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
 
 use std::io;
 use std::path::{Component, Path, PathBuf};

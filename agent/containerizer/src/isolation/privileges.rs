@@ -86,6 +86,7 @@ fn rejected<T>(name: &str, reason: &str) -> Result<T, IsolationError> {
     Err(IsolationError(format!("the container cannot have the capability {name}: {reason}")))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn agent_capabilities() -> Option<CapabilitySet> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let mask = status.lines().find_map(|line| line.strip_prefix("CapEff:"))?;

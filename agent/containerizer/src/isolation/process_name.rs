@@ -4,6 +4,7 @@ use std::fs;
 
 /// Returns the name of a process, or `None` if there is no such process. A process can choose any name for
 /// itself, so characters that could forge or garble a log line are escaped.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn process_name(pid: impl std::fmt::Display) -> Option<String> {
     fs::read(format!("/proc/{pid}/comm")).ok().map(|name| escape(&name))
 }

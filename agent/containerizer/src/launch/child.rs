@@ -1,4 +1,5 @@
 //! Sets up the main process of a container until it becomes the executor.
+#![expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 
 use std::ffi::OsString;
 use std::fs::File;

@@ -11,6 +11,7 @@ use crate::host::context::{During, StepError};
 use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
 
 /// Joins the network of the container, and sets its host name.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 pub(super) fn enter_network(plan: &LaunchPlan) -> Result<(), StepError> {
     if let Some(path) = &plan.network {
         let namespace = File::open(path).during("cannot open the container's network")?;
@@ -30,6 +31,7 @@ pub(super) struct OpenConfinement {
 
 impl OpenConfinement {
     /// Must be called while this process has the mounts of the host.
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(super) fn open(plan: &LaunchPlan) -> Result<Self, StepError> {
         const LOADING: &str = "cannot load the seccomp profile";
         let has = |capability: Capability| {

@@ -34,6 +34,7 @@ pub(super) fn agent_hides_new_files() -> bool {
 
 /// Sets all values that containers share. Some need privileges: without them the agent's own values remain, which
 /// is logged to the agent's standard error.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn reset() {
     let of_agent = umask(Mode::S_IWGRP | Mode::S_IWOTH);
     AGENT_UMASK.get_or_init(|| of_agent);

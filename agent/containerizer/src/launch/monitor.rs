@@ -79,6 +79,7 @@ impl Surroundings {
     }
 
     /// Joins the mounts of the parent container. Returns the directory of its process in `/proc`.
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
     pub(super) fn enter_mounts(&self) -> io::Result<OwnedFd> {
         let parent = OwnedFd::from(files::locate(Path::new(&format!("/proc/{}", self.parent_pid)))?);
         let host_users = readlink("/proc/self/ns/user").ok();
@@ -209,6 +210,7 @@ impl Monitor {
         Ok(self.surroundings)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn run(mut self, first: i32) -> ! {
         let is_interactive =
             self.agent.is_some() && self.streams.first().is_some_and(IsTerminal::is_terminal);

@@ -123,6 +123,7 @@ pub(super) fn open_sources(
 }
 
 /// Clones the source of a bind mount as the parent container sees it, with the volumes that are mounted there.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn clone_from_parent(
     request: &Mount,
     user: Option<&Account>,

@@ -71,6 +71,7 @@ fn create_file_system() -> io::Result<OwnedFd> {
 
 impl Pipe {
     /// Creates a FIFO in a directory, or a pipe without a name if there is no directory.
+    #[expect(clippy::disallowed_methods, reason = "the directory belongs to the agent")]
     fn create(directory: Option<&OwnedFd>, name: &str) -> io::Result<Self> {
         let pipe = match directory {
             Some(directory) => {

@@ -57,6 +57,10 @@ struct Owners<'a> {
 }
 
 /// Mounts everything in the image, if the plan has one, and leaves the file systems of the host.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the image is the root directory here, so the kernel confines every path"
+)]
 pub(super) fn enter(
     plan: &LaunchPlan,
     sandbox: &Path,
@@ -173,6 +177,7 @@ fn clone_terminal() -> io::Result<Option<OwnedFd>> {
 }
 
 /// Mounts the image as the root of a mount namespace that has no other file system.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn change_root(overlay: &Overlay, empty_mounts: Option<&Path>) -> Result<(), StepError> {
     let Some(empty_mounts) = empty_mounts else {
         overlay.mount().during("cannot mount the image")?;
@@ -212,6 +217,10 @@ struct Masks {
 }
 
 /// Creates `/dev` with the standard devices and these further ones. Changes the working directory.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the launcher has just mounted this file system, and no task runs in it yet"
+)]
 fn create_devices(further: &[DeviceFile]) -> io::Result<Masks> {
     mount_new("tmpfs", "/dev", NO_PROGRAMS, "mode=755,size=64k")?;
     // Absolute paths would pass the overlay each time.
@@ -259,6 +268,10 @@ fn prepare_cgroups(plan: &LaunchPlan) -> io::Result<Option<OwnedFd>> {
 }
 
 /// Mounts `/sys` with the container's own cgroups, in which runtimes such as the JVM find their limits.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the launcher has just mounted this file system, and no task runs in it yet"
+)]
 fn mount_sys(plan: &LaunchPlan, hierarchies: Option<OwnedFd>) -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWCGROUP)?;
     mount_new("sysfs", "/sys", ONLY_DATA | MsFlags::MS_RDONLY, "")?;
@@ -277,6 +290,7 @@ fn mount_sys(plan: &LaunchPlan, hierarchies: Option<OwnedFd>) -> io::Result<()> 
 }
 
 /// Undoes the agent's umask for a cgroup.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn make_readable(cgroup: impl AsRef<Path>) -> io::Result<()> {
     if !inherited::agent_hides_new_files() {
         return Ok(());
@@ -310,6 +324,10 @@ fn mount_proc(masks: &Masks) -> io::Result<()> {
     })
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the image is the root directory here, so the kernel confines every path"
+)]
 fn attach(
     request: &Mount,
     source: Option<OwnedFd>,
@@ -346,6 +364,10 @@ fn attach(
 
 /// Creates a missing path as the first of these owners that may: root cannot write to a volume with mapped IDs.
 /// For an ordinary user, root creates paths only on the `own` devices: volumes may be directories of the host.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the image is the root directory here, so the kernel confines every path"
+)]
 fn create(path: &Path, directory: bool, owners: &[(u32, u32)], own: Option<&[u64]>) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
     for part in missing.into_iter().rev() {

@@ -68,6 +68,7 @@ struct LaunchRequest {
 ///
 /// # Errors
 /// The standard input is not a socket to an agent, or this process has several threads.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn serve() -> io::Result<Served> {
     if std::fs::read_dir("/proc/self/task")?.count() > 1 {
         return Err(io::Error::other("a process with several threads cannot be forked"));

@@ -74,6 +74,7 @@ impl Zygote {
 
     /// Forks a child of this process, in `cgroup` if there is one. The new process waits for its launch
     /// specification on `stream`. Returns its ID. May block.
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
     pub(crate) fn fork(
         &self,
         plan: &LaunchPlan,

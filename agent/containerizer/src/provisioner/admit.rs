@@ -188,6 +188,7 @@ impl Provisioner {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(super) fn profile_path(&self, name: &str) -> Result<PathBuf, ProvisionError> {
         let path = self
             .settings()

@@ -82,6 +82,7 @@ impl Provisioner {
     }
 
     /// Mounts the sandbox in the image, with the volumes in it, and adds the devices of all containers.
+    #[expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
     fn move_into_image(&self, LaunchSpec { plan, sandbox, .. }: &mut LaunchSpec) {
         plan.mounts.push(Mount {
             source: Some(sandbox.clone()),
@@ -191,6 +192,7 @@ fn run_in_image(provision: &Provision, launch: &mut LaunchSpec) -> Result<(), Pr
 }
 
 /// Finds the name that the kernel has for a device.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn device_file(rule: &DeviceRule) -> Option<DeviceFile> {
     let block = rule.block;
     let major = rule.major;

@@ -174,6 +174,7 @@ impl Provisioner {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
     fn add_volume(
         &self,
         provision: &mut Provision,
@@ -275,6 +276,7 @@ impl Provisioner {
         );
     }
 
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn add_network(
         &self,
         provision: &mut Provision,

@@ -155,6 +155,7 @@ impl Provisioner {
     }
 
     /// Removes Docker containers of this agent that have no directory: a slow daemon may create one after its release.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn remove_orphans(&self) -> Result<(), StepError> {
         let Some(daemon) = &self.daemon else { return Ok(()) };
         for OwnContainer { container_id, docker_id } in

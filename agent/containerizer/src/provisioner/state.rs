@@ -81,6 +81,7 @@ fn path_for_launcher(file: &File) -> PathBuf {
 }
 
 impl Provisioner {
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(crate) fn new(
         config: ProvisionerConfig,
         owner: Owner,
@@ -232,6 +233,7 @@ impl Provisioner {
     }
 
     /// Connects to the executor of a recovered container, if it waits for that.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(crate) async fn reconnect(&self, container_id: &ContainerId) -> Option<UnixStream> {
         self.containers().get(container_id)?;
         let directory = self.directory(container_id);

@@ -35,6 +35,7 @@ impl Reclaimer {
     }
 
     /// Whether the sandboxes are on the file system of an existing path, so that their removal makes room there.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(crate) fn shares_disk_with(&self, path: &Path) -> bool {
         let device = |path: &Path| path.metadata().map(|about| about.dev()).ok();
         self.collector.get().is_some_and(|collector| device(&collector.work_dir) == device(path))

@@ -1,4 +1,5 @@
 //! The sandboxes in the work directory. All functions may block.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes above the outermost sandbox")]
 
 use std::fs;
 use std::io;

@@ -33,6 +33,7 @@ use crate::edge::limits::MAX_RECORD_BYTES;
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Serves the socket until the result is dropped, if the containerizer supports nested containers.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 pub(crate) fn listen(api: &Arc<Api>) -> io::Result<JoinSet<()>> {
     let mut server = JoinSet::new();
     if api.containers.is_some() {

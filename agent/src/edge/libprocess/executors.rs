@@ -1,5 +1,6 @@
 //! Executors with the `ExecutorDriver` of Mesos. They have no token, so their sockets identify them. After a restart of the agent
 //! they wait for its invitation, so their addresses are stored in files.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::path::PathBuf;
 use std::time::Duration;

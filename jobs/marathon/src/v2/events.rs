@@ -132,25 +132,7 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
             vec![("app_terminated_event", json!({ "appId": format!("/{}", version.spec.name) }))]
         }
         JobEvent::Task(version, task) => of_task(version, task),
-        JobEvent::Health(version, task) => {
-            let id = format!("/{}", version.spec.name);
-            let at = format_time(version.at);
-            vec![
-                (
-                    "health_status_changed_event",
-                    json!({ "appId": id, "instanceId": task.id, "version": at, "alive": task.healthy }),
-                ),
-                (
-                    "instance_health_changed_event",
-                    json!({
-                        "runSpecId": id,
-                        "instanceId": task.id,
-                        "runSpecVersion": at,
-                        "healthy": task.healthy,
-                    }),
-                ),
-            ]
-        }
+        JobEvent::Health(version, task) => of_health(version, task),
         JobEvent::Deployment { id, deployment, stage } => {
             let step = json!({
                 "actions": deployments::actions(jobs, deployment, |name| is_visible(jobs.current(name))),
@@ -180,6 +162,26 @@ fn translate(jobs: &Jobs, event: &JobEvent, is_visible: impl Fn(&JobVersion) -> 
             }
         }
     }
+}
+
+fn of_health(version: &JobVersion, task: &Instance) -> Vec<Named> {
+    let id = format!("/{}", version.spec.name);
+    let at = format_time(version.at);
+    vec![
+        (
+            "health_status_changed_event",
+            json!({ "appId": id, "instanceId": task.id, "version": at, "alive": task.healthy }),
+        ),
+        (
+            "instance_health_changed_event",
+            json!({
+                "runSpecId": id,
+                "instanceId": task.id,
+                "runSpecVersion": at,
+                "healthy": task.healthy,
+            }),
+        ),
+    ]
 }
 
 fn of_task(version: &JobVersion, task: &Instance) -> Vec<Named> {

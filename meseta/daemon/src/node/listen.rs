@@ -125,7 +125,7 @@ impl HttpFlags {
         limits.write_timeout = self.http_write_timeout;
         limits.stream_bytes = bytes(self.http_stream_buffer);
         limits.connections = self.http_max_connections;
-        limits.browsers.hosts = Names::of(&self.http_browser_hosts).iter().cloned().collect();
+        limits.browsers.hosts = Names::of(&self.http_browser_hosts).to_vec();
         limits.browsers.jsonp = self.http_jsonp;
     }
 }

@@ -91,6 +91,7 @@ pub(super) fn watch_session(session: &Relative) -> Result<mpsc::Receiver<OutputC
 }
 
 /// Returns the output of the terminal that a monitor serves.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn watch_terminal(
     container: Arc<Relative>,
     status_link: PathBuf,

@@ -1,4 +1,5 @@
 //! The steps that nesting adds to the start, end and recovery of containers.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::fs;
 use std::io::{self, Read};

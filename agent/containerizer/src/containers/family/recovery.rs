@@ -86,6 +86,7 @@ pub(crate) async fn restore(
 }
 
 /// Accepts calls from now on. Removes the containers from `found` that the agent machine does not know.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 pub(crate) async fn recovered(
     inner: &Arc<Inner>,
     records: Vec<ContainerRecord>,

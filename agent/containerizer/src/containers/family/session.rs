@@ -79,6 +79,7 @@ fn secret_values(pid: i32, names: &[String]) -> Vec<(String, String)> {
 
 /// Gives a session at most the privileges of the first process of a Docker container. It stays in the executor's cgroups,
 /// which may not restrict devices, so it cannot create any.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn imitate(pid: i32, launch: &mut LaunchSpec) -> Option<RootKind> {
     let path = |name| format!("/proc/{pid}/{name}");
     if fs::read_link(path("ns/user")).ok() != fs::read_link("/proc/self/ns/user").ok() {

@@ -212,6 +212,7 @@ fn open(job: &Job) -> Result<Box<dyn Read>, ProcessError> {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the fetcher runs as the user of the task")]
 fn open_file(path: &Path) -> Result<File, ProcessError> {
     let failed = |source| ProcessError::Read { path: path.to_owned(), source };
     // Opening a FIFO or a terminal must not block.

@@ -2,6 +2,7 @@
 //!
 //! A process cannot leave its container's cgroup unless it is root and does so on purpose, `cgroup.kill`
 //! kills all processes at once, and a cgroup can only be removed when it has no processes.
+#![expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -7,6 +7,7 @@ use linux::procfs::Stat;
 
 /// Thaws a process that was killed but has not exited. Moves it to the root of the hierarchy, so that other processes
 /// in its cgroup stay frozen.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(crate) fn thaw(pid: i32) {
     // The kernel shows a frozen process as one that waits without interruption.
     if Stat::read(pid).is_none_or(|stat| stat.state != b'D') {

@@ -11,6 +11,7 @@
 //! In each hierarchy the cgroup of a container is `<mount>/<IsolatorContext.cgroup>/<container ID>`. In
 //! cgroup v2 the launcher uses the same directory to track the container's processes. Both create it and both
 //! remove it; the second one finds that there is nothing left to do.
+#![expect(clippy::disallowed_methods, reason = "the kernel controls the paths of cgroups")]
 
 pub mod blkio;
 mod bpf;

@@ -68,6 +68,7 @@ pub(super) fn named(settings: &GpuSettings, devices: &[Device]) -> Result<Vec<De
 
 /// Returns the minor number of the device `/dev/nvidia-caps/nvidia-capN` that permits the use of a MIG
 /// instance.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 fn capability_minor(path: &Path, device: &Device) -> Result<u32, IsolationError> {
     let failed =
         |reason: String| IsolationError(format!("{device} cannot be used: {}: {reason}", path.display()));
@@ -78,6 +79,7 @@ fn capability_minor(path: &Path, device: &Device) -> Result<u32, IsolationError>
 }
 
 /// Returns the major number of a driver, from the kernel's list or from its device file.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 fn major_number(settings: &GpuSettings, name: &str) -> Option<u32> {
     let listed = fs::read_to_string(settings.proc.join("devices")).unwrap_or_default();
     let listed_number = listed.lines().take_while(|line| !line.starts_with("Block")).find_map(|line| {

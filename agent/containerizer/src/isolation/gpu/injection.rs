@@ -43,6 +43,7 @@ pub(super) fn select(assigned: &[Device], environment: &[(String, String)]) -> O
 }
 
 /// Adds the driver and these devices to the plan of a container with this environment.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 pub(super) fn inject(
     settings: &GpuSettings,
     devices: &[Device],
@@ -121,6 +122,7 @@ fn list(value: &Yaml) -> impl Iterator<Item = &Yaml> {
 }
 
 /// Returns the specification of NVIDIA's GPUs. The parser for YAML reads JSON too.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 fn find_specification(host: &Path) -> Result<Option<Yaml>, StepError> {
     for directory in CDI_DIRECTORIES.map(|directory| host.join(directory)) {
         let names = files::names(&directory).during("cannot list the CDI specifications")?;

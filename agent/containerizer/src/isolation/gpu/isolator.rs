@@ -1,4 +1,5 @@
 //! The isolator `gpu/nvidia`: gives each container the GPUs that it requests, and access to no others.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::collections::BTreeMap;
 use std::fs;

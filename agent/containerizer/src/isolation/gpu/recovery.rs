@@ -24,6 +24,7 @@ impl GpuSettings {
     ///
     /// # Errors
     /// The devices cannot be saved. A damaged file of the previous agent process is ignored.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub fn recover(&mut self, runtime_dir: &Path) -> io::Result<()> {
         let path = runtime_dir.join("gpus.json");
         let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();

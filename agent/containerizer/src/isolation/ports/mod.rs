@@ -5,6 +5,7 @@
 //! `/proc/net` (`sockets`), and searches the containers' processes for their owners. Ephemeral ports
 //! (`net.ipv4.ip_local_port_range`) are ignored, because executors listen on them, unless the agent offers
 //! them or a flag names a range.
+#![expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 
 mod netlink;
 mod sockets;

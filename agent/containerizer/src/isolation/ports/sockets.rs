@@ -95,6 +95,7 @@ pub(super) fn listening(table: Table) -> io::Result<ListeningSockets> {
 }
 
 /// Reads the table in `/proc/net`, which also contains all connections.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn from_proc(table: Table) -> io::Result<ListeningSockets> {
     let file = match File::open(table.path()) {
         // A host without IPv6 does not have this table.

@@ -134,6 +134,7 @@ struct Logger {
 }
 
 impl Logger {
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
     fn prepare(socket: &mut UnixStream) -> Result<Self, LaunchError> {
         let pipes = PipeEnds::receive(socket).map_err(LaunchError::Input)?;
         let spec: LoggerSpec = read_spec(socket)?;
@@ -274,6 +275,7 @@ fn create_files(
 }
 
 /// Takes on the user of the container, in its user namespace if it has one.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn become_user(spec: &LoggerSpec, user: Option<Account>) -> Result<(), LaunchError> {
     if let Some(path) = &spec.user_namespace {
         let namespace = File::open(path).map_err(LaunchError::Streams)?;

@@ -94,6 +94,7 @@ pub(crate) fn container_name(container_id: &ContainerId) -> String {
     format!("meseta-{container_id}")
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 pub(super) fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }

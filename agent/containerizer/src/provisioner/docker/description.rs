@@ -212,6 +212,7 @@ impl DockerContainer {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     fn add_mounts(&mut self, plan: &LaunchPlan) -> Result<(), DockerError> {
         if !plan.overlays.is_empty() || plan.mounts.iter().any(|mount| mount.content.is_some()) {
             return Err(DockerError::SecretOrImageVolume);
@@ -245,6 +246,7 @@ impl DockerContainer {
         present.try_for_each(|device| apply(&mut self.body, "device", &device.path.to_string_lossy()))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
     fn add_privileges(&mut self, info: &ContainerInfo, plan: &LaunchPlan) -> Result<(), DockerError> {
         let linux = info.linux_info.clone().unwrap_or_default();
         let switches = [

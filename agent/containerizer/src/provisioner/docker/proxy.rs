@@ -190,6 +190,7 @@ impl DockerContainer {
     }
 
     /// Records the first process of the container. Returns the details of the container, and the process unless it has exited.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn find_process(&self) -> io::Result<(ContainerDetails, Option<(i32, u64)>)> {
         // Podman fails to inspect a container that is exiting.
         let details = self.inspect()?;

@@ -35,6 +35,7 @@ struct SavedImage {
 
 impl ImageArchive {
     /// Opens `REPOSITORY:TAG.tar` in a directory; the tag `latest` may be left out. Source: Mesos.
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(super) fn find(directory: &Path, image: &ImageName, puller: &Puller<'_>) -> io::Result<Self> {
         let named = format!("{image}.tar");
         let mut file = File::open(directory.join(&named))
@@ -47,6 +48,7 @@ impl ImageArchive {
     }
 
     /// Stores an archive in a file without a name, on the disk of the store.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(super) fn receive(reader: impl Read + Send, puller: &Puller<'_>) -> io::Result<Self> {
         use std::os::unix::fs::OpenOptionsExt;
         let mut file = File::options()

@@ -2,6 +2,10 @@
 //!
 //! A thread mounts an overlay of the layers below, and makes it its root directory. The kernel then confines all names and
 //! links of the archive to the image, and records deletions in its own format.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the image is the root directory here, so the kernel confines every path"
+)]
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

@@ -1,4 +1,5 @@
 //! Pulls an image: finds it in its sources, and downloads and unpacks the layers that the store lacks.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

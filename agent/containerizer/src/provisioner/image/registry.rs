@@ -146,6 +146,7 @@ impl Repository {
     }
 
     /// Downloads a layer, or its rest if the file exists, and checks its digest.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(super) fn download(&self, layer: &Descriptor, path: &Path, puller: &Puller<'_>) -> io::Result<()> {
         let file = File::options().append(true).create(true).open(path)?;
         puller.progress.add(file.metadata()?.len());
@@ -157,6 +158,7 @@ impl Repository {
         Ok(())
     }
 
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn resume(&self, layer: &Descriptor, file: &File, path: &Path, puller: &Puller<'_>) -> io::Result<()> {
         let present = || file.metadata().map(|metadata| metadata.len());
         if present()? < layer.size {

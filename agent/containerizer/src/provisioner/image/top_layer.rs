@@ -44,6 +44,7 @@ impl TopLayers {
     }
 
     /// Returns the current layer as an image of its own. Its user 0 has the ID `first_id` on the host. May block.
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(crate) fn current(&self, store: &ImageStore, first_id: u32) -> io::Result<ImageLease> {
         let versions = NAME_FILES.map(|name| {
             let about = fs::metadata(self.source.join(name)).ok().filter(fs::Metadata::is_file)?;
@@ -83,6 +84,7 @@ impl TopLayers {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 fn write(layer: &Path, contents: &[Vec<u8>], owner: u32) -> io::Result<()> {
     let finish = |path: PathBuf, mode| {
         fs::set_permissions(&path, Permissions::from_mode(mode))?;

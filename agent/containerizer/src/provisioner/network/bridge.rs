@@ -28,6 +28,7 @@ const BRIDGE_PREFIX: &str = "meseta";
 const DEFAULT_MTU: u32 = 1500;
 
 /// Creates the bridge and its rules, or restores them. Returns its name.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn prepare(subnet: Subnet) -> io::Result<String> {
     let name = format!("{BRIDGE_PREFIX}{:08x}", subnet.address.to_bits());
     let inbound = Term::OutputInterface(&name, true);

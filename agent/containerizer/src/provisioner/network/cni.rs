@@ -172,6 +172,7 @@ impl PluginChain {
         Ok(chain)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     fn program(&self, plugin: &Map<String, Value>) -> Result<PathBuf, CniError> {
         let name = plugin.get("type").and_then(Value::as_str).unwrap_or_default();
         let found = self.directories.iter().map(|directory| directory.join(name)).find(|path| path.is_file());
@@ -273,6 +274,7 @@ fn read_config(path: &Path) -> io::Result<(NetworkConfig, Map<String, Value>)> {
 }
 
 /// Runs a plugin, whose standard error is that of the agent. Returns its status and output.
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 fn run(mut command: Command, input: &Value, directory: &Path) -> io::Result<(ExitStatus, Vec<u8>)> {
     let input_path = directory.join("cni-input");
     let output_path = directory.join("cni-output");

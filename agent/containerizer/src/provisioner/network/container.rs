@@ -50,6 +50,7 @@ impl ContainerNetwork<'_> {
         self.directory.join("network")
     }
 
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn create_namespace(&self) -> io::Result<File> {
         File::create(self.namespace())?;
         namespace::on_own_thread(|| {
@@ -102,12 +103,14 @@ impl ContainerNetwork<'_> {
     }
 
     /// Writes the [`NAME_FILES`] of a container that has a name of its own in the network of the host.
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(crate) fn rename(&self, hostname: &str) -> Result<(), StepError> {
         let [hosts, resolver] =
             ["/etc/hosts", "/etc/resolv.conf"].map(|path| fs::read_to_string(path).unwrap_or_default());
         self.write_name_files([format!("{hosts}\n127.0.1.1 {hostname}\n"), format!("{hostname}\n"), resolver])
     }
 
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     fn write_name_files(&self, contents: [String; 3]) -> Result<(), StepError> {
         NAME_FILES.iter().zip(contents).try_for_each(|(name, content)| {
             let path = self.directory.join(name);
@@ -160,6 +163,7 @@ impl ContainerNetwork<'_> {
     }
 
     /// Returns the networks with their addresses. Empty for the network of the host.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(crate) fn status(&self) -> Result<Vec<NetworkInfo>, StepError> {
         let mut all: Vec<_> =
             self.attachments()?.iter().filter_map(|one| one.status.as_ref()).map(Carried::read).collect();
@@ -170,6 +174,7 @@ impl ContainerNetwork<'_> {
     }
 
     /// Removes the networks and the namespace, as far as they exist.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(crate) fn remove(&self) -> Result<(), NetworkError> {
         let Self { container_id, directory } = self;
         // After a reboot, only the mount point is left.

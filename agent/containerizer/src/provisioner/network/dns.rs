@@ -67,6 +67,7 @@ impl DnsDefaults {
 
 /// Returns the host's `resolv.conf` without the servers on its loopback interface. If these are all, returns the servers
 /// that systemd-resolved uses.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 pub(super) fn of_host() -> String {
     let is_local = |line: &str| {
         line.strip_prefix("nameserver")

@@ -98,6 +98,7 @@ fn unless_missing(result: io::Result<()>) -> io::Result<()> {
 
 impl CsiMount {
     /// Finds a plugin among the `CSIPluginInfo` files of a directory, and requests its capabilities.
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(super) fn plan(
         config_dir: &Path,
         root: &Path,
@@ -173,6 +174,7 @@ impl CsiMount {
     }
 
     /// Unpublishes the volume, and unstages it after its last user.
+    #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
     pub(super) fn unpublish(&self) -> io::Result<()> {
         let undo = |method, path: PathBuf| {
             unless_missing(

@@ -187,6 +187,7 @@ pub(super) fn driver_options(volume: &DockerVolume) -> BTreeMap<&str, &str> {
 }
 
 /// Finds the socket of a driver. Source: Docker's plugin discovery.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 fn docker_socket(driver: &str) -> Result<PathBuf, VolumePluginError> {
     if !files::is_plain_name(driver) {
         return Err(VolumePluginError::DriverName);

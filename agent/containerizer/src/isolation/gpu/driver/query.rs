@@ -142,6 +142,7 @@ fn instance(part: &GpuHandle<'_>, whole: &Device) -> Result<Device, NvmlError> {
 }
 
 /// Returns the NUMA node that the kernel reports. The library only does so on a few hosts.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 fn numa_node(pci_bus_id: &str) -> Option<u32> {
     // The library writes the PCI domain with eight digits, the kernel with four.
     let (domain, rest) = pci_bus_id.split_once(':')?;

@@ -1,4 +1,5 @@
 //! The files of the store. All methods except [`StoreDirectory::path`] may block.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -71,6 +71,7 @@ fn shortage(path: &Path) -> io::Result<Option<&'static str>> {
 }
 
 /// Does the work of [`ImageStore::make_room`].
+#[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 pub(super) fn make_room(
     store: &ImageStore,
     other_cache: Option<&OtherCache>,
