@@ -33,7 +33,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("nvml_wrapper::", &["agent/containerizer/src/isolation/gpu/driver"]),
     ("raft::", &["master/registry/src/replication"]),
     ("sled::", &["support/journal/src"]),
-    ("tracing_subscriber::", &["meseta/daemon/src/logging.rs"]),
+    ("tracing_subscriber::", &["meseta/daemon/src/process/logging.rs", "bench/src/main.rs"]),
 ];
 
 /// Parts of the paths of code that must be pure.
@@ -147,11 +147,12 @@ fn impure_cores_are_found() {
 
 #[test]
 fn restricted_crate_uses_are_found() {
-    let sources = ["support/journal/src/lib.rs", "master/src/disk/mod.rs", "master/tests/it/disk.rs"];
+    let sources =
+        ["support/journal/src/lib.rs", "master/registry/src/disk/mod.rs", "master/tests/it/disk.rs"];
     let problems =
         restricted_crate_uses(&sources.map(|path| Source::new(path, "let db = sled::open(path);\n")));
     assert_eq!(problems.len(), 1, "{problems:?}");
-    assert!(problems[0].starts_with("master/src/disk/mod.rs:1: "), "{problems:?}");
+    assert!(problems[0].starts_with("master/registry/src/disk/mod.rs:1: "), "{problems:?}");
 }
 
 #[test]
