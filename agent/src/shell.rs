@@ -36,8 +36,6 @@ use crate::edge::{access, containers, executor_identity, routes, streams};
 use readiness::AgentReadiness;
 use reports::{report_checkpoints, report_masters};
 
-/// Virtual path of the log file. Source: Mesos.
-pub(crate) const LOG_PATH: &str = "/slave/log";
 
 /// Name of the actor that detects the leading master.
 const DETECTOR: &str = "detector";

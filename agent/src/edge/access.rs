@@ -17,7 +17,7 @@ use super::containers::ContainerClient;
 use super::error_response::ErrorResponse;
 use super::snapshot::Snapshot;
 use crate::core::{CompletedExecutor, CompletedFramework, Framework};
-use crate::shell::LOG_PATH;
+use super::sandboxes::LOG_PATH;
 
 /// Returns the sender of a request.
 pub(crate) fn subject(request: &HttpRequest) -> Subject {

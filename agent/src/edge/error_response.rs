@@ -26,6 +26,11 @@ impl ErrorResponse {
         Self::new(StatusCode::NOT_IMPLEMENTED, "501 Not Implemented.")
     }
 
+    /// 501 Not Implemented, for a call that exists in Mesos.
+    pub(crate) fn unsupported_call(name: &str) -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, format!("{name} is not implemented\n"))
+    }
+
     /// 503 Service Unavailable.
     pub(crate) fn unavailable() -> Self {
         let message = "The agent is terminating or has too many pending requests; try again later\n";

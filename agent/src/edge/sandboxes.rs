@@ -11,7 +11,9 @@ use files::Files;
 use protocol::{ContainerId, ExecutorId, FrameworkId};
 
 use crate::core::{Agent, ContainerSpec};
-use crate::shell::LOG_PATH;
+
+/// Virtual path of the log file. Source: Mesos.
+pub(super) const LOG_PATH: &str = "/slave/log";
 
 /// The served sandboxes, and those that will be served.
 #[derive(Debug)]

@@ -327,7 +327,8 @@ async fn stalled_and_cancelled_fetches_stop() {
         _ = fetch => panic!("the server never completes the response"),
         () = async { while server.requests() == before { tokio::task::yield_now().await; } } => {}
     }
-    end.recv_timeout(TIMEOUT).unwrap();
+    // The fetcher's actor runs on this thread, so the wait needs another one.
+    tokio::task::spawn_blocking(move || end.recv_timeout(TIMEOUT).unwrap()).await.unwrap();
     assert_eq!(fs::read_dir(cancelled.directory.path().join("fetch")).unwrap().count(), 0);
 }
 

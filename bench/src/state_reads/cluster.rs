@@ -72,7 +72,7 @@ impl SimulatedCluster {
         let (sender, mut events) = mpsc::channel(16);
         let master = self.master.clone();
         let scheduler_clock = clock.clone();
-        let create = move |me| Scheduler {
+        let create = move |me| LaunchingScheduler {
             me,
             master,
             id: None,
@@ -199,7 +199,7 @@ impl Receive<AgentEvent> for Agent {
     }
 }
 
-struct Scheduler {
+struct LaunchingScheduler {
     me: Me,
     master: Pid,
     id: Option<FrameworkId>,
@@ -209,7 +209,7 @@ struct Scheduler {
     progress: mpsc::Sender<Progress>,
 }
 
-impl Scheduler {
+impl LaunchingScheduler {
     fn call(&self, call: Call) {
         let call = SchedulerCall { framework_id: self.id.clone(), call };
         if let Err(error) = self.me.tell(&self.master, call) {
@@ -233,7 +233,7 @@ impl Scheduler {
     }
 }
 
-impl Actor for Scheduler {
+impl Actor for LaunchingScheduler {
     type Context = Context<Self>;
 
     fn started(&mut self, _ctx: &mut Self::Context) {
@@ -246,7 +246,7 @@ impl Actor for Scheduler {
     }
 }
 
-impl Receive<Event> for Scheduler {
+impl Receive<Event> for LaunchingScheduler {
     fn receive(&mut self, event: Event, _from: Option<Pid>, ctx: &mut Context<Self>) {
         match event {
             Event::Subscribed { framework_id, .. } => self.id = Some(framework_id),

@@ -4,7 +4,7 @@ use api::job_file::limits::MAX_INSTANCES;
 use api::job_file::{JobId, JobSpec};
 use protocol::{Ranges, Reason, TaskState};
 
-use super::pods::Verdict;
+use super::pods::DecidingEnd;
 use super::records::Tally;
 use super::review::{Wanted, free_positions};
 use super::{Instance, JobResult, Jobs};
@@ -93,7 +93,7 @@ impl Jobs {
 
     /// Counts the end of a task. One that was lost with its agent runs again without using up a retry, unless
     /// the job is attached: its client may have passed on the output already.
-    pub(super) fn count_batch_task(&mut self, name: &JobId, task: &Instance, verdict: &Verdict) {
+    pub(super) fn count_batch_task(&mut self, name: &JobId, task: &Instance, verdict: &DecidingEnd) {
         let version = self.current(name).clone();
         let spec = &version.spec;
         let is_gang = spec.nodes.is_some();

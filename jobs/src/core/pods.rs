@@ -15,14 +15,14 @@ use crate::launch::sidecar_id;
 
 /// The end of the container that decides the result of a task.
 #[derive(Clone, Debug)]
-pub(super) struct Verdict {
+pub(super) struct DecidingEnd {
     pub(super) state: TaskState,
     pub(super) reason: Option<Reason>,
     pub(super) exit_status: Option<i32>,
     pub(super) message: String,
 }
 
-impl Verdict {
+impl DecidingEnd {
     /// Returns the exit status with which a task that has not succeeded counts for its job.
     pub(super) fn failure_status(&self) -> i32 {
         exit_status::of_failed_task(self.state, self.reason, self.exit_status)
@@ -51,20 +51,20 @@ impl Instance {
 
     /// Returns the end of the first sidecar that has spoiled the task, or else that of the job's own
     /// container.
-    pub(super) fn verdict(&self, spec: &JobSpec) -> Verdict {
+    pub(super) fn verdict(&self, spec: &JobSpec) -> DecidingEnd {
         let culprit = self.sidecars.iter().zip(&spec.sidecars).find(|(sidecar, described)| {
             let is_incomplete =
                 described.main && self.state == TaskState::Finished && sidecar.state != TaskState::Finished;
             !described.may_fail && (is_fault(sidecar.state) || is_incomplete)
         });
         match culprit {
-            Some((sidecar, _)) if !is_fault(self.state) => Verdict {
+            Some((sidecar, _)) if !is_fault(self.state) => DecidingEnd {
                 state: sidecar.state,
                 reason: sidecar.reason,
                 exit_status: sidecar.exit_status,
                 message: format!("{}: {}", sidecar.name, sidecar.message),
             },
-            _ => Verdict {
+            _ => DecidingEnd {
                 state: self.state,
                 reason: self.reason,
                 exit_status: self.exit_status,

@@ -17,7 +17,7 @@ use crate::core::{Jobs, Refusal};
 use crate::limits::WATCH_COALESCING;
 
 /// Passes the result of an [`Errand`] to its handler.
-pub(crate) type Delivery = Box<dyn FnOnce() + Send>;
+pub(crate) type ErrandReply = Box<dyn FnOnce() + Send>;
 
 /// Completes when the machine has received an errand.
 pub(crate) type SchedulerFuture<'a> = Pin<Box<dyn Future<Output = Result<(), ApiError>> + Send + 'a>>;
@@ -31,7 +31,7 @@ pub(crate) trait Scheduler: Send + Sync {
 /// Work that a handler needs done on the machine's thread.
 pub(crate) struct Errand {
     subject: Subject,
-    operation: Box<dyn FnOnce(&mut Caller<'_>) -> Delivery + Send>,
+    operation: Box<dyn FnOnce(&mut Caller<'_>) -> ErrandReply + Send>,
     pub(crate) timing: Timing,
     /// Lives as long as the handler waits.
     handler: Weak<()>,
@@ -75,18 +75,18 @@ impl Errand {
     }
 
     /// Does the work.
-    pub(crate) fn run(self, jobs: &mut Jobs, acls: &Acls) -> Delivery {
+    pub(crate) fn run(self, jobs: &mut Jobs, acls: &Acls) -> ErrandReply {
         (self.operation)(&mut Caller::new(jobs, acls, self.subject))
     }
 }
 
 /// The scheduler as the client of one request may use it. Handlers get it as an extractor.
-pub(super) struct Session {
+pub(super) struct ClientSession {
     scheduler: Arc<dyn Scheduler>,
     subject: Subject,
 }
 
-impl FromRequestParts<Arc<dyn Scheduler>> for Session {
+impl FromRequestParts<Arc<dyn Scheduler>> for ClientSession {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, scheduler: &Arc<dyn Scheduler>) -> Result<Self, Failure> {
@@ -95,7 +95,7 @@ impl FromRequestParts<Arc<dyn Scheduler>> for Session {
     }
 }
 
-impl Session {
+impl ClientSession {
     /// Runs an operation on the machine's thread, and returns its result.
     pub(super) async fn ask<T: Send + 'static>(
         self,
@@ -103,7 +103,7 @@ impl Session {
         operation: impl FnOnce(&mut Caller<'_>) -> Result<T, Refusal> + Send + 'static,
     ) -> Result<Json<T>, Failure> {
         let (sender, receiver) = oneshot::channel();
-        let operation = Box::new(move |caller: &mut Caller<'_>| -> Delivery {
+        let operation = Box::new(move |caller: &mut Caller<'_>| -> ErrandReply {
             let result = operation(caller);
             // An error means that the client has left.
             Box::new(move || drop(sender.send(result)))

@@ -16,10 +16,10 @@ use libactor::http::{HttpResponse, StatusCode};
 use router::{Failure, Json, Original, Query, Raw};
 use utoipa::OpenApi;
 
-use super::errand::{Scheduler, Session, Timing};
+use super::errand::{Scheduler, ClientSession, Timing};
 use crate::limits::AGENTS_AGE;
 
-type Response<T> = Result<Json<T>, Failure>;
+type JsonResult<T> = Result<Json<T>, Failure>;
 
 #[derive(OpenApi)]
 #[openapi(paths(list, status, summary, tasks, endpoints, watch, schema, submit, plan, change, renew))]
@@ -53,35 +53,35 @@ fn with_agents(max_age: Duration) -> Timing {
 /// Lists the jobs.
 #[utoipa::path(get, path = jobs::LIST, tag = "jobs", operation_id = "list_jobs",
     responses((status = OK, body = JobList), (status = "default", body = ApiError)))]
-async fn list(session: Session) -> Response<JobList> {
+async fn list(session: ClientSession) -> JsonResult<JobList> {
     session.ask(with_agents(AGENTS_AGE), |caller| Ok(caller.list())).await
 }
 
 /// Describes a job with its tasks and its history.
 #[utoipa::path(get, path = jobs::STATUS, tag = "jobs", operation_id = "describe_job", params(JobQuery),
     responses((status = OK, body = JobDetails), (status = "default", body = ApiError)))]
-async fn status(session: Session, Query(query): Query<JobQuery>) -> Response<JobDetails> {
+async fn status(session: ClientSession, Query(query): Query<JobQuery>) -> JsonResult<JobDetails> {
     session.ask(with_agents(AGENTS_AGE), move |caller| caller.details(&query.name)).await
 }
 
 /// Returns the state of a job.
 #[utoipa::path(get, path = jobs::SUMMARY, tag = "jobs", operation_id = "summarize_job", params(JobQuery),
     responses((status = OK, body = JobSummary), (status = "default", body = ApiError)))]
-async fn summary(session: Session, Query(query): Query<JobQuery>) -> Response<JobSummary> {
+async fn summary(session: ClientSession, Query(query): Query<JobQuery>) -> JsonResult<JobSummary> {
     session.ask(Timing::default(), move |caller| caller.summary(&query.name)).await
 }
 
 /// Finds tasks in the history of the jobs, which outlasts that of the master.
 #[utoipa::path(get, path = jobs::TASKS, tag = "jobs", operation_id = "find_job_tasks", params(JobTasksQuery),
     responses((status = OK, body = JobTasks), (status = "default", body = ApiError)))]
-async fn tasks(session: Session, Query(query): Query<JobTasksQuery>) -> Response<JobTasks> {
+async fn tasks(session: ClientSession, Query(query): Query<JobTasksQuery>) -> JsonResult<JobTasks> {
     session.ask(Timing::default(), move |caller| Ok(caller.find_tasks(&query.name))).await
 }
 
 /// Lists the addresses that should get the traffic of services.
 #[utoipa::path(get, path = jobs::ENDPOINTS, tag = "jobs", operation_id = "list_endpoints", params(EndpointsQuery),
     responses((status = OK, body = Vec<ServiceEndpoints>), (status = "default", body = ApiError)))]
-async fn endpoints(session: Session, Query(query): Query<EndpointsQuery>) -> Response<Vec<ServiceEndpoints>> {
+async fn endpoints(session: ClientSession, Query(query): Query<EndpointsQuery>) -> JsonResult<Vec<ServiceEndpoints>> {
     // The shutdown delay of a task starts before its record is durable. Load balancers must get the whole
     // delay, however slow the disks are.
     let timing = Timing { responds_at_once: true, ..Timing::default() };
@@ -93,7 +93,7 @@ async fn endpoints(session: Session, Query(query): Query<EndpointsQuery>) -> Res
 /// The end of the job is reported at once. Other changes are collected for a few milliseconds.
 #[utoipa::path(get, path = jobs::WATCH, tag = "jobs", operation_id = "watch_job", params(WatchQuery),
     responses((status = OK, body = JobUpdate), (status = "default", body = ApiError)))]
-async fn watch(session: Session, Query(query): Query<WatchQuery>) -> Response<JobUpdate> {
+async fn watch(session: ClientSession, Query(query): Query<WatchQuery>) -> JsonResult<JobUpdate> {
     let timing = Timing { watch: Some(query.clone()), ..Timing::default() };
     session.ask(timing, move |caller| caller.update(&query)).await
 }
@@ -108,14 +108,14 @@ async fn schema() -> Raw {
 /// Creates or updates a job.
 #[utoipa::path(post, path = jobs::SUBMIT, tag = "jobs", operation_id = "submit_job", request_body = SubmitRequest,
     responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
-async fn submit(session: Session, Json(request): Json<SubmitRequest>) -> Response<JobReceipt> {
+async fn submit(session: ClientSession, Json(request): Json<SubmitRequest>) -> JsonResult<JobReceipt> {
     session.ask(with_agents(Duration::ZERO), |caller| caller.submit(request)).await
 }
 
 /// Returns the effects that a submission would have.
 #[utoipa::path(post, path = jobs::PLAN, tag = "jobs", operation_id = "plan_job", request_body = SubmitRequest,
     responses((status = OK, body = JobPlan), (status = "default", body = ApiError)))]
-async fn plan(session: Session, Json(request): Json<SubmitRequest>) -> Response<JobPlan> {
+async fn plan(session: ClientSession, Json(request): Json<SubmitRequest>) -> JsonResult<JobPlan> {
     session.ask(with_agents(Duration::ZERO), |caller| caller.plan(request)).await
 }
 
@@ -123,10 +123,10 @@ async fn plan(session: Session, Json(request): Json<SubmitRequest>) -> Response<
 #[utoipa::path(post, path = jobs::CHANGE, tag = "jobs", operation_id = "change_job", request_body = ChangeRequest,
     responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
 async fn change(
-    session: Session,
+    session: ClientSession,
     Original(original): Original,
     Json(request): Json<ChangeRequest>,
-) -> Response<JobReceipt> {
+) -> JsonResult<JobReceipt> {
     // All actions share this path, so the audit log needs the name of the action.
     original.call.get_or_init(|| request.action.name());
     session.ask(Timing::default(), |caller| caller.change(request)).await
@@ -135,6 +135,6 @@ async fn change(
 /// Renews the lease of an attached job.
 #[utoipa::path(post, path = jobs::RENEW, tag = "jobs", operation_id = "renew_job", request_body = RenewRequest,
     responses((status = OK, body = JobReceipt), (status = "default", body = ApiError)))]
-async fn renew(session: Session, Json(request): Json<RenewRequest>) -> Response<JobReceipt> {
+async fn renew(session: ClientSession, Json(request): Json<RenewRequest>) -> JsonResult<JobReceipt> {
     session.ask(Timing::default(), move |caller| caller.renew(&request.name)).await
 }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use crate::core::{Input, Jobs, Output};
-use crate::http::{Adapter, Caller, Delivery, Errand, subject_of};
+use crate::http::{Adapter, Caller, ErrandReply, Errand, subject_of};
 
 pub(super) enum ServerInput {
     Core(Input),
@@ -26,7 +26,7 @@ pub(super) enum ServerInput {
 }
 
 /// A request that waits for a change of its job.
-struct Watcher {
+struct WaitingWatch {
     errand: Errand,
     since: Time,
     /// The time at which it is answered unless the job changes.
@@ -38,9 +38,9 @@ pub(super) struct JobsServer {
     acls: Arc<Acls>,
     address: SocketAddr,
     adapters: Vec<Box<dyn Adapter>>,
-    watchers: Vec<Watcher>,
+    watchers: Vec<WaitingWatch>,
     /// Responses that wait until the state that they show is durable.
-    responses: BTreeMap<RequestId, Delivery>,
+    responses: BTreeMap<RequestId, ErrandReply>,
     last_request: u64,
 }
 
@@ -61,7 +61,7 @@ impl JobsServer {
     fn attend(&mut self, errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
         let waited = now.since(since);
         if let Some(remaining) = errand.remaining_wait(&self.jobs, &self.acls, waited) {
-            self.watchers.push(Watcher { errand, since, due: now + remaining });
+            self.watchers.push(WaitingWatch { errand, since, due: now + remaining });
             return;
         }
         let responds_at_once = errand.timing.responds_at_once;
@@ -73,7 +73,7 @@ impl JobsServer {
         }
     }
 
-    fn deliver_when_durable(&mut self, delivery: Delivery, now: Time, out: &mut Vec<Output>) {
+    fn deliver_when_durable(&mut self, delivery: ErrandReply, now: Time, out: &mut Vec<Output>) {
         self.last_request += 1;
         let id = RequestId(self.last_request);
         self.responses.insert(id, delivery);
@@ -127,7 +127,7 @@ impl Machine for JobsServer {
             adapter.tick(now);
         }
         self.jobs.tick(now, out);
-        for Watcher { errand, since, .. } in std::mem::take(&mut self.watchers) {
+        for WaitingWatch { errand, since, .. } in std::mem::take(&mut self.watchers) {
             if !errand.is_abandoned() {
                 self.attend(errand, since, now, out);
             }

@@ -4,7 +4,7 @@ use protocol::{FrameworkId, Resources, Role};
 
 use super::FrameworkDemand;
 use super::bits::Bits;
-use super::hierarchical::{Client, Framework, Hierarchical, RoleState};
+use super::hierarchical::{RoleMember, Framework, Hierarchical, RoleState};
 use super::share::UNIT_WEIGHT;
 use super::sorter::Sorter;
 use super::vector::Vector;
@@ -52,7 +52,7 @@ impl Hierarchical {
         });
         let Framework { id, clients, .. } = &mut self.frameworks[framework];
         let client = *clients.entry(role).or_insert_with(|| {
-            state.sorter.insert(id.clone(), UNIT_WEIGHT, Client { framework, ..Client::default() })
+            state.sorter.insert(id.clone(), UNIT_WEIGHT, RoleMember { framework, ..RoleMember::default() })
         });
         (role, client)
     }

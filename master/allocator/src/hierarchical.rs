@@ -82,7 +82,7 @@ pub(super) struct Framework {
 /// A role in which some framework has a subscription or allocations.
 #[derive(Debug)]
 pub(super) struct RoleState {
-    pub(super) sorter: Sorter<FrameworkId, Client>,
+    pub(super) sorter: Sorter<FrameworkId, RoleMember>,
     /// Clients that can have agents with GPUs.
     pub(super) gpus: Bits,
     /// Clients that wait for a gang.
@@ -97,7 +97,7 @@ pub(super) struct RoleState {
 
 /// A framework in a role.
 #[derive(Debug, Default)]
-pub(super) struct Client {
+pub(super) struct RoleMember {
     pub(super) framework: u32,
     /// Number of agents on which the framework has allocations.
     pub(super) agents: usize,

@@ -27,7 +27,7 @@ pub(super) enum ServedBy {
 }
 
 /// An endpoint of the API.
-pub(super) struct Endpoint {
+pub(super) struct ApiEndpoint {
     pub(super) path: &'static str,
     /// The path that the endpoint had before the API got versions.
     pub(super) old_path: Option<&'static str>,
@@ -41,7 +41,7 @@ pub(super) struct Endpoint {
     handler: fn() -> MethodRouter<Arc<Api>>,
 }
 
-impl Endpoint {
+impl ApiEndpoint {
     /// Describes an endpoint of the leader that filters its response, or lets the machine decide.
     const fn new(path: &'static str, help: &'static str, handler: fn() -> MethodRouter<Arc<Api>>) -> Self {
         Self {
@@ -90,56 +90,56 @@ impl Endpoint {
 }
 
 /// All endpoints of the master. Each handler is also listed in [`MasterApi`].
-pub(super) static ENDPOINTS: [Endpoint; 19] = [
-    Endpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks))
+pub(super) static ENDPOINTS: [ApiEndpoint; 19] = [
+    ApiEndpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks))
         .formerly("/tasks/find"),
-    Endpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
-    Endpoint::new(api::explain::EXPLAIN, "why a framework gets no offers", || get(explain::explain))
+    ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
+    ApiEndpoint::new(api::explain::EXPLAIN, "why a framework gets no offers", || get(explain::explain))
         .formerly("/explain"),
-    Endpoint::new(api::permissions::CAN_I, "explains permissions", || post(can_i::can_i)).formerly("/can-i"),
-    Endpoint::new(api::mesos::OPERATOR, "reading calls of the operator API", || {
+    ApiEndpoint::new(api::permissions::CAN_I, "explains permissions", || post(can_i::can_i)).formerly("/can-i"),
+    ApiEndpoint::new(api::mesos::OPERATOR, "reading calls of the operator API", || {
         get(over_get::read_operator_api)
     }),
-    Endpoint::new(api::sandboxes::OUTPUT, "the output of a task", || get(inspection::read_output))
+    ApiEndpoint::new(api::sandboxes::OUTPUT, "the output of a task", || get(inspection::read_output))
         .formerly("/sandbox/output"),
-    Endpoint::new(api::sandboxes::READ, "a part of a task's file", || get(inspection::read_file))
+    ApiEndpoint::new(api::sandboxes::READ, "a part of a task's file", || get(inspection::read_file))
         .formerly("/sandbox/read"),
-    Endpoint::new(api::sandboxes::BROWSE, "a directory of a task", || get(inspection::browse_directory))
+    ApiEndpoint::new(api::sandboxes::BROWSE, "a directory of a task", || get(inspection::browse_directory))
         .formerly("/sandbox/browse"),
-    Endpoint::new(api::sandboxes::DOWNLOAD, "a whole file of a task", || get(inspection::download_file))
+    ApiEndpoint::new(api::sandboxes::DOWNLOAD, "a whole file of a task", || get(inspection::download_file))
         .formerly("/sandbox/download"),
-    Endpoint::new(api::sandboxes::USAGE, "usage of an agent's containers", || get(inspection::agent_usage))
+    ApiEndpoint::new(api::sandboxes::USAGE, "usage of an agent's containers", || get(inspection::agent_usage))
         .formerly("/agents/usage")
         .requiring(|| Requirement::endpoint("/monitor/statistics")),
-    Endpoint::new(api::sandboxes::CONTAINERS, "relays calls on containers", || {
+    ApiEndpoint::new(api::sandboxes::CONTAINERS, "relays calls on containers", || {
         post(container_relay::relay_call)
     })
     .formerly("/agents/containers")
     .requiring(|| Requirement::Level(Level::Framework)),
-    Endpoint::new(api::tokens::LIST, "tokens and revoked nodes", || get(tokens::list_tokens))
+    ApiEndpoint::new(api::tokens::LIST, "tokens and revoked nodes", || get(tokens::list_tokens))
         .formerly("/tokens")
         .of_registry(tokens::MAX_BODY_BYTES),
-    Endpoint::new(api::tokens::CREATE, "creates a token", || post(tokens::create_token))
+    ApiEndpoint::new(api::tokens::CREATE, "creates a token", || post(tokens::create_token))
         .formerly("/tokens/create")
         .of_registry(tokens::MAX_BODY_BYTES),
-    Endpoint::new(api::tokens::REVOKE, "revokes a token", || post(tokens::revoke_token))
+    ApiEndpoint::new(api::tokens::REVOKE, "revokes a token", || post(tokens::revoke_token))
         .formerly("/tokens/revoke")
         .of_registry(tokens::MAX_BODY_BYTES),
-    Endpoint::new(api::tokens::ROTATE, "replaces the join tokens", || post(tokens::rotate_join_tokens))
+    ApiEndpoint::new(api::tokens::ROTATE, "replaces the join tokens", || post(tokens::rotate_join_tokens))
         .formerly("/tokens/rotate")
         .of_registry(tokens::MAX_BODY_BYTES),
-    Endpoint::new(api::tokens::REVOKE_NODE, "rejects the certificates of a node", || {
+    ApiEndpoint::new(api::tokens::REVOKE_NODE, "rejects the certificates of a node", || {
         post(tokens::revoke_node)
     })
     .formerly("/nodes/revoke")
     .of_registry(tokens::MAX_BODY_BYTES),
-    Endpoint::new(api::secrets::LIST, "secrets without their values", || get(secrets::list_secrets))
+    ApiEndpoint::new(api::secrets::LIST, "secrets without their values", || get(secrets::list_secrets))
         .formerly("/secrets")
         .of_registry(secrets::MAX_BODY_BYTES),
-    Endpoint::new(api::secrets::SET, "stores a secret", || post(secrets::set_secret))
+    ApiEndpoint::new(api::secrets::SET, "stores a secret", || post(secrets::set_secret))
         .formerly("/secrets/set")
         .of_registry(secrets::MAX_BODY_BYTES),
-    Endpoint::new(api::secrets::REMOVE, "removes a secret", || post(secrets::remove_secret))
+    ApiEndpoint::new(api::secrets::REMOVE, "removes a secret", || post(secrets::remove_secret))
         .formerly("/secrets/remove")
         .of_registry(secrets::MAX_BODY_BYTES),
 ];

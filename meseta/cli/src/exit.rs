@@ -5,6 +5,7 @@
 use std::fmt::Display;
 use std::process::ExitCode;
 
+use api::ErrorCode;
 use client::membership::MembershipError;
 use client::{ClientError, ContextError};
 
@@ -82,7 +83,7 @@ pub fn status_of(error: &anyhow::Error) -> u8 {
 pub fn status_of_call(error: &ClientError) -> u8 {
     if error.is_denied() {
         DENIED
-    } else if error.is_not_found() {
+    } else if error.is_not_found() || error.code() == ErrorCode::UnknownEndpoint {
         NOT_FOUND
     } else if error.is_unreachable() {
         UNREACHABLE
@@ -99,7 +100,7 @@ pub fn report(command: &str, error: &anyhow::Error) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use api::{ApiError, ErrorCode};
+    use api::ApiError;
 
     use super::*;
 
@@ -110,7 +111,7 @@ mod tests {
             (rejected(ErrorCode::Forbidden), DENIED),
             (rejected(ErrorCode::Gone), NOT_FOUND),
             (rejected(ErrorCode::BadGateway), UNREACHABLE),
-            (rejected(ErrorCode::UnknownEndpoint), FAILED),
+            (rejected(ErrorCode::UnknownEndpoint), NOT_FOUND),
             (ContextError::Unknown("prod".into()).into(), NOT_FOUND),
             (usage("no"), USAGE),
             (anyhow::anyhow!("not found"), FAILED),

@@ -159,7 +159,10 @@ fn a_damaged_work_directory_is_repaired_as_the_error_says() {
     assert_eq!(status.code(), Some(1), "{stderr:?}");
     let error = stderr.last().expect("the error is printed");
     assert!(error.contains("is damaged") && error.contains("meseta masters repair --work_dir="), "{error}");
-    let output = masters.succeed(&["repair", &masters.work_dir(damaged), &format!("--from-peer={peer}")]);
+    let repair = ["masters", "repair", &masters.work_dir(damaged), &format!("--from-peer={peer}")];
+    let (status, stdout, stderr) = Meseta::start(&repair).wait();
+    assert!(status.success(), "{stderr:?}");
+    let output = stdout.join("\n");
     assert!(
         output.contains("the old data was moved to") && output.contains("Start the master now"),
         "{output}"

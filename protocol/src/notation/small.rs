@@ -120,7 +120,7 @@ mod tests {
             ("-1/1mins", "not a positive whole number"),
             ("1/0secs", "the duration is zero"),
             ("1/mins", "no number before the unit"),
-            ("1/2m", "unknown unit 'm'"),
+            ("1/2x", "unknown unit 'x'"),
         ] {
             let error = text.parse::<Rate>().unwrap_err().to_string();
             assert!(error.contains(problem) && error.contains("expected a rate"), "{text}: {error}");

@@ -81,7 +81,7 @@ impl GetError {
 }
 
 /// Reads from and writes to a connection while it is polled. Never completes.
-type Connection = Pin<Box<dyn Future<Output = Infallible> + Send>>;
+type ConnectionDriver = Pin<Box<dyn Future<Output = Infallible> + Send>>;
 
 /// A response whose body has not been read yet.
 pub struct OpenResponse {
@@ -91,7 +91,7 @@ pub struct OpenResponse {
     pub headers: HeaderMap,
     address: SocketAddr,
     body: Incoming,
-    connection: Connection,
+    connection: ConnectionDriver,
 }
 
 impl OpenResponse {
@@ -177,7 +177,7 @@ async fn exchange(
         .max_buf_size(MAX_HEAD_BYTES)
         .handshake(TokioIo::new(WriteFirst { stream, has_written: false, reader: None }));
     let (mut sender, connection) = handshake.await?;
-    let mut connection: Connection = Box::pin(async move {
+    let mut connection: ConnectionDriver = Box::pin(async move {
         // The response or its body reports the same error.
         let _ = connection.await;
         std::future::pending().await
@@ -186,7 +186,7 @@ async fn exchange(
     Ok(OpenResponse { status: head.status, headers: head.headers, address, body, connection })
 }
 
-async fn drive<T>(connection: &mut Connection, work: impl Future<Output = T>) -> T {
+async fn drive<T>(connection: &mut ConnectionDriver, work: impl Future<Output = T>) -> T {
     tokio::select! {
         biased;
         never = connection => match never {},

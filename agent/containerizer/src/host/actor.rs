@@ -57,11 +57,11 @@ impl From<ActorStopped> for io::Error {
 pub(crate) struct Address<M>(Arc<Mutex<Route<M>>>);
 
 struct Route<M> {
-    stage: Stage<M>,
+    stage: ActorStage<M>,
     backlog: VecDeque<M>,
 }
 
-enum Stage<M> {
+enum ActorStage<M> {
     Unspawned,
     Running {
         mailbox: LocalAddress<M>,
@@ -74,7 +74,7 @@ enum Stage<M> {
 
 impl<M: Send + 'static> Address<M> {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Route { stage: Stage::Unspawned, backlog: VecDeque::new() })))
+        Self(Arc::new(Mutex::new(Route { stage: ActorStage::Unspawned, backlog: VecDeque::new() })))
     }
 
     /// Spawns the actor with this address, on the thread of the node and within its `LocalSet`.
@@ -87,7 +87,7 @@ impl<M: Send + 'static> Address<M> {
     {
         let create = |me| {
             let mailbox = LocalAddress::of(&me).expect("the actor accepts its own messages");
-            lock(&self.0).stage = Stage::Running { mailbox, runtime: Handle::current(), is_draining: true };
+            lock(&self.0).stage = ActorStage::Running { mailbox, runtime: Handle::current(), is_draining: true };
             tokio::spawn(self.clone().drain());
             Running { service, address: self.clone() }
         };
@@ -102,15 +102,15 @@ impl<M: Send + 'static> Address<M> {
         let mut route = lock(&self.0);
         let Route { stage, backlog } = &mut *route;
         match stage {
-            Stage::Unspawned | Stage::Running { is_draining: true, .. } => backlog.push_back(message),
-            Stage::Running { mailbox, runtime, is_draining } => {
+            ActorStage::Unspawned | ActorStage::Running { is_draining: true, .. } => backlog.push_back(message),
+            ActorStage::Running { mailbox, runtime, is_draining } => {
                 if let Err(LocalSendError::Full(message)) = mailbox.try_send(message) {
                     backlog.push_back(message);
                     *is_draining = true;
                     runtime.spawn(self.clone().drain());
                 }
             }
-            Stage::Stopped => {}
+            ActorStage::Stopped => {}
         }
     }
 
@@ -120,7 +120,7 @@ impl<M: Send + 'static> Address<M> {
             let (mailbox, message) = {
                 let mut route = lock(&self.0);
                 let Route { stage, backlog } = &mut *route;
-                let Stage::Running { mailbox, is_draining, .. } = stage else { return };
+                let ActorStage::Running { mailbox, is_draining, .. } = stage else { return };
                 let Some(message) = backlog.pop_front() else {
                     *is_draining = false;
                     return;
@@ -165,15 +165,15 @@ impl<M: Send + 'static> Address<M> {
 
     /// Stops the actor after its current message. Pending requests fail with [`ActorStopped`].
     pub(crate) fn stop(&self) {
-        let stopped = Route { stage: Stage::Stopped, backlog: VecDeque::new() };
+        let stopped = Route { stage: ActorStage::Stopped, backlog: VecDeque::new() };
         let route = std::mem::replace(&mut *lock(&self.0), stopped);
-        if let Stage::Running { mailbox, .. } = route.stage {
+        if let ActorStage::Running { mailbox, .. } = route.stage {
             mailbox.stop();
         }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
-        matches!(lock(&self.0).stage, Stage::Stopped)
+        matches!(lock(&self.0).stage, ActorStage::Stopped)
     }
 }
 

@@ -51,13 +51,13 @@ struct Preparation {
 
 /// The resources of a container, as plug-ins receive them.
 #[derive(Serialize)]
-struct Amounts {
+struct PluginResources {
     cpus: f64,
     mem: f64,
     all: String,
 }
 
-impl Amounts {
+impl PluginResources {
     fn of(resources: &Resources) -> Self {
         Self { cpus: resources.cpus().as_f64(), mem: resources.mem().as_f64(), all: resources.to_string() }
     }
@@ -72,7 +72,7 @@ struct Description<'a> {
     user: Option<&'a str>,
     labels: BTreeMap<&'a str, Option<&'a str>>,
     sandbox: Cow<'a, str>,
-    resources: Amounts,
+    resources: PluginResources,
 }
 
 /// The input of all other events.
@@ -81,7 +81,7 @@ struct Description<'a> {
 enum Notification<'a> {
     Isolate { container_id: &'a ContainerId, pid: u32 },
     Recover { container_id: &'a ContainerId, pid: u32, state: &'a Value },
-    Update { container_id: &'a ContainerId, resources: Amounts },
+    Update { container_id: &'a ContainerId, resources: PluginResources },
     Cleanup { container_id: &'a ContainerId },
 }
 
@@ -93,7 +93,7 @@ fn description(NewContainer { spec, sandbox }: &NewContainer<'_>) -> Result<Valu
         user: spec.user.as_deref(),
         labels: spec.executor.labels.iter().map(|label| (&*label.key, label.value.as_deref())).collect(),
         sandbox: sandbox.to_string_lossy(),
-        resources: Amounts::of(&spec.resources),
+        resources: PluginResources::of(&spec.resources),
     })
 }
 
@@ -146,7 +146,7 @@ impl Isolator for IsolatorProgram {
     }
 
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
-        self.notify("update", &Notification::Update { container_id, resources: Amounts::of(resources) })
+        self.notify("update", &Notification::Update { container_id, resources: PluginResources::of(resources) })
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {

@@ -12,19 +12,19 @@ use crate::host::actor::Address;
 /// nothing until that has started.
 #[derive(Clone, Debug, Default)]
 pub struct Reclaimer {
-    collector: Arc<OnceLock<Connection>>,
+    collector: Arc<OnceLock<CollectorLink>>,
     pub(super) parents: ParentsLock,
 }
 
 #[derive(Debug)]
-struct Connection {
+struct CollectorLink {
     address: Address<GcMessage>,
     work_dir: PathBuf,
 }
 
 impl Reclaimer {
     pub(super) fn connect(&self, address: Address<GcMessage>, work_dir: PathBuf) {
-        self.collector.get_or_init(|| Connection { address, work_dir });
+        self.collector.get_or_init(|| CollectorLink { address, work_dir });
     }
 
     /// Calls a function that creates a sandbox. Meanwhile the collector removes no empty directory above it. May

@@ -47,7 +47,7 @@ pub(super) async fn respond(
             request.is_elevated = is_elevated;
             request.command.user.take_if(|_| !api.switches_user);
             let is_session = request.kind == ContainerKind::Session;
-            let containers = containers.map_err(|_| super::operator::not_implemented(kind))?;
+            let containers = containers.map_err(|_| ErrorResponse::unsupported_call(kind.as_str_name()))?;
             match containers.launch(request).await {
                 Ok(Some(output)) => return Ok(attach::stream_output(output, accept)),
                 // A client that has missed the response repeats the call. Source: Mesos.

@@ -137,7 +137,7 @@ async fn dispatch(
         | Type::AddResourceProviderConfig
         | Type::UpdateResourceProviderConfig
         | Type::RemoveResourceProviderConfig
-        | Type::MarkResourceProviderGone => Err(not_implemented(kind)),
+        | Type::MarkResourceProviderGone => Err(ErrorResponse::unsupported_call(kind.as_str_name())),
     }
 }
 
@@ -173,11 +173,6 @@ fn ok(format: Format, body: Vec<u8>) -> HttpResponse {
     HttpResponse::new(StatusCode::OK, format.content_type(), body)
 }
 
-/// 501 for a call that exists in Mesos.
-pub(super) fn not_implemented(kind: Type) -> ErrorResponse {
-    let text = format!("{} is not implemented\n", kind.as_str_name());
-    ErrorResponse::new(StatusCode::NOT_IMPLEMENTED, text)
-}
 
 fn set_logging_level(api: &Api, call: Option<call::SetLoggingLevel>) -> Result<HttpResponse, ErrorResponse> {
     let Some(call::SetLoggingLevel { level, duration }) = call else {

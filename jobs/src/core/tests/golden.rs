@@ -20,7 +20,7 @@ use crate::model::Observer;
 fn golden_scripts_describe_the_machine() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/scripts");
     runner::scripts(&folder, 10, |_| {
-        let mut script = Script::new();
+        let mut script = JobsScript::new();
         move |line: &str| script.step(line)
     });
 }
@@ -88,14 +88,14 @@ fn describe_operation(operation: &Operation) -> Vec<String> {
         .collect()
 }
 
-struct Script {
+struct JobsScript {
     cluster: ModelCluster,
     start: Time,
     /// The agents that are unreachable.
     away: BTreeMap<AgentId, AgentInfo>,
 }
 
-impl Script {
+impl JobsScript {
     fn new() -> Self {
         let mut cluster = ModelCluster::new(2);
         cluster.observer =

@@ -37,7 +37,7 @@ const RELAYED_ENDPOINTS: [(&str, u64); 3] =
 /// The result for a watched file.
 #[derive(Serialize)]
 struct FileSize {
-    /// In bytes.
+    /// Size of the file, in bytes.
     size: Option<u64>,
 }
 

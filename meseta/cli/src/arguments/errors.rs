@@ -22,6 +22,10 @@ pub fn describe(
     let argument = context(error, ContextKind::InvalidArg).into_iter().next().unwrap_or_default();
     let flag = flag_name(&argument);
     match error.kind() {
+        // The flags belong to the verbs, so every flag is unknown without one.
+        ErrorKind::UnknownArgument if command.has_subcommands() => {
+            format!("'meseta {topic}' needs an action: {}", verbs(command))
+        }
         ErrorKind::UnknownArgument if argument.starts_with('-') => {
             let similar = context(error, ContextKind::SuggestedArg).pop();
             let hint = similar.map(|name| format!(", did you mean '{name}'?")).unwrap_or_default();

@@ -34,7 +34,7 @@ pub enum ContextVerb {
     },
     /// Use the master of this host again
     Unset,
-    /// Remove contexts
+    /// Remove saved contexts
     Rm {
         /// The names of the contexts
         #[arg(required = true, value_name = "CONTEXT")]

@@ -83,7 +83,7 @@ pub enum UserCommand {
     /// Revoke the certificates of nodes
     #[command(subcommand)]
     Node(node::NodeVerb),
-    /// Explain permissions
+    /// Explain what a login may do
     #[command(subcommand)]
     Auth(auth::AuthVerb),
     /// Print a script that completes commands, flags and IDs

@@ -24,7 +24,7 @@ pub enum QuotaVerb {
     List(ViewArgs),
     /// Replace the quota of a role, which includes its descendants, by --guarantee and --limit
     Set(SetQuotaArgs),
-    /// Remove quotas
+    /// Remove the quotas of roles
     Rm {
         /// The roles that lose their quotas
         #[arg(required = true, value_name = "ROLE")]

@@ -55,9 +55,9 @@ pub(super) enum FlagKind {
     /// Needs no value, and can be negated with `no-`.
     Switch,
     Duration,
-    /// See [`SecretText`].
+    /// The flag has the type [`SecretText`].
     Secret,
-    /// See [`SecretFile`].
+    /// The flag has the type [`SecretFile`].
     SecretFile,
     Resources,
     Attributes,

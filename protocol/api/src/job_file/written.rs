@@ -45,9 +45,16 @@ impl Notation for Span {
 /// In a job file, a number without a unit counts megabytes.
 impl Notation for ByteSize {
     fn read(text: &str) -> Result<Self, ValueError> {
-        let size = Self::parse_or_megabytes(text).ok().filter(|size| resource_amount(*size).is_some());
+        let size = Self::parse_or_megabytes(text).ok().or_else(|| megabytes_with_exponent(text));
+        let size = size.filter(|size| resource_amount(*size).is_some());
         size.ok_or_else(|| ValueError::Size(text.to_owned()))
     }
+}
+
+/// Reads a number such as `1e3`, which JSON and TOML allow.
+fn megabytes_with_exponent(text: &str) -> Option<ByteSize> {
+    let bytes = text.parse::<f64>().ok()? * BYTES_PER_MEGABYTE;
+    (0.0..u64::MAX as f64).contains(&bytes).then(|| ByteSize(bytes.round() as u64))
 }
 
 fn resource_amount(size: ByteSize) -> Option<Scalar> {

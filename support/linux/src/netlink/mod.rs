@@ -99,7 +99,7 @@ pub fn query(
     let socket = connect(family)?;
     net::send(&socket, messages, SendFlags::empty())?;
     let mut buffer = vec![0; BUFFER_BYTES];
-    let mut progress = Progress::Complete;
+    let mut progress = ReplyState::Complete;
     loop {
         // The kernel handles requests within `send`, and is silent about changes that succeed. It continues a
         // dump within `recv`. So there is never a reason to wait.
@@ -110,7 +110,7 @@ pub fn query(
             Err(error) => return Err(error.into()),
         };
         if length == 0 {
-            return if progress == Progress::Complete { Ok(()) } else { Err(invalid("an incomplete list")) };
+            return if progress == ReplyState::Complete { Ok(()) } else { Err(invalid("an incomplete list")) };
         }
         progress = read(&buffer[..length.min(BUFFER_BYTES)], &mut visit)?;
         if length > BUFFER_BYTES {
@@ -133,15 +133,15 @@ fn connect(family: Family) -> io::Result<OwnedFd> {
 
 /// Whether further replies must follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+enum ReplyState {
     Complete,
     /// The latest reply was a part of a dump.
     WithinDump,
 }
 
 /// Visits the replies in a datagram.
-fn read(mut bytes: &[u8], visit: &mut impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<Progress> {
-    let mut progress = Progress::Complete;
+fn read(mut bytes: &[u8], visit: &mut impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<ReplyState> {
+    let mut progress = ReplyState::Complete;
     while !bytes.is_empty() {
         let header: [u8; HEADER_BYTES] = field(bytes, 0).ok_or_else(|| invalid("a truncated header"))?;
         let length = u32::from_ne_bytes([header[0], header[1], header[2], header[3]]) as usize;
@@ -155,10 +155,10 @@ fn read(mut bytes: &[u8], visit: &mut impl FnMut(&[u8]) -> io::Result<()>) -> io
         }
         let body = bytes.get(HEADER_BYTES..length).ok_or_else(|| invalid("a message with a wrong length"))?;
         if is_final {
-            progress = Progress::Complete;
+            progress = ReplyState::Complete;
         } else if kind != NLMSG_NOOP {
             visit(body)?;
-            progress = if flags & NLM_F_MULTIPART == 0 { Progress::Complete } else { Progress::WithinDump };
+            progress = if flags & NLM_F_MULTIPART == 0 { ReplyState::Complete } else { ReplyState::WithinDump };
         }
         // Messages are aligned to four bytes.
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
@@ -185,7 +185,7 @@ mod tests {
         message(kind, 0, &[code.to_ne_bytes().to_vec()])
     }
 
-    fn parse(bytes: &[u8]) -> (io::Result<Progress>, Vec<Vec<u8>>) {
+    fn parse(bytes: &[u8]) -> (io::Result<ReplyState>, Vec<Vec<u8>>) {
         let mut bodies = Vec::new();
         let progress = read(bytes, &mut |body| {
             bodies.push(body.to_vec());
@@ -206,10 +206,10 @@ mod tests {
     #[test]
     fn reply_is_parsed_up_to_its_last_message() {
         let (progress, bodies) = parse(&[part(1), part(2)].concat());
-        assert_eq!(progress.unwrap(), Progress::WithinDump);
+        assert_eq!(progress.unwrap(), ReplyState::WithinDump);
         assert_eq!(bodies, [[1; 80], [2; 80]]);
         let (progress, bodies) = parse(&[part(1), last(NLMSG_DONE, 0)].concat());
-        assert_eq!(progress.unwrap(), Progress::Complete);
+        assert_eq!(progress.unwrap(), ReplyState::Complete);
         assert_eq!(bodies.len(), 1);
         // The last message may have an error code.
         assert_eq!(parse(&last(NLMSG_DONE, -2)).0.unwrap_err().raw_os_error(), Some(2));

@@ -50,7 +50,7 @@ struct AgentDetails<'a> {
 /// The facts that the master has only about registered agents.
 #[derive(Serialize)]
 struct AgentRegistration<'a> {
-    /// As `ip:port`.
+    /// Address of the agent, as `ip:port`.
     address: String,
     ip: String,
     version: &'a str,

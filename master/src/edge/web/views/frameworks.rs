@@ -40,7 +40,7 @@ struct FrameworkDetails<'a> {
     host: Option<&'a str>,
     webui_url: Option<&'a str>,
     checkpoint: bool,
-    /// In seconds.
+    /// Time for the framework to subscribe again, in seconds.
     failover_timeout: u64,
     capabilities: Vec<&'a Capability>,
     labels: Vec<String>,

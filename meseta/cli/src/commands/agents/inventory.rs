@@ -267,8 +267,8 @@ pub mod tests {
         let expected = [
             ("3f-S0", "active"),
             ("3f-S1", "drained"),
-            ("3f-S10", "awaited, deactivated"),
             ("3f-S2", "unreachable, draining"),
+            ("3f-S10", "awaited, deactivated"),
         ];
         assert_eq!(states, expected.map(|(id, state)| (id, state.to_owned())));
         assert_eq!(inventory.agents[&AgentId::from("3f-S0")].tasks, Some(2));

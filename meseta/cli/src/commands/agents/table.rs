@@ -98,8 +98,8 @@ mod tests {
 ID      HOST     STATE                  TASKS  CPUS   MEM      DISK  GPUS  ATTRIBUTES
 3f-S0   h1:5051  active                 2      0.5/4  64/1024  -     1/2   level:3;rack:r1
 3f-S1   h2:5051  drained                0      0/4    0/1024   -     0/2   -
-3f-S10  h2:5052  awaited, deactivated   -      -      -        -     -     -
 3f-S2   h3:5051  unreachable, draining  -      -      -        -     -     -
+3f-S10  h2:5052  awaited, deactivated   -      -      -        -     -     -
 ";
         assert_eq!(listing(&inventory()).text(), expected);
     }
@@ -112,7 +112,7 @@ ID      HOST     STATE                  TASKS  CPUS   MEM      DISK  GPUS  ATTRI
         let drain = json!({ "drained": true, "mark_gone": false, "max_grace_period_seconds": 5.0 });
         assert_eq!((&list[1]["drain"], &list[1]["registered"]), (&drain, &json!(true)));
         assert_eq!(
-            (&list[3]["hostname"], &list[3]["state"]),
+            (&list[2]["hostname"], &list[2]["state"]),
             (&json!("h3"), &json!("unreachable, draining"))
         );
     }

@@ -83,8 +83,7 @@ impl LogsArgs {
         let mut names = self.first_names(&client, wanted)?;
         let mut followed = Followed::new(&names);
         let tasks = followed.add(names.iter().flat_map(|named| named.select(wanted)));
-        let are_several =
-            tasks.len() > 1 || (self.follow && tasks.iter().any(|entry| entry.task.job.is_some()));
+        let are_several = tasks.len() > 1 || (self.follow && names.iter().any(Named::expects_further_tasks));
         let options = CopyOptions {
             streams: self.streams(),
             since: self.since,
@@ -242,6 +241,11 @@ impl Named {
     /// Returns the job, if it may launch further tasks.
     fn unfinished_job(&self) -> Option<&JobSummary> {
         self.job.as_ref().filter(|job| job.ended_at.is_none())
+    }
+
+    /// Returns whether this is a job with more than one task to run, or one that replaces its tasks.
+    fn expects_further_tasks(&self) -> bool {
+        self.unfinished_job().is_some_and(|job| job.kind != JobKind::Batch || job.desired > 1)
     }
 
     fn is_active(&self) -> bool {

@@ -115,6 +115,9 @@ impl ContainerStates {
     /// Records a report, and returns what is new in it.
     pub(super) fn update(&mut self, report: &TaskReport) -> Vec<ContainerChange> {
         let mut changes = ContainerChange::of(report);
+        if let Some(start) = self.missed_start(report, &changes[0]) {
+            changes.insert(0, start);
+        }
         changes.retain(|change| self.is_new(change));
         for change in &changes {
             let id = change.sandbox.task_id.clone();
@@ -132,6 +135,21 @@ impl ContainerStates {
             self.ended.remove(&id);
         }
         changes
+    }
+
+    /// Returns the start of a task that has started and ended between two reports. The user sees the same states
+    /// for a short task as for a long one.
+    fn missed_start(&self, report: &TaskReport, own: &ContainerChange) -> Option<ContainerChange> {
+        let known = self.active.get(&report.id).map(|known| known.state);
+        let was_not_seen_running = matches!(known, None | Some(TaskState::Staging | TaskState::Starting));
+        let is_missed = own.end.is_some() && report.started_at.is_some() && was_not_seen_running;
+        is_missed.then(|| ContainerChange {
+            sandbox: own.sandbox.clone(),
+            state: TaskState::Running,
+            reason: None,
+            message: String::new(),
+            end: None,
+        })
     }
 
     fn is_new(&self, change: &ContainerChange) -> bool {
@@ -178,6 +196,16 @@ mod tests {
             "sidecars": Vec::from_iter(sidecars),
         });
         serde_json::from_value(report).unwrap()
+    }
+
+    #[test]
+    fn task_that_has_run_between_two_reports_is_shown_as_running() {
+        let mut states = ContainerStates::default();
+        states.update(&report(TaskState::Starting, None));
+        let ended = TaskReport { started_at: Some(1.0), ..report(TaskState::Failed, None) };
+        let shown: Vec<_> = states.update(&ended).iter().map(|change| change.state).collect();
+        assert_eq!(shown, [TaskState::Running, TaskState::Failed]);
+        assert!(states.update(&ended).is_empty());
     }
 
     #[test]

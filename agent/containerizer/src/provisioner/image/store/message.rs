@@ -79,7 +79,7 @@ impl Drop for SharedPull {
 
 /// What a collection removes, besides the layers that belong to no image.
 pub(crate) enum GarbageScope {
-    /// No image.
+    /// Only what belongs to no image.
     Remains,
     /// Unused images, while less of the disk is free than its headroom.
     Headroom,
