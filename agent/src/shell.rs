@@ -36,7 +36,6 @@ use crate::edge::{access, containers, executor_identity, routes, streams};
 use readiness::AgentReadiness;
 use reports::{report_checkpoints, report_masters};
 
-
 /// Name of the actor that detects the leading master.
 const DETECTOR: &str = "detector";
 

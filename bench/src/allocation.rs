@@ -8,8 +8,9 @@ use libactor::{Clock, Time};
 use protocol::{AgentId, FrameworkId, Resources, Role, Scalar};
 use registry::{Amounts, Quota};
 
+use crate::measurement::{Measurement, Results};
 use crate::measurement::{median, millis};
-use crate::{Measurement, Results, Scale};
+use crate::setup::Scale;
 
 /// Resources of each agent.
 const AGENT: &str = "cpus:24;mem:4096;disk:4096;ports:[31000-32000]";

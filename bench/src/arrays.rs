@@ -11,8 +11,9 @@ use libactor::Clock;
 
 use crate::daemons::Daemons;
 use crate::framework::TaskRunner;
+use crate::measurement::{Measurement, Results};
 use crate::setup::in_temporary_directory;
-use crate::{Measurement, Results, Scale, Setup};
+use crate::setup::{Scale, Setup};
 
 const QUEUED_TASKS: usize = 100_000;
 /// The tasks alternate between both schedulers in so many rounds, because the speed of a machine drifts.

@@ -1,8 +1,9 @@
 //! The list of all benchmarks.
 
+use crate::measurement::Results;
 use crate::setup::{Setup, in_directory_on_disk};
 use crate::{
-    Results, allocation, arrays, encryption, gangs, images, launch_rate, masters, startup, state_reads,
+    allocation, arrays, encryption, gangs, images, launch_rate, masters, startup, state_reads,
     task_throughput,
 };
 

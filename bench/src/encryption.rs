@@ -12,7 +12,8 @@ use libactor::{Answer, Clock, Context, Node, NodeConfig, Pid, Receive, Reply, Re
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use crate::{Measurement, Results, STALL_TIMEOUT, Scale};
+use crate::measurement::{Measurement, Results};
+use crate::setup::{STALL_TIMEOUT, Scale};
 
 /// Size of a message, in bytes: about that of a status update.
 const MESSAGE_BYTES: usize = 130;

@@ -14,8 +14,9 @@ use protocol::{
     Resources, Source, StatusUpdate, TaskInfo, TaskState, TaskStatus, Uuid,
 };
 
+use crate::measurement::{Measurement, Results};
 use crate::measurement::{median, millis};
-use crate::{Measurement, Results, Scale};
+use crate::setup::Scale;
 
 const ROUNDS: usize = 5;
 /// Number of outputs that are answered together. The mailbox of a real master is bounded too.

@@ -17,8 +17,9 @@ use crate::daemons::Daemons;
 use crate::framework::TaskRunner;
 use crate::launch_rate::{Isolation, total_cpu_time};
 use crate::measurement::millis;
+use crate::measurement::{Measurement, Results};
 use crate::setup::in_temporary_directory;
-use crate::{Measurement, Results, Scale, Setup};
+use crate::setup::{Scale, Setup};
 
 /// Number of tasks that wait for the same pull.
 const PULLING_TASKS: usize = 50;

@@ -9,9 +9,10 @@ use nix::sys::time::TimeValLike as _;
 
 use crate::daemons::Daemons;
 use crate::framework::TaskRunner;
+use crate::measurement::{Measurement, Results};
 use crate::measurement::{median, millis};
 use crate::setup::in_temporary_directory;
-use crate::{Measurement, Results, Scale, Setup};
+use crate::setup::{Scale, Setup};
 
 /// Number of tasks that run one after the other.
 const SINGLE_TASKS: usize = 50;

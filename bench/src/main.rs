@@ -28,23 +28,15 @@ mod task_throughput;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::Parser;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
 use catalog::{BENCHMARKS, Benchmark};
-use measurement::{Conditions, Measurement, Record};
+use measurement::{Conditions, Record};
 use setup::{Scale, Setup};
 use tables::{read_results, store_results, update_tables};
-
-/// The measurements of one benchmark.
-type Results = anyhow::Result<Vec<Measurement>>;
-
-/// Time without any progress after which a benchmark fails: a message must have been lost, and the result would
-/// be wrong.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measures the performance of Meseta on this machine.
 #[derive(Debug, Parser)]

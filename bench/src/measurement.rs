@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// The measurements of one benchmark.
+pub(crate) type Results = anyhow::Result<Vec<Measurement>>;
+
 /// Median and 99th percentile of the durations of single operations, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Percentiles {

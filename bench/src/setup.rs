@@ -1,9 +1,14 @@
 //! The settings that all benchmarks of a run share.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
+
+/// Time without any progress after which a benchmark fails: a message must have been lost, and the result would
+/// be wrong.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prefix of the directories that benchmarks create.
 const DIRECTORY_PREFIX: &str = "meseta-bench-";

@@ -8,9 +8,10 @@ use anyhow::ensure;
 use libactor::Clock;
 
 use crate::daemons::Daemons;
+use crate::measurement::{Measurement, Results};
 use crate::measurement::{median, millis};
 use crate::setup::in_temporary_directory;
-use crate::{Measurement, Results, Scale, Setup};
+use crate::setup::{Scale, Setup};
 
 pub(crate) fn run(setup: &Setup) -> Results {
     let program = setup.program()?;

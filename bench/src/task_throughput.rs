@@ -15,7 +15,8 @@ use protocol::{
 };
 use tokio::sync::mpsc;
 
-use crate::{Measurement, Results, STALL_TIMEOUT, Scale};
+use crate::measurement::{Measurement, Results};
+use crate::setup::{STALL_TIMEOUT, Scale};
 
 const TASKS_PER_AGENT: usize = 5;
 /// Capacity of an agent's mailbox, in messages.

@@ -16,6 +16,7 @@ mod shell;
 
 pub use edge::undelivered;
 
+pub use edge::NAME;
 pub use edge::mirror::SharedMap;
 #[doc(hidden)]
 pub use edge::operator::fuzzing::operator_request;
@@ -25,4 +26,3 @@ pub use edge::scheduler::hooks::{Hook, HookError};
 pub use edge::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot, TaskView};
 pub use edge::web::{BrowserSessions, WebFile, WebSettings};
 pub use group::{GroupHandle, MasterStart, Start, TerminationReason, start};
-pub use shell::NAME;

@@ -12,6 +12,7 @@ use protocol::{Reason, TaskState};
 use tokio::task::JoinHandle;
 
 use crate::core::{Change, Input, Master, MasterConfig, Output};
+use crate::edge::NAME;
 use crate::edge::admin::whitelist;
 use crate::edge::libprocess::MasterWire;
 use crate::edge::metrics::MasterMetrics;
@@ -19,13 +20,10 @@ use crate::edge::metrics::measured_allocator::MeasuredAllocator;
 use crate::edge::mirror::Mirror;
 use crate::edge::scheduler::hooks::DriverQueues;
 use crate::edge::undelivered::Substitute;
-use crate::edge::web::history;
+use crate::edge::web::sampling;
 use crate::edge::web::timeline::Timeline;
 use crate::edge::{Api, MasterContext, guarded_allocator, routes};
 use registry::{AgentNode, Operation, State};
-
-/// Name of the master's actor.
-pub const NAME: &str = "master";
 
 /// Capacity of the master's mailbox; senders that can wait do so beyond it. Not in Mesos: enough for some seconds of
 /// work.
@@ -151,7 +149,7 @@ impl MasterEdge {
 impl Edge<Master> for MasterEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.api.begin(shell);
-        tokio::spawn(history::sample(self.api.clone()));
+        tokio::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
         let clock = shell.me().node().clock().clone();
         let shell = shell.clone();
@@ -178,7 +176,7 @@ impl Edge<Master> for MasterEdge {
                     self.wire.send_to_scheduler(&to, &event)
                 } else {
                     if matches!(event, Event::Subscribed { .. }) {
-                        self.drivers.open(&to, &self.api);
+                        self.drivers.open(&to, &self.api.hooks, &self.api.feeder);
                     }
                     me.tell(&to, event)
                 };

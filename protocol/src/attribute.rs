@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MAX_ATTRIBUTES;

@@ -1,6 +1,6 @@
 //! Commands: what tasks and executors run.
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Images and networks of containers, and how a command executor runs its task in them.
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::wire::v1::{self, container_info::Type};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -43,6 +43,8 @@ pub mod domain;
 pub mod executor;
 pub mod framework;
 pub mod id;
+mod invalid;
+mod label;
 pub mod limits;
 pub mod messages;
 pub mod notation;
@@ -79,6 +81,7 @@ pub use framework::{Capability, FrameworkInfo};
 pub use id::{
     AgentId, ContainerId, ExecutorId, FrameworkId, MasterId, OfferId, OperationId, Role, TaskId, Uuid,
 };
+pub use label::Label;
 pub use offer::{Filters, InverseOffer, Offer, Operation, Unavailability};
 pub use operation::{OperationKind, OperationState, OperationStatus};
 pub use quota::{Amounts, Quota};
@@ -86,5 +89,5 @@ pub use resource_limits::{Limit, ResourceLimits};
 pub use resources::{Ranges, Resource, Resources, Scalar};
 pub use secret::{CarriedSecrets, MissingSecret, SecretText, SecretVariable};
 pub use status::{Reason, Source, StatusUpdate, TaskStatus};
-pub use task::{KillPolicy, Label, Task, TaskInfo, TaskState};
+pub use task::{KillPolicy, Task, TaskInfo, TaskState};
 pub use time::UnixTime;

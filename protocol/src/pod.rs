@@ -1,6 +1,6 @@
 //! Pods: task groups that the default executor runs. Labels give their tasks properties that Mesos has no fields for.
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use crate::validate::excerpt;
 use crate::wire::v1;
 use crate::{CommandInfo, ExecutorId, ExecutorInfo, Label, Resources};

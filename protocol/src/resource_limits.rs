@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::wire::v1;

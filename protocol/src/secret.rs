@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::Label;
 use crate::{
     AgentId, Carried, CarriedSecrets, CommandInfo, ExecutorId, ExecutorInfo, FrameworkId, MissingSecret,
     ResourceLimits, Resources, Role, TaskId, TaskStatus, Uuid, wire,
@@ -162,15 +163,6 @@ impl KillPolicy {
     pub fn grace(self) -> Duration {
         self.grace_period.unwrap_or(Self::DEFAULT_GRACE)
     }
-}
-
-/// A label: a key with an optional value.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Label {
-    /// The key, which need not be unique.
-    pub key: String,
-    /// The value. An absent value differs from an empty one.
-    pub value: Option<String>,
 }
 
 /// The record of a task that masters and agents keep and exchange. Source: Mesos `Task`.

@@ -15,9 +15,9 @@ use protocol::{ExecutorInfo, FrameworkInfo, Resource, Task, TaskInfo};
 use super::api::Api;
 use super::containers::ContainerClient;
 use super::error_response::ErrorResponse;
+use super::sandboxes::LOG_PATH;
 use super::snapshot::Snapshot;
 use crate::core::{CompletedExecutor, CompletedFramework, Framework};
-use super::sandboxes::LOG_PATH;
 
 /// Returns the sender of a request.
 pub(crate) fn subject(request: &HttpRequest) -> Subject {

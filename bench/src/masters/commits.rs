@@ -19,8 +19,9 @@ use registry::replication::{Input, NAME, Output, Parcel, Recovered, Replica, Rep
 use registry::{DiskId, MemberId, Operation};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::measurement::{Measurement, Results};
 use crate::setup::random_seed;
-use crate::{Measurement, Results, STALL_TIMEOUT, Scale};
+use crate::setup::{STALL_TIMEOUT, Scale};
 
 const MASTERS: u64 = 3;
 /// Number of synced writes that measure the disk alone.

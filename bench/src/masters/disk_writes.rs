@@ -13,7 +13,8 @@ use registry::replication::{Entry, EntryKind, Persist, Recovered};
 use registry::{DiskId, MemberId};
 use tokio::sync::mpsc;
 
-use crate::{Measurement, Results, Scale};
+use crate::measurement::{Measurement, Results};
+use crate::setup::Scale;
 
 /// Capacity of the channel for disk events.
 const DISK_EVENTS: usize = 1024;

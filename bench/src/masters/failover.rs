@@ -22,7 +22,8 @@ use tokio::time::timeout;
 
 use super::processes::Masters;
 use super::simulated_agents::{self, Registered};
-use crate::{Measurement, Results, STALL_TIMEOUT, Scale, Setup};
+use crate::measurement::{Measurement, Results};
+use crate::setup::{STALL_TIMEOUT, Scale, Setup};
 
 const MASTERS: usize = 3;
 /// Agents that share a node, and therefore a connection to the master.

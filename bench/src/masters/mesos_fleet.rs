@@ -23,7 +23,8 @@ use tokio::time::timeout;
 
 use super::processes::Masters;
 use super::simulated_agents;
-use crate::{Measurement, Results, STALL_TIMEOUT, Scale, Setup};
+use crate::measurement::{Measurement, Results};
+use crate::setup::{STALL_TIMEOUT, Scale, Setup};
 
 /// Variable with the address of an empty master to measure instead, for example one of Apache Mesos.
 const OTHER_MASTER: &str = "MESETA_BENCH_MASTER";

@@ -19,8 +19,9 @@ use registry::{Admitted, DiskId, MemberId, OperatorSettings};
 use tokio::sync::mpsc;
 
 use super::simulated_agents::{self, FormerAgent};
+use crate::measurement::{Measurement, Results};
+use crate::setup::Scale;
 use crate::setup::random_seed;
-use crate::{Measurement, Results, Scale};
 
 /// Capacity of the channel for disk events.
 const DISK_EVENTS: usize = 1024;

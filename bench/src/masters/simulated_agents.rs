@@ -14,7 +14,7 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use crate::STALL_TIMEOUT;
+use crate::setup::STALL_TIMEOUT;
 
 /// Capacity of an agent's mailbox, in messages.
 const MAILBOX: usize = 64;

@@ -10,7 +10,8 @@ use serde::Serialize;
 use super::client::BenchConnection;
 use super::cluster::SimulatedCluster;
 use super::{Size, observe, summarize_health, summarize_launches};
-use crate::{Measurement, Results, Scale};
+use crate::measurement::{Measurement, Results};
+use crate::setup::Scale;
 
 const NAME: &str = "B8c";
 const BROWSERS: usize = 200;

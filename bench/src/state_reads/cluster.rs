@@ -14,7 +14,7 @@ use protocol::{
 use tokio::sync::mpsc;
 
 use super::Size;
-use crate::STALL_TIMEOUT;
+use crate::setup::STALL_TIMEOUT;
 
 /// Number of frameworks to which the tasks belong.
 const FRAMEWORKS: usize = 50;

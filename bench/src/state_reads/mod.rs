@@ -13,7 +13,8 @@ use std::time::Duration;
 use libactor::Clock;
 use tokio::task::JoinHandle;
 
-use crate::{Measurement, Results, Scale};
+use crate::measurement::{Measurement, Results};
+use crate::setup::Scale;
 use client::{BenchRequest, BenchResponse};
 use cluster::SimulatedCluster;
 

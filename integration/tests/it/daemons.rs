@@ -191,8 +191,17 @@ pub(crate) fn meseta_program() -> &'static Path {
 
 fn newest_source() -> SystemTime {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let crates =
-        ["protocol", "libactor", "master", "agent", "executor", "scheduler-driver", "jobs", "meseta", "support"];
+    let crates = [
+        "protocol",
+        "libactor",
+        "master",
+        "agent",
+        "executor",
+        "scheduler-driver",
+        "jobs",
+        "meseta",
+        "support",
+    ];
     let mut folders: Vec<PathBuf> = crates.iter().map(|name| root.join(name).join("src")).collect();
     let mut newest = SystemTime::UNIX_EPOCH;
     while let Some(folder) = folders.pop() {

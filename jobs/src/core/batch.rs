@@ -27,7 +27,7 @@ pub(super) fn max_active(spec: &JobSpec) -> usize {
 
 impl Instance {
     /// Reports whether an ended task is known not to have reached its agent.
-    fn was_never_delivered(&self) -> bool {
+    pub(super) fn was_never_delivered(&self) -> bool {
         // The leader can fail before it sends a task. The agent then does not know the task when it is
         // reconciled.
         let is_unknown = self.state == TaskState::Gone && self.reason == Some(Reason::Reconciliation);

@@ -226,12 +226,15 @@ impl Jobs {
 
     /// Returns the likely reason why an update has made no progress.
     pub(super) fn cause_of_stall(&self, name: &JobId) -> String {
-        if let Some(task) = self.last_failure(name)
-            && task.template == self.current(name).template
+        let failure = self.last_failure(name).filter(|task| task.template == self.current(name).template);
+        let start = self.explain_start(name);
+        // A launch that was lost on its way says less about a version than a task that does not become ready.
+        if let Some(task) = failure
+            && (start.is_none() || !task.was_never_delivered())
         {
             return format!("{} failed: {}", task.id, task.message);
         }
-        match self.explain_start(name).or_else(|| self.explain_demand(name)) {
+        match start.or_else(|| self.explain_demand(name)) {
             Some(wait) => wait.message,
             None => "agents are not responding".to_owned(),
         }

@@ -26,7 +26,7 @@ use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 
 pub use adapter::{Adapter, AdapterFactory, AdapterRoute};
 pub use caller::{Caller, may_view};
-pub(crate) use errand::{ErrandReply, Errand, Scheduler, SchedulerFuture};
+pub(crate) use errand::{Errand, ErrandReply, Scheduler, SchedulerFuture};
 pub use routes::openapi;
 pub(crate) use routes::router;
 

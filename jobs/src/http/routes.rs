@@ -16,7 +16,7 @@ use libactor::http::{HttpResponse, StatusCode};
 use router::{Failure, Json, Original, Query, Raw};
 use utoipa::OpenApi;
 
-use super::errand::{Scheduler, ClientSession, Timing};
+use super::errand::{ClientSession, Scheduler, Timing};
 use crate::limits::AGENTS_AGE;
 
 type JsonResult<T> = Result<Json<T>, Failure>;
@@ -81,7 +81,10 @@ async fn tasks(session: ClientSession, Query(query): Query<JobTasksQuery>) -> Js
 /// Lists the addresses that should get the traffic of services.
 #[utoipa::path(get, path = jobs::ENDPOINTS, tag = "jobs", operation_id = "list_endpoints", params(EndpointsQuery),
     responses((status = OK, body = Vec<ServiceEndpoints>), (status = "default", body = ApiError)))]
-async fn endpoints(session: ClientSession, Query(query): Query<EndpointsQuery>) -> JsonResult<Vec<ServiceEndpoints>> {
+async fn endpoints(
+    session: ClientSession,
+    Query(query): Query<EndpointsQuery>,
+) -> JsonResult<Vec<ServiceEndpoints>> {
     // The shutdown delay of a task starts before its record is durable. Load balancers must get the whole
     // delay, however slow the disks are.
     let timing = Timing { responds_at_once: true, ..Timing::default() };

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::JobsConfig;
 use crate::core::{Input, Jobs, Output};
-use crate::http::{Adapter, Caller, ErrandReply, Errand, subject_of};
+use crate::http::{Adapter, Caller, Errand, ErrandReply, subject_of};
 
 pub(super) enum ServerInput {
     Core(Input),

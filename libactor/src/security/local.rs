@@ -26,11 +26,6 @@ pub(crate) fn owner_of(peer: SocketAddr, own: SocketAddr) -> Option<SocketOwner>
     if !is_local(peer.ip()) {
         return None;
     }
-    // The kernel searches its table of sockets without a lock, and needs memory for the reply. A failed search
-    // would reject a client that needs no login, so it is repeated once.
-    if let Ok(Some(owner)) = claims::owner_of(peer, own) {
-        return Some(owner);
-    }
     claims::owner_of(peer, own).unwrap_or_else(|error| {
         tracing::debug!(%peer, %error, "cannot determine the owner of a connection");
         None

@@ -4,7 +4,7 @@ use protocol::{FrameworkId, Resources, Role};
 
 use super::FrameworkDemand;
 use super::bits::Bits;
-use super::hierarchical::{RoleMember, Framework, Hierarchical, RoleState};
+use super::hierarchical::{Framework, Hierarchical, RoleMember, RoleState};
 use super::share::UNIT_WEIGHT;
 use super::sorter::Sorter;
 use super::vector::Vector;

@@ -10,13 +10,9 @@ use protocol::store::STORE;
 
 use super::admin::masters::REGISTRAR;
 use super::own_api;
-use crate::shell::NAME;
+use super::subject::subject;
+use crate::edge::NAME;
 use registry::replication;
-
-/// Returns the sender of a request.
-pub(crate) fn subject(request: &HttpRequest) -> Subject {
-    Subject::new(request.identity.role(), request.identity.principal())
-}
 
 /// Returns the response to a request whose sender may not use the endpoint.
 pub(crate) fn reject(acls: &Acls, request: &HttpRequest) -> Option<HttpResponse> {

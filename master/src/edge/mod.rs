@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`mirror`], [`snapshot`], [`usage`], [`view`] | copies of the machine's state, and how to request them |
-//! | [`pages`], [`v0`] | JSON of the older endpoints |
+//! | [`pages`], [`filter`], [`v0`] | JSON of the older endpoints |
 //! | [`scheduler`] | the scheduler API with its streams and hooks, and why there are no offers |
 //! | [`operator`], [`messages`], [`events`] | the operator API, and its event stream |
 //! | [`admin`] | tokens, secrets, masters, quotas, weights and maintenance |
@@ -11,7 +11,7 @@
 //! | [`store`] | the key-value store of frameworks |
 //! | [`web`] | the web interface |
 //! | [`routes`], [`own_api`] | the routes of Mesos's endpoints, and the router of Meseta's own API |
-//! | [`access`](mod@self::access), [`view_rights`] | permissions of clients |
+//! | [`access`](mod@self::access), [`subject`], [`view_rights`] | identities and permissions of clients |
 //! | [`libprocess`] | drivers and agents of Apache Mesos |
 //! | [`metrics`] | metrics of the master, its frameworks and its allocator |
 //! | [`undelivered`] | messages that could not be sent |
@@ -19,6 +19,7 @@
 pub(crate) mod access;
 pub(crate) mod admin;
 pub(crate) mod events;
+pub(crate) mod filter;
 pub(crate) mod guarded_allocator;
 pub(crate) mod leader;
 pub(crate) mod libprocess;
@@ -38,6 +39,7 @@ mod sandboxes;
 pub(crate) mod scheduler;
 pub(crate) mod snapshot;
 pub(crate) mod store;
+pub(crate) mod subject;
 #[cfg(test)]
 mod test_cluster;
 pub mod undelivered;
@@ -55,7 +57,7 @@ use ::files::Files;
 use libactor::http::Readers;
 use libactor::login::Fingerprint;
 use libactor::shell::ShellHandle;
-use libactor::{Node, PendingRequests, RequestError, RequestId};
+use libactor::{Node, PendingRequests, RequestId};
 use tokio::sync::watch;
 
 use crate::core::{Input, RejectionKind, Response};
@@ -66,11 +68,15 @@ use leader::{Leader, LeaderGate};
 use limits::MAX_PENDING_REQUESTS;
 use pages::Pages;
 use process_info::ProcessInfo;
+use responses::unavailable_reason;
 use scheduler::hooks::Hooks;
 use scheduler::streams::SchedulerStreams;
 use view::{Feeder, MAX_SNAPSHOT_REQUESTS, View};
 use web::WebSettings;
-use web::live::LivePages;
+use web::topics::LivePages;
+
+/// Name of the master's actor.
+pub const NAME: &str = "master";
 
 /// Virtual path of the log file.
 const LOG: &str = "/master/log";
@@ -97,7 +103,7 @@ pub(crate) struct MasterContext {
 }
 
 impl MasterContext {
-    /// Creates the shared state. Attaches the log file if there is one, and restricts the endpoints of the node.
+    /// Creates the shared state. Attaches the log file if there is one.
     pub(crate) fn new(
         node: &Node,
         process_info: ProcessInfo,
@@ -106,8 +112,6 @@ impl MasterContext {
         replica: Arc<ReplicaRequests>,
         secrets: SecretValues,
     ) -> Self {
-        let rules = acls.clone();
-        node.authorize_http(move |request| access::reject(&rules, request));
         let files = Files::new();
         if let Some(log) = &process_info.log_file
             && let Err(error) = files.attach(LOG, log)
@@ -224,15 +228,5 @@ impl Api {
         self.streams.close();
         self.hub.close();
         self.live.close();
-    }
-}
-
-/// Returns the message for a client whose request got no response.
-pub(crate) fn unavailable_reason(error: RequestError) -> &'static str {
-    match error {
-        RequestError::Starting => "The master is starting; try again later",
-        RequestError::Stopping => "The master is stopping",
-        RequestError::TooManyPending => "The master has too many pending requests; try again later",
-        RequestError::MailboxFull => "The master has too many messages waiting; try again later",
     }
 }

@@ -96,7 +96,8 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 19] = [
     ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
     ApiEndpoint::new(api::explain::EXPLAIN, "why a framework gets no offers", || get(explain::explain))
         .formerly("/explain"),
-    ApiEndpoint::new(api::permissions::CAN_I, "explains permissions", || post(can_i::can_i)).formerly("/can-i"),
+    ApiEndpoint::new(api::permissions::CAN_I, "explains permissions", || post(can_i::can_i))
+        .formerly("/can-i"),
     ApiEndpoint::new(api::mesos::OPERATOR, "reading calls of the operator API", || {
         get(over_get::read_operator_api)
     }),
@@ -108,9 +109,11 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 19] = [
         .formerly("/sandbox/browse"),
     ApiEndpoint::new(api::sandboxes::DOWNLOAD, "a whole file of a task", || get(inspection::download_file))
         .formerly("/sandbox/download"),
-    ApiEndpoint::new(api::sandboxes::USAGE, "usage of an agent's containers", || get(inspection::agent_usage))
-        .formerly("/agents/usage")
-        .requiring(|| Requirement::endpoint("/monitor/statistics")),
+    ApiEndpoint::new(api::sandboxes::USAGE, "usage of an agent's containers", || {
+        get(inspection::agent_usage)
+    })
+    .formerly("/agents/usage")
+    .requiring(|| Requirement::endpoint("/monitor/statistics")),
     ApiEndpoint::new(api::sandboxes::CONTAINERS, "relays calls on containers", || {
         post(container_relay::relay_call)
     })

@@ -7,21 +7,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use access::Subject;
-use api::tasks::TaskQuery;
 use libactor::Counter;
-use libactor::http::{HttpBody, HttpRequest, HttpResponse, SharedBody, StatusCode, WeakBody};
+use libactor::http::{HttpBody, HttpResponse, SharedBody, StatusCode, WeakBody};
 use protocol::wire::Format;
-use protocol::{AgentId, FrameworkId, TaskId};
 
+use super::filter::Filter;
+use super::operator::reads;
 use super::process_info::ProcessInfo;
-use super::sandboxes::tasks::FoundTasks;
+use super::sandboxes::found_tasks::FoundTasks;
 use super::snapshot::Snapshot;
+use super::v0;
 use super::view::View;
 use super::view_rights::ViewRights;
-use super::{operator, v0};
 
-/// Default number of tasks in `/tasks`. Source: Mesos `TASK_LIMIT`.
-const DEFAULT_TASKS: usize = 100;
 /// Maximum number of different pages that wait to be written; further ones get 503. Not in Mesos: clients choose the
 /// parameters, and few pages are written at a time.
 const MAX_PENDING_PAGES: usize = 256;
@@ -39,74 +37,7 @@ pub(crate) enum Page {
     FoundTasks,
     Roles,
     /// The response to a call of the operator API.
-    Operator(operator::Read, Format),
-}
-
-/// Query parameters of a page.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Filter {
-    agent: Option<AgentId>,
-    framework: Option<FrameworkId>,
-    task: Option<TaskId>,
-    /// Number of tasks to skip.
-    pub(crate) offset: usize,
-    /// Maximum number of tasks.
-    pub(crate) limit: usize,
-    /// Whether the oldest task comes first.
-    pub(crate) ascending: bool,
-    search: TaskQuery,
-}
-
-impl Default for Filter {
-    fn default() -> Self {
-        Self {
-            agent: None,
-            framework: None,
-            task: None,
-            offset: 0,
-            limit: DEFAULT_TASKS,
-            ascending: false,
-            search: TaskQuery::default(),
-        }
-    }
-}
-
-impl Filter {
-    /// Parses a query. Values that are not numbers are ignored, and negative numbers count as the maximum, as in Mesos.
-    pub(crate) fn of(request: &HttpRequest) -> Self {
-        let text = |name: &str| request.query.get(name).map(String::as_str);
-        let number = |name: &str| {
-            let number = text(name)?.parse::<i64>().ok()?;
-            Some(usize::try_from(number).unwrap_or(usize::MAX))
-        };
-        let ordinary = Self::default();
-        Self {
-            agent: text("slave_id").map(AgentId::from),
-            framework: text("framework_id").map(FrameworkId::from),
-            task: text("task_id").map(TaskId::from),
-            offset: number("offset").unwrap_or(ordinary.offset),
-            limit: number("limit").unwrap_or(ordinary.limit),
-            ascending: text("order") == Some("asc"),
-            search: ordinary.search,
-        }
-    }
-
-    /// Returns the parameters of [`Page::FoundTasks`].
-    pub(crate) fn searching(search: TaskQuery) -> Self {
-        Self { search, ..Self::default() }
-    }
-
-    pub(crate) fn agent(&self, id: &AgentId) -> bool {
-        self.agent.as_ref().is_none_or(|wanted| wanted == id)
-    }
-
-    pub(crate) fn framework(&self, id: &FrameworkId) -> bool {
-        self.framework.as_ref().is_none_or(|wanted| wanted == id)
-    }
-
-    pub(crate) fn task(&self, id: &TaskId) -> bool {
-        self.task.as_ref().is_none_or(|wanted| wanted == id)
-    }
+    Operator(reads::Read, Format),
 }
 
 /// Clients share a page only if they may see the same. The subject is absent if it may see everything.
@@ -236,7 +167,7 @@ pub(crate) fn write_page(
         Page::Tasks => serde_json::to_writer(out, &v0::tasks::TasksPage(snapshot, filter))?,
         Page::FoundTasks => serde_json::to_writer(out, &FoundTasks(snapshot, &filter.search))?,
         Page::Roles => serde_json::to_writer(out, &v0::roles::RolesPage(snapshot))?,
-        Page::Operator(read, format) => operator::write(out, snapshot, read, format)?,
+        Page::Operator(read, format) => reads::write(out, snapshot, read, format)?,
     }
     Ok(())
 }
@@ -246,7 +177,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use libactor::Time;
-    use libactor::http::Method;
+    use libactor::http::{HttpRequest, Method};
 
     use super::super::view::MAX_SNAPSHOT_REQUESTS as MOST;
     use super::*;

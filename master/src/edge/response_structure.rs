@@ -15,7 +15,8 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use crate::core::Change;
 
-use super::pages::{Filter, Page, write_page};
+use super::filter::Filter;
+use super::pages::{Page, write_page};
 use super::process_info::ProcessInfo;
 use super::snapshot::Snapshot;
 use super::test_cluster::TestCluster;
@@ -245,14 +246,14 @@ fn both_formats_have_the_same_content() {
     for read in reads {
         let decoded = [Format::Json, Format::Protobuf].map(|format| {
             let mut written = Vec::new();
-            operator::write(&mut written, &snapshot, read, format).expect("it is written");
+            operator::reads::write(&mut written, &snapshot, read, format).expect("it is written");
             wire::decode::<Response>(format, &written).expect("it is an answer")
         });
         assert_eq!(decoded[0], decoded[1]);
     }
     let decoded = [Format::Json, Format::Protobuf].map(|format| {
         let mut written = Vec::new();
-        operator::subscribed(&mut written, &snapshot, format).expect("it is written");
+        operator::reads::subscribed(&mut written, &snapshot, format).expect("it is written");
         wire::decode::<Event>(format, &written).expect("it is an event")
     });
     assert_eq!(decoded[0], decoded[1]);

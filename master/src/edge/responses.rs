@@ -5,9 +5,10 @@ use std::fmt::Display;
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use protocol::wire::negotiate;
 
-use super::admin::maintenance;
-use super::scheduler::explain;
+use super::admin::maintenance_status;
+use super::scheduler::explanations;
 use crate::core::{RejectionKind, Response};
+use libactor::RequestError;
 
 /// Reason why a request to one of Mesos's endpoints is invalid. The client receives it with the status 400.
 /// Mesos's clients compare these texts, so they have no other form.
@@ -73,9 +74,19 @@ pub(crate) fn respond(answer: Response) -> HttpResponse {
     match answer {
         Response::Accepted => HttpResponse::empty(StatusCode::ACCEPTED),
         Response::Done => HttpResponse::empty(StatusCode::OK),
-        Response::Explained(explanations) => HttpResponse::json(&explain::page(explanations)),
-        Response::Maintenance(status) => maintenance::status_json(&status),
+        Response::Explained(explanations) => HttpResponse::json(&explanations::page(explanations)),
+        Response::Maintenance(status) => maintenance_status::status_json(&status),
         Response::Rejected(rejection, reason) => HttpResponse::text(status_of(rejection), reason),
+    }
+}
+
+/// Returns the message for a client whose request got no response.
+pub(crate) fn unavailable_reason(error: RequestError) -> &'static str {
+    match error {
+        RequestError::Starting => "The master is starting; try again later",
+        RequestError::Stopping => "The master is stopping",
+        RequestError::TooManyPending => "The master has too many pending requests; try again later",
+        RequestError::MailboxFull => "The master has too many messages waiting; try again later",
     }
 }
 

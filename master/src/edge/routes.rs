@@ -8,11 +8,12 @@ use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
 use protocol::wire::v1::master::call::Type;
 
-use super::access::subject;
 use super::admin::{changes, maintenance, quotas, weights};
+use super::filter::Filter;
 use super::own_api::{self, ServedBy};
-use super::pages::{Filter, Page};
+use super::pages::Page;
 use super::process_info::FlagsPage;
+use super::subject::subject;
 use super::view_rights::ViewRights;
 use super::web::{assets, live, login};
 use super::{Api, operator, scheduler};

@@ -13,9 +13,10 @@ use protocol::store::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
+use super::MasterContext;
 use super::admin::masters::ReplicaRequests;
 use super::leader::{Leader, redirect_to};
-use super::{MasterContext, unavailable_reason};
+use super::responses::unavailable_reason;
 use registry::replication::{Input, MembersRequest, ReplicaResponse};
 use registry::{ADMINISTRATORS, Keyspace, StoreWrite};
 

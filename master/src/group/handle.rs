@@ -10,11 +10,12 @@ use libactor::login::Fingerprint;
 use libactor::{Node, Pid};
 use tokio::sync::watch;
 
+use crate::edge::Api;
+use crate::edge::NAME;
 use crate::edge::admin::masters::ReplicaRequests;
 use crate::edge::admin::secret_values::SecretValues;
+use crate::edge::responses::unavailable_reason;
 use crate::edge::snapshot::Snapshot;
-use crate::edge::{Api, unavailable_reason};
-use crate::shell::NAME;
 use registry::replication::{self, Input, Leadership, MembersRequest, ReplicaResponse};
 
 /// Pause after a read of the registry that has failed.

@@ -17,9 +17,10 @@ use super::metrics::RegistryMetrics;
 use super::replicated::{self, ReplicatedRegistry};
 use super::standby;
 use crate::core::MasterConfig;
+use crate::edge::NAME;
 use crate::edge::metrics::MasterMetrics;
 use crate::edge::{Api, MasterContext};
-use crate::shell::{self, EndProcess, MachineStart, NAME, RunningMachine};
+use crate::shell::{self, EndProcess, MachineStart, RunningMachine};
 use registry::replication;
 use registry::{Operation, State};
 

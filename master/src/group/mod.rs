@@ -39,13 +39,13 @@ pub use member::member_id_at;
 pub use start::{MasterStart, Start};
 
 use crate::edge::MasterContext;
+use crate::edge::NAME;
 use crate::edge::admin::masters;
 use crate::edge::admin::secret_values::SecretValues;
 use crate::edge::leader::Leader;
 use crate::edge::process_info::ProcessInfo;
 use crate::edge::scheduler::hooks::Hooks;
 use crate::edge::store::{self, Revisions};
-use crate::shell::NAME;
 use ::registry::replication::{self, Input, Leadership, Parcel, Replica, ReplicaProblem};
 use access::AccessPublisher;
 use edge::GroupEdge;
@@ -87,6 +87,8 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
     let secrets = SecretValues::new(secrets);
     let acls = config.acls.clone();
+    let rules = acls.clone();
+    node.authorize_http(move |request| crate::edge::access::reject(&rules, request));
     let asked = requests.clone();
     let site = MasterContext {
         web,

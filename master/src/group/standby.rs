@@ -7,8 +7,8 @@ use libactor::shell::{self, Accept, Edge, ShellInstall};
 use libactor::{Counter, Machine, Me, Message, Node, Pid, SpawnError, Time};
 use protocol::messages::{AgentCall, SchedulerCall};
 
+use crate::edge::NAME;
 use crate::edge::{Api, MasterContext, routes};
-use crate::shell::NAME;
 
 /// A machine without behaviour.
 struct Idle;

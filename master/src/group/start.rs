@@ -11,10 +11,10 @@ use protocol::wire::common::VersionInfo;
 use tokio::sync::mpsc;
 
 use crate::core::MasterConfig;
+use crate::edge::NAME;
 use crate::edge::events::MAX_SUBSCRIBERS;
 use crate::edge::scheduler::hooks::Hook;
 use crate::edge::web::WebSettings;
-use crate::shell::NAME;
 use registry::disk::{DiskEvent, Memory, Storage};
 use registry::replication::{self, Recovered, ReplicaConfig};
 use registry::{DiskId, MemberId};

@@ -24,6 +24,9 @@ fn run(script: &str) {
     node.arg("--test-reporter=spec");
     node.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser").join(script));
     node.env("MESETA", env!("CARGO_BIN_EXE_meseta")).env("CHROMIUM", chromium).env("NODE_PATH", packages);
+    // Chromium stores its crash reports there.
+    let settings = tempfile::tempdir().unwrap();
+    node.env("XDG_CONFIG_HOME", settings.path());
     let output = node.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }

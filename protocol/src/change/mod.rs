@@ -6,7 +6,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MAX_CHANGED_RESOURCES_BYTES;

@@ -31,7 +31,7 @@ mod value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use serde::{Deserialize, Serialize};
 
 use crate::Role;

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use serde::Deserializer;
 use serde::de::{Error, Visitor};
 

@@ -10,8 +10,8 @@ use super::{
     ResourcesBuilder, Scalar, Value, name,
 };
 use crate::Role;
+use crate::invalid::Invalid;
 use crate::limits::{MAX_RANGES, MAX_SET_ITEMS};
-use crate::validate::Invalid;
 
 /// The error for invalid resources in the text format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -87,7 +87,8 @@ impl<M: Send + 'static> Address<M> {
     {
         let create = |me| {
             let mailbox = LocalAddress::of(&me).expect("the actor accepts its own messages");
-            lock(&self.0).stage = ActorStage::Running { mailbox, runtime: Handle::current(), is_draining: true };
+            lock(&self.0).stage =
+                ActorStage::Running { mailbox, runtime: Handle::current(), is_draining: true };
             tokio::spawn(self.clone().drain());
             Running { service, address: self.clone() }
         };
@@ -102,7 +103,9 @@ impl<M: Send + 'static> Address<M> {
         let mut route = lock(&self.0);
         let Route { stage, backlog } = &mut *route;
         match stage {
-            ActorStage::Unspawned | ActorStage::Running { is_draining: true, .. } => backlog.push_back(message),
+            ActorStage::Unspawned | ActorStage::Running { is_draining: true, .. } => {
+                backlog.push_back(message)
+            }
             ActorStage::Running { mailbox, runtime, is_draining } => {
                 if let Err(LocalSendError::Full(message)) = mailbox.try_send(message) {
                     backlog.push_back(message);

@@ -146,7 +146,10 @@ impl Isolator for IsolatorProgram {
     }
 
     fn update(&self, container_id: &ContainerId, resources: &Resources) -> Result<(), IsolationError> {
-        self.notify("update", &Notification::Update { container_id, resources: PluginResources::of(resources) })
+        self.notify(
+            "update",
+            &Notification::Update { container_id, resources: PluginResources::of(resources) },
+        )
     }
 
     fn cleanup(&self, container_id: &ContainerId) -> Result<(), IsolationError> {

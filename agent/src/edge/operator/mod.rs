@@ -173,7 +173,6 @@ fn ok(format: Format, body: Vec<u8>) -> HttpResponse {
     HttpResponse::new(StatusCode::OK, format.content_type(), body)
 }
 
-
 fn set_logging_level(api: &Api, call: Option<call::SetLoggingLevel>) -> Result<HttpResponse, ErrorResponse> {
     let Some(call::SetLoggingLevel { level, duration }) = call else {
         return Err(ErrorResponse::unavailable());

@@ -100,7 +100,7 @@ fn check_logins_of_commands(hosts: &NetworkHosts, leader: u8) {
     let local = list_tokens(follower);
     assert_eq!(local.code, Some(0), "{:?}", local.log);
     let remote = list_tokens(0);
-    assert!(remote.log.iter().any(|line| line.contains("token: a login is required")), "{:?}", remote.log);
+    assert!(remote.log.iter().any(|line| line.contains("a login is required")), "{:?}", remote.log);
 }
 
 fn inject_fault(hosts: &NetworkHosts, masters: &mut MasterProcesses<'_>, id: u8, fault: LeaderFault) {

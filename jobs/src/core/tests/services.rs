@@ -58,6 +58,21 @@ fn no_instance_makes_room_in_vain_or_below_an_explicit_minimum() {
 }
 
 #[test]
+fn failed_update_names_the_health_check_and_not_a_launch_that_was_lost() {
+    let cluster = &mut ModelCluster::new(2);
+    web(cluster, "v1", "instances=3", 5);
+    let reason = Some(protocol::Reason::Reconciliation);
+    cluster.launch_failure =
+        Some(super::LaunchFailure { starts: false, state: protocol::TaskState::Gone, reason });
+    web(cluster, "sick", "instances=3;update.deadline='20s'", 2);
+    assert!(cluster.jobs.last_failure(&"web".into()).is_some());
+    cluster.launch_failure = None;
+    cluster.run(30);
+    let failure = cluster.jobs.tables.jobs["web"].update_failure.as_ref().unwrap();
+    assert!(failure.contains("has not passed its health check"), "{failure}");
+}
+
+#[test]
 fn failed_update_rolls_back_without_touching_healthy_tasks() {
     for broken in ["sick", "exit 1"] {
         let cluster = &mut ModelCluster::new(2);

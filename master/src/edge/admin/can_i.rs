@@ -9,7 +9,7 @@ use axum::extract::State;
 use router::{Failure, Json, Original};
 
 use crate::edge::Api;
-use crate::edge::access::subject;
+use crate::edge::subject::subject;
 
 /// Returns whether an action is permitted, and why.
 #[utoipa::path(post, path = CAN_I, tag = "access", request_body = PermissionQuestion, responses(

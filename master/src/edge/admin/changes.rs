@@ -8,10 +8,10 @@ use protocol::wire::v1::master::call::Type;
 
 use crate::core::OperatorRequest;
 use crate::edge::Api;
-use crate::edge::access::subject;
 use crate::edge::operator::{self, resources};
 use crate::edge::responses::InvalidCall;
 use crate::edge::responses::bad_request;
+use crate::edge::subject::subject;
 
 /// Handles requests to `/teardown`.
 pub(crate) async fn teardown(api: &Api, request: HttpRequest) -> HttpResponse {

@@ -4,20 +4,19 @@
 use std::net::IpAddr;
 
 use access::Subject;
-use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
-use protocol::wire::v1::allocator::{InverseOfferStatus, inverse_offer_status::Status};
-use protocol::wire::v1::maintenance::{ClusterStatus, Schedule, cluster_status::DrainingMachine};
+use libactor::http::{HttpRequest, HttpResponse, Method};
+use protocol::wire::v1::maintenance::Schedule;
 use protocol::wire::v1::master::{Response, response};
 use protocol::wire::{self, Format, convert, v1};
 
-use crate::core::offers::{InverseOfferAnswer, MaintenanceStatus};
+use super::maintenance_status::{shown, status};
 use crate::core::{self, Input, OperatorRequest};
 use crate::edge::Api;
-use crate::edge::access::subject;
 use crate::edge::operator::request_change;
 use crate::edge::responses::InvalidCall;
 use crate::edge::responses::{bad_request, respond, unavailable};
-use registry::{MachineId, MaintenanceWindow, machine_id, schedule};
+use crate::edge::subject::subject;
+use registry::{MachineId, MaintenanceWindow, schedule};
 
 /// Handles the call UPDATE_MAINTENANCE_SCHEDULE.
 pub(crate) async fn update(api: &Api, subject: Subject, schedule: Schedule) -> HttpResponse {
@@ -79,11 +78,6 @@ pub(crate) async fn status_page(api: &Api) -> HttpResponse {
     respond(api.request(|request_id| Input::MaintenanceStatus { request_id }).await)
 }
 
-/// Returns the page `/maintenance/status`.
-pub(crate) fn status_json(current: &MaintenanceStatus) -> HttpResponse {
-    shown(&status(current), Format::Json)
-}
-
 /// Handles `/machine/down` and `/machine/up`.
 pub(crate) async fn machine_page(api: &Api, request: HttpRequest, down: bool) -> HttpResponse {
     if request.method != Method::POST {
@@ -94,10 +88,6 @@ pub(crate) async fn machine_page(api: &Api, request: HttpRequest, down: bool) ->
         Ok(machines) => stop(api, subject(&request), &machines).await,
         Err(error) => bad_request(error.reason()),
     }
-}
-
-fn shown<M: wire::WireMessage>(message: &M, format: Format) -> HttpResponse {
-    HttpResponse::new(StatusCode::OK, format.content_type(), wire::encode(format, message))
 }
 
 /// Normalizes host names to lower case, and IP addresses to their canonical form.
@@ -121,20 +111,4 @@ pub(crate) fn windows(schedule: Schedule) -> Result<Vec<MaintenanceWindow>, Inva
         })
     };
     schedule.windows.into_iter().map(window).collect()
-}
-
-fn status(current: &MaintenanceStatus) -> ClusterStatus {
-    let answer = |answer: &InverseOfferAnswer| InverseOfferStatus {
-        status: if answer.accepted { Status::Accept } else { Status::Decline }.into(),
-        framework_id: (&answer.framework_id).into(),
-        timestamp: convert::time_to_wire(answer.time),
-    };
-    let draining = |(machine, answers): &(MachineId, Vec<_>)| DrainingMachine {
-        id: machine_id(machine),
-        statuses: answers.iter().map(answer).collect(),
-    };
-    ClusterStatus {
-        draining_machines: current.draining.iter().map(draining).collect(),
-        down_machines: current.down.iter().map(machine_id).collect(),
-    }
 }

@@ -23,9 +23,10 @@ use libactor::shell::{Edge, ShellInstall};
 use libactor::{Context, Feeder, Gauge, Install, Machine, Node, PendingRequests, Pid, SpawnError};
 use serde::Deserialize;
 
+use crate::edge::leader;
 use crate::edge::limits::MAX_PENDING_REQUESTS;
+use crate::edge::responses::unavailable_reason;
 use crate::edge::responses::{InvalidCall, bad_request, only_get, only_post};
-use crate::edge::{leader, unavailable_reason};
 use registry::MemberId;
 use registry::replication::{Input, MasterRole, MasterStatus, MembersRequest, ReplicaResponse, Status};
 

@@ -14,6 +14,7 @@ mod administrator;
 pub(super) mod can_i;
 pub(super) mod changes;
 pub(super) mod maintenance;
+pub(crate) mod maintenance_status;
 pub(crate) mod masters;
 pub(super) mod quotas;
 pub(crate) mod secret_values;

@@ -14,11 +14,12 @@ use protocol::{Role, Scalar};
 
 use crate::core::OperatorRequest;
 use crate::edge::Api;
-use crate::edge::access::{forbid, subject};
+use crate::edge::access::forbid;
 use crate::edge::operator;
 use crate::edge::responses::InvalidCall;
 use crate::edge::responses::{bad_request, unavailable};
 use crate::edge::snapshot::Snapshot;
+use crate::edge::subject::subject;
 use registry::{Amounts, Quota};
 
 /// Handles requests to `/quota`.

@@ -8,10 +8,10 @@ use protocol::{Role, Scalar};
 
 use crate::core::OperatorRequest;
 use crate::edge::Api;
-use crate::edge::access::subject;
 use crate::edge::operator;
 use crate::edge::responses::InvalidCall;
 use crate::edge::responses::{bad_request, unavailable};
+use crate::edge::subject::subject;
 use crate::edge::v0::list::List;
 use crate::edge::view_rights::ViewRights;
 

@@ -13,7 +13,7 @@ use protocol::wire::Format;
 use tokio::sync::Semaphore;
 
 use super::records;
-use crate::edge::operator;
+use crate::edge::operator::reads;
 use crate::edge::snapshot::Snapshot;
 use crate::edge::view_rights::ViewRights;
 
@@ -160,7 +160,7 @@ async fn first_record(snapshot: Snapshot, subscriber: Arc<Subscriber>) -> Option
         let format = subscriber.format;
         let snapshot = subscriber.rights.as_ref().map_or(snapshot.clone(), |rights| rights.filter(&snapshot));
         let mut pieces = Pieces::new(subscriber);
-        let written = operator::subscribed(&mut pieces, &snapshot, format);
+        let written = reads::subscribed(&mut pieces, &snapshot, format);
         if let Err(error) = &written
             && !pieces.subscriber.is_disconnected()
         {

@@ -20,7 +20,7 @@ use protocol::wire::v1::internal;
 
 use super::{Api, LARGE_BODIES};
 use crate::core::{Input, MasterConfig};
-use crate::shell::NAME;
+use crate::edge::NAME;
 use peers::WirePeers;
 
 /// The libprocess endpoint of a leading master.

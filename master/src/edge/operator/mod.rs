@@ -12,7 +12,7 @@ mod call;
 pub(crate) mod fuzzing;
 mod lists;
 pub(super) mod over_get;
-mod reads;
+pub(super) mod reads;
 pub(crate) mod resources;
 mod rights;
 mod small;
@@ -26,16 +26,17 @@ use protocol::wire::v1::master::call::{DrainAgent, Type};
 use protocol::wire::v1::master::{Call, GoogleDuration};
 use protocol::wire::{self, Format, negotiate};
 
-use super::access::subject;
 use super::admin::{maintenance, quotas, weights};
-use super::pages::{Filter, Page};
+use super::filter::Filter;
+use super::pages::Page;
 use super::responses::{self, InvalidCall, bad_request, reject, unavailable};
+use super::subject::subject;
 use super::view_rights::ViewRights;
 use super::{Api, LARGE_BODIES};
 use crate::core::{Input, OperatorRequest};
 use registry::Drain;
 
-pub(crate) use reads::{Read, subscribed, write};
+pub(crate) use reads::Read;
 
 /// Path of the operator API.
 pub(crate) const PATH: &str = "/api/v1";

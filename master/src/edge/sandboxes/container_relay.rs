@@ -14,8 +14,8 @@ use protocol::wire::negotiate::RECORDIO;
 use router::{Failure, Original, Query, Raw};
 
 use crate::edge::Api;
-use crate::edge::access::subject;
 use crate::edge::responses::unavailable;
+use crate::edge::subject::subject;
 
 /// Headers of the client that are passed on. Its login is not among them.
 const HEADERS: [&str; 4] = ["content-type", "message-content-type", "accept", "message-accept"];

@@ -22,11 +22,11 @@ use protocol::{AgentId, Task};
 use router::{Failure, Original, Query, Raw};
 use tokio::sync::{Semaphore, mpsc};
 
-use super::tasks::{container_id, task_directory};
+use super::found_tasks::{container_id, task_directory};
 use crate::edge::Api;
-use crate::edge::access::subject;
 use crate::edge::responses::unavailable;
 use crate::edge::snapshot::Snapshot;
+use crate::edge::subject::subject;
 
 /// Time for an agent to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);

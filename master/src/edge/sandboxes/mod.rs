@@ -7,5 +7,6 @@
 //! | [`container_relay`] | relays calls on containers to agents |
 
 pub(super) mod container_relay;
+pub(crate) mod found_tasks;
 pub(super) mod inspection;
 pub(super) mod tasks;

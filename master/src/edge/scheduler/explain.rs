@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use api::explain::{EXPLAIN, ExplainQuery, OfferExplanation, OfferExplanations, OfferObstacle};
+use api::explain::{EXPLAIN, ExplainQuery, OfferExplanations};
 use api::{ApiError, ErrorCode};
 use axum::extract::State;
 use protocol::{Resources, Role};
 use router::{Failure, Json, Original, Query};
 
-use crate::core::explain::{Cause, Explanation, Question};
+use super::explanations;
+use crate::core::explain::Question;
 use crate::core::{Input, RejectionKind, Response};
-use crate::edge::access::subject;
+use crate::edge::subject::subject;
 use crate::edge::{Api, responses};
 
 /// Explains why a framework, a role or a task gets no resources.
@@ -30,29 +31,11 @@ pub(crate) async fn explain(
         Question { about: query.about, role: query.role.map(Role::from), needed: needed.unwrap_or_default() };
     let subject = subject(&request);
     match api.request(|request_id| Input::Explain { request_id, subject, question }).await {
-        Response::Explained(explanations) => Ok(Json(page(explanations))),
+        Response::Explained(explanations) => Ok(Json(explanations::page(explanations))),
         // An unknown name is the only question that the machine considers invalid.
         Response::Rejected(RejectionKind::Invalid, reason) => {
             Err(ApiError::new(ErrorCode::NotFound, reason).into())
         }
         other => Err(responses::respond(other).into()),
     }
-}
-
-/// Converts the explanations of the machine.
-pub(crate) fn page(explanations: Vec<Explanation>) -> OfferExplanations {
-    let obstacle = |cause: Cause| OfferObstacle {
-        cause: cause.kind.to_owned(),
-        text: cause.text,
-        seconds: cause.seconds,
-        agents: cause.agents,
-        examples: cause.examples,
-    };
-    let explanation = |one: Explanation| OfferExplanation {
-        framework_id: one.framework_id,
-        framework_name: one.framework_name,
-        role: one.role,
-        causes: one.causes.into_iter().map(obstacle).collect(),
-    };
-    OfferExplanations { explanations: explanations.into_iter().map(explanation).collect() }
 }

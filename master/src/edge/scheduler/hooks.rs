@@ -17,8 +17,8 @@ use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::core::{Change, Input, Master};
-use crate::edge::Api;
 use crate::edge::limits::{MAX_CALLS_BEHIND_HOOKS, MAX_HOOK_ITEMS, MAX_RUNNING_HOOKS};
+use crate::edge::view::Feeder;
 
 /// Reason why a [`Hook`] has failed. The master only logs it.
 pub type HookError = Box<dyn std::error::Error + Send + Sync>;
@@ -179,14 +179,14 @@ pub(crate) struct DriverQueues(BTreeMap<Pid, mpsc::Sender<Input>>);
 
 impl DriverQueues {
     /// Creates the queue of a driver, before it gets its first offer.
-    pub(crate) fn open(&mut self, driver: &Pid, api: &Api) {
-        if api.hooks.all.is_empty() || self.0.contains_key(driver) {
+    pub(crate) fn open(&mut self, driver: &Pid, hooks: &Hooks, feeder: &Arc<Feeder>) {
+        if hooks.all.is_empty() || self.0.contains_key(driver) {
             return;
         }
         let (sender, mut inputs) = mpsc::channel(MAX_CALLS_BEHIND_HOOKS);
         self.0.insert(driver.clone(), sender);
-        let hooks = api.hooks.clone();
-        let feeder = api.feeder.clone();
+        let hooks = hooks.clone();
+        let feeder = feeder.clone();
         tokio::spawn(async move {
             while let Some(mut input) = inputs.recv().await {
                 hooks.decorate_input(&mut input).await;

@@ -8,6 +8,7 @@
 //! | [`explain`] | answers why there are no offers |
 
 pub(super) mod explain;
+pub(crate) mod explanations;
 pub(crate) mod hooks;
 pub(crate) mod streams;
 
@@ -22,8 +23,8 @@ use protocol::wire::v1::scheduler::call::Type;
 use protocol::wire::{self, DecodeError, Format, negotiate, v1};
 
 use crate::core::{Input, Response};
-use crate::edge::access::subject;
 use crate::edge::responses::{self, bad_request, not_implemented, reject, unavailable};
+use crate::edge::subject::subject;
 use crate::edge::{Api, LARGE_BODIES};
 use streams::NewSchedulerStream;
 

@@ -11,7 +11,7 @@ use super::resources::Summary;
 use super::seconds;
 use super::tasks::Task;
 use crate::core::offers::OfferRecord;
-use crate::edge::pages::Filter;
+use crate::edge::filter::Filter;
 use crate::edge::snapshot::{FrameworkView, Snapshot};
 
 /// Content of `/frameworks`.

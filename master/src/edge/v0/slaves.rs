@@ -8,7 +8,7 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use super::list::{List, Object};
 use super::resources::Summary;
 use super::seconds;
-use crate::edge::pages::Filter;
+use crate::edge::filter::Filter;
 use crate::edge::snapshot::{AgentView, Snapshot};
 use crate::edge::wire_json;
 use registry::drain_info;

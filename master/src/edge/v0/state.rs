@@ -6,7 +6,7 @@ use super::frameworks;
 use super::list::List;
 use super::seconds;
 use super::slaves::{self, Slave};
-use crate::edge::pages::Filter;
+use crate::edge::filter::Filter;
 use crate::edge::process_info::{ProcessInfo, write_version};
 use crate::edge::snapshot::Snapshot;
 use crate::edge::wire_json;

@@ -8,7 +8,7 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::list::List;
 use super::resources::Summary;
-use crate::edge::pages::Filter;
+use crate::edge::filter::Filter;
 use crate::edge::snapshot::{FrameworkView, Snapshot, TaskView};
 use crate::edge::wire_json;
 

@@ -4,8 +4,9 @@ use protocol::wire::common::VersionInfo;
 use protocol::{Capability, TaskState};
 
 use super::*;
+use crate::edge::filter::Filter;
 use crate::edge::operator::Read;
-use crate::edge::pages::{Filter, Page, write_page};
+use crate::edge::pages::{Page, write_page};
 use crate::edge::process_info::ProcessInfo;
 use crate::edge::test_cluster::TestCluster;
 

@@ -17,14 +17,6 @@ pub(crate) const FILES: &str = "/ui";
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// A file of the web interface.
-#[derive(Clone, Copy, Debug)]
-pub struct WebFile {
-    /// Path below `web/`.
-    pub path: &'static str,
-    pub content: &'static str,
-}
-
 /// Handles requests for the start page. Browsers preserve the part after `#` in a redirect, and with it the page.
 pub(crate) async fn index(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
     match api.gate.redirect(&request) {

@@ -8,31 +8,27 @@
 //! Readers with the same query and permissions share a topic, whose task computes and encodes each result once. Updates of all
 //! topics take turns, with pauses in proportion to their work: many different queries slow down pages, not the master.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use access::Subject;
 use bytes::Bytes;
 use libactor::http::{self, HttpRequest, HttpResponse, StatusCode, StreamSender};
 use libactor::sync::lock;
 use serde_json::Value;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::history::CapacityHistory;
+use super::on_other_thread;
 use super::query::failure;
 use super::sessions::GrantKind;
 use super::source::ResultSource;
-use super::timeline::Timeline;
-use super::{on_other_thread, patch};
+use super::topics::{Topic, TopicKey, line};
 use crate::edge::Api;
 use crate::edge::responses::only_get;
 
 /// Path of the endpoint.
 pub(crate) const PATH: &str = "/ui/api/watch";
 
-const MAX_STREAMS: usize = 2048;
 const MAX_TOPICS: usize = 2048;
 /// Maximum number of queries in a stream, and their size in bytes.
 const MAX_QUERIES: usize = 24;
@@ -43,91 +39,6 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 const PAUSE_FACTOR: u32 = 9;
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 const QUICK_UPDATE: Duration = Duration::from_millis(20);
-
-/// State of the web interface during a term.
-#[derive(Debug)]
-pub(crate) struct LivePages {
-    pub(crate) timeline: Mutex<Timeline>,
-    pub(super) history: Mutex<CapacityHistory>,
-    topics: Mutex<BTreeMap<TopicKey, Topic>>,
-    streams: Arc<Semaphore>,
-    /// Held during an update and the pause after it. Quick updates have their own queue, and do not wait for slow ones.
-    turns: [tokio::sync::Mutex<()>; 2],
-    closed: watch::Sender<bool>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct TopicKey {
-    /// The query as JSON.
-    query: String,
-    audience: Option<Subject>,
-}
-
-#[derive(Debug)]
-struct Topic {
-    readers: Vec<Arc<StreamSender>>,
-    /// Line with the last result, for new readers.
-    current: Option<Bytes>,
-}
-
-impl LivePages {
-    pub(crate) fn new() -> Self {
-        Self {
-            timeline: Mutex::default(),
-            history: Mutex::default(),
-            topics: Mutex::default(),
-            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
-            turns: Default::default(),
-            closed: watch::Sender::new(false),
-        }
-    }
-
-    /// Ends all streams and tasks at the end of the term.
-    pub(crate) fn close(&self) {
-        self.closed.send_replace(true);
-    }
-
-    /// Waits for some time. Returns false as soon as the term has ended.
-    pub(super) async fn pause(&self, api: &Api, duration: Duration) -> bool {
-        let mut closed = self.closed.subscribe();
-        tokio::select! {
-            biased;
-            _ = closed.wait_for(|closed| *closed) => false,
-            () = api.node.clock().sleep(duration) => true,
-        }
-    }
-
-    /// Reports whether a topic has readers, and removes it otherwise.
-    fn retain(&self, key: &TopicKey) -> bool {
-        let mut topics = lock(&self.topics);
-        let Some(topic) = topics.get_mut(key) else { return false };
-        topic.readers.retain(|reader| !reader.is_closed());
-        let is_read = !topic.readers.is_empty();
-        if !is_read {
-            topics.remove(key);
-        }
-        is_read
-    }
-
-    /// Sends a result, or its difference from the previous one if that is shorter.
-    fn publish(&self, key: &TopicKey, previous: Option<&Value>, result: &Value) {
-        if previous == Some(result) {
-            return;
-        }
-        let whole = line(&key.query, "value", result);
-        let patch =
-            previous.map(|previous| line(&key.query, "patch", &patch::between(previous, result).into()));
-        let sent = patch.filter(|patch| patch.len() < whole.len()).unwrap_or_else(|| whole.clone());
-        if let Some(topic) = lock(&self.topics).get_mut(key) {
-            topic.readers.retain(|reader| reader.send(sent.clone()).is_ok());
-            topic.current = Some(whole);
-        }
-    }
-}
-
-fn line(query: &str, field: &str, value: &Value) -> Bytes {
-    format!("{{\"query\":{query},\"{field}\":{value}}}\n").into()
-}
 
 /// Handles requests to [`PATH`].
 pub(crate) async fn respond(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
@@ -200,7 +111,7 @@ async fn supervise(
     };
     loop {
         let leads = tokio::select! {
-            leads = api.live.pause(&api, HEARTBEAT) => leads,
+            leads = api.live.pause(api.node.clock(), HEARTBEAT) => leads,
             () = stream.closed() => return,
         };
         if !leads || !is_logged_in() || stream.send(Bytes::from_static(b"\n")).is_err() {
@@ -239,10 +150,10 @@ async fn update(api: Arc<Api>, key: TopicKey, source: ResultSource) {
             }
             work = clock.now().since(start);
             if turn.is_some() {
-                live.pause(&api, (work * PAUSE_FACTOR).min(MAX_PAUSE)).await;
+                live.pause(api.node.clock(), (work * PAUSE_FACTOR).min(MAX_PAUSE)).await;
             }
         }
-        if !live.pause(&api, source.interval).await {
+        if !live.pause(api.node.clock(), source.interval).await {
             return;
         }
     }

@@ -8,8 +8,8 @@ use serde::Serialize;
 use super::seconds;
 use super::sessions::{GrantKind, TICKET_LIFETIME};
 use crate::edge::Api;
-use crate::edge::access::subject;
 use crate::edge::responses::{only_get, only_post};
+use crate::edge::subject::subject;
 
 type LoginHandler = fn(&Api, &HttpRequest) -> HttpResponse;
 

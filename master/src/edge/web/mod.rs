@@ -9,8 +9,8 @@
 //! | [`sessions`], [`login`] | sessions of browsers and links that work once, and their endpoints |
 //! | [`query`], [`views`] | queries, and their results for a snapshot |
 //! | [`source`], [`audit`] | obtain the result of a query |
-//! | [`live`], [`patch`] | send results and their changes |
-//! | [`timeline`], [`history`] | recent events, and the main figures of the last hour |
+//! | [`live`], [`topics`], [`patch`] | send results and their changes |
+//! | [`timeline`], [`history`], [`sampling`] | recent events, and the main figures of the last hour |
 
 pub(super) mod assets;
 mod audit;
@@ -19,18 +19,27 @@ pub(super) mod live;
 pub(super) mod login;
 mod patch;
 mod query;
+pub(crate) mod sampling;
 mod sessions;
 mod source;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timeline;
+pub(super) mod topics;
 mod views;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pub use assets::WebFile;
 pub use sessions::BrowserSessions;
+
+/// A file of the web interface.
+#[derive(Clone, Copy, Debug)]
+pub struct WebFile {
+    /// Path below `web/`.
+    pub path: &'static str,
+    pub content: &'static str,
+}
 
 /// Settings of the web interface. The default has no files, so that only the endpoints are served.
 #[derive(Clone, Debug, Default)]

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::query::{ViewName, WebQuery, failure, to_result};
 use super::{audit, history, on_other_thread, views};
 use crate::edge::Api;
-use crate::edge::access::subject;
+use crate::edge::subject::subject;
 use crate::edge::view_rights::ViewRights;
 
 /// Minimum time between two results of a query.

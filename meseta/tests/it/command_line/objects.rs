@@ -59,7 +59,10 @@ fn configuration_files_are_checked_and_used() {
         ("\nprot = 1", "master.toml:2), did you mean '--port'?"),
         ("\n\nport = ", "master.toml:3: "),
         ("port = 1", "'--work_dir' is required"),
-        ("work_dir = 'w'\nid = 3\n[peers]\n1 = 'a:5050'\n2 = 'b:5050'", "master 3 (--id) is not in the list (1, 2)"),
+        (
+            "work_dir = 'w'\nid = 3\n[peers]\n1 = 'a:5050'\n2 = 'b:5050'",
+            "master 3 (--id) is not in the list (1, 2)",
+        ),
         ("work_dir = 'w'\n[[acls.run_task]]\na = 1", "'run_task' is not known"),
     ] {
         fs::write(&file, text).unwrap();

@@ -137,7 +137,7 @@ impl PodCluster {
 
     /// Returns the newest task with a name: `JOB` for the container of a job, and `SIDECAR.JOB` for the others.
     fn task(&self, name: &str) -> Value {
-        let page = self.page(&format!("/meseta/v1/tasks?all=true&name={name}"));
+        let page = self.page(&format!("/meseta/v1/tasks?all=true&name={}", name.replace('+', "%2B")));
         let mut tasks = page["tasks"].as_array().unwrap().iter();
         tasks.find(|task| task["name"] == name || task["id"] == name).cloned().unwrap_or_default()
     }

@@ -174,8 +174,10 @@ fn sidecars_share_a_volume_and_end_with_their_task() {
     let _agent = TidyAgent::start(directory.path(), &address, UNUSED_PORTS);
     let user = JobsUser::of(&address);
     let path = directory.path().join("pod.json");
-let volumes = json!([{ "path": "box", "shared": "box" }]);
-    for (setup, status, result) in [("touch box/ready", 0, "1 succeeded"), ("exit 1", 1, "setup: Command exited with status 1")] {
+    let volumes = json!([{ "path": "box", "shared": "box" }]);
+    for (setup, status, result) in
+        [("touch box/ready", 0, "1 succeeded"), ("exit 1", 1, "setup: Command exited with status 1")]
+    {
         let sidecars = json!([
             { "name": "setup", "init": true, "command": setup, "volumes": volumes },
             { "name": "proxy", "command": "sleep 600" },

@@ -1,6 +1,6 @@
 //! The parts of the JSON format for disks, persistent volumes and reservations.
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use serde_json::{Map, Value as Json, json};
 
 use super::{Object, list, object, present, text};

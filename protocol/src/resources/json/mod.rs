@@ -12,7 +12,7 @@ mod disk;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::validate::Invalid;
+use crate::invalid::Invalid;
 use serde_json::{Map, Value as Json, json};
 
 use super::{

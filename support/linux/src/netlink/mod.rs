@@ -110,7 +110,11 @@ pub fn query(
             Err(error) => return Err(error.into()),
         };
         if length == 0 {
-            return if progress == ReplyState::Complete { Ok(()) } else { Err(invalid("an incomplete list")) };
+            return if progress == ReplyState::Complete {
+                Ok(())
+            } else {
+                Err(invalid("an incomplete list"))
+            };
         }
         progress = read(&buffer[..length.min(BUFFER_BYTES)], &mut visit)?;
         if length > BUFFER_BYTES {
@@ -158,7 +162,8 @@ fn read(mut bytes: &[u8], visit: &mut impl FnMut(&[u8]) -> io::Result<()>) -> io
             progress = ReplyState::Complete;
         } else if kind != NLMSG_NOOP {
             visit(body)?;
-            progress = if flags & NLM_F_MULTIPART == 0 { ReplyState::Complete } else { ReplyState::WithinDump };
+            progress =
+                if flags & NLM_F_MULTIPART == 0 { ReplyState::Complete } else { ReplyState::WithinDump };
         }
         // Messages are aligned to four bytes.
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();

@@ -115,7 +115,7 @@ fn pulls_and_changes_to_an_image_cannot_fill_the_disk() {
     // The image has more than a megabyte.
     shell("mkdir /run/store; mount -t tmpfs -o size=1m store /run/store");
     test.start_agent(&["--docker_store_dir=/run/store"]);
-    test.fails("pull", in_image("busybox", "true"), "the disk of the agent is full");
+    test.fails("pull", in_image("busybox", "true"), "the disk of the agent is too small");
     test.cluster.kill_agent();
     test.start_agent(&["--enforce_container_disk_quota", "--container_disk_watch_interval=100ms"]);
     test.launch_with("write", "disk:1", in_image("busybox", "cp /bin/busybox /a; cp /a /b; sleep 600"));

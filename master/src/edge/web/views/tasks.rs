@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::amounts::MainAmounts;
 use super::{Selection, labels};
-use crate::edge::sandboxes::tasks::job;
+use crate::edge::sandboxes::found_tasks::job;
 use crate::edge::snapshot::{FrameworkView, TaskView};
 use crate::edge::v0;
 use crate::edge::web::history::{INTERVAL, PERIOD};

@@ -71,6 +71,9 @@ pub(crate) struct StoreActor {
     is_recovered: bool,
     other_cache: Option<OtherCache>,
     sandboxes: Reclaimer,
+    /// Held while room is made. A second request would otherwise find nothing left to remove while the first one is
+    /// still deleting its files, and fail.
+    room_turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Service for StoreActor {
@@ -136,6 +139,7 @@ impl StoreActor {
             is_changing: false,
             is_recovered: false,
             other_cache: None,
+            room_turn: Arc::default(),
             sandboxes: Reclaimer::default(),
         })
     }
@@ -223,7 +227,11 @@ impl StoreActor {
         let other_cache = self.other_cache.clone();
         let sandboxes = self.sandboxes.clone();
         let work = move || garbage::make_room(&store, other_cache.as_ref(), &sandboxes);
-        tokio::spawn(async move { respond(responder, on_thread(work).await) });
+        let room_turn = self.room_turn.clone();
+        tokio::spawn(async move {
+            let _turn = room_turn.lock().await;
+            respond(responder, on_thread(work).await);
+        });
     }
 
     fn start_change(&mut self) {

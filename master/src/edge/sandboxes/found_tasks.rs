@@ -1,0 +1,129 @@
+//! Selects tasks by names that people type, and describes them with their agents and frameworks.
+
+use crate::edge::snapshot::{FrameworkView, Snapshot, TaskView};
+use crate::edge::v0::list::List;
+use crate::edge::v0::resources::Summary;
+use crate::edge::v0::tasks::all_tasks;
+use api::tasks::{FoundTask, TaskQuery};
+use protocol::wire::v1;
+use protocol::{Task, UnixTime};
+use serde::ser::{Serialize, SerializeMap, Serializer};
+use std::cmp::Reverse;
+
+/// Label with the name of the job that a task belongs to.
+const JOB_LABEL: &str = "meseta.job";
+
+/// A task that a search has selected.
+struct Candidate<'a> {
+    framework: &'a FrameworkView,
+    view: &'a TaskView,
+}
+
+/// Returns the selected tasks, the newest first.
+fn select<'a>(query: &TaskQuery, snapshot: &'a Snapshot) -> Vec<Candidate<'a>> {
+    let is_on_agent = |task: &Task, name: &str| {
+        task.agent_id.is_named(name)
+            || snapshot.agents.get(&task.agent_id).is_some_and(|agent| agent.info.hostname == name)
+    };
+    let mut tasks: Vec<_> = snapshot
+        .all_frameworks()
+        .filter(|one| {
+            query.framework.as_ref().is_none_or(|name| one.id.as_str() == name || one.info.name == *name)
+        })
+        .flat_map(|framework| all_tasks(framework).map(move |view| Candidate { framework, view }))
+        .filter(|one| query.agent.as_ref().is_none_or(|name| is_on_agent(&one.view.task, name)))
+        .collect();
+    // Terminated tasks count here: when `web-1` has ended, its name must not select `web-10`.
+    if let Some(name) = query.name.as_deref() {
+        let is_named = |one: &Candidate<'_>| {
+            let task = &one.view.task;
+            task.task_id.as_str() == name || task.name == name || job(task) == Some(name)
+        };
+        if tasks.iter().any(is_named) {
+            tasks.retain(is_named);
+        } else {
+            tasks.retain(|one| one.view.task.task_id.as_str().starts_with(name.trim_end_matches('*')));
+        }
+    }
+    tasks.retain(|one| query.all || !one.view.task.state.is_terminal());
+    tasks.sort_by_cached_key(|one| started_at(&one.view.task).map(Reverse));
+    tasks
+}
+
+/// Returns the name of the job that has launched a task.
+pub(crate) fn job(task: &Task) -> Option<&str> {
+    task.labels.iter().find(|label| label.key == JOB_LABEL)?.value.as_deref()
+}
+
+fn started_at(task: &Task) -> Option<UnixTime> {
+    task.statuses.first()?.timestamp
+}
+
+/// Returns the container that the newest status of a task names.
+pub(super) fn container_id(task: &Task) -> Option<v1::ContainerId> {
+    task.statuses
+        .iter()
+        .rev()
+        .find_map(|status| status.details.as_ref()?.read().container_status?.container_id)
+}
+
+/// Returns the directory of a task within the sandbox of its executor. Source: Mesos, whose default executor
+/// links the sandboxes of nested containers there.
+pub(super) fn task_directory(task: &Task, container: Option<&v1::ContainerId>) -> String {
+    if container.is_some_and(|container| container.parent.is_some()) {
+        format!("/tasks/{}", task.task_id)
+    } else {
+        String::new()
+    }
+}
+
+/// A [`TaskList`] that is written task by task, so that a large one is never in memory as a whole.
+pub(crate) struct FoundTasks<'a>(pub(crate) &'a Snapshot, pub(crate) &'a TaskQuery);
+
+impl Serialize for FoundTasks<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self(snapshot, query) = self;
+        let tasks = select(query, snapshot);
+        let shown = || tasks.iter().take(query.limit.unwrap_or(usize::MAX));
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("total", &tasks.len())?;
+        map.serialize_entry("tasks", &List(|| shown().map(|task| describe(snapshot, task))))?;
+        map.end()
+    }
+}
+
+fn describe(snapshot: &Snapshot, &Candidate { framework, view }: &Candidate<'_>) -> FoundTask {
+    let task = &*view.task;
+    let agent = snapshot.agents.get(&task.agent_id);
+    let status = task.statuses.last();
+    let container = container_id(task);
+    let ended_at = status.filter(|status| status.state.is_terminal()).and_then(|status| status.timestamp);
+    let directory = task_directory(task, container.as_ref());
+    FoundTask {
+        id: task.task_id.clone(),
+        name: task.name.clone(),
+        job: job(task).map(str::to_owned),
+        state: task.state,
+        exit_status: status.and_then(|status| status.exit_status),
+        healthy: status.and_then(|status| status.healthy),
+        message: status.and_then(|status| status.message.clone()),
+        reason: status.and_then(|status| status.reason).map(|reason| reason.name()),
+        started_at: started_at(task).map(UnixTime::as_secs_f64),
+        ended_at: ended_at.map(UnixTime::as_secs_f64),
+        framework_id: framework.id.clone(),
+        framework: framework.info.name.clone(),
+        role: view.role.to_string(),
+        user: task.user.as_ref().unwrap_or(&framework.info.user).clone(),
+        agent_id: task.agent_id.clone(),
+        host: agent.map(|agent| agent.info.hostname.clone()),
+        agent_address: agent.map(|agent| agent.pid.address().to_string()),
+        executor_id: task.executor_id.clone(),
+        container_id: container.as_ref().map(Into::into),
+        sandbox: format!(
+            "/frameworks/{}/executors/{}/runs/latest{directory}",
+            framework.id, task.executor_id
+        ),
+        resources: Summary(&task.resources).amounts(),
+        labels: task.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect(),
+    }
+}
