@@ -10,9 +10,9 @@ const DEFAULT_TASKS: usize = 100;
 /// Query parameters of a page.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Filter {
-    agent: Option<AgentId>,
-    framework: Option<FrameworkId>,
-    task: Option<TaskId>,
+    pub(super) agent: Option<AgentId>,
+    pub(super) framework: Option<FrameworkId>,
+    pub(super) task: Option<TaskId>,
     /// Number of tasks to skip.
     pub(crate) offset: usize,
     /// Maximum number of tasks.
