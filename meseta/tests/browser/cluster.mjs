@@ -45,8 +45,8 @@ describe('the web interface', () => {
 
   it('explains what waits, and shows changes without further requests', async (test) => {
     const page = await open(test);
-    await shows(page, '.rows li', /huge.*never has enough cpus/);
-    await visit(page, '#/frameworks?state=completed');
+    await shows(page, '.rows li', /huge.*can never fit here: cpus/);
+    await visit(page, '#/jobs');
     const requests = [];
     page.on('request', (request) => requests.push(request.url()));
     cluster.run('short', 'true');
@@ -325,7 +325,7 @@ describe('the web interface', () => {
     const executors = `${server.slave_id}/frameworks/${server.framework_id}/executors`;
     const sandbox = encodeURIComponent(`/var/lib/mesos/slaves/${executors}/${server.id}/runs/latest/conf`);
     for (const [hash, selector, text] of [
-      [`#!/frameworks/${server.framework_id}`, 'h1', 'run server'],
+      [`#!/frameworks/${server.framework_id}`, 'h1', 'jobs'],
       [`#/agents/${executors}/${server.id}/browse`, 'table', 'stderr'],
       [`#/agents/${server.slave_id}/browse?path=${sandbox}`, 'table', 'my app.ini'],
       [`#/agents/${executors}/custom`, 'table', 'server'],

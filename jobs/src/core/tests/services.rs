@@ -58,7 +58,7 @@ fn no_instance_makes_room_in_vain_or_below_an_explicit_minimum() {
 }
 
 #[test]
-fn failed_update_names_the_health_check_and_not_a_launch_that_was_lost() {
+fn failed_update_names_the_check_and_not_a_launch_that_was_lost() {
     let cluster = &mut ModelCluster::new(2);
     web(cluster, "v1", "instances=3", 5);
     let reason = Some(protocol::Reason::Reconciliation);
@@ -69,7 +69,7 @@ fn failed_update_names_the_health_check_and_not_a_launch_that_was_lost() {
     cluster.launch_failure = None;
     cluster.run(30);
     let failure = cluster.jobs.tables.jobs["web"].update_failure.as_ref().unwrap();
-    assert!(failure.contains("has not passed its health check"), "{failure}");
+    assert!(failure.contains("has not passed its readiness check"), "{failure}");
 }
 
 #[test]
