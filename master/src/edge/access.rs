@@ -4,7 +4,10 @@
 //! but administrators. The machine decides about changes again, because it knows their objects, and
 //! [`ViewRights`](super::view_rights::ViewRights) filter reads.
 
+use std::sync::Arc;
+
 use access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
+use libactor::Node;
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use protocol::store::STORE;
 
@@ -14,8 +17,13 @@ use super::subject::subject;
 use crate::edge::NAME;
 use registry::replication;
 
+/// Applies the ACLs to all endpoints of a node.
+pub(crate) fn protect(node: &Node, acls: Arc<Acls>) {
+    node.authorize_http(move |request| reject(&acls, request));
+}
+
 /// Returns the response to a request whose sender may not use the endpoint.
-pub(crate) fn reject(acls: &Acls, request: &HttpRequest) -> Option<HttpResponse> {
+fn reject(acls: &Acls, request: &HttpRequest) -> Option<HttpResponse> {
     let subject = subject(request);
     let route = request.path.strip_suffix(request.rest.as_str()).unwrap_or(&request.path);
     if matches!(request.actor.as_str(), replication::NAME | REGISTRAR) && route == "/registry" {

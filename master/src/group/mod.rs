@@ -86,14 +86,12 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let requests = Arc::new(requests);
     let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
     let secrets = SecretValues::new(secrets);
-    let acls = config.acls.clone();
-    let rules = acls.clone();
-    node.authorize_http(move |request| crate::edge::access::reject(&rules, request));
+    crate::edge::access::protect(node, config.acls.clone());
     let asked = requests.clone();
     let site = MasterContext {
         web,
         hooks: Hooks::new(hooks),
-        ..MasterContext::new(node, process_info, known, acls, asked, secrets.clone())
+        ..MasterContext::new(node, process_info, known, config.acls.clone(), asked, secrets.clone())
     };
     let (publish_revisions, revisions) = watch::channel(Revisions::new());
     store::start(&site, revisions, store_quota)?;

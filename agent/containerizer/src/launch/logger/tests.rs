@@ -133,6 +133,28 @@ fn reader_that_is_behind_is_told_how_many_bytes_it_has_missed() {
 }
 
 #[test]
+#[ignore = "system test: needs root"]
+fn output_that_a_full_disk_has_lost_is_counted() {
+    use nix::mount::{MsFlags, mount, umount2};
+    let sandbox = Sandbox::new();
+    // The mount exists only for this thread.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+    mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>).unwrap();
+    mount(Some("disk"), sandbox.0.path(), Some("tmpfs"), MsFlags::empty(), Some("size=256k")).unwrap();
+    let mut writer = sandbox.writer(2, false);
+    // A whole page, so that no further byte fits without a new one.
+    let before = "a".repeat(4096);
+    writer.append(Stdout, before.as_bytes(), at(1));
+    fs::write(sandbox.path("filler"), vec![0; 1 << 20]).unwrap_err();
+    assert_eq!(writer.append(Stdout, lines(0..500).as_bytes(), at(2)), 5000);
+    fs::remove_file(sandbox.path("filler")).unwrap();
+    writer.append(Stdout, b"after", at(3));
+    writer.finish().unwrap();
+    assert_eq!(sandbox.transcript(everything()), format!("<stdout>{before}[5000]after"));
+    umount2(sandbox.0.path(), nix::mount::MntFlags::MNT_DETACH).unwrap();
+}
+
+#[test]
 fn output_is_selected_by_time_and_by_last_lines() {
     let sandbox = Sandbox::new();
     let mut writer = sandbox.writer(9, false);
