@@ -102,8 +102,9 @@ impl Session {
         let takes_tasks = self.phase == Phase::Running && self.registered;
         match event {
             ExecutorEvent::Subscribed { executor, framework, agent_id, agent } => {
-                if !matches!(self.connection, Connection::Subscribing { .. } | Connection::BackingOff { .. })
-                {
+                // The end of a link can overtake the reply of an agent that has exited. Without a link, the session
+                // would not notice that exit, so it ignores the reply and subscribes again.
+                if !matches!(self.connection, Connection::Subscribing { .. }) {
                     return;
                 }
                 self.connection = Connection::Subscribed;
