@@ -67,7 +67,10 @@ impl Instance {
         if status.reason == Some(Reason::MaxCompletionTimeReached)
             && let Some(limit) = &spec.time_limit
         {
-            self.message = format!("timed out after {limit}");
+            // A job file may give the limit as a number of seconds.
+            let is_number = limit.to_string().ends_with(|last: char| last.is_ascii_digit());
+            let unit = if is_number { "s" } else { "" };
+            self.message = format!("timed out after {limit}{unit}");
             self.exit_status = Some(TIMED_OUT);
         }
     }
