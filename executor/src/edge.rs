@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use libactor::driver::{self, Calls, Outcome, SessionEdge, spawn_callback_thread, spawn_session, with_node};
+use driver::{Calls, Outcome, SessionEdge, spawn_callback_thread, spawn_session, with_node};
 use libactor::security::Security;
 use libactor::shell::{Accept, Edge, ShellHandle};
 use libactor::{Me, Node, NodeConfig, Pid};
@@ -146,7 +146,11 @@ fn run_callback(driver: &ExecutorDriver, executor: &mut dyn Executor, callback: 
         Callback::Reregistered { agent_id, agent } => executor.reregistered(driver, &agent_id, &agent),
         Callback::Disconnected => executor.disconnected(driver),
         Callback::Launch(task) => executor.launch_task(driver, task),
-        Callback::LaunchGroup(tasks) => tasks.into_iter().for_each(|task| executor.launch_task(driver, task)),
+        Callback::LaunchGroup(tasks) => {
+            for task in tasks {
+                executor.launch_task(driver, task);
+            }
+        }
         Callback::Kill { task_id, kill_policy } => executor.kill_task(driver, &task_id, kill_policy),
         Callback::Message(data) => executor.framework_message(driver, data),
         Callback::Shutdown => executor.shutdown(driver),

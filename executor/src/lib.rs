@@ -36,6 +36,7 @@ pub mod core;
 mod driver;
 mod edge;
 mod environment;
+mod error;
 mod executor;
 #[cfg(test)]
 #[path = "../../libactor/tests/support/golden.rs"]
@@ -47,8 +48,8 @@ mod process;
 
 pub use protocol;
 
+pub use ::driver::Status;
 pub use core::SessionConfig;
 pub use driver::ExecutorDriver;
 pub use environment::EnvironmentError;
 pub use executor::Executor;
-pub use libactor::driver::Status;

@@ -78,7 +78,11 @@ impl Replica {
 }
 
 /// Sends a request to the first replica that responds.
-async fn ask<M: Request + Clone>(client: &Node, replicas: &[Pid], request: M) -> Result<M::Reply, String> {
+async fn ask<M: Request + Clone>(
+    client: &Node,
+    replicas: &[Pid],
+    request: M,
+) -> Result<M::Reply, Box<dyn Error>> {
     for replica in replicas {
         match client.ask(replica, request.clone(), TIMEOUT).await {
             Ok(response) => return Ok(response),
@@ -90,7 +94,8 @@ async fn ask<M: Request + Clone>(client: &Node, replicas: &[Pid], request: M) ->
 
 #[libactor::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (mut nodes, mut replicas) = (Vec::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut replicas = Vec::new();
     for _ in 0..3 {
         let node = Node::start().await?;
         let replica = Replica { values: BTreeMap::new(), last_version: 0, next: replicas.clone() };

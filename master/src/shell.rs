@@ -3,28 +3,27 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use access::{Action, ActionKind, Subject, decide};
 use libactor::shell::{self, Accept, Edge, ShellHandle};
 use libactor::sync::lock;
 use libactor::{Identity, Me, Pid, SpawnError, Time};
-use protocol::access::{Action, ActionKind, Subject, decide};
 use protocol::messages::{AgentCall, Event, SchedulerCall};
 use protocol::{Reason, TaskState};
 use tokio::task::JoinHandle;
 
 use crate::core::{Change, Input, Master, MasterConfig, Output};
-use crate::edge::hooks::DriverQueues;
+use crate::edge::NAME;
+use crate::edge::admin::whitelist;
 use crate::edge::libprocess::MasterWire;
-use crate::edge::measured_allocator::MeasuredAllocator;
 use crate::edge::metrics::MasterMetrics;
+use crate::edge::metrics::measured_allocator::MeasuredAllocator;
 use crate::edge::mirror::Mirror;
+use crate::edge::scheduler::hooks::DriverQueues;
 use crate::edge::undelivered::Substitute;
-use crate::edge::web::history;
+use crate::edge::web::sampling;
 use crate::edge::web::timeline::Timeline;
-use crate::edge::{Api, MasterContext, guarded_allocator, routes, whitelist};
-use crate::registry::{AgentNode, Operation, State};
-
-/// Name of the master's actor.
-pub const NAME: &str = "master";
+use crate::edge::{Api, MasterContext, guarded_allocator, routes};
+use registry::{AgentNode, Operation, State};
 
 /// Capacity of the master's mailbox; senders that can wait do so beyond it. Not in Mesos: enough for some seconds of
 /// work.
@@ -150,9 +149,10 @@ impl MasterEdge {
 impl Edge<Master> for MasterEdge {
     fn started(&mut self, shell: &ShellHandle<Input>) {
         self.api.begin(shell);
-        tokio::spawn(history::sample(self.api.clone()));
+        tokio::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
-        let (shell, clock) = (shell.clone(), shell.me().node().clock().clone());
+        let clock = shell.me().node().clock().clone();
+        let shell = shell.clone();
         let report = async move |hosts| shell.feed(Input::Whitelist { hosts }).await.is_ok();
         let watch = |path| tokio::task::spawn_local(whitelist::watch(path, clock, report));
         self.watcher = self.whitelist.take().map(watch);
@@ -176,7 +176,7 @@ impl Edge<Master> for MasterEdge {
                     self.wire.send_to_scheduler(&to, &event)
                 } else {
                     if matches!(event, Event::Subscribed { .. }) {
-                        self.drivers.open(&to, &self.api);
+                        self.drivers.open(&to, &self.api.hooks, &self.api.feeder);
                     }
                     me.tell(&to, event)
                 };
@@ -190,7 +190,7 @@ impl Edge<Master> for MasterEdge {
                     return self.reject_tasks(&to, substitute, reason);
                 }
                 if let Err(reason) = self.api.secrets.add_to(&mut event) {
-                    return self.reject_tasks(&to, substitute, &reason);
+                    return self.reject_tasks(&to, substitute, &reason.to_string());
                 }
                 let sent = if to.is_libprocess() {
                     self.wire.send_to_agent(&to, &event)

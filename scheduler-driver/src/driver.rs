@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use driver::{DriverHandle, seed};
 use libactor::Node;
 use libactor::detect::{Address, AddressError};
-use libactor::driver::{DriverHandle, seed};
 use libactor::login::Token;
 use libactor::security::NodeCertificate;
 use protocol::messages::{Call, ReconcileOperation, ReconcileTask, Request};
@@ -163,7 +163,7 @@ impl SchedulerDriver {
 
     /// Starts the driver: it finds the leading master and subscribes.
     pub fn start(&self) -> Status {
-        let startup = self.startup.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let startup = libactor::sync::lock(&self.startup).take();
         if let Some(startup) = startup
             && self.handle.start()
         {
@@ -251,9 +251,10 @@ impl SchedulerDriver {
         filters: Filters,
     ) -> Status {
         let offer_ids = offer_ids.into_iter().collect();
-        self.call(match operations.is_empty() {
-            true => Call::Decline { offer_ids, filters },
-            false => Call::Accept { offer_ids, operations, filters },
+        self.call(if operations.is_empty() {
+            Call::Decline { offer_ids, filters }
+        } else {
+            Call::Accept { offer_ids, operations, filters }
         })
     }
 

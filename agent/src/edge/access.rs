@@ -7,17 +7,17 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
+use access::launch::user_of;
+use access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
-use protocol::access::launch::user_of;
-use protocol::access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::{ExecutorInfo, FrameworkInfo, Resource, Task, TaskInfo};
 
 use super::api::Api;
 use super::containers::ContainerClient;
 use super::error_response::ErrorResponse;
+use super::sandboxes::LOG_PATH;
 use super::snapshot::Snapshot;
 use crate::core::{CompletedExecutor, CompletedFramework, Framework};
-use crate::shell::LOG_PATH;
 
 /// Returns the sender of a request.
 pub(crate) fn subject(request: &HttpRequest) -> Subject {
@@ -47,7 +47,7 @@ fn requirement(actor: &str, request: &HttpRequest) -> Requirement {
             Requirement::Nothing
         }
         (_, "/flags") => Requirement::all(ActionKind::ViewFlags),
-        (_, "/images") => Requirement::all(ActionKind::ViewContainer),
+        (_, ::api::images::LIST) => Requirement::all(ActionKind::ViewContainer),
         (_, "/containers") => Requirement::endpoint("/containers"),
         (_, "/monitor/statistics" | "/monitor/statistics.json") => {
             Requirement::endpoint("/monitor/statistics")

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use libactor::files::FilesError;
+use files::FilesError;
 use libactor::http::{HttpResponse, StatusCode};
 use protocol::wire::negotiate;
 
@@ -24,6 +24,11 @@ impl ErrorResponse {
     /// 501 Not Implemented, for calls of type `UNKNOWN`. Source: Mesos.
     pub(crate) fn not_implemented() -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, "501 Not Implemented.")
+    }
+
+    /// 501 Not Implemented, for a call that exists in Mesos.
+    pub(crate) fn unsupported_call(name: &str) -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, format!("{name} is not implemented\n"))
     }
 
     /// 503 Service Unavailable.

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
+use ::access::{Requirement, Subject};
 use bytes::Bytes;
-use libactor::files::{FileInfo, Files, FilesError, ReadFile};
+use files::{FileInfo, Files, FilesError, ReadFile};
 use libactor::http::{HttpBody, HttpResponse, StatusCode};
 use libactor::{Reply, SpawnError, actor, message};
-use protocol::access::{Requirement, Subject};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
 use serde::Serialize;
 use serde_json::json;
@@ -75,7 +75,8 @@ async fn answer(api: &Api, inspection: Inspection) -> Result<InspectionResult, E
         InspectionTarget::Usage => {
             access::check(&api.acls, &subject, Requirement::endpoint("/monitor/statistics"))?;
             let snapshot = ViewRights::new(&api.acls, subject).containers(api.snapshot().await?);
-            let (usage, now) = (api.statistics.measure(&snapshot).await, api.node.clock().now());
+            let usage = api.statistics.measure(&snapshot).await;
+            let now = api.node.clock().now();
             let render = move || {
                 let containers = containers(&snapshot, &usage, now);
                 encode(&containers.iter().map(Container::statistics_entry).collect::<Vec<_>>())
@@ -129,7 +130,8 @@ async fn blocking<T: Send + 'static>(
 }
 
 fn entry(info: &FileInfo) -> serde_json::Value {
-    let (name, mtime) = (info.path.rsplit('/').next(), info.mtime.div_euclid(1_000_000_000));
+    let name = info.path.rsplit('/').next();
+    let mtime = info.mtime.div_euclid(1_000_000_000);
     json!({ "name": name, "size": info.size, "mtime": mtime, "mode": info.mode_text() })
 }
 

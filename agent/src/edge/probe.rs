@@ -3,11 +3,10 @@
 use std::io;
 use std::path::Path;
 
+use containerizer::host::os;
+use containerizer::isolation::gpu::GpuSettings;
 use protocol::resources::{Reservation, ReservationKind, ResourcesError, Scalar, Value};
 use protocol::{Resource, Resources, Role};
-
-use crate::containerizer::isolation::gpu::GpuSettings;
-use crate::os;
 
 const MB: u64 = 1 << 20;
 /// Memory that is not offered, for the system and the agent. Source: Mesos, which offers half if less than twice this
@@ -111,9 +110,10 @@ pub fn resources(
         detected.push(Resource { value: ports, ..Resource::scalar("ports", Scalar::ZERO) });
     }
     let gpu_count = gpus.devices.all.len();
-    match is_configured("gpus") {
-        true => check_gpus(configured.gpus(), gpu_count, gpus)?,
-        false => detected.push(Resource::scalar("gpus", Scalar::from_units(gpu_count as u64))),
+    if is_configured("gpus") {
+        check_gpus(configured.gpus(), gpu_count, gpus)?;
+    } else {
+        detected.push(Resource::scalar("gpus", Scalar::from_units(gpu_count as u64)));
     }
     let all = configured.iter().cloned().chain(detected);
     Ok(all.map(|resource| with_default_role(resource, default_role)).collect())
@@ -172,10 +172,12 @@ fn without_system_share(total: u64, system_share: u64) -> u64 {
 }
 
 /// Returns the nearest existing ancestor, because the work directory may not exist yet.
+#[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
 fn nearest_existing(path: &Path) -> &Path {
     path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
 fn memory_mb() -> io::Result<u64> {
     let text = std::fs::read_to_string("/proc/meminfo")?;
     parse_meminfo(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no line MemTotal"))
@@ -190,7 +192,7 @@ fn parse_meminfo(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::containerizer::isolation::gpu::Device;
+    use containerizer::isolation::gpu::Device;
 
     fn none() -> GpuSettings {
         GpuSettings::none("a test")

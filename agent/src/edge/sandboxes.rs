@@ -3,15 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use libactor::files::Files;
+use containerizer::host::sandbox_mounts;
+use containerizer::launch::logger::layout::DIRECTORY;
+use files::Files;
 use protocol::{ContainerId, ExecutorId, FrameworkId};
 
-use crate::containerizer::logger::layout::DIRECTORY;
-use crate::containerizer::sandbox_mounts;
 use crate::core::{Agent, ContainerSpec};
-use crate::shell::LOG_PATH;
+
+/// Virtual path of the log file. Source: Mesos.
+pub(super) const LOG_PATH: &str = "/slave/log";
 
 /// The served sandboxes, and those that will be served.
 #[derive(Debug)]
@@ -43,6 +45,7 @@ pub(crate) fn files(log_file: Option<&Path>) -> Files {
 }
 
 impl Sandboxes {
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(crate) fn new(files: Files, work_dir: PathBuf) -> Arc<Self> {
         // If the directory does not exist, there are no sandboxes to serve.
         let canonical_work_dir = work_dir.canonicalize().unwrap_or_else(|_| work_dir.clone());
@@ -84,6 +87,7 @@ impl Sandboxes {
     /// Starts to serve a sandbox after its launch or recovery. `exists` means that the sandbox certainly exists;
     /// otherwise the file system is checked, which may block. The path contains no links, because only the agent writes
     /// to the directories above it.
+    #[expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
     pub(crate) fn attach(&self, container_id: &ContainerId, exists: bool) {
         let Some((directory, paths)) = self.lock().launching.remove(container_id) else { return };
         if !exists && !directory.is_dir() {
@@ -127,7 +131,7 @@ impl Sandboxes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Runs> {
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.runs)
     }
 }
 
@@ -157,7 +161,8 @@ mod tests {
         let work_dir = tempfile::tempdir().unwrap();
         let files = Files::new();
         let sandboxes = Sandboxes::new(files.clone(), work_dir.path().to_path_buf());
-        let (framework_id, executor_id) = ("F".into(), "e".into());
+        let framework_id = "F".into();
+        let executor_id = "e".into();
         let path = |run: &str| work_dir.path().join("executors/e/runs").join(run).display().to_string();
         for run in ["one", "two"] {
             let spec = spec(run);

@@ -121,9 +121,10 @@ impl<'a> Framework<'a> {
     fn new(view: FrameworkView<'a>, work_dir: &Path) -> Self {
         let info = view.info;
         let mut roles = info.roles.iter().map(Role::as_str);
-        let (role, roles) = match info.can(Capability::MultiRole) {
-            true => (None, Some(roles.collect())),
-            false => (roles.next(), None),
+        let (role, roles) = if info.can(Capability::MultiRole) {
+            (None, Some(roles.collect()))
+        } else {
+            (roles.next(), None)
         };
         let only_role = view.only_role();
         let executor = |run| Executor::new(run, only_role, work_dir);
@@ -188,7 +189,7 @@ fn kind(run: &ExecutorRun<'_>) -> Option<&'static str> {
     if run.command_executor {
         return None;
     }
-    let configured = run.info.unread.as_ref().and_then(|unread| unread.read().r#type);
+    let configured = run.info.details.as_ref().and_then(|details| details.read().r#type);
     let configured = configured.and_then(|number| Type::try_from(number).ok());
     Some(configured.filter(|kind| *kind != Type::Unknown).unwrap_or(Type::Custom).as_str_name())
 }

@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use containerizer::host::{crash_points, volumes};
 use protocol::Resources;
 
 use super::view::Feeder;
-use crate::containerizer::volumes;
 use crate::core::Input;
 use crate::core::checkpoint::{VolumeChange, VolumeChangeKind};
-use crate::crash_points;
 
 /// Changes volumes for the machine.
 #[derive(Debug)]
@@ -22,17 +21,20 @@ impl Volumes {
     /// Also deletes what a previous agent process has erased on the disks of these resources. Must be called on a tokio
     /// runtime.
     pub(crate) fn new(work_dir: PathBuf, feeder: Arc<Feeder>, total: &Resources) -> Self {
-        let (path, total) = (work_dir.clone(), total.clone());
+        let path = work_dir.clone();
+        let total = total.clone();
         drop(tokio::task::spawn_blocking(move || volumes::delete_erased(&path, &total)));
         Self { work_dir, feeder }
     }
 
     /// Changes volumes, and reports the result to the machine.
     pub(crate) fn change(&self, change: VolumeChange) {
-        let (work_dir, feeder) = (self.work_dir.clone(), self.feeder.clone());
+        let work_dir = self.work_dir.clone();
+        let feeder = self.feeder.clone();
         tokio::spawn(async move {
             let VolumeChange { operation, kind, volumes, .. } = change;
-            let (path, changed) = (work_dir.clone(), volumes.clone());
+            let path = work_dir.clone();
+            let changed = volumes.clone();
             let work = tokio::task::spawn_blocking(move || {
                 crash_points::reached("volume-changing");
                 let outcome = match kind {
@@ -40,7 +42,7 @@ impl Volumes {
                     VolumeChangeKind::Erase => volumes::erase(&path, &changed),
                 };
                 crash_points::reached("volume-changed");
-                outcome
+                outcome.map_err(|error| error.to_string())
             });
             let outcome = work.await.unwrap_or_else(|error| Err(error.to_string()));
             // Fails only if the agent is terminating. The next process repeats the change.

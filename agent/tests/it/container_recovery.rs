@@ -30,14 +30,13 @@ fn agent_process() {
     let settings = std::env::var(PROCESS).unwrap();
     let parts: Vec<&str> = settings.split('|').collect();
     let [work_dir, kind, isolation] = parts[..] else { panic!("{settings}") };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
+    libactor::run(async {
         let mut config = ProcessConfig::new(work_dir).unwrap();
         config.launcher = vec![env!("CARGO_BIN_EXE_agent-launch").into()];
         config.kind = if kind == "posix" { LauncherKind::Posix } else { LauncherKind::Cgroup };
         config.cgroups_root = ROOT.into();
         config.isolation = isolation.into();
-        let (mut containerizer, mut events) = ProcessContainerizer::new(config).unwrap();
+        let (mut containerizer, mut events) = crate::containers::spawn_containerizer(config).unwrap();
         let (lines, mut commands) = tokio::sync::mpsc::channel::<String>(8);
         std::thread::spawn(move || {
             std::io::stdin().lines().map_while(Result::ok).all(|line| lines.blocking_send(line).is_ok())
@@ -242,7 +241,8 @@ fn hosts() -> impl Iterator<Item = TestHost> {
 fn containers_survive_a_killed_agent() {
     for host in hosts() {
         let id = unique("survivor");
-        let (ready, go) = (host.pipe("ready"), host.pipe("go"));
+        let ready = host.pipe("ready");
+        let go = host.pipe("go");
         let script = format!("echo ready > {}; read x < {}; echo $x; exit 7", ready.display(), go.display());
         let mut first = AgentProcess::start(&host);
         first.send("recover");
@@ -312,7 +312,8 @@ fn recovered_containers_are_destroyed_with_all_processes() {
 fn processes_escaping_from_recovered_containers_are_killed() {
     // Without memory limits: processes that are reaped late would still be charged.
     for host in hosts().filter(|host| !host.isolation.contains("auto")) {
-        let (recovered, unknown) = (unique("recovered"), unique("unknown"));
+        let recovered = unique("recovered");
+        let unknown = unique("unknown");
         let runner = host.directory.path().join("runner");
         // A copy, by which its processes are found.
         let shell = host.directory.path().join("shell");
@@ -356,8 +357,10 @@ fn processes_escaping_from_recovered_containers_are_killed() {
 #[ignore = "system test: needs root and cgroups"]
 fn exited_containers_are_reported_and_unknown_ones_destroyed() {
     for host in hosts() {
-        let (exited, orphan) = (unique("exited"), unique("orphan"));
-        let (ready, go) = (host.pipe("ready"), host.pipe("go"));
+        let exited = unique("exited");
+        let orphan = unique("orphan");
+        let ready = host.pipe("ready");
+        let go = host.pipe("go");
         let mut first = AgentProcess::start(&host);
         first.send("recover");
         first.next_event();

@@ -102,17 +102,19 @@ impl Session {
         let takes_tasks = self.phase == Phase::Running && self.registered;
         match event {
             ExecutorEvent::Subscribed { executor, framework, agent_id, agent } => {
-                if !matches!(self.connection, Connection::Subscribing { .. } | Connection::BackingOff { .. })
-                {
+                // The end of a link can overtake the reply of an agent that has exited. Without a link, the session
+                // would not notice that exit, so it ignores the reply and subscribes again.
+                if !matches!(self.connection, Connection::Subscribing { .. }) {
                     return;
                 }
                 self.connection = Connection::Subscribed;
                 self.recovery_deadline = None;
                 self.failed_attempts = 0;
                 self.start_drain_timeout(now);
-                let callback = match std::mem::replace(&mut self.registered, true) {
-                    false => Callback::Registered { executor, framework, agent_id, agent },
-                    true => Callback::Reregistered { agent_id, agent },
+                let callback = if std::mem::replace(&mut self.registered, true) {
+                    Callback::Reregistered { agent_id, agent }
+                } else {
+                    Callback::Registered { executor, framework, agent_id, agent }
                 };
                 if self.phase == Phase::Running {
                     self.push(callback, out);

@@ -199,7 +199,8 @@ impl PodGroup {
 
     /// Stops, launches and announces the tasks whose turn has come.
     fn advance(&mut self, now: Time, out: &mut Vec<Output>) {
-        let (ending, grace) = (self.ending.clone(), self.grace);
+        let ending = self.ending.clone();
+        let grace = self.grace;
         if let Some(cause) = &ending {
             let others = self.live().filter(|member| !member.is_sidecar());
             others.for_each(|member| member.stop(now, cause, grace, out));
@@ -248,12 +249,13 @@ impl Machine for PodGroup {
 
     fn tick(&mut self, now: Time, out: &mut Vec<Output>) {
         for member in self.live() {
-            match (member.deadline.take_if(|deadline| *deadline <= now), &member.stopping) {
-                (None, _) => {}
-                (Some(_), Some(_)) => out.push(member.signal(StopSignal::Kill)),
-                (Some(_), None) => {
-                    member.stop(now, &StopCause::Own(TerminationReason::MaxCompletionTime), None, out)
-                }
+            if member.deadline.take_if(|deadline| *deadline <= now).is_none() {
+                continue;
+            }
+            if member.stopping.is_some() {
+                out.push(member.signal(StopSignal::Kill));
+            } else {
+                member.stop(now, &StopCause::Own(TerminationReason::MaxCompletionTime), None, out);
             }
         }
     }
@@ -361,12 +363,12 @@ impl PodMember {
         });
         let status = terminal_status(self.status(TaskState::Running), &result, reason);
         let Some(exceeded) = end.reason.and_then(Reason::from_number) else { return self.with_cause(status) };
-        let unread = Carried::new(&v1::TaskStatus { limitation: end.limitation, ..self.carried() });
+        let details = Carried::new(&v1::TaskStatus { limitation: end.limitation, ..self.carried() });
         TaskStatus {
             state: TaskState::Failed,
             reason: Some(exceeded),
             message: end.message,
-            unread,
+            details,
             ..status
         }
     }
@@ -392,7 +394,7 @@ impl PodMember {
     /// Returns a status with the container and the last check results.
     fn status(&self, state: TaskState) -> TaskStatus {
         let status = TaskStatus::new(self.task.task_id.clone(), state, Source::Executor);
-        TaskStatus { healthy: self.healthy, unread: Carried::new(&self.carried()), ..status }
+        TaskStatus { healthy: self.healthy, details: Carried::new(&self.carried()), ..status }
     }
 
     fn carried(&self) -> v1::TaskStatus {

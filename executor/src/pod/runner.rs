@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use driver::seed;
 use libactor::Machine;
-use libactor::driver::seed;
 use protocol::{Capability, ContainerId, TaskId, TaskInfo, TaskState, TaskStatus, Uuid};
 use tokio::sync::{mpsc, watch};
 
@@ -76,7 +76,9 @@ impl PodRunner {
                     self.groups.iter_mut().for_each(|group| group.tick(clock.now(), &mut out));
                 }
             }
-            out.into_iter().for_each(|output| self.execute(output, &sender));
+            for output in out {
+                self.execute(output, &sender);
+            }
             let had_groups = !self.groups.is_empty();
             self.groups.retain(|group| !group.has_ended());
             if self.groups.is_empty() {

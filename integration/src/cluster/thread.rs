@@ -12,11 +12,11 @@ use agent::sandbox_gc::SandboxGcSettings;
 use libactor::detect::Address;
 use libactor::{Clock, Node, NodeConfig};
 use master::group::{self, GroupHandle, MasterStart};
-use master::registry::{DiskId, MemberId};
-use master::replication::{self, Recovered, ReplicaConfig};
 use protocol::notation::Span;
 use protocol::wire::common::VersionInfo;
 use protocol::{AgentInfo, Uuid};
+use registry::replication::{self, Recovered, ReplicaConfig};
+use registry::{DiskId, MemberId};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, LocalSet};
 
@@ -91,7 +91,9 @@ impl ClusterThread {
         rules: MessageRules,
         work_dir: PathBuf,
     ) -> Self {
-        let (masters, members, agents) = (Vec::new(), Vec::new(), Vec::new());
+        let masters = Vec::new();
+        let members = Vec::new();
+        let agents = Vec::new();
         Self { config, seed, clock, rules, work_dir, masters, members, agents, starts: 0 }
     }
 
@@ -201,6 +203,7 @@ impl ClusterThread {
     }
 
     async fn bind(&mut self, address: SocketAddr, delegate: &str) -> Result<Node, ClusterError> {
+        access::ADVICE.install();
         let config = NodeConfig {
             listen: address,
             clock: self.clock.clone(),
@@ -252,7 +255,8 @@ impl ClusterThread {
             ..ReplicaConfig::new(node.pid(replication::NAME), node.pid(master::NAME))
         };
         let master = MasterStart { flags: self.flags(), ..MasterStart::new(self.config.master.clone()) };
-        let (storage, seed) = (Box::new(storage), self.seed());
+        let storage = Box::new(storage);
+        let seed = self.seed();
         let start = master::Start { replica, recovered, storage, events, master, seed };
         // Use real time, so that masters do not suspect each other when the cluster's clock is paused or
         // advanced.

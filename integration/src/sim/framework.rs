@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use libactor::driver::{DriverEvent, Outcome};
+use driver::{DriverEvent, Outcome};
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, Time, Timers};
 use protocol::messages::{Call, Event, SchedulerCall};
@@ -182,9 +182,8 @@ impl FrameworkHost {
     }
 
     pub(super) fn call(&mut self, now: Time, call: Call, cx: &mut Context<Message>) {
-        let all = |roles: &BTreeSet<Role>| match roles.is_empty() {
-            true => self.setup.info.roles.clone(),
-            false => roles.clone(),
+        let all = |roles: &BTreeSet<Role>| {
+            if roles.is_empty() { self.setup.info.roles.clone() } else { roles.clone() }
         };
         match &call {
             Call::Suppress { roles } => self.suppressed.extend(all(roles)),

@@ -1,22 +1,22 @@
-//! The simulated scheduler of jobs: its machine, one session, and the store in the real replicas. As in a master's process, it starts
-//! from the store again whenever the leader changes.
+//! The simulated scheduler of jobs: its machine, one session, and the store in the real replicas. As in a
+//! master's process, it starts from the store again whenever the leader changes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use api::job_file::JobId;
+use driver::DriverEvent;
 use jobs::core::{Capacity, Input, Jobs, Output, Submission};
-use jobs::spec::JobSpec;
 use jobs::storage::{PREFIX, RecordStorage};
 use libactor::detect::Leader;
-use libactor::driver::DriverEvent;
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, RequestId, Time};
-use master::registry::{ADMINISTRATORS, State, StoreWrite};
-use master::replication::{self, MembersRequest, ReplicaResponse};
 use protocol::store::Transaction;
 use protocol::{AgentId, FrameworkId};
+use registry::replication::{self, MembersRequest, ReplicaResponse};
+use registry::{ADMINISTRATORS, State, StoreWrite};
 use scheduler_driver::core::{self as session, Session, SessionConfig};
 
 use super::Message;
@@ -37,7 +37,9 @@ pub struct JobsWorld {
     /// The agents as the leader lists them.
     pub agents: BTreeMap<AgentId, Capacity>,
     /// Job files with their times. A user repeats the first one until it is acknowledged.
-    pub files: VecDeque<(Time, JobSpec)>,
+    pub files: VecDeque<(Time, Submission)>,
+    /// The attached job whose client renews the lease once a second, whenever a scheduler runs.
+    pub renewed: Option<JobId>,
     /// Number of starts from the store.
     pub terms: u64,
 }
@@ -89,7 +91,9 @@ impl JobsHost {
     }
 
     fn end_term(&mut self) {
-        (self.term, self.session, self.request) = (None, None, None);
+        self.term = None;
+        self.session = None;
+        self.request = None;
     }
 
     fn follow(&mut self, change: LeaderChange) {
@@ -150,7 +154,8 @@ impl JobsHost {
                     self.write(now, transaction, cx);
                 }
                 Output::Subscribe(id, framework) => {
-                    let (suppressed_roles, seed) = (framework.roles.clone(), self.random.next_u64());
+                    let suppressed_roles = framework.roles.clone();
+                    let seed = self.random.next_u64();
                     let config = SessionConfig {
                         framework,
                         implicit_acknowledgements: false,
@@ -203,11 +208,16 @@ impl JobsHost {
             (world.agents.clone(), world.files.front().cloned(), world.files.len() as u64)
         };
         self.step(now, Some(Input::Agents(agents)), cx);
-        if let (Some((jobs, _)), Some((_, spec))) = (&mut self.term, file.filter(|(at, _)| *at <= now)) {
-            if !jobs.tables().jobs.contains_key(&spec.name) || jobs.current(&spec.name).spec != spec {
-                jobs.at(now)
-                    .submit(vec![Submission { spec, ..Submission::default() }])
-                    .expect("the file must be valid");
+        let Some((jobs, _)) = &mut self.term else { return };
+        if let Some(name) = &self.world.borrow().renewed
+            && jobs.is_active(name)
+        {
+            jobs.at(now).renew(name).expect("the job must have a lease");
+        }
+        if let Some((_, submission)) = file.filter(|(at, _)| *at <= now) {
+            if jobs.find_current(&submission.spec.name).is_none_or(|version| version.spec != submission.spec)
+            {
+                jobs.at(now).submit(vec![submission]).expect("the file must be valid");
             }
             self.step(now, Some(Input::Confirm(RequestId(files - 1))), cx);
         }

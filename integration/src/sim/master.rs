@@ -7,16 +7,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Subject;
+use allocator::{AllocatorConfig, Hierarchical};
 use libactor::sim::{Context, Host, Incarnation};
 use libactor::{Machine, Pid, Random, Time};
-use master::core::allocator::{AllocatorConfig, Hierarchical};
 use master::core::observer::Observer;
 use master::core::{Input, Master, MasterConfig, OperatorRequest, Output, Ticket};
-use master::registry::{Drain, Operation, State};
-use master::replication::Leadership;
 use master::undelivered::Substitute;
-use protocol::access::Subject;
 use protocol::{AgentId, FrameworkId, Resources, Role, TaskId, TaskState};
+use registry::replication::Leadership;
+use registry::{Drain, Operation, State};
 
 use super::history::SharedHistory;
 use super::message::GroupMessage;
@@ -233,7 +233,8 @@ impl MasterHost {
                 Some(OperatorRequest::UpdateWeights { weights })
             }
             4..10 => {
-                let (kind, seconds) = (self.random.below(5), self.random.below(20));
+                let kind = self.random.below(5);
+                let seconds = self.random.below(20);
                 let mark_gone = self.random.chance(200);
                 let registered = self.machine.agents().keys();
                 let away = self.machine.unreachable_agents().map(|(id, _)| id);

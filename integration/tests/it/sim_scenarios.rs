@@ -8,9 +8,9 @@ use integration::sim::framework::Behavior;
 use integration::sim::{Message, SimulatedCluster};
 use libactor::sim::{Fault, SimEvent};
 use libactor::{Pid, Random};
-use master::replication::Body;
 use protocol::messages::{AgentEvent, Call, Event};
 use protocol::{Capability, FrameworkInfo, TaskId};
+use registry::replication::Body;
 
 /// Raft's number for the response to a request for a vote.
 const VOTE_RESPONSE: i32 = 6;
@@ -20,7 +20,8 @@ fn run_for(cluster: &mut SimulatedCluster, seconds: u64) {
 }
 
 fn isolate(cluster: &mut SimulatedCluster, a: &Pid, b: &Pid, isolated: bool) {
-    let (a, b) = (a.address().ip(), b.address().ip());
+    let a = a.address().ip();
+    let b = b.address().ip();
     for (from, to) in [(a, b), (b, a)] {
         cluster.inject(if isolated { Fault::Block { from, to } } else { Fault::Unblock { from, to } });
     }

@@ -57,7 +57,7 @@ fn describe_failure(seed: u64, why: &str) -> String {
     let (cluster, _) = run(seed, keep);
     let tail: Vec<&str> = cluster.sim().trace().lines().collect();
     format!(
-        "seed {seed}: {why}\n{}\nrepeat with: MESETA_SIM_SEED={seed} cargo test -p integration sim_replay -- --ignored --nocapture\n",
+        "seed {seed}: {why}\n{}\nrepeat with: MESETA_SIM_SEED={seed} cargo test -p meseta-integration sim_replay -- --ignored --nocapture\n",
         tail.join("\n")
     )
 }
@@ -158,7 +158,8 @@ fn sim_replay() {
 
 #[test]
 fn jobs_converge_to_their_files_after_faults() {
-    let (mut failed, mut counters) = (Vec::new(), BTreeMap::<&str, u64>::new());
+    let mut failed = Vec::new();
+    let mut counters = BTreeMap::<&str, u64>::new();
     let mut excuses = ExcuseCounts::default();
     // `MESETA_JOB_SEEDS` sets the number of seeds for this test alone.
     for seed in number("MESETA_JOB_SEEDS").map_or_else(|| seeds(0..3), |count| 0..count) {

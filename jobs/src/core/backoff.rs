@@ -6,10 +6,12 @@
 //! | failed launch | that policy, but at least [`MIN_LAUNCH_DELAY`] | a growing pause of the whole job before the launch is repeated |
 //! | loss after a longer run, drain | no delay | no delay |
 //!
-//! A batch job pauses as a whole, because an array would otherwise continue at full speed with its next positions.
+//! A batch job pauses as a whole, because an array would otherwise continue at full speed with its next
+//! positions.
 
 use std::time::Duration;
 
+use api::job_file::JobId;
 use libactor::Time;
 use protocol::{Reason, TaskState};
 
@@ -18,15 +20,15 @@ use super::{Instance, JobRecord, Jobs};
 use crate::limits::{MAX_LAUNCH_PAUSE, MIN_LAUNCH_DELAY, SHORT_RUN};
 
 impl Instance {
-    /// Reports whether a task that has just ended counts as a failed launch: it has never run, whatever the state and the reason
-    /// are, or it was lost right after its start.
-    pub(super) fn is_failed_launch(&self, reason: Option<Reason>, now: Time) -> bool {
+    /// Reports whether a task that has just ended counts as a failed launch: it has never run, whatever the
+    /// state and the reason are, or it was lost right after its start.
+    pub(super) fn is_failed_launch(&self, now: Time) -> bool {
         if self.kill_at.is_some() || self.state == TaskState::Finished {
             return false;
         }
         let Some(started_at) = self.started_at else { return true };
-        // These agents get no further tasks, so the loss cannot repeat itself.
-        let has_left = reason == Some(Reason::AgentDraining) || self.state == TaskState::Unreachable;
+        // A drained or unreachable agent gets no further tasks, so the loss cannot repeat itself.
+        let has_left = self.reason == Some(Reason::AgentDraining) || self.state == TaskState::Unreachable;
         !self.failed && !has_left && now.since(started_at) < SHORT_RUN
     }
 
@@ -64,7 +66,8 @@ impl JobRecord {
         self.pause.get_or_insert_default().extend(now, MAX_LAUNCH_PAUSE, doubled);
     }
 
-    /// Shortens the pause of a batch job after a task has run, so that one broken agent does not stall the others.
+    /// Shortens the pause of a batch job after a task has run, so that one broken agent does not stall the
+    /// others.
     pub(super) fn shorten_pause(&mut self, now: Time) {
         if let Some(pause) = &mut self.pause {
             pause.delay = Duration::ZERO;
@@ -75,7 +78,7 @@ impl JobRecord {
 
 impl Jobs {
     /// Delays the next launch of a service after an instance has failed.
-    pub(super) fn back_off(&mut self, name: &str, task: &Instance) {
+    pub(super) fn back_off(&mut self, name: &JobId, task: &Instance) {
         let policy = self.current(name).spec.restart.clone();
         let now = self.now;
         let has_run_long = task.started_at.is_some_and(|start| now.since(start) >= policy.max_delay.0);

@@ -4,21 +4,21 @@
 //!   new template ──► one task with NAME:TAG ──► its agent reports the digest ──► all other tasks with NAME:TAG@DIGEST
 //! ```
 //!
-//! Agents resolve tags because only they have the logins, the mirrors and a route to the registries. All versions of a template
-//! have the same digests, so scaling and rollbacks retain the build.
+//! Agents resolve tags because only they have the logins, the mirrors and a route to the registries. All
+//! versions of a template have the same digests, so scaling and rollbacks retain the build.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::job_file::{JobKind, JobSpec};
 use libactor::Time;
 use protocol::container::ResolvedImage;
 use protocol::{TaskState, TaskStatus};
 use serde::{Deserialize, Serialize};
 
 use super::review::Wanted;
-use super::{JobVersion, Jobs, job_of, key, parent_of};
+use super::{JobVersion, Jobs, TaskKey, VersionKey};
 use crate::limits::DIGEST_WAIT;
-use crate::spec::{JobKind, JobSpec};
 
 /// The builds that the tasks of a version run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,8 @@ impl ImageDigests {
         self.by_name.iter().any(|(name, digest)| other.by_name.get(name).is_some_and(|other| other != digest))
     }
 
-    /// Returns the digests with which new tasks of a job start. With `force_pull`, they check their tags again.
+    /// Returns the digests with which new tasks of a job start. With `force_pull`, they check their tags
+    /// again.
     pub(super) fn inherited_by(&self, spec: &JobSpec) -> Self {
         let mut by_name = self.by_name.clone();
         by_name.retain(|name, _| !spec.force_pull && spec.tagged_images().any(|image| image == name));
@@ -59,7 +60,8 @@ impl ImageDigests {
 }
 
 impl Jobs {
-    /// Lets only one task start while the digests of its version are unknown. A gang can only start as a whole.
+    /// Lets only one task start while the digests of its version are unknown. A gang can only start as a
+    /// whole.
     pub(super) fn limit_until_resolved(&self, wanted: Wanted) -> Wanted {
         if wanted.version.spec.nodes.is_some() || !wanted.version.digests.are_awaited(&wanted.version.spec) {
             return wanted;
@@ -72,7 +74,8 @@ impl Jobs {
         Wanted { count, ..wanted }
     }
 
-    /// Returns the time until which further tasks of a version wait for its digests, if a task is resolving them.
+    /// Returns the time until which further tasks of a version wait for its digests, if a task is resolving
+    /// them.
     pub(super) fn digest_deadline(&self, version: &JobVersion) -> Option<Time> {
         if !version.digests.are_awaited(&version.spec) {
             return None;
@@ -82,8 +85,8 @@ impl Jobs {
     }
 
     /// Records the digests that a task or one of its sidecars reports. Returns whether a record has changed.
-    pub(super) fn record_digests(&mut self, task_key: &str, status: &TaskStatus) -> bool {
-        let name = job_of(task_key);
+    pub(super) fn record_digests(&mut self, task_key: &TaskKey, status: &TaskStatus) -> bool {
+        let name = &task_key.job;
         let task = &self.tables.tasks[task_key];
         let is_main = task.id == status.task_id;
         let version = self.version(name, task.version).clone();
@@ -110,8 +113,7 @@ impl Jobs {
             return false;
         }
         self.store_digests(&version, &digests);
-        if let Some(parent) = parent_of(name).filter(|parent| self.tables.jobs.contains_key(*parent)) {
-            let schedule = self.current(parent).clone();
+        if let Some(schedule) = name.parent().and_then(|parent| self.find_current(&parent)).cloned() {
             let mut inherited = digests.inherited_by(&schedule.spec);
             inherited.by_name.extend(schedule.digests.by_name.clone());
             if inherited != schedule.digests {
@@ -122,8 +124,8 @@ impl Jobs {
     }
 
     /// Handles a task that has started before the digest of its version was known, and has got another build.
-    fn reject_build(&mut self, task_key: &str, image: &ResolvedImage, status: &TaskStatus) {
-        let name = job_of(task_key);
+    fn reject_build(&mut self, task_key: &TaskKey, image: &ResolvedImage, status: &TaskStatus) {
+        let name = &task_key.job;
         let task = &self.tables.tasks[task_key];
         let spec = &self.version(name, task.version).spec;
         let message = format!("{} has got another build than its version: {}", task.id, image.pinned_name());
@@ -132,7 +134,7 @@ impl Jobs {
         if is_replaced && !status.state.is_terminal() {
             self.stop_task(task_key);
         }
-        if self.tables.jobs[name].events.iter().all(|(_, recorded)| *recorded != message) {
+        if self.tables.jobs[name].events.iter().all(|event| event.message != message) {
             self.record_event(name, message);
         }
     }
@@ -143,7 +145,8 @@ impl Jobs {
         let same = self.tables.versions.of(name).filter(|(_, other)| other.template == version.template);
         let numbers: Vec<u64> = same.map(|(_, other)| other.number).collect();
         for number in numbers {
-            Arc::make_mut(self.tables.versions.edit(&key(name, number))).digests = digests.clone();
+            Arc::make_mut(self.tables.versions.edit(&VersionKey::new(name, number))).digests =
+                digests.clone();
         }
         self.stale.insert(name.clone());
     }

@@ -180,8 +180,11 @@ impl<A: Actor<Context = Context<A>>> Install<A> {
         })
     }
 
-    /// Accepts a message type that never leaves the process.
-    pub(crate) fn local<T: Send + 'static>(
+    /// Accepts a message type that never leaves the process, through a [`LocalAddress`](crate::LocalAddress).
+    ///
+    /// # Panics
+    /// If the actor has already installed the type.
+    pub fn local<T: Send + 'static>(
         &mut self,
         handle: impl Fn(&mut A, T, &mut Context<A>) + Send + Sync + 'static,
     ) -> &mut Self {
@@ -275,7 +278,8 @@ fn deliver<M: Message>(
     origin: Origin,
     _: Option<RemoteReply>,
 ) -> Result<(), Undelivered> {
-    let message = codec::decode::<M>(bytes).map_err(|reason| Undelivered::Undecodable(reason, None))?;
+    let message =
+        codec::decode::<M>(bytes).map_err(|error| Undelivered::Undecodable(error.to_string(), None))?;
     put(mailbox, installed.handler, Incoming { message, origin })
 }
 
@@ -290,7 +294,7 @@ fn deliver_request<M: Request>(
         Ok(message) => {
             put(mailbox, installed.handler, IncomingRequest { message, origin, reply: Reply::remote(reply) })
         }
-        Err(reason) => Err(Undelivered::Undecodable(reason, reply)),
+        Err(error) => Err(Undelivered::Undecodable(error.to_string(), reply)),
     }
 }
 

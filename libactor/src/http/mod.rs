@@ -41,6 +41,7 @@ mod event_streams;
 mod forward;
 mod gzip;
 mod head;
+#[cfg(feature = "libprocess")]
 pub mod libprocess;
 mod limits;
 mod lists;
@@ -67,7 +68,7 @@ pub use forward::forward;
 pub use hyper::{HeaderMap, Method, StatusCode};
 pub use limits::HttpLimits;
 pub use message::{CallName, HttpBody, HttpRequest, HttpResponse};
-pub(crate) use path::{escape_invalid, unescape_invalid};
+pub use path::{escape_invalid, unescape_invalid};
 pub use readers::Readers;
 pub use relay::{RelayTarget, relay};
 pub use request_stream::RequestStream;

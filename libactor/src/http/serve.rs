@@ -19,7 +19,10 @@ use tokio::time::{Instant, timeout};
 use super::connection::HttpIo;
 use super::forward::OriginalClient;
 use super::gzip::{self, DecompressError};
-use super::head::{RequestError, libprocess_message};
+use super::head::RequestError;
+#[cfg(feature = "libprocess")]
+use super::head::libprocess_message;
+#[cfg(feature = "libprocess")]
 use super::libprocess::Inbound;
 use super::respond::{ResponseBody, ResponseOptions, respond};
 use super::stream::Streams;
@@ -47,7 +50,8 @@ pub(crate) struct HttpServer {
 
 impl HttpServer {
     pub(crate) fn new(node: &Node) -> Arc<Self> {
-        let (limits, metrics) = (&node.config().http, node.metrics());
+        let limits = &node.config().http;
+        let metrics = node.metrics();
         let connections = node.connections().clone();
         metrics.pulled("libactor/http_connections", move || connections.http_count() as f64);
         let all = limits.bodies_bytes.min(Semaphore::MAX_PERMITS);
@@ -66,8 +70,10 @@ impl HttpServer {
     /// Serves a connection until it ends.
     pub(crate) async fn serve(self: Arc<Self>, sniffed: Sniffed) {
         let Sniffed { stream, client: peer, connection } = sniffed;
-        let (peer, connection) = (Arc::new(peer), Arc::new(connection));
+        let peer = Arc::new(peer);
+        let connection = Arc::new(connection);
         let mut buffer = BytesMut::with_capacity(SMALL_FRAME_BYTES);
+        #[cfg_attr(not(feature = "tls"), allow(irrefutable_let_patterns))]
         if let Stream::Plain(socket) = &stream {
             // The next read reports an error again, or the end of the connection.
             let _ = socket.try_read_buf(&mut buffer);
@@ -75,9 +81,12 @@ impl HttpServer {
         let activity = Arc::<Activity>::default();
         let mut next = Some((stream, buffer));
         while let Some((stream, buffer)) = next {
-            next = if libprocess_message(&buffer).is_some() {
-                Inbound::new(&self, &peer, stream, buffer).serve(&connection).await
-            } else if connection.becomes_http(activity.clone()) {
+            #[cfg(feature = "libprocess")]
+            if libprocess_message(&buffer).is_some() {
+                next = Inbound::new(&self, &peer, stream, buffer).serve(&connection).await;
+                continue;
+            }
+            next = if connection.becomes_http(activity.clone()) {
                 let io = HttpIo::new(stream, buffer, activity.clone(), self.limits.clone());
                 Box::pin(self.serve_requests(io, activity.clone(), peer.clone(), &connection)).await
             } else {
@@ -98,8 +107,10 @@ impl HttpServer {
         peer: Arc<RemoteClient>,
         client: &Arc<AcceptedConnection>,
     ) -> Option<(Stream, BytesMut)> {
-        let (server, address) = (self.clone(), peer.address);
-        let (requests, progress) = (client.clone(), activity.clone());
+        let server = self.clone();
+        let address = peer.address;
+        let requests = client.clone();
+        let progress = activity.clone();
         let service = service_fn(move |request| {
             requests.received();
             let serving = RequestGuard::new(activity.clone());
@@ -110,7 +121,8 @@ impl HttpServer {
             http1::Builder::new().title_case_headers(true).max_buf_size(buffer).serve_connection(io, service);
         let serving = async move {
             loop {
-                let (is_bulk, progress) = (progress.is_bulk(), progress.clone());
+                let is_bulk = progress.is_bulk();
+                let progress = progress.clone();
                 // Ends without a result when the connection must move to the other thread.
                 let phase = Box::pin(async move {
                     let served = std::future::poll_fn(|cx| match connection.poll_without_shutdown(cx) {
@@ -176,7 +188,8 @@ async fn handle(
     let options = ResponseOptions::new(&request);
     let method = request.method().clone();
     let uri = request.uri().clone();
-    let (mut identity, call) = (Identity::Anonymous, CallName::default());
+    let mut identity = Identity::Anonymous;
+    let call = CallName::default();
     let mut original_peer = peer;
     let response = match read(&server, &client, &serving, request).await {
         Ok((segments, mut request, _room)) => {
@@ -295,8 +308,7 @@ async fn read(
 #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
 fn check_revocation(server: &HttpServer, identity: &Identity) -> Result<(), NotRead> {
     if server.node.security().rejects(identity) {
-        let accounts = server.node.security().policy().and_then(|policy| policy.accounts());
-        if accounts.is_some_and(|accounts| !accounts.are_tokens_complete()) {
+        if server.node.security().policy().is_some_and(|policy| !policy.has_all_tokens()) {
             return Err(NotRead::Unauthenticated(HttpResponse::retry_soon(LoginError::TokensIncomplete)));
         }
         let text = "401 Unauthorized. The certificate or token is revoked or has expired: log in with another one.\n";

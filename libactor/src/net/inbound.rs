@@ -52,10 +52,12 @@ pub(crate) async fn serve(
     node: Node,
     mut stream: Stream,
     socket: SocketAddr,
-    certificate: PeerCertificate,
+    certificate: Option<PeerCertificate>,
     connection: AcceptedConnection,
 ) {
-    let Some(peer) = shake_hands(&node, &mut stream, socket, &certificate, &connection).await else { return };
+    let Some(peer) = shake_hands(&node, &mut stream, socket, certificate.as_ref(), &connection).await else {
+        return;
+    };
     let Peer { address: remote, identity, is_logged_in, held } = peer;
     let security = node.security().clone();
     let _logged_in = is_logged_in.then(|| security.logged_in(remote));
@@ -124,7 +126,8 @@ async fn speak(
     let mut frames = FrameEncoder::default();
     let mut batch = Vec::new();
     while waiting.recv_many(&mut batch, MAX_FRAMES_PER_WRITE).await > 0 {
-        let (count, mut last) = (batch.len(), false);
+        let count = batch.len();
+        let mut last = false;
         for outgoing in batch.drain(..) {
             frames.add(&outgoing);
             last |= matches!(outgoing, Outgoing::Unresponsive);
@@ -249,7 +252,8 @@ impl Inbound {
                 return self.deliverer.deliver(Heading { from, to, message }, body, None, &mut self.room);
             }
             Head::Ask { id, from, to, message } => {
-                let (out, lost) = (self.out.clone(), self.answers_lost.clone());
+                let out = self.out.clone();
+                let lost = self.answers_lost.clone();
                 let reply = RemoteReply { out, id, done: false, lost };
                 return self.deliverer.deliver(
                     Heading { from, to, message },

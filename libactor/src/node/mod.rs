@@ -72,7 +72,7 @@ pub struct NodeConfig {
     #[cfg(feature = "http")]
     pub http: HttpLimits,
     /// Actor that serves HTTP paths that do not start with the name of an actor: `/state` becomes
-    /// `/master/state`.
+    /// `/store/state` if the delegate is `store`.
     #[cfg(feature = "http")]
     pub delegate: Option<String>,
     /// Content of `/version`.
@@ -183,7 +183,8 @@ impl Node {
         let bound = listener.local_addr().map_err(rejected)?;
         let address = advertised_address(config.advertise, bound).await;
         let metrics = Metrics::default();
-        let (closed, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let closed = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let workers =
             Workers::start(config.workers, &closed, || tasks.token()).map_err(BindError::Threads)?;
         #[cfg(feature = "http")]

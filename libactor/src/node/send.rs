@@ -150,7 +150,8 @@ impl Node {
             self.send_to(to.address(), &outgoing).await.map_err(|rejected| rejected.of(to))?;
         }
         let body = answer.await.unwrap_or_else(|_| Err(AskError::Lost(to.clone())))?;
-        codec::decode(&body).map_err(|reason| AskError::Undecodable { pid: to.clone(), reason })
+        codec::decode(&body)
+            .map_err(|error| AskError::Undecodable { pid: to.clone(), reason: error.to_string() })
     }
 
     /// Handles a response, whose receiver may no longer wait.
@@ -231,7 +232,8 @@ impl Node {
             return Err(SendError::NoSuchActor(to.clone()));
         }
         let queued = codec::with_encoded(message, MAX_BODY_BYTES, |body| {
-            let (from, to_name) = (from.map(Pid::shared_name), to.shared_name());
+            let from = from.map(Pid::shared_name);
+            let to_name = to.shared_name();
             loop {
                 let Some(peer) = self.peer(to.address()) else { return Err(self.no_peer(to)) };
                 let queued = peer.outbox.put(limit, request.is_none(), body.len(), |frames| match request {
@@ -247,7 +249,9 @@ impl Node {
                     Err(Refused::Full) => break,
                 }
             }
-            let (from, to, body) = (from.cloned(), to_name.clone(), Bytes::copy_from_slice(body));
+            let from = from.cloned();
+            let to = to_name.clone();
+            let body = Bytes::copy_from_slice(body);
             Ok(Some(match request {
                 None => Outgoing::Tell { from, to, message: name, body },
                 Some(id) => Outgoing::Ask { id, from, to, message: name, body },

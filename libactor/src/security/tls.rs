@@ -22,9 +22,8 @@ use super::certificate::invalid;
 use super::{CertifiedIdentity, NodeCertificate, SecurityError};
 use crate::Time;
 use crate::login::Fingerprint;
+use crate::net::PeerCertificate;
 
-/// First byte of a TLS connection: a handshake record.
-pub(crate) const FIRST_BYTE: u8 = 0x16;
 /// Domain of the names that only authorities assign.
 pub(super) const RESERVED_DOMAIN: &str = ".libactor.internal";
 /// DNS name in the certificates of all nodes. Peers check it instead of the address, which can change.
@@ -77,8 +76,8 @@ impl fmt::Debug for HttpsCertificate {
 pub(crate) struct Secured {
     pub(crate) stream: TlsStream<TcpStream>,
     pub(crate) protocol: Protocol,
-    /// Certificate of the peer in DER format, and the identity in it.
-    pub(crate) peer: Option<(CertificateDer<'static>, CertifiedIdentity)>,
+    /// Certificate of the peer, if it has presented one.
+    pub(crate) peer: Option<PeerCertificate>,
 }
 
 /// TLS with the certificate of a node.
@@ -117,7 +116,8 @@ impl Tls {
             client.with_client_auth_cert(chain, certificate.private_key().into()).map_err(invalid)?;
         client.alpn_protocols = vec![FRAMES.to_vec()];
         client.resumption = Resumption::in_memory_sessions(RESUMABLE_SESSIONS);
-        let (acceptor, connector) = (Arc::new(server).into(), Arc::new(client).into());
+        let acceptor = Arc::new(server).into();
+        let connector = Arc::new(client).into();
         Ok(Self { certificate, acceptor, connector })
     }
 
@@ -153,10 +153,7 @@ impl Tls {
 }
 
 /// Returns the certificate of a peer and the identity in it. TLS does not check the time when a session is resumed.
-fn identify(
-    chain: Option<&[CertificateDer<'_>]>,
-    now: Time,
-) -> io::Result<Option<(CertificateDer<'static>, CertifiedIdentity)>> {
+fn identify(chain: Option<&[CertificateDer<'_>]>, now: Time) -> io::Result<Option<PeerCertificate>> {
     let Some(certificate) = chain.and_then(<[_]>::first) else { return Ok(None) };
     let Some(identity) = CertifiedIdentity::of_certificate(certificate) else { return Ok(None) };
     if identity.has_expired(now) {
@@ -166,7 +163,7 @@ fn identify(
         let expired = rustls::Error::InvalidCertificate(expired);
         return Err(io::Error::new(io::ErrorKind::InvalidData, expired));
     }
-    Ok(Some((certificate.clone().into_owned(), identity)))
+    Ok(Some(PeerCertificate { der: certificate.clone().into_owned(), identity }))
 }
 
 /// Explains a failed handshake, if the peer's certificate is not valid at the time of this host.
@@ -369,7 +366,8 @@ mod tests {
         let node = |lifetime| {
             Tls::new(authority.issue_own("agent", &[], now, lifetime).unwrap(), None).map(Arc::new).unwrap()
         };
-        let (server, client) = (node(DAY * 9), node(DAY));
+        let server = node(DAY * 9);
+        let client = node(DAY);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         for (time, kind) in [

@@ -1,11 +1,12 @@
-//! Permissions that depend on the state of the master. [`protocol::access::decide`] makes the decisions.
+//! Permissions that depend on the state of the master. [`access::decide`] makes the decisions.
 //!
 //! A scheduler acts for the principal of its framework: the two are compared in every call. A scheduler without a principal is one
 //! whom the operator has exempted from logins (`--authenticate_http_frameworks=false`). As in Mesos, it acts for the principal that
 //! it names. So does an administrator, who could create a token for any principal.
 
-use protocol::access::change::prohibition;
-use protocol::access::{Action, ActionKind, Level, Requirement, Subject, decide};
+use access::change::prohibition;
+use access::{Action, ActionKind, Level, Requirement, Subject, decide};
+use protocol::validate::Invalid;
 use protocol::{FrameworkId, FrameworkInfo, Role};
 
 use super::{Master, OperatorRequest, RejectionKind, Response};
@@ -23,7 +24,7 @@ impl Master {
         &self,
         subject: &Subject,
         info: &mut FrameworkInfo,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         subject.check_principal(info.principal.as_deref())?;
         if subject.level == Some(Level::Admin) {
             return Ok(());
@@ -39,10 +40,10 @@ impl Master {
         if info.roles.iter().any(denied) {
             let id = info.id.as_ref().map_or("", FrameworkId::as_str);
             let roles: Vec<&str> = info.roles.iter().map(Role::as_str).collect();
-            return Err(format!(
+            return Err(Invalid(format!(
                 "Not authorized to register framework {id} with roles {{ {} }}",
                 roles.join(", ")
-            ));
+            )));
         }
         Ok(())
     }
@@ -58,7 +59,7 @@ impl Master {
     ) -> Result<(), (RejectionKind, String)> {
         let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
         let owner = &framework.info.principal;
-        subject.check_principal(owner.as_deref()).map_err(|reason| (RejectionKind::Invalid, reason))?;
+        subject.check_principal(owner.as_deref()).map_err(|reason| (RejectionKind::Invalid, reason.0))?;
         if subject.level == Some(Level::Admin) {
             return Ok(());
         }
@@ -84,9 +85,10 @@ impl Master {
     ) -> Result<(), Response> {
         let check = |action: Action<'_>| {
             let decision = decide(&self.config.acls, subject, &action);
-            match decision.allowed {
-                true => Ok(()),
-                false => Err(Response::Rejected(RejectionKind::Forbidden, decision.rejection(subject))),
+            if decision.allowed {
+                Ok(())
+            } else {
+                Err(Response::Rejected(RejectionKind::Forbidden, decision.rejection(subject)))
             }
         };
         match request {
@@ -111,7 +113,7 @@ impl Master {
                 // Frameworks may only change what is offered to them. This request reaches the volumes of all roles.
                 Requirement::Level(Level::Operator)
                     .check(&self.config.acls, subject)
-                    .map_err(|reason| Response::Rejected(RejectionKind::Forbidden, reason))?;
+                    .map_err(|reason| Response::Rejected(RejectionKind::Forbidden, reason.0))?;
                 let existing = self.agents.get(agent_id).map(|agent| agent.info.resources.clone());
                 let change =
                     super::operations::with_recorded_creators(change.clone(), &existing.unwrap_or_default());
@@ -123,7 +125,8 @@ impl Master {
                 }
             }
             OperatorRequest::ReplaceReservations { agent_id, steps } => steps.iter().try_for_each(|step| {
-                let (agent_id, change) = (agent_id.clone(), step.clone());
+                let agent_id = agent_id.clone();
+                let change = step.clone();
                 self.authorize_operator(subject, &OperatorRequest::ChangeResources { agent_id, change })
             }),
             OperatorRequest::UpdateWeights { weights } => {

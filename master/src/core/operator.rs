@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use protocol::Role;
+use protocol::validate::Invalid;
 
 use super::limits::MAX_WEIGHTS;
 use super::requests::RequestKind;
 use super::turn::Turn;
 use super::{Change, Master, OperatorRequest, RejectionKind, RequestId, Response};
-use crate::registry::{Operation, Quota};
+use registry::{Operation, Quota};
 
 impl Master {
     pub(super) fn operator_request(
@@ -122,11 +123,11 @@ impl Master {
 }
 
 /// Checks the roles and weights of a request. The edge has rejected weights that are not numbers.
-fn validate_weights(weights: &BTreeMap<Role, u64>) -> Result<(), String> {
+fn validate_weights(weights: &BTreeMap<Role, u64>) -> Result<(), Invalid> {
     for (role, weight) in weights {
         protocol::validate::role(role).map_err(|reason| format!(": Invalid role '{role}': {reason}"))?;
         if *weight == 0 {
-            return Err(format!(" for role '{role}': Invalid weight '0': Weights must be positive"));
+            return Err(Invalid(format!(" for role '{role}': Invalid weight '0': Weights must be positive")));
         }
     }
     Ok(())

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use protocol::resources::Value;
+use protocol::validate::Invalid;
 use protocol::{Resources, Role, Scalar};
 
 use super::limits::MAX_QUOTAS;
 use super::requests::RequestKind;
 use super::turn::Turn;
 use super::{Change, Master, RejectionKind, RequestId, Response};
-use crate::registry::{Amounts, Operation, Quota};
+use registry::{Amounts, Operation, Quota};
 
 impl Master {
     /// Sets quotas of roles: all of them or none. `force` skips the checks against the cluster.
@@ -22,7 +23,7 @@ impl Master {
     ) {
         let valid = quotas.iter().try_for_each(|(role, quota)| self.validate_quota(role, quota));
         let allowed = valid
-            .map_err(|reason| (RejectionKind::Invalid, reason))
+            .map_err(|invalid| (RejectionKind::Invalid, invalid.0))
             .and_then(|()| self.check_quotas(&quotas, force))
             .map_err(|(kind, reason)| Response::Rejected(kind, format!("Invalid QuotaConfig: {reason}")))
             .and_then(|()| self.requests.check_limit(RequestKind::Quotas));
@@ -80,27 +81,27 @@ impl Master {
         }
     }
 
-    fn validate_quota(&self, role: &Role, quota: &Quota) -> Result<(), String> {
+    fn validate_quota(&self, role: &Role, quota: &Quota) -> Result<(), Invalid> {
         protocol::validate::role(role).map_err(|reason| format!("invalid role '{role}': {reason}"))?;
         if role.is_default() {
-            return Err("the default role '*' cannot have a quota".to_owned());
+            return Err(Invalid("the default role '*' cannot have a quota".to_owned()));
         }
         for name in quota.guarantees.keys().chain(quota.limits.keys()) {
             if !self.allocator.supports_quota_of(name) {
-                return Err(format!(
+                return Err(Invalid(format!(
                     "the allocator supports no quotas of '{name}', because it has too many resources"
-                ));
+                )));
             }
         }
         let exceeds = |(name, guarantee): (&String, &Scalar)| {
             quota.limits.get(name).is_some_and(|limit| guarantee > limit)
         };
         if quota.guarantees.iter().any(exceeds) {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "'QuotaConfig.guarantees' {} is not contained within the 'QuotaConfig.limits' {}",
                 text(&quota.guarantees),
                 text(&quota.limits)
-            ));
+            )));
         }
         Ok(())
     }
@@ -133,7 +134,8 @@ impl Master {
                 return Err((RejectionKind::Invalid, reason));
             }
         }
-        let (guaranteed, total) = (total_guarantees(&all), self.total_for_guarantees());
+        let guaranteed = total_guarantees(&all);
+        let total = self.total_for_guarantees();
         let missing =
             |(name, amount): (&String, &Scalar)| total.get(name).copied().unwrap_or_default() < *amount;
         let raises = quotas.values().any(|quota| !quota.guarantees.is_empty());

@@ -3,96 +3,80 @@
 //! | module | content |
 //! |---|---|
 //! | [`mirror`], [`snapshot`], [`usage`], [`view`] | copies of the machine's state, and how to request them |
-//! | [`pages`], [`v0`] | JSON of the older endpoints |
-//! | [`scheduler`], [`streams`] | the scheduler API, and its event streams |
+//! | [`pages`], [`filter`], [`v0`] | JSON of the older endpoints |
+//! | [`scheduler`] | the scheduler API with its streams and hooks, and why there are no offers |
 //! | [`operator`], [`messages`], [`events`] | the operator API, and its event stream |
-//! | [`administration`] | requests of administrators, for the next two |
-//! | [`tokens`] | tokens and revoked nodes |
-//! | [`secrets`], [`secret_values`] | secrets for tasks, and their encryption |
+//! | [`admin`] | tokens, secrets, masters, quotas, weights and maintenance |
+//! | [`sandboxes`] | finds and kills tasks, and reads their files and usage from agents |
 //! | [`store`] | the key-value store of frameworks |
-//! | [`explain`] | answers why there are no offers |
-//! | [`task_search`], [`inspection`] | finds tasks, and reads their files and usage from agents |
-//! | [`changes`], [`weights`], [`quotas`] | older endpoints that change something |
 //! | [`web`] | the web interface |
-//! | [`routes`] | the routes of all endpoints |
-//! | [`access`], [`view_rights`], [`can_i`] | permissions of clients |
+//! | [`routes`], [`own_api`] | the routes of Mesos's endpoints, and the router of Meseta's own API |
+//! | [`access`](mod@self::access), [`subject`], [`view_rights`] | identities and permissions of clients |
 //! | [`libprocess`] | drivers and agents of Apache Mesos |
-//! | [`hooks`] | plug-ins for launched tasks and removed agents |
-//! | [`masters`] | endpoints of the replica: members and registry |
-//! | [`metrics`], [`framework_metrics`], [`measured_allocator`] | metrics |
+//! | [`metrics`] | metrics of the master, its frameworks and its allocator |
 //! | [`undelivered`] | messages that could not be sent |
 
 pub(crate) mod access;
-mod administration;
-mod can_i;
-mod changes;
-mod container_relay;
+pub(crate) mod admin;
 pub(crate) mod events;
-mod explain;
-mod framework_metrics;
+pub(crate) mod filter;
 pub(crate) mod guarded_allocator;
-pub(crate) mod hooks;
-mod inspection;
 pub(crate) mod leader;
 pub(crate) mod libprocess;
 mod limits;
-mod maintenance;
-pub(crate) mod masters;
-pub(crate) mod measured_allocator;
 mod messages;
 pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub(crate) mod operator;
+pub(crate) mod own_api;
 pub(crate) mod pages;
 pub(crate) mod process_info;
-mod quotas;
 #[cfg(test)]
 mod response_structure;
-mod responses;
+pub(crate) mod responses;
 pub(crate) mod routes;
-mod scheduler;
-pub(crate) mod secret_values;
-mod secrets;
+mod sandboxes;
+pub(crate) mod scheduler;
 pub(crate) mod snapshot;
 pub(crate) mod store;
-pub(crate) mod streams;
-mod task_search;
+pub(crate) mod subject;
 #[cfg(test)]
 mod test_cluster;
-mod tokens;
 pub mod undelivered;
 mod usage;
 mod v0;
 pub(crate) mod view;
 pub(crate) mod view_rights;
 pub(crate) mod web;
-mod weights;
-pub(crate) mod whitelist;
 mod wire_json;
 
 use std::sync::{Arc, OnceLock};
 
-use libactor::files::Files;
+use ::access::Acls;
+use ::files::Files;
 use libactor::http::Readers;
 use libactor::login::Fingerprint;
 use libactor::shell::ShellHandle;
-use libactor::{Node, PendingRequests, RequestError, RequestId};
-use protocol::access::Acls;
+use libactor::{Node, PendingRequests, RequestId};
 use tokio::sync::watch;
 
 use crate::core::{Input, RejectionKind, Response};
+use admin::masters::ReplicaRequests;
+use admin::secret_values::SecretValues;
 use events::EventHub;
-use hooks::Hooks;
 use leader::{Leader, LeaderGate};
 use limits::MAX_PENDING_REQUESTS;
-use masters::ReplicaRequests;
 use pages::Pages;
 use process_info::ProcessInfo;
-use secret_values::SecretValues;
-use streams::SchedulerStreams;
+use responses::unavailable_reason;
+use scheduler::hooks::Hooks;
+use scheduler::streams::SchedulerStreams;
 use view::{Feeder, MAX_SNAPSHOT_REQUESTS, View};
 use web::WebSettings;
-use web::live::LivePages;
+use web::topics::LivePages;
+
+/// Name of the master's actor.
+pub const NAME: &str = "master";
 
 /// Virtual path of the log file.
 const LOG: &str = "/master/log";
@@ -119,7 +103,7 @@ pub(crate) struct MasterContext {
 }
 
 impl MasterContext {
-    /// Creates the shared state. Attaches the log file if there is one, and restricts the endpoints of the node.
+    /// Creates the shared state. Attaches the log file if there is one.
     pub(crate) fn new(
         node: &Node,
         process_info: ProcessInfo,
@@ -128,15 +112,14 @@ impl MasterContext {
         replica: Arc<ReplicaRequests>,
         secrets: SecretValues,
     ) -> Self {
-        let rules = acls.clone();
-        node.authorize_http(move |request| access::reject(&rules, request));
         let files = Files::new();
         if let Some(log) = &process_info.log_file
             && let Err(error) = files.attach(LOG, log)
         {
             tracing::warn!(%error, "cannot serve the log file");
         }
-        let (process_info, authority) = (Arc::new(process_info), Arc::default());
+        let process_info = Arc::new(process_info);
+        let authority = Arc::default();
         Self {
             node: node.clone(),
             process_info,
@@ -208,7 +191,7 @@ impl Api {
             process_info,
             view,
             requests: PendingRequests::new(feeder.clone(), MAX_PENDING_REQUESTS).with_gauge(open),
-            streams: streams::streams(feeder.clone(), &node),
+            streams: scheduler::streams::streams(feeder.clone(), &node),
             hub: EventHub::new(feeder.clone(), &node, max_subscribers, subscribers),
             live: LivePages::new(),
             web,
@@ -245,15 +228,5 @@ impl Api {
         self.streams.close();
         self.hub.close();
         self.live.close();
-    }
-}
-
-/// Returns the message for a client whose request got no response.
-pub(crate) fn unavailable_reason(error: RequestError) -> &'static str {
-    match error {
-        RequestError::Starting => "The master is starting; try again later",
-        RequestError::Stopping => "The master is stopping",
-        RequestError::TooManyPending => "The master has too many pending requests; try again later",
-        RequestError::MailboxFull => "The master has too many messages waiting; try again later",
     }
 }

@@ -4,21 +4,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use access::{Level, Subject};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use libactor::{Clock, Context, Identity, Install, RequestOf, SpawnError};
-use protocol::access::{Level, Subject};
 use protocol::store::{
     MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
 };
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
+use super::MasterContext;
+use super::admin::masters::ReplicaRequests;
 use super::leader::{Leader, redirect_to};
-use super::masters::ReplicaRequests;
-use super::{MasterContext, unavailable_reason};
-use crate::registry::{ADMINISTRATORS, Keyspace, StoreWrite};
-use crate::replication::{Input, MembersRequest, ReplicaResponse};
+use super::responses::unavailable_reason;
+use registry::replication::{Input, MembersRequest, ReplicaResponse};
+use registry::{ADMINISTRATORS, Keyspace, StoreWrite};
 
 /// Maximum size of the administrators' keys, which include the state of jobs, in bytes.
 const ADMINISTRATORS_QUOTA: u64 = 512 << 20;
@@ -50,7 +50,9 @@ pub(crate) fn start(
     revisions: watch::Receiver<Revisions>,
     quota: u64,
 ) -> Result<(), SpawnError> {
-    let (replica, leader, clock) = (site.replica.clone(), site.leader.clone(), site.node.clock().clone());
+    let replica = site.replica.clone();
+    let leader = site.leader.clone();
+    let clock = site.node.clock().clone();
     let server = Arc::new(StoreServer {
         replica,
         leader,
@@ -130,7 +132,8 @@ impl StoreServer {
         }
         let too_many = |_| StoreError::Unavailable(format!("{MAX_WATCHES} watches are waiting already"));
         let _permit = self.watches.try_acquire().map_err(too_many)?;
-        let (mut revisions, mut seen) = (self.revisions.clone(), known);
+        let mut revisions = self.revisions.clone();
+        let mut seen = known;
         let deadline = self.clock.now() + WATCH_TIMEOUT;
         loop {
             let is_newer =
@@ -187,11 +190,14 @@ impl StoreServer {
                     other,
                 ));
             }
-            (false, &Method::POST) => request.json::<TransactionBody>().map_err(StoreError::Invalid)?.into(),
+            (false, &Method::POST) => {
+                let invalid = |error| StoreError::Invalid(format!("The body is not valid: {error}"));
+                request.json::<TransactionBody>().map_err(invalid)?.into()
+            }
             (false, other) => return Ok(HttpResponse::method_not_allowed(&[Method::POST], other)),
         };
         let page = self.serve(&request.identity, StoreRequest::Write(transaction)).await?;
-        Ok(HttpResponse::json(&json!({ "revision": page.revision })))
+        Ok(HttpResponse::json(&CommittedBody { revision: page.revision }))
     }
 
     async fn list(&self, request: &HttpRequest) -> Result<HttpResponse, StoreError> {
@@ -202,13 +208,36 @@ impl StoreServer {
         }
         let StorePage { revision, entries, more } =
             self.serve(&request.identity, StoreRequest::List { prefix, after }).await?;
-        let keys = entries
-            .iter()
-            .map(|entry| json!({ "key": entry.key, "version": entry.version, "bytes": entry.value.len() }));
-        Ok(HttpResponse::json(
-            &json!({ "revision": revision, "keys": keys.collect::<Vec<_>>(), "more": more }),
-        ))
+        let keys = entries.iter().map(|entry| ListedKey {
+            key: &entry.key,
+            version: entry.version,
+            bytes: entry.value.len(),
+        });
+        Ok(HttpResponse::json(&KeyListBody { revision, keys: keys.collect(), more }))
     }
+}
+
+/// The response to a change.
+#[derive(Serialize)]
+struct CommittedBody {
+    revision: u64,
+}
+
+/// The response to a request for keys.
+#[derive(Serialize)]
+struct KeyListBody<'a> {
+    revision: u64,
+    keys: Vec<ListedKey<'a>>,
+    /// Whether further keys follow the last one.
+    more: bool,
+}
+
+#[derive(Serialize)]
+struct ListedKey<'a> {
+    key: &'a str,
+    version: u64,
+    /// Size of the value.
+    bytes: usize,
 }
 
 #[derive(Default, Deserialize)]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use libactor::sync::lock;
 use libactor::{Counter, Gauge, Metrics, Time, Timing};
 
-use crate::registry::codec;
-use crate::replication::{Leadership, Replica};
+use registry::codec;
+use registry::replication::{Leadership, Replica};
 
 /// Interval between updates of the replica's metrics, unless the leader changes. Not in Mesos.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
@@ -66,7 +66,8 @@ impl RegistryMetrics {
         times.queued = times.queued.saturating_sub(count);
         while count > 0 {
             let Some((requested_at, open)) = times.open.front_mut() else { return };
-            let (requested_at, done) = (*requested_at, count.min(*open));
+            let requested_at = *requested_at;
+            let done = count.min(*open);
             *open -= done;
             count -= done;
             if *open == 0 {

@@ -38,14 +38,15 @@ pub use handle::{GroupHandle, TerminationReason};
 pub use member::member_id_at;
 pub use start::{MasterStart, Start};
 
-use crate::edge::hooks::Hooks;
+use crate::edge::MasterContext;
+use crate::edge::NAME;
+use crate::edge::admin::masters;
+use crate::edge::admin::secret_values::SecretValues;
 use crate::edge::leader::Leader;
 use crate::edge::process_info::ProcessInfo;
-use crate::edge::secret_values::SecretValues;
+use crate::edge::scheduler::hooks::Hooks;
 use crate::edge::store::{self, Revisions};
-use crate::edge::{MasterContext, masters};
-use crate::replication::{self, Input, Leadership, Parcel, Replica, ReplicaProblem};
-use crate::shell::NAME;
+use ::registry::replication::{self, Input, Leadership, Parcel, Replica, ReplicaProblem};
 use access::AccessPublisher;
 use edge::GroupEdge;
 use master_actor::MasterActor;
@@ -85,11 +86,12 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let requests = Arc::new(requests);
     let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
     let secrets = SecretValues::new(secrets);
-    let (acls, asked) = (config.acls.clone(), requests.clone());
+    crate::edge::access::protect(node, config.acls.clone());
+    let asked = requests.clone();
     let site = MasterContext {
         web,
         hooks: Hooks::new(hooks),
-        ..MasterContext::new(node, process_info, known, acls, asked, secrets.clone())
+        ..MasterContext::new(node, process_info, known, config.acls.clone(), asked, secrets.clone())
     };
     let (publish_revisions, revisions) = watch::channel(Revisions::new());
     store::start(&site, revisions, store_quota)?;

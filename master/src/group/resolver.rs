@@ -8,8 +8,8 @@ use libactor::sync::lock;
 use libactor::{Pid, ShellHandle};
 use tokio::sync::Semaphore;
 
-use crate::registry::MemberId;
-use crate::replication::{self, Input};
+use registry::MemberId;
+use registry::replication::{self, Input};
 
 /// Maximum number of concurrent lookups. Not in Mesos. Each one occupies a thread, possibly for a while.
 const MAX_LOOKUPS: usize = 4;
@@ -31,7 +31,9 @@ impl Resolver {
         if !lock(&self.open).insert((id, address.clone())) {
             return;
         }
-        let (threads, open, replica) = (self.threads.clone(), self.open.clone(), replica.clone());
+        let threads = self.threads.clone();
+        let open = self.open.clone();
+        let replica = replica.clone();
         tokio::spawn(async move {
             let found = find(&threads, &address, replica.me().node().address()).await;
             if found.is_none() {

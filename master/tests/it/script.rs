@@ -25,15 +25,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::{Acls, Subject};
+use allocator::Hierarchical;
 use libactor::{Machine, Pid, Time};
-use master::core::allocator::Hierarchical;
 use master::core::explain::Question;
 use master::core::observer::Observer;
 use master::core::{Bounds, Input, Master, MasterConfig, Output, RequestId, Response, Ticket};
-use master::registry::{Operation, State, codec};
-use protocol::access::{Acls, Subject};
 use protocol::messages::{AgentCall, AgentEvent, Event, SchedulerCall};
 use protocol::{Resources, Role, Task};
+use registry::{Operation, State, codec};
 
 use crate::commands::duration;
 use crate::output_lines::{
@@ -186,7 +186,8 @@ impl Script {
             }
             ["call", stream, id, rest @ ..] => {
                 let stream_id = (*stream != "-").then(|| (*stream).to_owned());
-                let (framework_id, call) = (self.full(id).into(), self.scheduler_call(rest)?);
+                let framework_id = self.full(id).into();
+                let call = self.scheduler_call(rest)?;
                 let ask = self.ask();
                 self.input(Input::Call {
                     request_id: ask,

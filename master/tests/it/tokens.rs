@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use access::{ACCESS, AccessState, WatchAccess};
 use libactor::detect::Leader;
 use libactor::login::{Fingerprint, Token};
 use libactor::publish;
-use master::registry::AccessChange;
-use master::replication::{MembersRequest, ReplicaResponse};
-use protocol::access::{ACCESS, AccessState, WatchAccess};
+use registry::AccessChange;
+use registry::replication::{MembersRequest, ReplicaResponse};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -19,7 +19,8 @@ use crate::shell::node;
 fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
     run(3, async |group| {
         let leader = group.leader().await;
-        let (at, standby) = (group.address(leader), (leader + 1) % 3);
+        let at = group.address(leader);
+        let standby = (leader + 1) % 3;
         let authority = Fingerprint::of_certificate(b"certificate");
         group.masters[leader].set_authority(authority.clone());
         let agent = node().await;
@@ -29,15 +30,17 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
 
         let viewer = json!({ "principal": "alice", "role": "viewer", "lifetime_secs": 3600 });
         let redirect =
-            Exchange::start(group.address(standby), "/tokens/create", &[], &viewer.to_string()).await;
-        let location = format!("//{at}/master/tokens/create");
+            Exchange::start(group.address(standby), "/meseta/v1/tokens/create", &[], &viewer.to_string())
+                .await;
+        let location = format!("//{at}/master/meseta/v1/tokens/create");
         assert_eq!((redirect.status, redirect.header("location")), (307, Some(location.as_str())));
         let create = async |body: Value| {
-            let (status, response) = call(at, "/tokens/create", &body).await;
+            let (status, response) = call(at, "/meseta/v1/tokens/create", &body).await;
             assert_eq!(status, 200, "{response}");
             serde_json::from_str::<Value>(&response).expect("the response is JSON")
         };
-        let (viewer, join) = (create(viewer).await, create(json!({ "role": "agent", "uses": 1 })).await);
+        let viewer = create(viewer).await;
+        let join = create(json!({ "role": "agent", "uses": 1 })).await;
         let token: Token = viewer["token"].as_str().and_then(|text| text.parse().ok()).expect("a token");
         assert_eq!(token.fingerprint(), Some(&authority));
         let join_id = join["id"].as_str().expect("an ID").to_owned();
@@ -53,7 +56,7 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
         assert_eq!(state.tokens.keys().collect::<Vec<_>>(), [token.id()]);
 
         let mut pages = Vec::new();
-        for path in ["/tokens", "/masters/registry", "/state"] {
+        for path in ["/meseta/v1/tokens", "/masters/registry", "/state"] {
             pages.push(get(at, path).await.to_string());
         }
         assert!(pages[0].contains("alice") && pages[0].contains(&join_id), "{}", pages[0]);
@@ -72,9 +75,9 @@ fn tokens_reach_masters_and_agents_and_secrets_stay_hidden() {
         let second = group.masters[leader].request(MembersRequest::ChangeAccess(used())).await;
         assert!(matches!(second, ReplicaResponse::Rejected(_)), "{second:?}");
 
-        assert_eq!(call(at, "/tokens/revoke", &json!({ "id": token.id() })).await.0, 200);
-        assert_eq!(call(at, "/tokens/revoke", &json!({ "id": token.id() })).await.0, 409);
-        assert_eq!(call(at, "/nodes/revoke", &json!({ "name": "node7" })).await.0, 200);
+        assert_eq!(call(at, "/meseta/v1/tokens/revoke", &json!({ "id": token.id() })).await.0, 200);
+        assert_eq!(call(at, "/meseta/v1/tokens/revoke", &json!({ "id": token.id() })).await.0, 409);
+        assert_eq!(call(at, "/meseta/v1/nodes/revoke", &json!({ "name": "node7" })).await.0, 200);
         let is_revoked =
             |state: &Arc<AccessState>| state.tokens.is_empty() && state.revoked_nodes.contains_key("node7");
         followed.wait_for(is_revoked).await.expect("the agent runs");
@@ -89,25 +92,25 @@ fn invalid_requests_for_tokens_are_explained() {
         let at = group.address(0);
         for (path, body, reason) in [
             (
-                "/tokens/create",
+                "/meseta/v1/tokens/create",
                 json!({ "role": "root", "principal": "a" }),
                 "unknown role 'root': expected admin",
             ),
-            ("/tokens/create", json!({ "role": "admin" }), "'principal' is missing"),
-            ("/tokens/create", json!({ "role": "admin", "principal": "a:b" }), "no colon"),
+            ("/meseta/v1/tokens/create", json!({ "role": "admin" }), "'principal' is missing"),
+            ("/meseta/v1/tokens/create", json!({ "role": "admin", "principal": "a:b" }), "no colon"),
             (
-                "/tokens/create",
+                "/meseta/v1/tokens/create",
                 json!({ "role": "admin", "principal": "a", "uses": 1 }),
                 "only the roles agent and master",
             ),
-            ("/tokens/create", json!({ "role": "agent", "uses": 0 }), "must not be 0"),
-            ("/tokens/create", json!({ "role": "agent", "secret": "x" }), "unknown field `secret`"),
-            ("/nodes/revoke", json!({ "name": "" }), "'name' must have"),
+            ("/meseta/v1/tokens/create", json!({ "role": "agent", "uses": 0 }), "must not be 0"),
+            ("/meseta/v1/tokens/create", json!({ "role": "agent", "secret": "x" }), "unknown field `secret`"),
+            ("/meseta/v1/nodes/revoke", json!({ "name": "" }), "'name' must have"),
         ] {
             let (status, response) = call(at, path, &body).await;
             assert!(status == 400 && response.contains(reason), "{body}: {status} {response}");
         }
-        assert_eq!(Exchange::start(at, "/tokens/create", &[], "").await.status, 405);
-        assert_eq!(Exchange::start(at, "/tokens/other", &[], "").await.status, 404);
+        assert_eq!(Exchange::start(at, "/meseta/v1/tokens/create", &[], "").await.status, 405);
+        assert_eq!(Exchange::start(at, "/meseta/v1/tokens/other", &[], "").await.status, 404);
     });
 }

@@ -43,7 +43,8 @@ fn start(address: &str, command: &str, token: &str) -> Meseta {
 }
 
 fn start_with(address: &str, command: &str, flags: &[&str], token: &str) -> Meseta {
-    let (master, command) = (format!("--master={address}"), format!("--command={command}"));
+    let master = format!("--master={address}");
+    let command = format!("--command={command}");
     let arguments = [&["run", &master, "--resources=cpus:0.1;mem:32", &command], flags].concat();
     Meseta::start_with(&arguments, &[("MESETA_TOKEN", token)])
 }
@@ -86,7 +87,9 @@ fn tasks_get_secrets_that_no_file_page_or_log_contains() {
     let texts = [traces(FIRST), traces(SECOND)].concat();
     let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
     assert_eq!(files_with(directory.path(), &texts), "");
-    for path in ["/state", "/tasks", "/frameworks", "/slaves", "/secrets", "/masters/registry", "/flags"] {
+    for path in
+        ["/state", "/tasks", "/frameworks", "/slaves", "/meseta/v1/secrets", "/masters/registry", "/flags"]
+    {
         let page = get(&address, path);
         assert!(!page.is_empty() && !texts.iter().any(|text| page.contains(text)), "{path}: {page}");
     }
@@ -155,11 +158,13 @@ fn only_frameworks_of_listed_principals_get_a_secret() {
     let cluster = LocalCluster::start(directory.path());
     let address = &cluster.address;
     let token = |principal: &str| {
-        let (master, principal) = (format!("--master={address}"), format!("--principal={principal}"));
+        let master = format!("--master={address}");
+        let principal = format!("--principal={principal}");
         let created = Meseta::start(&["token", "create", &master, &principal, "--role=framework"]).wait();
         created.1.join("")
     };
-    let (alice, bob) = (token("alice"), token("bob"));
+    let alice = token("alice");
+    let bob = token("bob");
     assert_eq!(secret(address, &["set", "db", "--principals=alice"], FIRST).0, Some(0));
     let (_, stdout, stderr) = start(address, PRINT_HASH, &alice).wait();
     assert_eq!(stdout, [hash(FIRST)], "{stderr:?}");

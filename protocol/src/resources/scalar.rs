@@ -105,13 +105,14 @@ impl FromStr for Scalar {
 
 impl fmt::Display for Scalar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (units, rest) = (self.0 / 1000, self.0 % 1000);
+        let units = self.0 / 1000;
+        let rest = self.0 % 1000;
         if rest == 0 {
             return write!(f, "{units}");
         }
-        if rest % 100 == 0 {
+        if rest.is_multiple_of(100) {
             write!(f, "{units}.{}", rest / 100)
-        } else if rest % 10 == 0 {
+        } else if rest.is_multiple_of(10) {
             write!(f, "{units}.{:02}", rest / 10)
         } else {
             write!(f, "{units}.{rest:03}")

@@ -10,6 +10,7 @@ use super::{
     ResourcesBuilder, Scalar, Value, name,
 };
 use crate::Role;
+use crate::invalid::Invalid;
 use crate::limits::{MAX_RANGES, MAX_SET_ITEMS};
 
 /// The error for invalid resources in the text format.
@@ -55,7 +56,8 @@ pub(super) fn names(text: &str) -> BTreeSet<String> {
 
 fn parse_one(part: &str) -> Result<Resource, ParseResourcesError> {
     let end = part.find([':', '(', '[', '{']).ok_or_else(|| parse_error(part, "no ':'"))?;
-    let (name, rest) = (part[..end].trim(), &part[end..]);
+    let name = part[..end].trim();
+    let rest = &part[end..];
     let (role, value) = match rest.strip_prefix('(') {
         None => (None, rest),
         Some(rest) => {
@@ -94,7 +96,7 @@ fn parse_one(part: &str) -> Result<Resource, ParseResourcesError> {
 }
 
 /// Parses `role`, `role, DYNAMIC` or `role, DYNAMIC, principal`.
-fn parse_reservation(text: &str) -> Result<Reservation, String> {
+fn parse_reservation(text: &str) -> Result<Reservation, Invalid> {
     // Names of roles can contain commas, but no spaces.
     let (role, kind) = text.split_once(", ").map_or((text, None), |(role, kind)| (role, Some(kind)));
     let role = Role::from(role);
@@ -152,7 +154,7 @@ fn parse_value(part: &str, text: &str) -> Result<Value, ParseResourcesError> {
 }
 
 /// Parses the content between the brackets of `[1-3, 5-5]`.
-pub(crate) fn parse_ranges(inner: &str) -> Result<Ranges, String> {
+pub(crate) fn parse_ranges(inner: &str) -> Result<Ranges, Invalid> {
     let mut ranges = Vec::new();
     for range in inner.split(',').map(str::trim).filter(|range| !range.is_empty()) {
         let number = |text: &str| text.trim().parse::<u64>().ok();
@@ -161,10 +163,10 @@ pub(crate) fn parse_ranges(inner: &str) -> Result<Ranges, String> {
             .and_then(|(begin, end)| Some((number(begin)?, number(end)?)))
             .ok_or("a range must have the form begin-end, such as [31000-32000]")?;
         if begin > end {
-            return Err(format!("the range {begin}-{end} ends before it begins"));
+            return Err(Invalid(format!("the range {begin}-{end} ends before it begins")));
         }
         if ranges.len() >= MAX_RANGES {
-            return Err(format!("more than {MAX_RANGES} ranges"));
+            return Err(Invalid(format!("more than {MAX_RANGES} ranges")));
         }
         ranges.push((begin, end));
     }

@@ -20,6 +20,7 @@ pub(crate) use size::resources_size;
 pub use size::task_record_size;
 
 use crate::AgentInfo;
+pub use crate::invalid::Invalid;
 use crate::limits::{MAX_DURATION_NANOS, MAX_ID_BYTES, MAX_NAMES_IN_ERROR, MAX_ROLES};
 use crate::resources::{Resource, Value};
 use crate::wire::{HasSecrets, convert, v1};
@@ -27,19 +28,6 @@ use crate::{
     AgentId, Capability, Carried, Command, CommandInfo, ContainerId, ExecutorId, ExecutorInfo, FrameworkId,
     FrameworkInfo, OfferId, Resources, Role, SecretText, TaskId, TaskInfo, Uri,
 };
-
-/// The reason error a value is invalid, and what to change.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Invalid(pub String);
-
-impl Invalid {
-    /// Prefixes the error with the location of the invalid value: `<location>: <error>`.
-    #[must_use]
-    pub fn within(self, location: &str) -> Self {
-        Self(format!("{location}: {}", self.0))
-    }
-}
 
 fn invalid<T>(error: String) -> Result<T, Invalid> {
     Err(Invalid(error))
@@ -393,15 +381,16 @@ pub fn executor(executor: &ExecutorInfo) -> Result<(), Invalid> {
         framework_id(id)?;
     }
     let location = || format!("The executor '{}' is invalid", executor.executor_id);
-    match executor.is_default() {
-        true => pod::default_executor(executor)?,
-        false => image::command(&executor.command, || executor.read_unread().container)
-            .map_err(|error| error.within(&location()))?,
+    if executor.is_default() {
+        pod::default_executor(executor)?;
+    } else {
+        image::command(&executor.command, || executor.details().container)
+            .map_err(|error| error.within(&location()))?;
     }
     resources(&executor.resources).map_err(|error| error.within(&location()))?;
-    if let Some(unread) = &executor.unread {
-        no_clear_secrets(unread)?;
-        unsupported::executor(&executor.read_unread())?;
+    if let Some(details) = &executor.details {
+        no_clear_secrets(details)?;
+        unsupported::executor(&executor.details())?;
     }
     duration("shutdown grace period of the executor", executor.shutdown_grace_period)
 }
@@ -441,7 +430,7 @@ fn validate_task(
             resources(&together)
                 .map_err(|error| error.within("The task and its executor together are invalid"))?;
         }
-        (None, Some(task_command)) => image::command(task_command, || task.read_unread().container)
+        (None, Some(task_command)) => image::command(task_command, || task.details().container)
             .map_err(|error| error.within("The task's command is invalid"))?,
         (Some(_), Some(_)) => {
             return invalid("The task has both an executor and a command: set exactly one".into());
@@ -454,9 +443,9 @@ fn validate_task(
         return invalid("The task uses no resources: set some, such as cpus:0.1;mem:32".into());
     }
     resources(&task.resources).map_err(|error| error.within("The task's resources are invalid"))?;
-    if let Some(unread) = &task.unread {
-        no_clear_secrets(unread)?;
-        let fields = task.read_unread();
+    if let Some(details) = &task.details {
+        no_clear_secrets(details)?;
+        let fields = task.details();
         checks(&fields)?;
         if default_executor.is_none() {
             unsupported::task(&fields, &task.resources, task_executor.is_none())?;
@@ -467,9 +456,9 @@ fn validate_task(
 }
 
 /// Checks that the fields to be passed on contain no values of secrets, because records and pages have these fields.
-fn no_clear_secrets<T: HasSecrets>(unread: &Carried<T>) -> Result<(), Invalid> {
-    let is_clear = unread.read().secrets_mut().iter().any(|secret| secret.value.is_some());
-    let error = "'unread' contains the value of a secret: use 'set_unread' for fields with secrets";
+fn no_clear_secrets<T: HasSecrets>(details: &Carried<T>) -> Result<(), Invalid> {
+    let is_clear = details.read().secrets_mut().iter().any(|secret| secret.value.is_some());
+    let error = "'details' contains the value of a secret: use 'set_details' for fields with secrets";
     if is_clear { invalid(error.into()) } else { Ok(()) }
 }
 
@@ -477,10 +466,10 @@ fn no_clear_secrets<T: HasSecrets>(unread: &Carried<T>) -> Result<(), Invalid> {
 fn checks(task: &v1::TaskInfo) -> Result<(), Invalid> {
     let within = |what: &str, error: String| Invalid(error).within(&format!("Task uses invalid {what}"));
     if let Some(wire) = &task.check {
-        convert::check(wire).map_err(|error| within("check", error))?;
+        convert::check(wire).map_err(|error| within("check", error.0))?;
     }
     if let Some(wire) = &task.health_check {
-        convert::health_check(wire).map_err(|error| within("health check", error))?;
+        convert::health_check(wire).map_err(|error| within("health check", error.0))?;
     }
     Ok(())
 }

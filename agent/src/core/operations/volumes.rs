@@ -2,9 +2,10 @@
 
 use libactor::Time;
 use protocol::messages::{OperationOutcome, OperationResult};
+use protocol::validate::Invalid;
 use protocol::{ResourceChange, Resources, Uuid};
 
-use super::combine::is_same_volume;
+use super::is_same_volume;
 use crate::core::checkpoint::{ResourcesRecord, VolumeChange, VolumeChangeKind};
 use crate::core::state::{Agent, Executor, ExecutorState};
 use crate::core::{ContainerSpec, Output};
@@ -56,13 +57,13 @@ impl Agent {
     }
 
     /// Checks that no container will continue to use these volumes. Those of terminating executors end soon.
-    pub(super) fn check_unmounted(&self, volumes: &Resources) -> Result<(), String> {
+    pub(super) fn check_unmounted(&self, volumes: &Resources) -> Result<(), Invalid> {
         let continues = |executor: &&Executor| !matches!(executor.state, ExecutorState::Terminating(_));
         match self.executors_with(volumes).find(continues) {
-            Some(executor) => Err(format!(
+            Some(executor) => Err(Invalid(format!(
                 "the container of the executor '{}' has the volume; shut the executor down first",
                 executor.info.executor_id
-            )),
+            ))),
             None => Ok(()),
         }
     }
@@ -86,7 +87,8 @@ impl Agent {
             self.revert(&change);
             self.total_changed |= result.is_none();
             if let Some(result) = &mut result {
-                (result.outcome, result.message) = (OperationOutcome::Failed, message);
+                result.outcome = OperationOutcome::Failed;
+                result.message = message;
             }
         }
         self.persist_resources();
@@ -129,9 +131,10 @@ impl Agent {
 
     /// Launches a container, as soon as its volumes exist.
     pub(in crate::core) fn launch_container(&mut self, spec: ContainerSpec, out: &mut Vec<Output>) {
-        match self.waits_for_volumes(&spec.resources) {
-            true => self.operations.held_launches.push(spec),
-            false => out.push(Output::LaunchContainer(Box::new(spec))),
+        if self.waits_for_volumes(&spec.resources) {
+            self.operations.held_launches.push(spec)
+        } else {
+            out.push(Output::LaunchContainer(Box::new(spec)))
         }
     }
 

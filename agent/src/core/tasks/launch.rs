@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use access::launch::authorize_task;
+use access::{Level, Subject};
 use libactor::Time;
-use protocol::access::launch::authorize_task;
-use protocol::access::{Level, Subject};
 use protocol::messages::AgentCall;
 use protocol::validate;
 use protocol::{
@@ -167,7 +167,7 @@ impl Agent {
             TaskOrGroup::Task(_) => Reason::TaskUnauthorized,
             TaskOrGroup::Group(_) => Reason::TaskGroupUnauthorized,
         };
-        checked.map_err(|message| TaskRejection { state: TaskState::Error, reason, message })
+        checked.map_err(|message| TaskRejection { state: TaskState::Error, reason, message: message.0 })
     }
 
     /// Records rejected tasks with a terminal update, until the framework has acknowledged it.
@@ -374,10 +374,7 @@ fn validate_tasks(
 
 /// Terminal state of a task that never started, as this framework understands it.
 pub(in crate::core) fn dropped_state_for(framework: &FrameworkInfo) -> TaskState {
-    match framework.can(Capability::PartitionAware) {
-        true => TaskState::Dropped,
-        false => TaskState::Lost,
-    }
+    if framework.can(Capability::PartitionAware) { TaskState::Dropped } else { TaskState::Lost }
 }
 
 #[cfg(test)]
@@ -392,8 +389,8 @@ mod tests {
 
     #[test]
     fn tasks_beyond_the_limit_are_rejected_and_not_recorded() {
-        let (pid, master): (Pid, Pid) =
-            ("slave(1)@10.0.0.9:5051".parse().unwrap(), "master@10.0.0.1:5050".parse().unwrap());
+        let pid: Pid = "slave(1)@10.0.0.9:5051".parse().unwrap();
+        let master: Pid = "master@10.0.0.1:5050".parse().unwrap();
         let info = AgentInfo {
             domain: None,
             hostname: "host".into(),

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use libactor::files::Files;
+use containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative};
+use files::Files;
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, RequestStream, StatusCode};
 use protocol::ContainerId;
 use protocol::wire::negotiate::{BodyFormat, RECORDIO};
@@ -16,7 +17,6 @@ use protocol::wire::{self, Format, process_io, recordio};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative};
 use crate::edge::error_response::ErrorResponse;
 use crate::edge::limits::MAX_RECORD_BYTES;
 use crate::edge::{LARGE_BODIES, sandboxes};
@@ -39,7 +39,8 @@ pub(in crate::edge) struct CallStream {
 
 impl CallStream {
     pub(in crate::edge) fn new(request: &HttpRequest, format: Format) -> Self {
-        let (received, rest) = (request.body.clone(), request.stream.clone());
+        let received = request.body.clone();
+        let rest = request.stream.clone();
         Self {
             format,
             received,
@@ -139,9 +140,9 @@ pub(super) async fn output(
         return Ok(stream_output(output, accept));
     }
     let files = sandboxes::files(None);
-    files
-        .attach("/sandbox", &container.sandbox)
-        .map_err(|error| ContainerCallError::Failed(error.to_string()))?;
+    let failed = |error: &dyn std::error::Error| ContainerCallError::Failed(error.to_string());
+    let sandbox = container.sandbox_without_links().map_err(|error| failed(&error))?;
+    files.attach_known("/sandbox", sandbox).map_err(|error| failed(&error))?;
     let (client, output) = mpsc::channel(1);
     for (stream, path) in [(data::Type::Stdout, "/sandbox/stdout"), (data::Type::Stderr, "/sandbox/stderr")] {
         let offset = files.read(path, None, None).await?.size;

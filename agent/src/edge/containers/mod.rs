@@ -16,6 +16,7 @@ pub(crate) mod socket;
 
 use std::sync::Arc;
 
+use containerizer::{ContainerApi, ContainerCallError, ContainerKind, ContainerResult};
 use libactor::http::{HttpResponse, StatusCode};
 use protocol::wire::negotiate::BodyFormat;
 use protocol::wire::v1::agent::call::Type;
@@ -24,10 +25,10 @@ use protocol::wire::{self, convert, v1};
 
 use super::api::Api;
 use super::error_response::ErrorResponse;
-use crate::containerizer::{ContainerApi, ContainerCallError, ContainerKind, ContainerResult};
+use calls::Verb;
+
 pub(super) use attach::CallStream;
 pub(super) use calls::ContainerCall;
-use calls::Verb;
 pub(super) use rights::ContainerClient;
 
 /// Executes a call. `input` has the further records of a streaming request.
@@ -46,7 +47,7 @@ pub(super) async fn respond(
             request.is_elevated = is_elevated;
             request.command.user.take_if(|_| !api.switches_user);
             let is_session = request.kind == ContainerKind::Session;
-            let containers = containers.map_err(|_| super::operator::not_implemented(kind))?;
+            let containers = containers.map_err(|_| ErrorResponse::unsupported_call(kind.as_str_name()))?;
             match containers.launch(request).await {
                 Ok(Some(output)) => return Ok(attach::stream_output(output, accept)),
                 // A client that has missed the response repeats the call. Source: Mesos.
@@ -57,7 +58,8 @@ pub(super) async fn respond(
             }
         }
         Verb::Wait => {
-            let (result, format) = (containers?.find(&id)?.ended().await, accept.format());
+            let result = containers?.find(&id)?.ended().await;
+            let format = accept.format();
             return Ok(HttpResponse::new(
                 StatusCode::OK,
                 format.content_type(),

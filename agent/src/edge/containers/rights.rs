@@ -6,15 +6,15 @@
 //! | framework | those of frameworks with its principal, if the ACLs allow | as an executor, if the ACLs allow |
 //! | executor | those within its own | only with users and privileges that the master has accepted for its tasks |
 
+use access::launch::{authorize_container, requests_privileges, user_of};
+use access::messages::{EXECUTOR, MASTER};
+use access::{Action, ActionKind, Level, Subject, decide};
+use containerizer::{ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest};
 use libactor::http::{HttpRequest, StatusCode};
-use protocol::access::launch::{authorize_container, requests_privileges, user_of};
-use protocol::access::messages::{EXECUTOR, MASTER};
-use protocol::access::{Action, ActionKind, Level, Subject, decide};
 use protocol::wire::v1;
 use protocol::{Carried, CarriedSecrets, ContainerId, Task};
 
 use super::calls::{ContainerCall, Verb};
-use crate::containerizer::{ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest};
 use crate::edge::access::subject;
 use crate::edge::api::Api;
 use crate::edge::error_response::ErrorResponse;
@@ -155,7 +155,7 @@ async fn check_declared(
     let declares = |task: &Task| {
         user.is_none_or(|user| task.user.as_deref() == Some(user))
             && (privileged.is_none()
-                || task.unread.as_ref().map(Carried::read).and_then(|task| task.container) == privileged)
+                || task.details.as_ref().map(Carried::read).and_then(|task| task.container) == privileged)
     };
     let snapshot = api.snapshot().await?;
     let is_declared = parent.executor.as_ref().is_some_and(|(framework_id, executor_id)| {

@@ -1,14 +1,15 @@
 //! Executors with the `ExecutorDriver` of Mesos. They have no token, so their sockets identify them. After a restart of the agent
 //! they wait for its invitation, so their addresses are stored in files.
+#![expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
 
 use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
+use access::messages::LOCAL_USER;
 use libactor::libprocess::{DropReason, ReceivedMessage};
 use libactor::sync::lock;
 use libactor::{Identity, Pid};
-use protocol::access::messages::LOCAL_USER;
 use protocol::messages::{ExecutorCall, ExecutorCallKind, ExecutorEvent};
 use protocol::wire::convert::libprocess::executors::{
     ExecutorDriverContext, REREGISTER, read_call, write_event,
@@ -57,9 +58,11 @@ impl AgentWire {
                 ));
             }
         };
-        let (name, from) = (short_name(&message.name), message.from.clone());
-        let (framework_id, executor_id, call) =
-            read_call(name, &message.body).map_err(DropReason::Invalid)?.ok_or(DropReason::Unknown)?;
+        let name = short_name(&message.name);
+        let from = message.from.clone();
+        let (framework_id, executor_id, call) = read_call(name, &message.body)
+            .map_err(|invalid| DropReason::Invalid(invalid.0))?
+            .ok_or(DropReason::Unknown)?;
         self.identify(&identity, &framework_id, &executor_id).await?;
         let known = lock(&self.executors).get(&from).map(|executor| executor.container_id.clone());
         // The machine rejects a run that it does not know.

@@ -137,7 +137,7 @@ async fn dispatch(
         | Type::AddResourceProviderConfig
         | Type::UpdateResourceProviderConfig
         | Type::RemoveResourceProviderConfig
-        | Type::MarkResourceProviderGone => Err(not_implemented(kind)),
+        | Type::MarkResourceProviderGone => Err(ErrorResponse::unsupported_call(kind.as_str_name())),
     }
 }
 
@@ -173,12 +173,6 @@ fn ok(format: Format, body: Vec<u8>) -> HttpResponse {
     HttpResponse::new(StatusCode::OK, format.content_type(), body)
 }
 
-/// 501 for a call that exists in Mesos.
-pub(super) fn not_implemented(kind: Type) -> ErrorResponse {
-    let text = format!("{} is not implemented\n", kind.as_str_name());
-    ErrorResponse::new(StatusCode::NOT_IMPLEMENTED, text)
-}
-
 fn set_logging_level(api: &Api, call: Option<call::SetLoggingLevel>) -> Result<HttpResponse, ErrorResponse> {
     let Some(call::SetLoggingLevel { level, duration }) = call else {
         return Err(ErrorResponse::unavailable());
@@ -195,7 +189,7 @@ fn set_logging_level(api: &Api, call: Option<call::SetLoggingLevel>) -> Result<H
 async fn list_files(api: &Api, call: Option<call::ListFiles>) -> Result<Response, ErrorResponse> {
     let path = call.map(|call| call.path).unwrap_or_default();
     let infos = api.files.browse(&path).await?;
-    let info = |info: libactor::files::FileInfo| v1::FileInfo {
+    let info = |info: files::FileInfo| v1::FileInfo {
         path: info.path,
         nlink: i32::try_from(info.nlink).ok(),
         size: Some(info.size),

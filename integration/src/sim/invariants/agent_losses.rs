@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
-use master::registry::Operation;
 use protocol::AgentId;
 use protocol::messages::{AgentCall, AgentEvent};
+use registry::Operation;
 
 use super::Invariant;
 use crate::sim::Message;
@@ -67,7 +67,8 @@ impl AgentLosses {
         let is_silent = registered.is_some_and(|(_, agent)| now.since(agent.last_message) >= PING_TIMEOUT);
         assert!(is_silent || waited >= self.reregister_timeout, "agent {id} had only {waited:?} to return");
         let Some(agent) = self.agents.get(id) else { return };
-        let (agent, master) = (agent.address(), master.address());
+        let agent = agent.address();
+        let master = master.address();
         let window = self.reregister_timeout + Duration::from_secs(20);
         let outage = history.faults.longest_outage(agent, master, gone_since - window, now);
         assert!(

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use libactor::sim::SimEvent;
 use libactor::{Pid, Time};
-use master::registry::{Operation, State};
 use protocol::messages::{AgentCall, AgentEvent, Call, Event};
 use protocol::{AgentId, Filters, Offer, OfferId, Resources, Role, Scalar};
+use registry::{Operation, State};
 
 use super::Invariant;
 use crate::sim::history::SharedHistory;
@@ -95,10 +95,14 @@ impl OfferDemand {
     fn framework_called(&mut self, now: Time, from: &Pid, to: &Pid, call: &Call, roles: &BTreeSet<Role>) {
         let Some(demand) = self.demands.get_mut(&(to.clone(), from.clone())) else { return };
         demand.declined.retain(|declined| declined.until > now);
-        let named = |named: &BTreeSet<Role>| match named.is_empty() {
-            true => roles.clone(),
-            false if named.is_subset(roles) => named.clone(),
-            false => BTreeSet::new(),
+        let named = |named: &BTreeSet<Role>| {
+            if named.is_empty() {
+                roles.clone()
+            } else if named.is_subset(roles) {
+                named.clone()
+            } else {
+                BTreeSet::new()
+            }
         };
         match call {
             Call::Suppress { roles } => demand.suppressed.extend(named(roles)),
@@ -274,7 +278,8 @@ impl Invariant for OfferDemand {
         let now = cluster.sim().now();
         let mut idle = BTreeMap::new();
         for master in cluster.leading_masters() {
-            let (pid, process) = (master.pid(), master.pid().address());
+            let pid = master.pid();
+            let process = master.pid().address();
             let recent = now - Duration::from_secs(10);
             if !self.history.borrow().faults.longest_outage(process, process, recent, now).is_zero() {
                 continue; // A suspended master offers nothing.

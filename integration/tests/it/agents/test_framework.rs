@@ -64,8 +64,18 @@ pub(crate) struct TestFramework {
 
 impl TestFramework {
     pub(crate) fn start(cluster: &TestCluster, name: &str, checkpoint: bool) -> Self {
+        Self::start_in_role(cluster, name, checkpoint, protocol::Role::default())
+    }
+
+    pub(crate) fn start_in_role(
+        cluster: &TestCluster,
+        name: &str,
+        checkpoint: bool,
+        role: protocol::Role,
+    ) -> Self {
         let shared = SharedInner::default();
         let framework = FrameworkInfo {
+            roles: [role].into(),
             failover_timeout: Duration::from_secs(3600),
             checkpoint,
             capabilities: [Capability::PartitionAware, Capability::GpuResources].into(),
@@ -88,7 +98,8 @@ impl TestFramework {
         let mut command = CommandInfo::shell(&script);
         command.environment.0.push((CLUSTER_VARIABLE.to_owned(), self.cluster.clone()));
         let resources: Resources = resources.parse().expect("resources");
-        let (task_id, needed) = (TaskId::from(id), resources.clone());
+        let task_id = TaskId::from(id);
+        let needed = resources.clone();
         self.launch_on([id], needed, move |agent_id| Operation::Launch {
             tasks: vec![TaskInfo::command(task_id, agent_id, resources, command)],
         });

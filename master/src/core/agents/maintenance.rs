@@ -1,4 +1,4 @@
-//! Maintenance of machines. [`Maintenance`](crate::registry::Maintenance) has the states of a machine and the
+//! Maintenance of machines. [`Maintenance`](registry::Maintenance) has the states of a machine and the
 //! rules.
 //!
 //! When a machine goes down, its agents are told to shut down and are removed, and none is admitted from
@@ -6,13 +6,14 @@
 
 use libactor::Pid;
 use protocol::messages::AgentEvent;
+use protocol::validate::Invalid;
 use protocol::{AgentId, AgentInfo};
 
 use super::table::Departure;
 use crate::core::requests::RequestKind;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response};
-use crate::registry::{MachineId, MaintenanceWindow, Operation};
+use registry::{MachineId, MaintenanceWindow, Operation};
 
 /// Reason sent to the agents of a machine that goes down, and to their frameworks. Source: Mesos.
 const MACHINE_GOES_DOWN: &str = "Operator initiated 'Machine DOWN'";
@@ -59,11 +60,11 @@ impl Master {
         &mut self,
         turn: &mut Turn<'_>,
         request_id: RequestId,
-        valid: Result<(), String>,
+        valid: Result<(), Invalid>,
         operation: Operation,
     ) {
         let (rejection, reason) = match valid {
-            Err(reason) => (RejectionKind::Invalid, reason),
+            Err(invalid) => (RejectionKind::Invalid, invalid.0),
             Ok(()) if self.requests.any(RequestKind::Maintenance) => (
                 RejectionKind::Unavailable,
                 "Another change of the maintenance is under way: try again".to_owned(),

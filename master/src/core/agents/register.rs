@@ -12,7 +12,7 @@ use super::table::Departure;
 use super::{Agent, validate};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, Timer};
-use crate::registry::{AgentNode, Operation};
+use registry::{AgentNode, Operation};
 
 pub(super) const REPLACED: Departure = Departure::Removed("a new agent registered at the same address");
 
@@ -31,7 +31,7 @@ impl Master {
             return;
         }
         if let Err(reason) = validate::agent(&info) {
-            return self.reject_agent(turn, from, reason);
+            return self.reject_agent(turn, from, reason.0);
         }
         if self.reject_domain(turn, &from, &info) {
             return;

@@ -14,7 +14,7 @@ use crate::core::requests::RequestKind;
 use crate::core::tasks::Loss;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response, Ticket, Timer};
-use crate::registry::{Operation, Outcome, Previous};
+use registry::{Operation, Outcome, Previous};
 
 /// Reason sent to a gone agent, to its frameworks and to operators. Source: Mesos.
 pub(super) const MARKED_GONE: &str = "Agent has been marked gone";
@@ -44,7 +44,8 @@ impl Master {
         self.rescind_offers_of_agent(turn, id);
         self.timers.cancel(&Timer::Ping(id.clone()));
         self.timers.cancel(&Timer::Reregister(id.clone()));
-        let (agent_id, since) = (id.clone(), turn.unix_time());
+        let agent_id = id.clone();
+        let since = turn.unix_time();
         Some(turn.propose(match departure {
             Departure::Unreachable => Operation::MarkAgentUnreachable { agent_id, since },
             Departure::Removed(_) => Operation::RemoveAgent { agent_id },

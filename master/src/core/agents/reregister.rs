@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use libactor::Pid;
 use protocol::messages::OperationResult;
+use protocol::validate::Invalid;
 use protocol::{AgentId, AgentInfo, ExecutorId, ExecutorInfo, FrameworkId, FrameworkInfo, Task};
 
 use super::maintenance::MACHINE_IS_DOWN;
@@ -13,7 +14,7 @@ use super::removal::MARKED_GONE;
 use super::{Agent, validate};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, Timer};
-use crate::registry::{AgentNode, Operation};
+use registry::{AgentNode, Operation};
 
 /// The message with which an agent returns. Describes everything that runs there.
 #[derive(Clone, Debug)]
@@ -43,7 +44,7 @@ impl Master {
             return;
         }
         if let Err(reason) = self.validate_return(&id, &agent) {
-            return self.reject_agent(turn, agent.pid, reason);
+            return self.reject_agent(turn, agent.pid, reason.0);
         }
         if self.reject_domain(turn, &agent.pid, &agent.info) {
             return;
@@ -66,7 +67,8 @@ impl Master {
         let admitted = self.admitted_as(&id, &agent.info).is_some()
             && self.knows_node(&id, agent.node)
             && !self.agents.is_departing(&id);
-        let (info, node) = ((!admitted).then(|| Arc::new(agent.info.clone())), agent.node);
+        let info = (!admitted).then(|| Arc::new(agent.info.clone()));
+        let node = agent.node;
         self.agents.begin_return(id.clone(), agent);
         match info {
             Some(agent) => {
@@ -91,25 +93,25 @@ impl Master {
     ///
     /// # Errors
     /// The reason for the agent's operator.
-    fn validate_return(&self, id: &AgentId, agent: &Reregistration) -> Result<(), String> {
+    fn validate_return(&self, id: &AgentId, agent: &Reregistration) -> Result<(), Invalid> {
         validate::agent(&agent.info)?;
         if self.registry.gone.contains_key(id) {
-            return Err(MARKED_GONE.to_owned());
+            return Err(Invalid(MARKED_GONE.to_owned()));
         }
         if self.agents.is_removed(id) {
-            return Err(format!("agent {id} was removed: it must register as a new one"));
+            return Err(Invalid(format!("agent {id} was removed: it must register as a new one")));
         }
         let registered = self.agents.get(id);
         let counted = registered.is_some() || self.agents.is_recovered(&self.registry, id);
         if !counted && self.agent_limit_reached() {
-            return Err(AGENT_LIMIT.to_owned());
+            return Err(Invalid(AGENT_LIMIT.to_owned()));
         }
         for task in &agent.tasks {
             validate::reported_state(task.status_update_state.unwrap_or(task.state), task.state)
                 .map_err(|reason| format!("task {}: {reason}", task.task_id))?;
         }
         if self.is_down(&agent.info, &agent.pid) {
-            return Err(MACHINE_IS_DOWN.to_owned());
+            return Err(Invalid(MACHINE_IS_DOWN.to_owned()));
         }
         // Two machines may use copies of one work directory. A disconnected agent may have got another
         // address.
@@ -117,7 +119,7 @@ impl Master {
             && (registered.info.hostname != agent.info.hostname
                 || registered.pid.address().ip() != agent.pid.address().ip())
         {
-            return Err(format!("agent {id} is registered from another host or address"));
+            return Err(Invalid(format!("agent {id} is registered from another host or address")));
         }
         Ok(())
     }
@@ -131,7 +133,8 @@ impl Master {
             }
             turn.link(returned.pid.clone());
         }
-        let (used, node) = (self.executors_in_use(id), returned.node);
+        let used = self.executors_in_use(id);
+        let node = returned.node;
         let knows_node = self.knows_node(id, node);
         let Some(agent) = self.agents.get_mut(id) else { return };
         if *agent.info != returned.info || !knows_node {

@@ -13,7 +13,7 @@ use protocol::{AgentId, AgentInfo, Resources};
 use super::validate;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
-use crate::registry::Operation;
+use registry::Operation;
 
 impl Master {
     pub(super) fn update_resources(&mut self, turn: &mut Turn<'_>, id: &AgentId, total: Resources) {
@@ -31,7 +31,7 @@ impl Master {
         }
         let info = AgentInfo { resources: total, ..(*agent.info).clone() };
         if let Err(reason) = validate::agent(&info) {
-            tracing::warn!(agent_id = %id, reason, "ignoring invalid resources of an agent");
+            tracing::warn!(agent_id = %id, %reason, "ignoring invalid resources of an agent");
             return self.counters.count("invalid_agent_calls");
         }
         let info = Arc::new(info);

@@ -7,10 +7,10 @@ use protocol::{AgentId, FrameworkId, Resource, Resources, Role};
 
 use crate::core::Master;
 use crate::core::agents::Agent;
-use crate::core::allocator::{FrameworkDemand, Withheld};
 use crate::core::frameworks::Framework;
 use crate::core::gangs::GangStatus;
 use crate::core::offers::OfferRecord;
+use allocator::{FrameworkDemand, Withheld};
 
 /// The offers that a question is about.
 #[derive(Clone, Copy, Debug)]
@@ -159,7 +159,8 @@ impl Master {
             let have = have.allocatable_to(role);
             have.find(needed, role).is_some() && demand.is_enough(&self.config.allocator, role, &have)
         };
-        let (total, unused) = (&agent.info.resources, agent.unused());
+        let total = &agent.info.resources;
+        let unused = agent.unused();
         if !is_enough(total) {
             let missing = query.missing(total);
             let unreserved =

@@ -1,8 +1,9 @@
 //! Labels with which a framework asks for scheduling that Mesos does not have. Every client of Mesos can send labels.
 
 use protocol::FrameworkInfo;
+use protocol::validate::Invalid;
 
-use crate::core::allocator::PlacementPolicy;
+use allocator::PlacementPolicy;
 
 const PREFIX: &str = "meseta.";
 
@@ -25,7 +26,7 @@ impl SchedulingLabels {
     ///
     /// # Errors
     /// The reason for the framework, if a label with Meseta's prefix is unknown or has an invalid value.
-    pub(super) fn parse(info: &FrameworkInfo) -> Result<Self, String> {
+    pub(super) fn parse(info: &FrameworkInfo) -> Result<Self, Invalid> {
         let mut parsed = Self::default();
         for label in &info.labels {
             let Some(name) = label.key.strip_prefix(PREFIX) else { continue };
@@ -38,7 +39,9 @@ impl SchedulingLabels {
                 "gangs" => parsed.gangs = switch()?,
                 // Only the web interface uses this label, to explain why the framework waits.
                 "task_resources" => {}
-                "gang_topology" if value.is_empty() => return Err(expected("the name of an attribute")),
+                "gang_topology" if value.is_empty() => {
+                    return Err(Invalid(expected("the name of an attribute")));
+                }
                 "gang_topology" => parsed.topology = Some(value.to_owned()),
                 "gang_placement" => {
                     parsed.placement =
@@ -47,15 +50,17 @@ impl SchedulingLabels {
                 _ => {
                     let known =
                         "priority, preemptible, gangs, gang_topology, gang_placement or task_resources";
-                    return Err(format!(
+                    return Err(Invalid(format!(
                         "The label '{}' is unknown: expected {known} after '{PREFIX}'",
                         label.key
-                    ));
+                    )));
                 }
             }
         }
         if !parsed.gangs && (parsed.topology.is_some() || parsed.placement.is_some()) {
-            return Err("The topology and the placement of gangs need the label meseta.gangs=true".to_owned());
+            return Err(Invalid(
+                "The topology and the placement of gangs need the label meseta.gangs=true".to_owned(),
+            ));
         }
         Ok(parsed)
     }

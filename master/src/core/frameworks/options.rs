@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use protocol::validate::Invalid;
 use protocol::{FrameworkInfo, OfferConstraints, Role};
 
 use super::{Framework, SchedulingLabels, validate};
 use crate::core::MasterConfig;
-use crate::core::allocator::CompiledConstraints;
+use allocator::CompiledConstraints;
 
 /// The offers that a framework wants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,14 +29,15 @@ impl FrameworkOptions {
         suppressed: BTreeSet<Role>,
         constraints: OfferConstraints,
         config: &MasterConfig,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Invalid> {
         validate::suppressed(info, &suppressed)?;
         validate::listed_roles(info, &config.roles)?;
-        let (scheduling, most) = (SchedulingLabels::parse(info)?, config.max_framework_priority);
+        let scheduling = SchedulingLabels::parse(info)?;
+        let most = config.max_framework_priority;
         if scheduling.priority > most {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "The label 'meseta.priority' exceeds the master's --max_framework_priority={most}"
-            ));
+            )));
         }
         let constraints =
             Arc::new(CompiledConstraints::new(constraints, &info.roles, &config.allocator.regex_limits)?);
@@ -46,7 +48,9 @@ impl FrameworkOptions {
 impl Framework {
     pub(super) fn set_options(&mut self, options: FrameworkOptions) {
         let FrameworkOptions { suppressed, constraints, scheduling } = options;
-        (self.suppressed, self.constraints, self.scheduling) = (suppressed, constraints, scheduling);
+        self.suppressed = suppressed;
+        self.constraints = constraints;
+        self.scheduling = scheduling;
     }
 
     /// Returns the size of the texts that the framework has sent about itself, in bytes.

@@ -21,7 +21,7 @@ use crate::core::limits::MAX_PENDING_SUBSCRIPTIONS;
 use crate::core::requests::{RequestKind, too_many};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response, Ticket, Timer};
-use crate::registry::{self, Operation};
+use registry::Operation;
 
 /// The changes of one framework that the registry has not committed yet.
 #[derive(Clone, Debug)]
@@ -197,7 +197,8 @@ impl Master {
         // If nothing is pending, the framework was removed in the meantime: that operation follows.
         let Some(pending) = self.frameworks.pending.get_mut(&id) else { return };
         let Some(change) = pending.changes.pop_front() else { return };
-        let (last, unannounced) = (pending.changes.is_empty(), pending.unannounced);
+        let last = pending.changes.is_empty();
+        let unannounced = pending.unannounced;
         if matches!(&change, PendingChange::Subscribe { pid: Some(_), .. }) {
             pending.unannounced = false;
         }

@@ -8,14 +8,15 @@ use std::collections::BTreeSet;
 
 use libactor::Pid;
 use protocol::messages::{AgentEvent, Event};
+use protocol::validate::Invalid;
 use protocol::{FrameworkId, FrameworkInfo, OfferConstraints, Role};
 
 use super::options::FrameworkOptions;
 use super::{Framework, Recorded, validate};
-use crate::core::allocator::FrameworkDemand;
 use crate::core::limits::HEARTBEAT_INTERVAL;
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response, Timer};
+use allocator::FrameworkDemand;
 
 impl Master {
     /// Handles a subscription, the first one or a later one. `claimed` is the framework ID outside of the
@@ -30,9 +31,10 @@ impl Master {
         constraints: OfferConstraints,
     ) {
         let resubscribed = info.id.is_some();
-        self.counters.count(match resubscribed {
-            true => "messages_reregister_framework",
-            false => "messages_register_framework",
+        self.counters.count(if resubscribed {
+            "messages_reregister_framework"
+        } else {
+            "messages_register_framework"
         });
         if info.roles.is_empty() {
             info.roles.insert(Role::default());
@@ -41,15 +43,15 @@ impl Master {
         let options = || self.options(&info, suppressed, constraints);
         let (id, options) = match id.and_then(|id| Ok((id, options()?))) {
             Ok(valid) => valid,
-            Err(reason) => return self.reject_subscription(turn, from, reason),
+            Err(reason) => return self.reject_subscription(turn, from, reason.0),
         };
         if let Err(reason) = self.authorize_subscription(&turn.subject, &mut info) {
-            return self.reject_subscription(turn, from, reason);
+            return self.reject_subscription(turn, from, reason.0);
         }
         let id = id.unwrap_or_else(|| self.frameworks.assign_id(&self.info.id));
         info.id = Some(id.clone());
         if let Err(reason) = self.keep_immutable_fields(&id, &mut info) {
-            return self.reject_subscription(turn, from, reason);
+            return self.reject_subscription(turn, from, reason.0);
         }
         let recorded =
             |framework: &Framework| framework.recorded == Recorded::Connected && framework.info == info;
@@ -69,7 +71,7 @@ impl Master {
         info: &FrameworkInfo,
         suppressed: BTreeSet<Role>,
         constraints: OfferConstraints,
-    ) -> Result<FrameworkOptions, String> {
+    ) -> Result<FrameworkOptions, Invalid> {
         FrameworkOptions::new(info, suppressed, constraints, &self.config)
     }
 
@@ -82,14 +84,14 @@ impl Master {
         from: &Pid,
         claimed: Option<&FrameworkId>,
         info: &FrameworkInfo,
-    ) -> Result<Option<FrameworkId>, String> {
+    ) -> Result<Option<FrameworkId>, Invalid> {
         validate::subscription(claimed, info)?;
         if info.id.as_ref().is_some_and(|id| self.is_removed_framework(id)) {
-            return Err("Framework has been removed".to_owned());
+            return Err(Invalid("Framework has been removed".to_owned()));
         }
         let id = match (info.id.clone(), self.frameworks.of_scheduler(from).cloned()) {
             (Some(id), Some(other)) if id != other => {
-                return Err(format!("This scheduler is already subscribed as framework {other}"));
+                return Err(Invalid(format!("This scheduler is already subscribed as framework {other}")));
             }
             (Some(id), _) => Some(id),
             // The answer to its first call has not arrived: it is repeated.
@@ -98,19 +100,19 @@ impl Master {
         let known = id.as_ref().is_some_and(|id| self.frameworks.contains(id));
         if !known && self.framework_limit_reached() {
             let count = self.frameworks.all().len();
-            return Err(format!("This master has {count} frameworks and takes no more"));
+            return Err(Invalid(format!("This master has {count} frameworks and takes no more")));
         }
         Ok(id)
     }
 
     /// Keeps the fields of a framework's description that cannot change, as Mesos does. If the framework is
     /// known from agents alone, only its principal is certain.
-    fn keep_immutable_fields(&self, id: &FrameworkId, info: &mut FrameworkInfo) -> Result<(), String> {
+    fn keep_immutable_fields(&self, id: &FrameworkId, info: &mut FrameworkInfo) -> Result<(), Invalid> {
         let framework = self.frameworks.get(id);
         let pending = self.frameworks.pending.get(id).map(|pending| &*pending.info);
         let Some(current) = pending.or(framework.map(|framework| &framework.info)) else { return Ok(()) };
         if current.principal != info.principal {
-            return Err(validate::PRINCIPAL.to_owned());
+            return Err(Invalid(validate::PRINCIPAL.to_owned()));
         }
         if pending.is_some() || framework.is_some_and(|framework| framework.recorded != Recorded::Nothing) {
             info.user.clone_from(&current.user);
@@ -266,7 +268,7 @@ impl Master {
             return reject(format!("Supplied FrameworkInfo is not valid: {reason}"));
         }
         if let Err(reason) = self.authorize_subscription(&turn.subject, &mut info) {
-            return Some(Response::Rejected(RejectionKind::Forbidden, reason));
+            return Some(Response::Rejected(RejectionKind::Forbidden, reason.0));
         }
         let pending = self.frameworks.pending.get(id).map(|pending| &*pending.info);
         if let Err(reason) = validate::update(pending.unwrap_or(&framework.info), &info) {

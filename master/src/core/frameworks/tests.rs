@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Subject;
 use libactor::{Machine, Pid, Random, Time};
-use protocol::access::Subject;
 use protocol::messages::{Call, Event, SchedulerCall};
 use protocol::{FrameworkId, FrameworkInfo, Label};
 
 use super::Recorded;
-use crate::core::allocator::{AllocatorConfig, Hierarchical};
 use crate::core::{Input, Master, MasterConfig, OperatorRequest, Output, RequestId, Ticket};
-use crate::registry::{Operation, State};
+use allocator::{AllocatorConfig, Hierarchical};
+use registry::{Operation, State};
 
 /// A master, its registry and the schedulers that it knows.
 struct Harness {
@@ -46,7 +46,8 @@ fn subscribe(framework: FrameworkInfo) -> Call {
 
 impl Harness {
     fn new(seed: u64) -> Self {
-        let (now, registry) = (Time::from_nanos(1_000_000_000_000), State::default());
+        let now = Time::from_nanos(1_000_000_000_000);
+        let registry = State::default();
         Self {
             master: start_master(seed, now, &registry),
             now,
@@ -159,7 +160,8 @@ impl Harness {
                 };
                 match pid.stream_id().map(str::to_owned) {
                     Some(stream_id) => {
-                        let (request_id, stream_id) = (self.new_request(), Some(stream_id));
+                        let request_id = self.new_request();
+                        let stream_id = Some(stream_id);
                         self.input(Input::Call {
                             request_id,
                             subject: Subject::ADMIN,
@@ -176,8 +178,8 @@ impl Harness {
             }
             11 if random.chance(300) => {
                 if let Some(framework_id) = self.pick(random) {
-                    let (request_id, request) =
-                        (self.new_request(), OperatorRequest::Teardown { framework_id });
+                    let request_id = self.new_request();
+                    let request = OperatorRequest::Teardown { framework_id };
                     self.input(Input::Operator { request_id, subject: Subject::ADMIN, request });
                 }
             }

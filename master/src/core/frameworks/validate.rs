@@ -3,49 +3,53 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use protocol::validate::Invalid;
 use protocol::{FrameworkId, FrameworkInfo, Role};
 
 /// The framework has described itself with another principal. Source: Mesos.
 pub(super) const PRINCIPAL: &str = "Changing framework's principal is not allowed.";
 
 /// Checks a subscription without regard to what is known of the framework.
-pub(super) fn subscription(claimed: Option<&FrameworkId>, info: &FrameworkInfo) -> Result<(), String> {
+pub(super) fn subscription(claimed: Option<&FrameworkId>, info: &FrameworkInfo) -> Result<(), Invalid> {
     if let Some(claimed) = claimed
         && info.id.as_ref() != Some(claimed)
     {
-        return Err("'framework_id' differs from 'subscribe.framework_info.id'".to_owned());
+        return Err(Invalid("'framework_id' differs from 'subscribe.framework_info.id'".to_owned()));
     }
-    protocol::validate::framework(info).map_err(|invalid| invalid.0)
+    protocol::validate::framework(info).map_err(|invalid| Invalid(invalid.0))
 }
 
 /// Checks that the framework is subscribed to each suppressed role.
-pub(super) fn suppressed(info: &FrameworkInfo, suppressed: &BTreeSet<Role>) -> Result<(), String> {
+pub(super) fn suppressed(info: &FrameworkInfo, suppressed: &BTreeSet<Role>) -> Result<(), Invalid> {
     let unknown: Vec<&str> = suppressed.difference(&info.roles).map(Role::as_str).collect();
     if unknown.is_empty() {
         return Ok(());
     }
-    Err(format!("Suppressed roles {{ {} }} are not contained in the set of roles", unknown.join(", ")))
+    Err(Invalid(format!(
+        "Suppressed roles {{ {} }} are not contained in the set of roles",
+        unknown.join(", ")
+    )))
 }
 
 /// Checks that the master lists each role of a framework, if it lists any. Source of the sentence: Mesos.
-pub(super) fn listed_roles(info: &FrameworkInfo, listed: &BTreeSet<Role>) -> Result<(), String> {
+pub(super) fn listed_roles(info: &FrameworkInfo, listed: &BTreeSet<Role>) -> Result<(), Invalid> {
     let unknown = info.roles.difference(listed).filter(|role| !role.is_default());
     let unknown: Vec<&str> = unknown.map(Role::as_str).collect();
     if listed.is_empty() || unknown.is_empty() {
         return Ok(());
     }
-    Err(format!("Roles {{ {} }} are not present in the master's --roles", unknown.join(", ")))
+    Err(Invalid(format!("Roles {{ {} }} are not present in the master's --roles", unknown.join(", "))))
 }
 
 /// Checks that an update changes none of the immutable fields.
-pub(super) fn update(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), String> {
+pub(super) fn update(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), Invalid> {
     let unsupported = |field: &str, old: &dyn Display, new: &dyn Display| {
-        Err(format!(
+        Err(Invalid(format!(
             "Updating 'FrameworkInfo.{field}' is unsupported; attempted to update from '{old}' to '{new}'"
-        ))
+        )))
     };
     if old.principal != new.principal {
-        return Err(PRINCIPAL.to_owned());
+        return Err(Invalid(PRINCIPAL.to_owned()));
     }
     if old.user != new.user {
         return unsupported("user", &old.user, &new.user);

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use libactor::Time;
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Request;
+use protocol::validate::Invalid;
 use protocol::{FrameworkId, Role};
 
 use super::{Gang, GangMembers, GangStatus};
-use crate::core::allocator::PlacementPolicy;
 use crate::core::frameworks::Framework;
 use crate::core::limits::{MAX_GANG_SHAPES, MAX_GANGS};
 use crate::core::turn::Turn;
 use crate::core::{Master, RejectionKind, Response};
+use allocator::PlacementPolicy;
 
 impl Master {
     /// Replaces the gang of a framework; a call without requests cancels it. The calls of frameworks that have not asked for
@@ -31,12 +32,12 @@ impl Master {
             return Response::Accepted;
         }
         let valid = match self.gangs.waiting.len() {
-            MAX_GANGS.. => Err(format!("{MAX_GANGS} gangs are waiting already: try again later")),
+            MAX_GANGS.. => Err(Invalid(format!("{MAX_GANGS} gangs are waiting already: try again later"))),
             _ => role_of(framework, &requests).and_then(|role| Ok((role, members(&requests)?))),
         };
         let (role, members) = match valid {
             Ok(valid) => valid,
-            Err(reason) => {
+            Err(Invalid(reason)) => {
                 framework.gang_error = Some(reason.clone());
                 return Response::Rejected(RejectionKind::Invalid, reason);
             }
@@ -102,32 +103,39 @@ impl Master {
 }
 
 /// Returns the role for which a gang is requested.
-fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, String> {
+fn role_of(framework: &Framework, requests: &[Request]) -> Result<Role, Invalid> {
     let roles = &framework.info.roles;
     let mut named = requests.iter().filter_map(|request| request.role.as_ref());
     let role = named.next().or(roles.first().filter(|_| roles.len() == 1));
     match role.filter(|role| roles.contains(role) && named.all(|other| other == *role)) {
         Some(role) => Ok(role.clone()),
-        None => Err("The 'allocation_info' of a gang must name one of the framework's roles".to_owned()),
+        None => {
+            Err(Invalid("The 'allocation_info' of a gang must name one of the framework's roles".to_owned()))
+        }
     }
 }
 
 /// Validates the members of a gang, and groups equal ones.
-fn members(requests: &[Request]) -> Result<Vec<GangMembers>, String> {
+fn members(requests: &[Request]) -> Result<Vec<GangMembers>, Invalid> {
     if requests.len() > MAX_TASKS_IN_CALL {
-        return Err(format!("A gang can have at most {MAX_TASKS_IN_CALL} members, not {}", requests.len()));
+        return Err(Invalid(format!(
+            "A gang can have at most {MAX_TASKS_IN_CALL} members, not {}",
+            requests.len()
+        )));
     }
     let mut counts = BTreeMap::new();
     for equal in requests.chunk_by(Request::eq) {
         let Request { agent_id, resources, .. } = equal[0].clone();
         if resources.is_empty() || resources.iter().any(|one| one.revocable || one.disk.is_some()) {
             let problem = "valid resources, without revocable ones, volumes and disk sources";
-            return Err(format!("Each member of a gang needs {problem}"));
+            return Err(Invalid(format!("Each member of a gang needs {problem}")));
         }
         *counts.entry((agent_id, resources)).or_insert(0) += equal.len() as u64;
     }
     if counts.keys().filter(|(agent_id, _)| agent_id.is_none()).count() > MAX_GANG_SHAPES {
-        return Err(format!("The members of a gang can have at most {MAX_GANG_SHAPES} different sizes"));
+        return Err(Invalid(format!(
+            "The members of a gang can have at most {MAX_GANG_SHAPES} different sizes"
+        )));
     }
     let group = |((agent_id, resources), count)| GangMembers { agent_id, resources, count };
     let mut members: Vec<GangMembers> = counts.into_iter().map(group).collect();

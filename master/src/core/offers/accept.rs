@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Event;
+use protocol::validate::Invalid;
 use protocol::{
     AgentId, Filters, FrameworkId, OfferId, Operation, OperationId, OperationKind, Reason, ResourceChange,
     Resources, Role, Source, TaskInfo, TaskState, TaskStatus,
@@ -60,7 +61,9 @@ impl Master {
     ) {
         let pool = match task_count(&operations) {
             ..=MAX_TASKS_IN_CALL => self.pool(framework_id, offer_ids),
-            tasks => Err(format!("A call can launch at most {MAX_TASKS_IN_CALL} tasks, not {tasks}")),
+            tasks => {
+                Err(Invalid(format!("A call can launch at most {MAX_TASKS_IN_CALL} tasks, not {tasks}")))
+            }
         };
         if let Some(framework) = self.frameworks.get_mut(framework_id) {
             operations.iter().for_each(|operation| framework.counters.operation(operation));
@@ -94,7 +97,9 @@ impl Master {
                 }
                 self.return_unused(turn, framework_id, pool, filters);
             }
-            Err(reason) => self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason),
+            Err(reason) => {
+                self.drop_operations(turn, framework_id, offer_ids, operations, filters, &reason.0)
+            }
         }
     }
 
@@ -110,11 +115,12 @@ impl Master {
     ) {
         self.return_extra_copies(turn, framework_id, pool);
         let Pool { agent_id, role, resources, .. } = &*pool;
-        let (kind, id) = (change.kind(), operation_id.clone());
+        let kind = change.kind();
+        let id = operation_id.clone();
         let offered = Offered { framework_id, agent_id, role, resources };
         match self.change_offered(turn, &offered, change, allocated_to, operation_id) {
             Ok(resources) => pool.resources = resources,
-            Err(reason) => self.reject_operation(turn, framework_id, kind, id, reason),
+            Err(reason) => self.reject_operation(turn, framework_id, kind, id, reason.0),
         }
     }
 
@@ -158,14 +164,14 @@ impl Master {
     ///
     /// # Errors
     /// The reason for the framework why they cannot be used together. Source of the sentences: Mesos.
-    pub(super) fn pool(&self, framework_id: &FrameworkId, offer_ids: &[OfferId]) -> Result<Pool, String> {
+    pub(super) fn pool(&self, framework_id: &FrameworkId, offer_ids: &[OfferId]) -> Result<Pool, Invalid> {
         let mut pool: Option<Pool> = None;
         for (index, offer_id) in offer_ids.iter().enumerate() {
             if offer_ids[..index].contains(offer_id) {
-                return Err(format!("Duplicate offer {offer_id} in offer list"));
+                return Err(Invalid(format!("Duplicate offer {offer_id} in offer list")));
             }
             let Some(offer) = self.offers.of_framework(offer_id, framework_id) else {
-                return Err(format!("Offer {} is no longer valid", truncated(offer_id.as_str())));
+                return Err(Invalid(format!("Offer {} is no longer valid", truncated(offer_id.as_str()))));
             };
             match &mut pool {
                 None => {
@@ -177,18 +183,18 @@ impl Master {
                     });
                 }
                 Some(pool) if pool.agent_id != offer.agent_id => {
-                    return Err(format!(
+                    return Err(Invalid(format!(
                         "Aggregated offers must belong to one single agent. Offer {offer_id} uses agent {} \
                          and agent {}",
                         offer.agent_id, pool.agent_id
-                    ));
+                    )));
                 }
                 Some(pool) if pool.role != offer.role => {
-                    return Err(format!(
+                    return Err(Invalid(format!(
                         "Aggregated offers must be allocated to the same role. Offer {offer_id} uses role '{}' \
                          but another is using role '{}'",
                         offer.role, pool.role
-                    ));
+                    )));
                 }
                 Some(pool) => pool.resources += &offer.resources,
             }
@@ -227,7 +233,8 @@ impl Master {
                 }
             };
             for task in tasks {
-                let (state, reason) = (TaskState::Dropped, Reason::InvalidOffers);
+                let state = TaskState::Dropped;
+                let reason = Reason::InvalidOffers;
                 self.reject_task(turn, framework_id, task, state, reason, &message);
             }
         }

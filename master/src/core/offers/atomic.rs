@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::validate::Invalid;
 use protocol::{
     AgentId, ExecutorInfo, Filters, FrameworkId, OfferId, Operation, Reason, Resources, TaskInfo, TaskState,
 };
@@ -32,9 +33,9 @@ impl Master {
     ) {
         let (mut parts, pools) = match self.pools_by_agent(id, offer_ids, &operations) {
             Ok(valid) => valid,
-            Err(reason) => return self.drop_operations(turn, id, offer_ids, operations, filters, &reason),
+            Err(reason) => return self.drop_operations(turn, id, offer_ids, operations, filters, &reason.0),
         };
-        let valid = self.check_task_ids(id, &operations).map_err(|message| (Reason::TaskInvalid, message));
+        let valid = self.check_task_ids(id, &operations).map_err(|invalid| (Reason::TaskInvalid, invalid.0));
         for operation in operations.into_iter().flat_map(split) {
             let Some(first) = operation.tasks().first() else { continue };
             parts.entry(first.agent_id.clone()).or_default().operations.push(operation);
@@ -59,7 +60,7 @@ impl Master {
         id: &FrameworkId,
         offer_ids: &[OfferId],
         operations: &[Operation],
-    ) -> Result<(BTreeMap<AgentId, AgentLaunches>, Vec<Pool>), String> {
+    ) -> Result<(BTreeMap<AgentId, AgentLaunches>, Vec<Pool>), Invalid> {
         let mut parts: BTreeMap<AgentId, AgentLaunches> = BTreeMap::new();
         for offer_id in offer_ids {
             let agent_id = self.pool(id, std::slice::from_ref(offer_id))?.agent_id;
@@ -69,29 +70,32 @@ impl Master {
             .iter()
             .all(|one| matches!(one, Operation::Launch { .. } | Operation::LaunchGroup { .. }))
         {
-            return Err("A call that launches a gang cannot contain other operations".to_owned());
+            return Err(Invalid("A call that launches a gang cannot contain other operations".to_owned()));
         }
         if let Some(task) =
             operations.iter().flat_map(Operation::tasks).find(|task| !parts.contains_key(&task.agent_id))
         {
-            return Err(format!("The call has no offer of agent {}", truncated(task.agent_id.as_str())));
+            return Err(Invalid(format!(
+                "The call has no offer of agent {}",
+                truncated(task.agent_id.as_str())
+            )));
         }
         let pools = parts.values().map(|part| self.pool(id, &part.offer_ids)).collect::<Result<_, _>>()?;
         Ok((parts, pools))
     }
 
     /// Checks that the tasks of a call have different IDs, and that the framework may have all of them.
-    fn check_task_ids(&self, id: &FrameworkId, operations: &[Operation]) -> Result<(), String> {
+    fn check_task_ids(&self, id: &FrameworkId, operations: &[Operation]) -> Result<(), Invalid> {
         let mut ids = BTreeSet::new();
         if let Some(task) =
             operations.iter().flat_map(Operation::tasks).find(|task| !ids.insert(&task.task_id))
         {
-            return Err(format!("Task has duplicate ID: {}", task.task_id));
+            return Err(Invalid(format!("Task has duplicate ID: {}", task.task_id)));
         }
         let existing = self.frameworks.get(id).map_or(0, |framework| framework.tasks.len());
         let room = self.config.bounds.tasks_per_framework.saturating_sub(existing);
         if ids.len() > room {
-            return Err(format!("The framework may have {room} more tasks, not {}", ids.len()));
+            return Err(Invalid(format!("The framework may have {room} more tasks, not {}", ids.len())));
         }
         Ok(())
     }
@@ -105,7 +109,8 @@ impl Master {
         operations: &[Operation],
     ) -> Result<(), (Reason, String)> {
         let start = self.launch_context(id, pool).expect("an offer must have a framework and an agent");
-        let (mut available, mut agent) = (pool.resources.clone(), Cow::Borrowed(start.agent));
+        let mut available = pool.resources.clone();
+        let mut agent = Cow::Borrowed(start.agent);
         for operation in operations {
             let context = LaunchContext { available: &available, agent: &agent, ..start };
             let first: &TaskInfo = &operation.tasks()[0];

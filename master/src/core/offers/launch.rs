@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::access::launch::authorize_task;
+use access::launch::authorize_task;
 use protocol::messages::AgentEvent;
 use protocol::{ExecutorInfo, FrameworkId, Reason, Resources, Task, TaskInfo, TaskState};
 
@@ -34,10 +34,11 @@ impl Master {
         context: LaunchContext<'_>,
         task: &TaskInfo,
     ) -> Result<TaskResources, (Reason, String)> {
-        let (acls, framework) = (&self.config.acls, &context.framework.info);
+        let acls = &self.config.acls;
+        let framework = &context.framework.info;
         authorize_task(acls, &turn.subject, framework, None, task)
-            .map_err(|message| (Reason::TaskUnauthorized, message))
-            .and_then(|()| validate::task(context, task).map_err(|message| (Reason::TaskInvalid, message)))
+            .map_err(|invalid| (Reason::TaskUnauthorized, invalid.0))
+            .and_then(|()| validate::task(context, task).map_err(|invalid| (Reason::TaskInvalid, invalid.0)))
     }
 
     /// Authorizes and validates a task group.
@@ -48,14 +49,15 @@ impl Master {
         executor: &ExecutorInfo,
         tasks: &[TaskInfo],
     ) -> Result<GroupResources, (Reason, String)> {
-        let (acls, framework) = (&self.config.acls, &context.framework.info);
+        let acls = &self.config.acls;
+        let framework = &context.framework.info;
         tasks
             .iter()
             .try_for_each(|task| authorize_task(acls, &turn.subject, framework, Some(executor), task))
-            .map_err(|message| (Reason::TaskGroupUnauthorized, message))
+            .map_err(|invalid| (Reason::TaskGroupUnauthorized, invalid.0))
             .and_then(|()| {
                 let valid = validate::group(context, executor, tasks);
-                valid.map_err(|message| (Reason::TaskGroupInvalid, message))
+                valid.map_err(|invalid| (Reason::TaskGroupInvalid, invalid.0))
             })
     }
 

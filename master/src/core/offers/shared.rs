@@ -1,11 +1,12 @@
 //! Shared volumes in offers. Each offer, task and executor has its own copy of a shared volume in the allocator.
 
+use protocol::validate::Invalid;
 use protocol::{AgentId, Capability, FrameworkId, Resource, ResourceChange, Resources};
 
 use super::accept::Pool;
 use crate::core::Master;
-use crate::core::allocator::Allocator;
 use crate::core::turn::Turn;
+use allocator::Allocator;
 
 impl Pool {
     /// Removes the resources of a task or an executor. Shared volumes remain for further tasks.
@@ -48,21 +49,21 @@ impl Master {
         framework_id: &FrameworkId,
         agent_id: &AgentId,
         change: &ResourceChange,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         let capable =
             self.frameworks.get(framework_id).is_some_and(|one| one.info.can(Capability::SharedResources));
         let is_used =
             |volumes| self.agents.get(agent_id).is_some_and(|agent| share_a_volume(&agent.used, volumes));
         match change {
             ResourceChange::Create { volumes } if !capable && volumes.iter().any(Resource::is_shared) => {
-                Err(format!(
+                Err(Invalid(format!(
                     "Create volume operation for '{}' has been attempted by framework '{framework_id}' with no \
                  SHARED_RESOURCES capability",
                     volumes.shared()
-                ))
+                )))
             }
             ResourceChange::Destroy { volumes } if is_used(volumes) => {
-                Err("Persistent volumes in use".to_owned())
+                Err(Invalid("Persistent volumes in use".to_owned()))
             }
             _ => Ok(()),
         }

@@ -16,8 +16,9 @@ mod results;
 
 use std::sync::Arc;
 
-use protocol::access::change::prohibition;
+use access::change::prohibition;
 use protocol::messages::{AgentEvent, AgentOperation, Event, OperationResult};
+use protocol::validate::Invalid;
 use protocol::{
     AgentId, AgentInfo, Conversion, FrameworkId, OperationId, OperationKind, OperationState, OperationStatus,
     Resource, ResourceChange, Resources, Role, Uuid,
@@ -82,18 +83,19 @@ impl Master {
         change: ResourceChange,
         allocated_to: Option<Role>,
         operation_id: Option<OperationId>,
-    ) -> Result<Resources, String> {
+    ) -> Result<Resources, Invalid> {
         let Offered { framework_id, agent_id, role, resources } = *offered;
         let principal =
             self.frameworks.get(framework_id).and_then(|framework| framework.info.principal.clone());
         if let Some(other) = allocated_to.filter(|other| other != role) {
-            return Err(protocol::validate::two_allocation_roles(other.as_str(), role.as_str()).0);
+            return Err(Invalid(protocol::validate::two_allocation_roles(other.as_str(), role.as_str()).0));
         }
         change.validate(principal.as_deref(), Some(role))?;
         let change = with_recorded_creators(change, resources);
         if prohibition(&self.config.acls, &turn.subject, &change).is_some() {
-            let (what, principal) = (described(change.kind()), principal.unwrap_or_default());
-            return Err(format!("Not authorized to {what} as '{principal}'"));
+            let what = described(change.kind());
+            let principal = principal.unwrap_or_default();
+            return Err(Invalid(format!("Not authorized to {what} as '{principal}'")));
         }
         let result = change.apply(resources)?;
         self.validate_shared(framework_id, agent_id, &change)?;
@@ -115,14 +117,14 @@ impl Master {
         id: &AgentId,
         owner: Option<(&FrameworkId, &Role)>,
         operation: AgentOperation,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         let Some(agent) = self.agents.get_mut(id) else {
-            return Err(format!("Agent {id} is not registered"));
+            return Err(Invalid(format!("Agent {id} is not registered")));
         };
         if agent.operations.len() >= MAX_OPERATIONS_PER_AGENT {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "The agent has {MAX_OPERATIONS_PER_AGENT} operations that are pending or unacknowledged: that is the most"
-            ));
+            )));
         }
         let same_id = |other: &OperationRecord| {
             (&other.framework_id, &other.operation_id) == (&operation.framework_id, &operation.operation_id)
@@ -130,7 +132,7 @@ impl Master {
         if let Some(operation_id) = &operation.operation_id
             && agent.operations.iter().any(same_id)
         {
-            return Err(format!("The operation ID '{operation_id}' is in use"));
+            return Err(Invalid(format!("The operation ID '{operation_id}' is in use")));
         }
         let total = operation.change.apply(&agent.info.resources)?;
         let Conversion { consumed, converted } = operation.change.conversion()?;
@@ -168,7 +170,9 @@ impl Master {
     ) {
         tracing::warn!(%framework_id, operation = kind.name(), reason = message, "operation rejected");
         if let Some(operation_id) = operation_id {
-            let (state, agent_id, uuid) = (OperationState::Error, None, None);
+            let state = OperationState::Error;
+            let agent_id = None;
+            let uuid = None;
             self.send_status(
                 turn,
                 framework_id,

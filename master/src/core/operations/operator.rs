@@ -1,6 +1,7 @@
 //! Operators that reserve resources, or create and destroy volumes.
 
 use protocol::messages::AgentOperation;
+use protocol::validate::Invalid;
 use protocol::{AgentId, OfferId, ResourceChange, Resources};
 
 use crate::core::limits::MAX_OPERATIONS_PER_AGENT;
@@ -49,7 +50,7 @@ impl Master {
             let is_invalid = matches!(change, ResourceChange::Create { .. });
             return rejected(
                 if is_invalid { RejectionKind::Invalid } else { RejectionKind::Conflict },
-                reason,
+                reason.0,
             );
         }
         for offer_id in self.offers_with(id, &(unused - agent.offered.clone()), &needed) {
@@ -62,7 +63,7 @@ impl Master {
                 self.allocate_soon(turn.now);
                 Response::Accepted
             }
-            Err(reason) => rejected(RejectionKind::Conflict, reason),
+            Err(reason) => rejected(RejectionKind::Conflict, reason.0),
         }
     }
 
@@ -92,10 +93,9 @@ impl Master {
         id: &AgentId,
         steps: &[ResourceChange],
     ) -> Result<(), (RejectionKind, String)> {
-        let invalid = |reason: String| (RejectionKind::Invalid, reason);
+        let invalid = |reason: Invalid| (RejectionKind::Invalid, reason.0);
         let conflict = |reason: String| (RejectionKind::Conflict, reason);
-        let agent =
-            self.agents.get(id).ok_or_else(|| invalid("No agent found with specified ID".to_owned()))?;
+        let agent = self.agents.get(id).ok_or_else(|| invalid("No agent found with specified ID".into()))?;
         steps.iter().try_for_each(|step| step.validate(principal, None)).map_err(invalid)?;
         if agent.operations.len() + steps.len() > MAX_OPERATIONS_PER_AGENT {
             return Err(conflict(format!("Agent {id} has too many pending or unacknowledged operations")));
@@ -106,7 +106,7 @@ impl Master {
             if !(total.clone() - agent.used.clone()).contains(&needed) {
                 return Err(conflict(format!("{needed} is not available on agent {id}")));
             }
-            total = step.apply(&total).map_err(conflict)?;
+            total = step.apply(&total).map_err(|error| conflict(error.0))?;
         }
         Ok(())
     }

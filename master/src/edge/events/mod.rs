@@ -12,7 +12,7 @@ mod records;
 mod subscriber;
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use libactor::http::{self, HttpBody, StreamLimits};
 use libactor::{Clock, Gauge, Node};
@@ -54,7 +54,8 @@ struct State {
 
 impl EventHub {
     pub(crate) fn new(feeder: Arc<Feeder>, node: &Node, most: usize, gauge: Gauge) -> Arc<Self> {
-        let (clock, limits) = (node.clock().clone(), node.http_limits().stream());
+        let clock = node.clock().clone();
+        let limits = node.http_limits().stream();
         Arc::new(Self { feeder, clock, limits, max_subscribers: most, gauge, state: Mutex::default() })
     }
 
@@ -135,7 +136,7 @@ impl EventHub {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.state)
     }
 }
 

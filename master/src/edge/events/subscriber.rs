@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use protocol::wire::Format;
 use tokio::sync::Semaphore;
 
 use super::records;
-use crate::edge::operator;
+use crate::edge::operator::reads;
 use crate::edge::snapshot::Snapshot;
 use crate::edge::view_rights::ViewRights;
 
@@ -120,7 +120,7 @@ impl Subscriber {
     }
 
     fn lock(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+        libactor::sync::lock(&self.phase)
     }
 }
 
@@ -160,7 +160,7 @@ async fn first_record(snapshot: Snapshot, subscriber: Arc<Subscriber>) -> Option
         let format = subscriber.format;
         let snapshot = subscriber.rights.as_ref().map_or(snapshot.clone(), |rights| rights.filter(&snapshot));
         let mut pieces = Pieces::new(subscriber);
-        let written = operator::subscribed(&mut pieces, &snapshot, format);
+        let written = reads::subscribed(&mut pieces, &snapshot, format);
         if let Err(error) = &written
             && !pieces.subscriber.is_disconnected()
         {

@@ -12,8 +12,8 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use access::login::CramKey;
 use libactor::libprocess::{DropReason, ReceivedMessage};
-use libactor::login::CramKey;
 use libactor::sync::lock;
 use libactor::{Identity, Pid, Time};
 use protocol::wire::convert::libprocess::{Packet, pack, short_name, unpack};
@@ -106,11 +106,13 @@ impl MasterWire {
         if message.body.len() > MAX_MESSAGE_BYTES {
             return Err(invalid("too long for a login"));
         }
-        let (mut challenges, source, now) = (lock(&self.challenges), LoginSource::of(message), self.now());
+        let mut challenges = lock(&self.challenges);
+        let source = LoginSource::of(message);
+        let now = self.now();
         let reply = match short_name(&message.name) {
             "AuthenticateMessage" => {
                 let internal::AuthenticateMessage { pid } =
-                    unpack(&message.body).map_err(DropReason::Invalid)?;
+                    unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
                 let is_own =
                     |pid: &Pid| pid.address() == message.from.address() || message.comes_from(pid.address());
                 let client = Pid::parse_libprocess(&pid)
@@ -130,7 +132,7 @@ impl MasterWire {
             }
             "AuthenticationStartMessage" => {
                 let start: internal::AuthenticationStartMessage =
-                    unpack(&message.body).map_err(DropReason::Invalid)?;
+                    unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
                 let challenge = challenges.take(message, now)?;
                 if start.mechanism == CramKey::MECHANISM {
                     let data = challenge.text.clone().into();
@@ -151,8 +153,9 @@ impl MasterWire {
 
     fn finish_login(&self, message: &ReceivedMessage, challenge: &Challenge) -> Result<Packet, DropReason> {
         let internal::AuthenticationStepMessage { data } =
-            unpack(&message.body).map_err(DropReason::Invalid)?;
-        let (source, client) = (LoginSource::of(message), &challenge.client);
+            unpack(&message.body).map_err(|invalid| DropReason::Invalid(invalid.0))?;
+        let source = LoginSource::of(message);
+        let client = &challenge.client;
         match self.endpoint.log_in(challenge.text.as_bytes(), &data, source.0) {
             Ok(identity) => {
                 tracing::info!(%client, %identity, "libprocess client authenticated");

@@ -5,12 +5,13 @@ mod agents;
 mod login;
 mod peers;
 
+use std::fmt::Display;
 use std::sync::{Arc, Mutex, Weak};
 
+use access::{Level, Subject};
 use libactor::libprocess::{DropReason, Endpoint, Handling, ReceivedMessage, Receiver};
 use libactor::sync::lock;
 use libactor::{Pid, SendError, Time};
-use protocol::access::{Level, Subject};
 use protocol::messages::{Call, Event};
 use protocol::wire::convert::EventContext;
 use protocol::wire::convert::libprocess::schedulers::{self, DriverContext};
@@ -19,7 +20,7 @@ use protocol::wire::v1::internal;
 
 use super::{Api, LARGE_BODIES};
 use crate::core::{Input, MasterConfig};
-use crate::shell::NAME;
+use crate::edge::NAME;
 use peers::WirePeers;
 
 /// The libprocess endpoint of a leading master.
@@ -121,7 +122,8 @@ impl MasterWire {
         let (call, fails_over) = decode(message, schedulers::read_call).await?;
         match &call.call {
             Call::Subscribe { framework, .. } => {
-                let (mut peers, reconnects) = (lock(&self.peers), framework.id.is_some() && !fails_over);
+                let mut peers = lock(&self.peers);
+                let reconnects = framework.id.is_some() && !fails_over;
                 let known =
                     peers.get(&from).and_then(|peer| Some(peer.driver.as_ref()?.framework_id.clone()));
                 let framework_id = framework.id.clone().or(known).unwrap_or_else(|| "".into());
@@ -144,13 +146,15 @@ impl MasterWire {
 }
 
 /// Decodes a message; a large one on another thread.
-async fn decode<T: Send + 'static>(
+async fn decode<T: Send + 'static, E: Display + Send + 'static>(
     message: &ReceivedMessage,
-    read: impl FnOnce(&str, &[u8]) -> Result<Option<T>, String> + Send + 'static,
+    read: impl FnOnce(&str, &[u8]) -> Result<Option<T>, E> + Send + 'static,
 ) -> Result<T, DropReason> {
-    let (name, body) = (message.name.clone(), message.body.clone());
+    let name = message.name.clone();
+    let body = message.body.clone();
     let decoded = LARGE_BODIES.read(body.len(), move || read(short_name(&name), &body)).await;
-    decoded.transpose().map_err(DropReason::Invalid)?.flatten().ok_or(DropReason::Unknown)
+    let decoded = decoded.transpose().map_err(|error| DropReason::Invalid(error.to_string()))?;
+    decoded.flatten().ok_or(DropReason::Unknown)
 }
 
 impl Receiver for MasterWire {

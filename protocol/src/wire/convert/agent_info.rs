@@ -4,13 +4,14 @@ use super::{
     attributes, attributes_to_wire, fault_domain, fault_domain_to_wire, ids, resources, resources_to_wire,
 };
 use crate::AgentInfo;
+use crate::validate::Invalid;
 use crate::wire::v1;
 
 /// Converts an agent from Mesos's message.
 ///
 /// # Errors
 /// The reason why a field is invalid.
-pub fn agent_info(info: v1::AgentInfo) -> Result<AgentInfo, String> {
+pub fn agent_info(info: v1::AgentInfo) -> Result<AgentInfo, Invalid> {
     let port = u16::try_from(info.port()).map_err(|_| format!("{} is not a port", info.port()))?;
     Ok(AgentInfo {
         port,

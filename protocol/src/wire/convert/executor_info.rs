@@ -5,6 +5,7 @@ use super::{
     allocated_to, command, command_to_wire, duration, duration_to_wire, labels, labels_to_wire, resources,
     resources_to_wire,
 };
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{CarriedSecrets, CommandInfo, ExecutorInfo, Resources, Role};
 use v1::executor_info::Type;
@@ -39,17 +40,17 @@ pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
         note(format!("Executor uses invalid resources: Invalid resources: {why}"));
         Resources::new()
     });
-    let mut unread = v1::ExecutorInfo {
+    let mut details = v1::ExecutorInfo {
         r#type: info.r#type,
         container: info.container,
         discovery: info.discovery,
         source: info.source,
         ..Default::default()
     };
-    if let Err(why) = secrets(&mut unread) {
-        note(why);
+    if let Err(why) = secrets(&mut details) {
+        note(why.0);
     }
-    let (unread, unread_secrets) = CarriedSecrets::split(unread);
+    let (details, details_secrets) = CarriedSecrets::split(details);
     let info = ExecutorInfo {
         executor_id: info.executor_id.into(),
         framework_id: info.framework_id.map(Into::into),
@@ -59,8 +60,8 @@ pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
         data: info.data.unwrap_or_default(),
         shutdown_grace_period: grace.flatten(),
         labels: labels(info.labels),
-        unread,
-        unread_secrets,
+        details,
+        details_secrets,
     };
     (info, problem)
 }
@@ -72,14 +73,14 @@ pub fn executor_info(info: v1::ExecutorInfo) -> (ExecutorInfo, Option<String>) {
 pub(super) fn executor_allocated_to(
     info: &v1::ExecutorInfo,
     task: Option<&Role>,
-) -> Result<Option<Role>, String> {
+) -> Result<Option<Role>, Invalid> {
     let role = allocated_to(&info.resources).and_then(|role| match (&role, task) {
         (Some(own), Some(task)) if own != task => {
-            Err(crate::validate::two_allocation_roles(own.as_str(), task.as_str()).0)
+            Err(crate::validate::two_allocation_roles(own.as_str(), task.as_str()))
         }
         _ => Ok(role),
     });
-    role.map_err(|why| format!("Invalid executor resources: {why}"))
+    role.map_err(|why| Invalid(format!("Invalid executor resources: {why}")))
 }
 
 /// Converts an executor to Mesos's message, including the fields that were passed on. Its resources are
@@ -89,16 +90,16 @@ pub fn executor_info_to_wire(
     allocated_to: Option<&Role>,
     refined: bool,
 ) -> v1::ExecutorInfo {
-    let unread = info.read_unread();
+    let details = info.details();
     v1::ExecutorInfo {
         executor_id: (&info.executor_id).into(),
         framework_id: info.framework_id.as_ref().map(Into::into),
-        command: (unread.r#type() != Type::Default).then(|| command_to_wire(&info.command)),
+        command: (details.r#type() != Type::Default).then(|| command_to_wire(&info.command)),
         resources: resources_to_wire(&info.resources, allocated_to, refined),
         name: info.name.clone(),
         data: (!info.data.is_empty()).then(|| info.data.clone()),
         shutdown_grace_period: info.shutdown_grace_period.map(duration_to_wire),
         labels: labels_to_wire(&info.labels),
-        ..unread
+        ..details
     }
 }

@@ -3,6 +3,7 @@
 use super::executor_info::executor_allocated_to;
 use super::resource::resource_to_wire;
 use super::{allocated_to, executor_info, ids, resources, resources_to_wire, task_info};
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{
     ExecutorInfo, Operation, OperationId, OperationKind, OperationState, OperationStatus, Resource,
@@ -12,7 +13,8 @@ use v1::offer::operation::{LaunchGroup, Type};
 
 /// Converts an operation. Returns `None` for unknown types, which Mesos ignores too.
 pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
-    let (kind, operation_id) = (wire.r#type(), wire.id.clone().map(OperationId::from));
+    let kind = wire.r#type();
+    let operation_id = wire.id.clone().map(OperationId::from);
     let change = match kind {
         Type::Unknown => return None,
         Type::Launch => {
@@ -20,9 +22,10 @@ pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
             return Some(Operation::Launch { tasks: tasks.into_iter().map(task_info).collect() });
         }
         Type::LaunchGroup => return wire.launch_group.map(group),
-        Type::CreateDisk | Type::DestroyDisk => {
-            Err(format!("{} needs a resource provider, which is not supported yet", kind.as_str_name()))
-        }
+        Type::CreateDisk | Type::DestroyDisk => Err(Invalid(format!(
+            "{} needs a resource provider, which is not supported yet",
+            kind.as_str_name()
+        ))),
         Type::Reserve
         | Type::Unreserve
         | Type::Create
@@ -32,7 +35,7 @@ pub(super) fn operation(wire: v1::offer::Operation) -> Option<Operation> {
     };
     Some(match change {
         Ok((change, allocated_to)) => Operation::Change { change, allocated_to, operation_id },
-        Err(reason) => Operation::Rejected { kind: operation_kind(kind), operation_id, reason },
+        Err(Invalid(reason)) => Operation::Rejected { kind: operation_kind(kind), operation_id, reason },
     })
 }
 
@@ -53,12 +56,12 @@ fn operation_kind(kind: Type) -> OperationKind {
 ///
 /// # Errors
 /// The resources are invalid or missing, or the operation does not change resources of an agent.
-pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Option<Role>), String> {
+pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Option<Role>), Invalid> {
     let missing = || "The operation contains no resources".to_owned();
-    let read = |list: &[v1::Resource]| -> Result<(Resources, Option<Role>), String> {
+    let read = |list: &[v1::Resource]| -> Result<(Resources, Option<Role>), Invalid> {
         Ok((resources(list)?, allocated_to(list)?))
     };
-    let read_one = |wire: v1::Resource| -> Result<(Resource, Option<Role>), String> {
+    let read_one = |wire: v1::Resource| -> Result<(Resource, Option<Role>), Invalid> {
         let (resources, role) = read(&[wire])?;
         Ok((resources.into_iter().next().ok_or_else(missing)?, role))
     };
@@ -66,9 +69,9 @@ pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Op
         Type::Reserve => {
             let reserve = wire.reserve.ok_or_else(missing)?;
             if !reserve.source.is_empty() {
-                return Err(
-                    "'source' of RESERVE is only for operators: unreserve the resources first".to_owned()
-                );
+                return Err(Invalid(
+                    "'source' of RESERVE is only for operators: unreserve the resources first".to_owned(),
+                ));
             }
             let (resources, role) = read(&reserve.resources)?;
             Ok((ResourceChange::Reserve { resources }, role))
@@ -97,7 +100,7 @@ pub fn resource_change(wire: v1::offer::Operation) -> Result<(ResourceChange, Op
                 .map_err(|error| format!("Invalid 'ShrinkVolume.subtract': {error}"))?;
             Ok((ResourceChange::Shrink { volume, subtract }, role))
         }
-        other => Err(format!("{} does not change resources", other.as_str_name())),
+        other => Err(Invalid(format!("{} does not change resources", other.as_str_name()))),
     }
 }
 
@@ -201,13 +204,13 @@ fn member(
     let role: Option<Role> = match executor_allocated_to(of_group, task.allocated_to.as_ref()) {
         Ok(role) => role,
         Err(why) => {
-            note(why);
+            note(why.0);
             None
         }
     };
     task.allocated_to = task.allocated_to.or(role);
     if command.is_some() && !executor.is_default() {
-        task.set_unread(v1::TaskInfo { command, ..task.read_unread() });
+        task.set_details(v1::TaskInfo { command, ..task.details() });
         task.command = None;
     }
     task

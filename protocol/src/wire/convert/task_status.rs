@@ -1,6 +1,7 @@
 //! Conversion of task statuses.
 
 use super::{ids, labels, labels_to_wire, seconds, time, time_to_wire};
+use crate::validate::Invalid;
 use crate::wire::v1;
 use crate::{Carried, Reason, Source, TaskState, TaskStatus};
 
@@ -9,10 +10,10 @@ use crate::{Carried, Reason, Source, TaskState, TaskStatus};
 ///
 /// # Errors
 /// The UUID is invalid, or the state is unknown.
-pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, String> {
+pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, Invalid> {
     let state = TaskState::from_number(status.state)
         .ok_or_else(|| format!("{} is not a valid task state", status.state))?;
-    let unread = v1::TaskStatus {
+    let details = v1::TaskStatus {
         check_status: status.check_status,
         container_status: status.container_status,
         limitation: status.limitation,
@@ -33,14 +34,14 @@ pub fn task_status(status: v1::TaskStatus) -> Result<TaskStatus, String> {
         labels: labels(status.labels),
         unreachable_time: status.unreachable_time.and_then(time),
         exit_status: None,
-        unread: Carried::new(&unread),
+        details: Carried::new(&details),
     })
 }
 
 /// Converts a status to Mesos's message, including the fields that were passed on. Mesos has no field for the
 /// exit status, so it is only in the text.
 pub fn task_status_to_wire(status: &TaskStatus) -> v1::TaskStatus {
-    let unread = status.unread.as_ref().map(Carried::read).unwrap_or_default();
+    let details = status.details.as_ref().map(Carried::read).unwrap_or_default();
     v1::TaskStatus {
         task_id: (&status.task_id).into(),
         state: status.state.number().into(),
@@ -55,6 +56,6 @@ pub fn task_status_to_wire(status: &TaskStatus) -> v1::TaskStatus {
         healthy: status.healthy,
         labels: labels_to_wire(&status.labels),
         unreachable_time: status.unreachable_time.map(time_to_wire),
-        ..unread
+        ..details
     }
 }

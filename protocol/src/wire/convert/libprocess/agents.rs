@@ -8,9 +8,10 @@ use super::super::{
     task_info_to_wire, task_status,
 };
 use super::{Packet, pack, status_update, unpack};
-use crate::access::launch::user_of;
 use crate::messages::{AgentCall, AgentEvent};
 use crate::resources::created;
+use crate::user::user_of;
+use crate::validate::Invalid;
 use crate::wire::v1::{self, internal};
 use crate::{AgentId, AgentInfo, Carried, FrameworkId, FrameworkInfo, Resources, Task, TaskId, TaskState};
 
@@ -42,7 +43,7 @@ pub enum AgentReport {
 ///
 /// # Errors
 /// The message is not valid.
-pub fn read_report(name: &str, body: &[u8]) -> Result<Option<AgentReport>, String> {
+pub fn read_report(name: &str, body: &[u8]) -> Result<Option<AgentReport>, Invalid> {
     let call = match name {
         "StatusUpdateMessage" => {
             AgentCall::Update(status_update(unpack::<internal::StatusUpdateMessage>(body)?.update)?)
@@ -93,16 +94,16 @@ pub fn read_report(name: &str, body: &[u8]) -> Result<Option<AgentReport>, Strin
     Ok(Some(AgentReport::Call(call, None)))
 }
 
-fn agent(wire: v1::AgentInfo, checkpointed: &[v1::Resource]) -> Result<AgentInfo, String> {
+fn agent(wire: v1::AgentInfo, checkpointed: &[v1::Resource]) -> Result<AgentInfo, Invalid> {
     let info = agent_info(wire)?;
     let (resources, missing) = created::combine(info.resources, resources(checkpointed)?);
     if !missing.is_empty() {
-        return Err("the reservations and volumes of the agent exceed its resources".to_owned());
+        return Err(Invalid("the reservations and volumes of the agent exceed its resources".to_owned()));
     }
     Ok(AgentInfo { resources, ..info })
 }
 
-fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport, String> {
+fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport, Invalid> {
     let executor = |wire| {
         // A problem would only prevent the launch, and this executor is running.
         let (info, _) = executor_info(wire);
@@ -111,13 +112,14 @@ fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport,
     let call = AgentCall::Reregister {
         agent: agent(wire.slave, &wire.checkpointed_resources)?,
         version: wire.version.unwrap_or_default(),
-        executors: wire.executor_infos.into_iter().map(executor).collect::<Result<_, String>>()?,
+        executors: wire.executor_infos.into_iter().map(executor).collect::<Result<_, Invalid>>()?,
         tasks: wire.tasks.into_iter().map(task).collect::<Result<_, _>>()?,
         frameworks: wire.frameworks.into_iter().map(framework_info).collect::<Result<_, _>>()?,
         operations: Vec::new(),
     };
     // Unsupported features of ended tasks must not exclude the agent.
-    let (mut frameworks, mut tasks) = (Vec::new(), Vec::new());
+    let mut frameworks = Vec::new();
+    let mut tasks = Vec::new();
     for completed in wire.completed_frameworks {
         frameworks.extend(framework_info(completed.framework_info));
         tasks.extend(completed.tasks.into_iter().flat_map(task));
@@ -128,7 +130,7 @@ fn reregistration(wire: internal::ReregisterSlaveMessage) -> Result<AgentReport,
     ))
 }
 
-fn task(wire: v1::Task) -> Result<Task, String> {
+fn task(wire: v1::Task) -> Result<Task, Invalid> {
     let v1::Task { container, health_check, discovery, limits, .. } = wire;
     Ok(Task {
         name: wire.name,
@@ -146,7 +148,7 @@ fn task(wire: v1::Task) -> Result<Task, String> {
         user: wire.user,
         labels: labels(wire.labels),
         kill_policy: wire.kill_policy.map(kill_policy),
-        unread: Carried::new(&v1::Task { container, health_check, discovery, limits, ..Default::default() }),
+        details: Carried::new(&v1::Task { container, health_check, discovery, limits, ..Default::default() }),
     })
 }
 

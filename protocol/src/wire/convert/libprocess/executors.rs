@@ -6,6 +6,7 @@ use super::super::{
 };
 use super::{Packet, pack, status_update, unpack};
 use crate::messages::{ExecutorCallKind, ExecutorEvent};
+use crate::validate::Invalid;
 use crate::wire::v1::internal;
 use crate::{AgentId, Capability, ExecutorId, FrameworkId, FrameworkInfo, Source, StatusUpdate};
 
@@ -23,7 +24,7 @@ pub const NAMES: [&str; 4] =
 pub fn read_call(
     name: &str,
     body: &[u8],
-) -> Result<Option<(FrameworkId, ExecutorId, ExecutorCallKind)>, String> {
+) -> Result<Option<(FrameworkId, ExecutorId, ExecutorCallKind)>, Invalid> {
     let (framework_id, executor_id, call) = match name {
         "StatusUpdateMessage" => {
             let StatusUpdate { framework_id, status, .. } =
@@ -59,7 +60,7 @@ pub fn read_call(
 }
 
 /// Converts an update. Drivers leave its source to the agent.
-fn update(wire: internal::StatusUpdate) -> Result<StatusUpdate, String> {
+fn update(wire: internal::StatusUpdate) -> Result<StatusUpdate, Invalid> {
     let mut update = status_update(wire)?;
     update.status.source = Source::Executor;
     Ok(update)
@@ -82,7 +83,8 @@ pub fn write_event(
     driver: &ExecutorDriverContext,
     reconnects: bool,
 ) -> Option<Packet> {
-    let (framework_id, slave_id) = (driver.framework.id.as_ref()?.into(), (&driver.agent_id).into());
+    let framework_id = driver.framework.id.as_ref()?.into();
+    let slave_id = (&driver.agent_id).into();
     let refined = driver.framework.can(Capability::ReservationRefinement);
     Some(match event {
         ExecutorEvent::Subscribed { agent, .. } if reconnects => {

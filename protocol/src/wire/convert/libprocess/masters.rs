@@ -11,6 +11,7 @@ use super::super::{
 use super::{MESETA_AGENT_VERSION, Packet, pack, status_update_to_wire, unpack};
 use crate::messages::{AgentCall, AgentEvent, AgentOperation, OperationResult};
 use crate::resources::created;
+use crate::validate::Invalid;
 use crate::wire::v1::agent_info::capability::Type;
 use crate::wire::v1::{self, internal};
 use crate::{AgentId, AgentInfo, ExecutorInfo, FrameworkId, FrameworkInfo, Operation, Task, Uuid};
@@ -34,11 +35,12 @@ const DEFAULT_PING_TIMEOUT: Duration = Duration::from_secs(75);
 ///
 /// # Errors
 /// The message is not valid.
-pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<String>)>, String> {
+pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<String>)>, Invalid> {
     Ok(match name {
         "RunTaskMessage" => {
             let internal::RunTaskMessage { framework, task, pid, launch_executor, .. } = unpack(body)?;
-            let (framework, task) = (framework_info(framework)?, task_info(task));
+            let framework = framework_info(framework)?;
+            let task = task_info(task);
             Some((
                 AgentEvent::RunTask {
                     framework,
@@ -57,7 +59,7 @@ pub fn read_event(name: &str, body: &[u8]) -> Result<Option<(AgentEvent, Option<
     })
 }
 
-fn task_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, String> {
+fn task_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, Invalid> {
     Ok(Some(match name {
         "RunTaskGroupMessage" => group(unpack(body)?)?,
         "KillTaskMessage" => {
@@ -98,7 +100,7 @@ fn task_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, String> {
     }))
 }
 
-fn agent_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, String> {
+fn agent_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, Invalid> {
     let timeout = |connection: Option<internal::MasterSlaveConnection>| {
         let seconds = connection.and_then(|connection| connection.total_ping_timeout_seconds);
         seconds
@@ -150,7 +152,7 @@ fn agent_event(name: &str, body: &[u8]) -> Result<Option<AgentEvent>, String> {
     }))
 }
 
-fn group(wire: internal::RunTaskGroupMessage) -> Result<AgentEvent, String> {
+fn group(wire: internal::RunTaskGroupMessage) -> Result<AgentEvent, Invalid> {
     let internal::RunTaskGroupMessage { framework, executor, mut task_group, launch_executor } = wire;
     task_group.tasks.iter_mut().for_each(|task| task.executor = None);
     let launch = v1::offer::Operation {
@@ -159,7 +161,7 @@ fn group(wire: internal::RunTaskGroupMessage) -> Result<AgentEvent, String> {
         ..Default::default()
     };
     let Some(Operation::LaunchGroup { executor, mut tasks }) = operation(launch) else {
-        return Err("the task group is not valid".to_owned());
+        return Err(Invalid("the task group is not valid".to_owned()));
     };
     tasks.iter_mut().for_each(|task| task.executor = Some(executor.clone()));
     Ok(AgentEvent::RunTaskGroup {

@@ -8,6 +8,7 @@ use super::super::{
 use super::{Packet, pack, status_update_to_wire, unpack};
 use crate::FrameworkId;
 use crate::messages::{Call, Event, SchedulerCall};
+use crate::validate::Invalid;
 use crate::wire::bytes::{Cursor, Malformed, WireType, put_delimited};
 use crate::wire::v1::scheduler::call;
 use crate::wire::v1::{self, internal};
@@ -22,7 +23,7 @@ pub const SUBSCRIPTIONS: [&str; 3] = [CALL, "RegisterFrameworkMessage", "Reregis
 ///
 /// # Errors
 /// The message is not valid.
-pub fn read_call(name: &str, body: &[u8]) -> Result<Option<(SchedulerCall, bool)>, String> {
+pub fn read_call(name: &str, body: &[u8]) -> Result<Option<(SchedulerCall, bool)>, Invalid> {
     let (framework, fails_over) = match name {
         CALL => {
             let (body, force) = renumber(body).map_err(|Malformed| "the call is not valid protobuf")?;
@@ -52,14 +53,18 @@ pub fn read_call(name: &str, body: &[u8]) -> Result<Option<(SchedulerCall, bool)
 /// Converts an unversioned call to one of v1, and returns its `force`. That second field of `Subscribe` is their only difference.
 fn renumber(body: &[u8]) -> Result<(Vec<u8>, bool), Malformed> {
     const SUBSCRIBE: u32 = 3;
-    let (mut fields, mut call, mut force) = (Cursor::new(body), Vec::with_capacity(body.len()), false);
+    let mut fields = Cursor::new(body);
+    let mut call = Vec::with_capacity(body.len());
+    let mut force = false;
     while !fields.is_at_end() {
-        let (start, field) = (fields.at, fields.field()?);
+        let start = fields.at;
+        let field = fields.field()?;
         if field.number != SUBSCRIBE {
             call.extend_from_slice(&body[start..fields.at]);
             continue;
         }
-        let (mut inner, mut subscribe) = (Cursor::new(field.content), Vec::new());
+        let mut inner = Cursor::new(field.content);
+        let mut subscribe = Vec::new();
         while !inner.is_at_end() {
             let field = inner.field()?;
             match (field.number, field.wire_type) {
@@ -76,7 +81,7 @@ fn renumber(body: &[u8]) -> Result<(Vec<u8>, bool), Malformed> {
     Ok((call, force))
 }
 
-fn older_call(name: &str, body: &[u8]) -> Result<Option<(v1::FrameworkId, Call)>, String> {
+fn older_call(name: &str, body: &[u8]) -> Result<Option<(v1::FrameworkId, Call)>, Invalid> {
     Ok(Some(match name {
         "UnregisterFrameworkMessage" => {
             (unpack::<internal::UnregisterFrameworkMessage>(body)?.framework_id, Call::Teardown)
@@ -143,7 +148,7 @@ pub fn launch(
     offer_ids: Vec<v1::OfferId>,
     task_infos: Vec<v1::TaskInfo>,
     filters: Option<v1::Filters>,
-) -> Result<Call, String> {
+) -> Result<Call, Invalid> {
     let declines = task_infos.is_empty();
     let operation = v1::offer::Operation {
         r#type: Some(v1::offer::operation::Type::Launch.into()),
@@ -152,7 +157,7 @@ pub fn launch(
     };
     match accept(call::Accept { offer_ids, operations: vec![operation], filters }) {
         Ok(Call::Accept { offer_ids, filters, .. }) if declines => Ok(Call::Decline { offer_ids, filters }),
-        other => other.map_err(|error| error.to_string()),
+        other => other.map_err(|error| Invalid(error.to_string())),
     }
 }
 
@@ -174,9 +179,10 @@ pub fn write_event(event: &Event, driver: &DriverContext, master: &str) -> Optio
     Some(match event {
         Event::Subscribed { master, .. } => {
             let master_info = master_info_to_wire(master);
-            match driver.reconnects {
-                true => pack(&internal::FrameworkReregisteredMessage { framework_id, master_info }),
-                false => pack(&internal::FrameworkRegisteredMessage { framework_id, master_info }),
+            if driver.reconnects {
+                pack(&internal::FrameworkReregisteredMessage { framework_id, master_info })
+            } else {
+                pack(&internal::FrameworkRegisteredMessage { framework_id, master_info })
             }
         }
         Event::Offers(offers) => pack(&internal::ResourceOffersMessage {

@@ -2,6 +2,7 @@
 
 use super::read;
 use crate::messages::{Call, ExecutorCallKind, ReconcileOperation};
+use crate::validate::Invalid;
 use crate::wire::convert::{
     CallError, executor_call, resource_change, resource_change_to_wire, scheduler_call,
 };
@@ -26,7 +27,7 @@ fn invalid(json: &str) -> String {
 
 /// Converts a framework in both a subscription and an update, which must have the same result.
 #[track_caller]
-fn subscription(fields: &str) -> Result<FrameworkInfo, String> {
+fn subscription(fields: &str) -> Result<FrameworkInfo, Invalid> {
     let subscribe = format!(
         r#"{{"type": "SUBSCRIBE", "subscribe": {{"framework_info": {{"user": "root", "name": "e", {fields}}}}}}}"#
     );
@@ -44,7 +45,7 @@ fn subscription(fields: &str) -> Result<FrameworkInfo, String> {
         }
         (Err(CallError::Subscription(one)), Err(CallError::Subscription(other))) => {
             assert_eq!(one, other);
-            Err(one)
+            Err(Invalid(one))
         }
         other => panic!("{fields}: {other:?}"),
     }
@@ -86,7 +87,8 @@ fn different_ids_are_rejected() {
     let subscribe = |outer: &str, inner: &str| {
         format!(r#"{{"type": "SUBSCRIBE", {outer} "subscribe": {{"framework_info": {{{info} {inner}}}}}}}"#)
     };
-    let (outer, inner) = (r#""framework_id": {"value": "a"},"#, r#", "id": {"value": "b"}"#);
+    let outer = r#""framework_id": {"value": "a"},"#;
+    let inner = r#", "id": {"value": "b"}"#;
     for json in [subscribe(outer, inner), subscribe(outer, ""), subscribe("", inner)] {
         assert_eq!(invalid(&json), "'framework_id' differs from 'subscribe.framework_info.id'");
     }
@@ -274,7 +276,8 @@ fn operations_on_resources_are_converted() {
         |more: &str| format!(r#"{{"name": "disk", "type": "SCALAR", "scalar": {{"value": 4}}, {more}}}"#);
     let reserved = r#""allocation_info": {"role": "a"}, "reservations": [{"type": "DYNAMIC", "role": "a"}]"#;
     let volume = r#""disk": {"persistence": {"id": "v"}, "volume": {"container_path": "p", "mode": "RW"}}"#;
-    let (space, volume) = (resource(reserved), resource(&format!("{reserved}, {volume}")));
+    let space = resource(reserved);
+    let volume = resource(&format!("{reserved}, {volume}"));
     for (json, expected) in [
         (
             format!(r#"{{"type": "RESERVE", "reserve": {{"resources": [{space}]}}}}"#),

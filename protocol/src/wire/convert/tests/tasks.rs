@@ -82,7 +82,7 @@ fn invalid_resources_are_a_problem_of_the_task() {
     let mut nan: v1::Resource = read(&format!("{{{CPUS}}}"));
     nan.scalar = Some(v1::value::Scalar { value: f64::NAN });
     let error = resources(&[nan]).unwrap_err();
-    assert_eq!(error, "Resource 'cpus' is invalid: Invalid scalar resource: NaN not supported");
+    assert_eq!(error.0, "Resource 'cpus' is invalid: Invalid scalar resource: NaN not supported");
 }
 
 #[test]
@@ -366,7 +366,7 @@ fn a_shell_command_has_no_arguments() {
         (uri.executable, uri.extract, uri.cache, uri.output_file.as_deref()),
         (true, true, false, Some("z"))
     );
-    assert_eq!(Carried::new(&v1::TaskInfo::default()), task.unread);
+    assert_eq!(Carried::new(&v1::TaskInfo::default()), task.details);
 }
 
 /// The command of such a task is a part of its records, because Meseta does not interpret it.

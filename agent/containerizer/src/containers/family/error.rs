@@ -1,0 +1,43 @@
+//! The errors of containers within containers.
+
+use protocol::ContainerId;
+
+use crate::host::context::StepError;
+use crate::plan::SourceInMemory;
+use crate::provisioner::image::users::ImageUserError;
+
+/// Reason why a container cannot take over the properties of its parent.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InheritError {
+    #[error("the container or its parent has ended")]
+    Ended,
+    #[error("the Docker container has ended, or has a user namespace: use 'docker exec'")]
+    DockerEnded,
+    #[error("without a user namespace, a session in an image runs as the task's user or as root")]
+    SessionUser,
+    #[error(transparent)]
+    ImageUser(#[from] ImageUserError),
+    #[error(transparent)]
+    Source(#[from] SourceInMemory),
+    #[error(transparent)]
+    Step(#[from] StepError),
+}
+
+/// Reason why a call on a container fails.
+#[derive(Debug, thiserror::Error)]
+pub enum ContainerCallError {
+    #[error("The agent is recovering or terminating; try again later")]
+    Unavailable,
+    /// Source of the message: Mesos.
+    #[error("Container {0} cannot be found")]
+    NotFound(ContainerId),
+    #[error("Container {0} exists already")]
+    Exists(ContainerId),
+    #[error("{0}")]
+    Invalid(String),
+    /// The state of the container does not allow the call.
+    #[error("{0}")]
+    Conflict(&'static str),
+    #[error("{0}")]
+    Failed(String),
+}

@@ -1,0 +1,96 @@
+//! Garbage collection of nested sandboxes while their parents run. See [`sandbox_end`].
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use libactor::Clock;
+use libactor::sync::lock;
+use linux::task_dir::TaskDir;
+use protocol::ContainerId;
+
+use super::directories::{self, open_containers};
+use super::origin::ContainerKind;
+use super::relative::Relative;
+use crate::containers::shared::Inner;
+use crate::host::sandbox_end;
+use crate::host::sandbox_mounts::CONTAINERS;
+
+/// Name of a sandbox while it is removed. No container has it, because dots separate the levels of an ID.
+const REMOVED: &str = ".removed";
+
+/// Starts the age of a container's sandbox, if it is a nested one. May block.
+pub(crate) fn record_end(inner: &Inner, id: &ContainerId) {
+    let is_nested = |kind| matches!(kind, ContainerKind::Nested | ContainerKind::Limited);
+    let Some(ended) = inner.family.find(id).filter(|one| is_nested(one.origin.kind)) else { return };
+    match directories::open(&ended.sandbox)
+        .and_then(|sandbox| sandbox_end::record(&sandbox, Some(Clock::real().now())))
+    {
+        // A failed launch may have created none.
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            tracing::warn!(container_id = %id, %error, "cannot record the end of a container in its sandbox");
+        }
+        _ => {}
+    }
+}
+
+/// Removes the nested sandboxes that exceed the maximum age for the current disk usage. May take long.
+pub(crate) fn collect(inner: &Inner) {
+    let settings = &inner.config.sandbox_gc;
+    if !settings.includes_nested {
+        return;
+    }
+    let max_age = settings.max_age(&inner.config.work_dir);
+    let can_nest = |one: &Relative| one.origin.kind != ContainerKind::Session && one.pid().is_some();
+    let parents = Vec::from_iter(lock(&inner.family.relatives).values().filter(|one| can_nest(one)).cloned());
+    for parent in parents.iter().filter(|parent| has_nested_sandboxes(parent)) {
+        if let Err(error) = collect_in(parent, max_age) {
+            tracing::warn!(container_id = %parent.id, %error, "cannot remove the sandbox of a nested container");
+        }
+    }
+}
+
+/// The user of a sandbox that the agent does not own could replace `containers` by a link.
+fn has_nested_sandboxes(parent: &Relative) -> bool {
+    let _exclusive = lock(&parent.updating);
+    let status = TaskDir::open(&parent.sandbox).and_then(|sandbox| sandbox.status());
+    open_containers(&parent.sandbox.join(CONTAINERS)).is_ok()
+        && status.is_ok_and(|status| status.uid == nix::unistd::geteuid().as_raw())
+}
+
+fn collect_in(parent: &Relative, max_age: Duration) -> io::Result<()> {
+    let containers = open_containers(&parent.sandbox.join(CONTAINERS))?;
+    let now = Clock::real().now().time_of_day();
+    let mut removed = BTreeSet::new();
+    // The previous agent process may have been interrupted.
+    containers.remove_tree(REMOVED)?;
+    for name in containers.names()? {
+        let name = name?;
+        // A new container with the same ID must not get the sandbox in between.
+        let exclusive = lock(&parent.updating);
+        let end = containers.directory(&name).ok().and_then(|sandbox| sandbox_end::read(&sandbox));
+        if end.is_some_and(|end| now.since(end) >= max_age) {
+            containers.rename(&name, REMOVED)?;
+            drop(exclusive);
+            containers.remove_tree(REMOVED)?;
+            let below = Path::new(CONTAINERS).join(name);
+            tracing::info!(sandbox = %parent.sandbox.join(&below).display(), "sandbox removed");
+            removed.insert(Path::new("..").join(below));
+        }
+    }
+    if removed.is_empty() { Ok(()) } else { remove_links(&TaskDir::open(&parent.sandbox)?, &removed) }
+}
+
+/// Removes the links `tasks/<task ID>` of a default executor that have one of these targets.
+fn remove_links(sandbox: &TaskDir, targets: &BTreeSet<PathBuf>) -> io::Result<()> {
+    // Other executors have no such directory.
+    let Ok(tasks) = sandbox.directory("tasks") else { return Ok(()) };
+    for name in tasks.names()? {
+        let name = name?;
+        if tasks.read_link(&name).is_ok_and(|target| targets.contains(&target)) {
+            tasks.remove_file(name)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! The task that supervises one container from its launch until nothing is left of it.
+
+use std::sync::Arc;
+
+use protocol::{Carried, Reason, Resources};
+
+use super::control::Control;
+use super::family::lifecycle;
+use super::family::origin::ContainerKind;
+use super::main_process::MainProcess;
+use super::message::ContainerMessage;
+use super::shared::{Inner, run_blocking};
+use super::start::start;
+use super::teardown::{MainState, exit_status, tear_down};
+use crate::event::ContainerEvent;
+use crate::host::crash_points;
+use crate::host::process_tree::identity;
+use crate::isolation::error::IsolationError;
+use crate::plan::{ContainerSpec, Limitation};
+
+/// Launches a container and supervises it. Only the agent machine gets events, about its executors; clients wait for
+/// their containers through the family.
+pub(super) async fn launch(inner: Arc<Inner>, spec: ContainerSpec, control: Arc<Control>) {
+    let container_id = spec.container_id.clone();
+    let kind = inner.family.kind(&container_id);
+    if kind != ContainerKind::Executor {
+        let info = spec.container.as_ref().map(Carried::read).unwrap_or_default();
+        lifecycle::share_isolation(&inner, &container_id, kind, &info);
+    }
+    let (process, pipe) = match start(&inner, spec, &control).await {
+        Ok(started) => started,
+        Err(error) => {
+            inner.actor.tell(ContainerMessage::Removed(container_id.clone()));
+            lifecycle::not_started(&inner, &container_id, error.to_string());
+            if kind == ContainerKind::Executor {
+                inner.report(ContainerEvent::Launched { container_id, result: Err(error.to_string()) }).await;
+            } else {
+                tracing::info!(%container_id, %error, "container launch failed");
+            }
+            return;
+        }
+    };
+    inner.family.set_running(&process.record);
+    if kind == ContainerKind::Executor {
+        if let Some(stream) = pipe {
+            inner
+                .report(ContainerEvent::ExecutorConnected { container_id: container_id.clone(), stream })
+                .await;
+        }
+        let result = Ok(process.record.pid.cast_unsigned());
+        inner.report(ContainerEvent::Launched { container_id, result }).await;
+        crash_points::reached("launched");
+    }
+    supervise(inner, process, control).await;
+}
+
+/// Supervises a running container, tears it down, and reports its exit.
+pub(super) async fn supervise(inner: Arc<Inner>, mut process: MainProcess, control: Arc<Control>) {
+    let container_id = process.record.container_id.clone();
+    let kind = inner.family.kind(&container_id);
+    let cause = serve_requests(&inner, &mut process, &control).await;
+    let MainProcess { record, process, logger } = process;
+    let main = match cause {
+        EndCause::Exited(status) => {
+            // The teardown may need the descriptor of the process.
+            drop(process);
+            MainState::Exited { pid: record.pid, status }
+        }
+        EndCause::KillRequested | EndCause::LoggerFailed(_) => MainState::running(process, &record),
+    };
+    let mut teardown = tear_down(&inner, &container_id, main, logger).await;
+    inner.actor.tell(ContainerMessage::Removed(container_id.clone()));
+    if let EndCause::LoggerFailed(status) = cause {
+        teardown.problems.push(format!("the process that stores its output has ended with status {status}"));
+    }
+    teardown.limitation = control.take().limitation.or(teardown.limitation);
+    let end = teardown.into_end();
+    lifecycle::finish(&inner, record, &end);
+    if kind == ContainerKind::Executor {
+        inner.report(ContainerEvent::Exited { container_id, end }).await;
+    }
+}
+
+/// Reason why a running container is torn down.
+#[derive(Clone, Copy)]
+enum EndCause {
+    /// The main process has exited, with this status if that is known.
+    Exited(Option<i32>),
+    KillRequested,
+    /// The logger has exited with this status.
+    LoggerFailed(i32),
+}
+
+/// Serves requests until the container must be torn down.
+async fn serve_requests(inner: &Arc<Inner>, process: &mut MainProcess, control: &Control) -> EndCause {
+    loop {
+        let requests = control.take();
+        if requests.must_kill() {
+            return EndCause::KillRequested;
+        }
+        if let Some(resources) = requests.update {
+            update(inner, process, resources, control).await;
+            continue;
+        }
+        let container_id = &process.record.container_id;
+        tokio::select! {
+            biased;
+            status = exit_status(container_id, &mut process.process) => return EndCause::Exited(status),
+            status = process.logger.failed() => {
+                // Without a logger, the task would lose all further output, or die of SIGPIPE without an explanation.
+                tracing::error!(%container_id, status, "the logger of a container has failed; killing the container");
+                return EndCause::LoggerFailed(status);
+            }
+            () = control.changed() => {}
+        }
+    }
+}
+
+async fn update(inner: &Arc<Inner>, process: &mut MainProcess, resources: Resources, control: &Control) {
+    process.record.resources = resources.clone();
+    let is_running = || identity::is_running(process.record.pid, process.record.start_time);
+    let in_docker = tokio::select! {
+        biased;
+        updated = inner.provisioner.update(&process.record.container_id, &resources, is_running) => updated,
+        () = control.must_kill() => Ok(()),
+    };
+    let inner = inner.clone();
+    let record = process.record.clone();
+    let updated = run_blocking(move || {
+        if let Err(error) = inner.records.write(&record) {
+            let container_id = &record.container_id;
+            tracing::error!(%container_id, %error, "failed to record the new resources of a container");
+        }
+        let container_id = &record.container_id;
+        inner.family.with_own_share(container_id, &record.resources, |share| {
+            inner.isolators.update(container_id, share)
+        })
+    });
+    if let Err(error) = updated.await.and(in_docker.map_err(IsolationError::from)) {
+        control.kill_for(Limitation {
+            reason: Reason::ContainerUpdateFailed,
+            message: format!("Failed to change the resources of the container to {resources}: {error}"),
+            resources: Resources::new(),
+        });
+    }
+}

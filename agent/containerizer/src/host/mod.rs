@@ -1,0 +1,44 @@
+//! Access to the host that all parts of the containerizer share: processes, users, files and system calls.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`account`], [`os`], `syscalls` | users of the host, and wrappers of system calls; only `syscalls` needs `unsafe` |
+//! | `process_tree`, `owner` | finds and kills the processes of a container, and tells them from those of other agents |
+//! | `usage` | reads the resource usage of processes and cgroups |
+//! | `namespace`, `overlay`, `terminal` | namespaces without a process, mounts of image layers, and pseudo-terminals |
+//! | `files` | the agent's own records; for paths that a task controls, see [`linux::task_dir`] |
+//! | [`sandbox_mounts`], `sandbox_end` | extended attributes of sandboxes |
+//! | [`volumes`] | directories of persistent volumes |
+//! | [`disk_space`], `descriptors` | free space and free file descriptors |
+//! | `http`, `retry` | HTTP clients, and the repetition of failed downloads |
+//! | [`extension`] | plug-ins that are programs |
+//! | `actor`, `threads` | the mailboxes of actors, and threads for their blocking work |
+//! | `context`, `watcher` | errors that name a step, and threads that scan containers |
+//! | [`crash_points`] | named points at which tests crash the process |
+
+pub mod account;
+pub(crate) mod actor;
+pub(crate) mod context;
+pub mod crash_points;
+pub(crate) mod descriptors;
+pub mod disk_space;
+pub mod extension;
+pub(crate) mod files;
+pub(crate) mod http;
+pub(crate) mod namespace;
+pub mod os;
+mod overlay;
+pub(crate) mod owner;
+pub(crate) mod process_tree;
+pub(crate) mod retry;
+pub(crate) mod sandbox_end;
+pub mod sandbox_mounts;
+pub(crate) mod syscalls;
+pub mod terminal;
+pub(crate) mod threads;
+pub(crate) mod usage;
+pub mod volumes;
+pub(crate) mod watcher;
+
+pub use actor::ActorStopped;
+pub use context::StepError;

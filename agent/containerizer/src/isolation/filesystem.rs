@@ -1,0 +1,299 @@
+//! `filesystem/linux`: volumes, persistent volumes, and a private `/tmp`.
+#![expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
+
+use std::io;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+use linux::task_dir::{Create, TaskDir, TaskFile};
+use protocol::ContainerId;
+use protocol::resources::PersistentVolume;
+use protocol::wire::v1;
+use protocol::wire::v1::volume::{self, source};
+use serde_json::Value;
+
+use super::error::{IsolationError, UnsupportedError, VolumeSetupError};
+use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
+use super::parent_paths;
+use crate::host::account::Account;
+use crate::host::context::During;
+use crate::host::os;
+use crate::host::volumes::{self, VolumeDirectory};
+use crate::plan::{LaunchPlan, Mount, SecretContent};
+
+pub use super::settings::FilesystemSettings;
+
+/// Directories that all users can write to, and their private replacements in the sandbox.
+const SHARED_DIRECTORIES: [(&str, &str); 2] = [("/tmp", ".private/tmp"), ("/var/tmp", ".private/var_tmp")];
+
+/// Mounts the volumes of containers.
+pub struct FilesystemIsolator {
+    settings: FilesystemSettings,
+    work_dir: PathBuf,
+}
+
+impl FilesystemIsolator {
+    /// Creates the isolator.
+    ///
+    /// # Errors
+    /// The agent is not root.
+    pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
+        if os::is_root() {
+            let settings = context.settings.filesystem;
+            let work_dir = context.work_dir.clone();
+            Ok(Arc::new(Self { settings, work_dir }))
+        } else {
+            Err(UnsupportedError::MountsNeedRoot)
+        }
+    }
+
+    /// Rejects a link in a path of the host, if requested. A task could lead it out of the paths that the ACLs allow.
+    fn check_links(&self, mount: Mount) -> Result<Mount, VolumeSetupError> {
+        let rejects_links = self.settings.rejects_links && mount.checks_access;
+        match mount.source.as_ref().filter(|source| rejects_links && TaskFile::locate(source).is_err()) {
+            Some(source) => Err(VolumeSetupError::LinkInHostPath { path: source.clone() }),
+            None => Ok(Mount { rejects_links, ..mount }),
+        }
+    }
+}
+
+impl Isolator for FilesystemIsolator {
+    fn name(&self) -> &'static str {
+        "filesystem/linux"
+    }
+
+    fn prepare(&self, container: &NewContainer<'_>, plan: &mut LaunchPlan) -> Result<Value, IsolationError> {
+        if self.settings.private_tmp && !container.has_image() {
+            let failed = |error| IsolationError(format!("cannot create a private /tmp: {error}"));
+            private_tmp(container.sandbox, plan).map_err(failed)?;
+        }
+        for volume in &container.info().volumes {
+            let mount = volume_mount(volume, container).and_then(|mount| self.check_links(mount));
+            let mount = mount.map_err(|reason| {
+                IsolationError(format!(
+                    "invalid volume '{}' of the container: {reason}",
+                    volume.container_path
+                ))
+            })?;
+            add(mount, container, plan);
+        }
+        for (volume, directory) in volumes::all(&self.work_dir, &container.spec.resources) {
+            if container.leaves_to_task(volume) {
+                continue;
+            }
+            let mount = persistent_volume_mount(volume, &directory, container).map_err(|reason| {
+                IsolationError(format!("cannot mount the persistent volume '{}': {reason}", volume.id))
+            })?;
+            add(mount, container, plan);
+        }
+        Ok(Value::Null)
+    }
+
+    fn recover(&self, _container: &RecoveredContainer<'_>) -> Result<(), IsolationError> {
+        Ok(())
+    }
+
+    /// Does nothing: the kernel unmounts everything when the last process of the mount namespace exits.
+    fn cleanup(&self, _container_id: &ContainerId) -> Result<(), IsolationError> {
+        Ok(())
+    }
+}
+
+fn add(mut mount: Mount, container: &NewContainer<'_>, plan: &mut LaunchPlan) {
+    mount.maps_owners = mount.source.as_ref().is_some_and(|source| !source.starts_with(container.sandbox));
+    // Programs with the set-user-ID bit trust files such as those in /etc/pam.d.
+    plan.no_new_privileges |= !mount.target.starts_with(container.sandbox) && container.has_ordinary_user();
+    plan.mounts.push(mount);
+}
+
+/// Adds mounts that replace `/tmp` and `/var/tmp` by directories in the sandbox.
+fn private_tmp(sandbox: &Path, plan: &mut LaunchPlan) -> io::Result<()> {
+    let base = TaskDir::open(sandbox)?;
+    for (shared, private) in SHARED_DIRECTORIES.iter().filter(|(shared, _)| Path::new(shared).is_dir()) {
+        let Ok(directory) = base.resolve(private, Create::Directories)?.into_directory() else {
+            // A fetched file has this name.
+            let error = format!("'{private}' in the sandbox is not a directory");
+            return Err(io::Error::new(io::ErrorKind::NotADirectory, error));
+        };
+        directory.set_mode(0o1777)?;
+        plan.mounts.push(Mount {
+            source: Some(sandbox.join(private)),
+            target: PathBuf::from(shared),
+            options: "nosuid,nodev".to_owned(),
+            ..Mount::default()
+        });
+    }
+    if SHARED_DIRECTORIES.iter().any(|(shared, _)| sandbox.starts_with(shared)) {
+        // Otherwise the private directory would hide the sandbox itself.
+        let sandbox = sandbox.to_owned();
+        plan.mounts.push(Mount { source: Some(sandbox.clone()), target: sandbox, ..Mount::default() });
+    }
+    Ok(())
+}
+
+/// Returns the mount point of a volume.
+pub(crate) fn mount_point(
+    container_path: &str,
+    container: &NewContainer<'_>,
+) -> Result<PathBuf, VolumeSetupError> {
+    let target = resolve(container_path, container.sandbox)?;
+    if target == container.sandbox || target == Path::new("/") {
+        return Err(VolumeSetupError::MountAtRoot);
+    }
+    if !target.starts_with(container.sandbox) && !target.exists() && !container.has_image() {
+        return Err(VolumeSetupError::MissingMountPoint);
+    }
+    Ok(target)
+}
+
+fn persistent_volume_mount(
+    volume: &PersistentVolume,
+    directory: &VolumeDirectory,
+    container: &NewContainer<'_>,
+) -> Result<Mount, VolumeSetupError> {
+    let target = mount_point(&volume.container_path, container)?;
+    let source = directory.path();
+    let user = container.user()?;
+    directory.prepare_for(volume.shared, container.has_image(), user.as_ref())?;
+    if container.has_image() {
+        directory.close_parent()?;
+    }
+    // Another task of the role may have left programs of root in it.
+    let options = if user.is_some() { "nosuid,nodev" } else { "" };
+    let options = options.to_owned();
+    let read_only = volume.read_only;
+    Ok(Mount { source: Some(source), target, options, read_only, ..Mount::default() })
+}
+
+fn volume_mount(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<Mount, VolumeSetupError> {
+    let target = mount_point(&volume.container_path, container)?;
+    if let Some(content) = secret_content(volume)? {
+        return Ok(Mount { target, read_only: true, content: Some(content), ..Mount::default() });
+    }
+    if let Some(path) = parent_paths::requested(volume).filter(|path| !container.has_volume_at(path)) {
+        let (parent_sandbox, source) = Some(parent_paths::prepare(path, container)?).unzip();
+        return Ok(Mount {
+            source,
+            target,
+            read_only: volume.mode() == volume::Mode::Ro,
+            parent_sandbox,
+            ..Mount::default()
+        });
+    }
+    let source = volume_source(volume, container)?;
+    let read_only = volume.mode() == volume::Mode::Ro;
+    let checks_access = !source.starts_with(container.sandbox);
+    Ok(Mount { source: Some(source), target, read_only, checks_access, ..Mount::default() })
+}
+
+/// Returns the content of a volume with a secret, or `None` for other volumes.
+fn secret_content(volume: &v1::Volume) -> Result<Option<SecretContent>, VolumeSetupError> {
+    let Some(source) = volume.source.as_ref().filter(|source| source.r#type() == source::Type::Secret) else {
+        return Ok(None);
+    };
+    let value = source.secret.as_ref().and_then(|secret| secret.value.as_ref());
+    let value = value.ok_or(VolumeSetupError::MissingSecret)?;
+    Ok(Some(SecretContent(value.data.to_vec())))
+}
+
+/// Returns the path to mount.
+fn volume_source(volume: &v1::Volume, container: &NewContainer<'_>) -> Result<PathBuf, VolumeSetupError> {
+    let Some(source) = &volume.source else {
+        return match (&volume.host_path, &volume.image) {
+            (Some(path), None) if Path::new(path).is_absolute() => host_path(path),
+            (Some(path), None) => sandbox_directory(path, container),
+            _ => Err(VolumeSetupError::NoSource),
+        };
+    };
+    match (source.r#type(), &source.host_path, &source.sandbox_path) {
+        (source::Type::HostPath, Some(source), _) => {
+            let mode = source.mount_propagation.as_ref().map(|propagation| propagation.mode());
+            if mode == Some(v1::mount_propagation::Mode::Bidirectional) {
+                return Err(VolumeSetupError::Propagation);
+            }
+            host_path(&source.path)
+        }
+        (source::Type::SandboxPath, _, Some(source)) => sandbox_directory(&source.path, container),
+        (source::Type::HostPath | source::Type::SandboxPath, ..) => Err(VolumeSetupError::NoPath),
+        (other, ..) => Err(VolumeSetupError::SourceType { kind: other.as_str_name() }),
+    }
+}
+
+fn host_path(path: &str) -> Result<PathBuf, VolumeSetupError> {
+    let requested = Path::new(path);
+    if !requested.is_absolute() || requested.components().any(|part| part == Component::ParentDir) {
+        return Err(VolumeSetupError::RelativeHostPath { path: path.to_string() });
+    }
+    requested.symlink_metadata().during(format_args!("host path '{path}'"))?;
+    Ok(requested.to_owned())
+}
+
+/// Returns a directory in the sandbox, which is created for the container's user if it does not exist.
+fn sandbox_directory(path: &str, container: &NewContainer<'_>) -> Result<PathBuf, VolumeSetupError> {
+    if Path::new(path).is_absolute() {
+        return Err(VolumeSetupError::AbsoluteSandboxPath { path: path.to_string() });
+    }
+    let absolute = resolve(path, container.sandbox)?;
+    let below = absolute.strip_prefix(container.sandbox).map_err(io::Error::other)?;
+    let owner = container.user()?;
+    create_for(owner.as_ref(), container.sandbox, below).during(format_args!("'{path}' in the sandbox"))?;
+    Ok(absolute)
+}
+
+/// Creates the missing directories of a path in a sandbox, and gives them to a user.
+fn create_for(owner: Option<&Account>, sandbox: &Path, below: &Path) -> io::Result<()> {
+    let mut current = TaskDir::open(sandbox)?;
+    match current.resolve(below, Create::Nothing) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        found => return found.map(drop),
+    }
+    for name in below {
+        current = match current.directory(name) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let new = current.resolve(name, Create::Directories)?.into_directory()?;
+                // The umask of the agent would lock out tasks of a pod that have other users.
+                new.set_mode(0o755)?;
+                if let Some(owner) = owner {
+                    owner.take_over(&new)?;
+                }
+                new
+            }
+            existing => existing?,
+        };
+    }
+    Ok(())
+}
+
+/// Resolves a path of the container: absolute, or relative to its sandbox.
+pub(crate) fn resolve(path: &str, sandbox: &Path) -> Result<PathBuf, VolumeSetupError> {
+    let requested = Path::new(path);
+    let plain = |part| matches!(part, Component::Normal(_) | Component::RootDir | Component::CurDir);
+    if path.is_empty() || !requested.components().all(plain) {
+        return Err(VolumeSetupError::ParentInPath { path: path.to_string() });
+    }
+    // Collecting the components drops repeated slashes and '.'.
+    Ok(sandbox.join(requested).components().filter(|part| *part != Component::CurDir).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn fetched_file_in_the_place_of_a_private_tmp_is_not_changed() {
+        let sandbox = tempfile::tempdir().unwrap();
+        let file = sandbox.path().join(".private/tmp");
+        std::fs::create_dir(sandbox.path().join(".private")).unwrap();
+        std::fs::write(&file, "").unwrap();
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
+        let error = private_tmp(sandbox.path(), &mut LaunchPlan::default()).unwrap_err();
+        assert!(error.to_string().contains("'.private/tmp' in the sandbox is not a directory"), "{error}");
+        assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o7777, 0o600);
+        std::fs::remove_file(&file).unwrap();
+        let mut plan = LaunchPlan::default();
+        private_tmp(sandbox.path(), &mut plan).unwrap();
+        assert!(plan.mounts.len() >= 2 && file.is_dir());
+    }
+}

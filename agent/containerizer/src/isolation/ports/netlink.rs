@@ -1,0 +1,67 @@
+//! Lists listening sockets by netlink (sock_diag). The kernel filters by state, so established connections
+//! cost nothing, however many there are.
+//! Source: Linux `include/uapi/linux/{sock_diag,inet_diag}.h`.
+
+use std::io;
+
+use linux::netlink::{self, DUMP, Family};
+
+use super::sockets::{ListeningSockets, Table};
+
+/// Type of the request and of its replies.
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+/// Sizes of `inet_diag_req_v2` and `inet_diag_msg`, in bytes.
+const REQUEST_BYTES: usize = 56;
+const SOCKET_BYTES: usize = 72;
+/// Offsets of the fields of an `inet_diag_msg`.
+const FAMILY: usize = 0;
+const STATE: usize = 1;
+const PORT: usize = 4;
+const INODE: usize = 68;
+
+/// Returns the listening sockets of a table.
+///
+/// # Errors
+/// The kernel does not support netlink for this table, or its reply is invalid.
+pub(super) fn listening(table: Table) -> io::Result<ListeningSockets> {
+    let mut selector = vec![table.family(), table.protocol(), 0, 0];
+    selector.extend((1_u32 << table.state()).to_ne_bytes());
+    // Zeros select all sockets.
+    selector.resize(REQUEST_BYTES, 0);
+    let request = netlink::message(SOCK_DIAG_BY_FAMILY, DUMP, &[selector]);
+    let mut found = ListeningSockets::default();
+    netlink::query(Family::SocketDiagnostics, &request, |body| {
+        found.insert(parse_socket(body, table)?);
+        Ok(())
+    })?;
+    Ok(found)
+}
+
+/// Parses a socket. Returns its inode and port if it is listening.
+fn parse_socket(body: &[u8], table: Table) -> io::Result<Option<(u64, u16)>> {
+    let socket: &[u8; SOCKET_BYTES] =
+        body.first_chunk().ok_or_else(|| netlink::invalid("a truncated socket"))?;
+    let port = u16::from_be_bytes([socket[PORT], socket[PORT + 1]]);
+    let inode = u32::from_ne_bytes([socket[INODE], socket[INODE + 1], socket[INODE + 2], socket[INODE + 3]]);
+    let is_listening = socket[FAMILY] == table.family() && socket[STATE] == table.state();
+    Ok(is_listening.then_some((u64::from(inode), port)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listening_sockets_are_parsed_and_truncated_ones_are_errors() {
+        let mut body = vec![0; SOCKET_BYTES];
+        body[FAMILY] = Table::Tcp4.family();
+        body[PORT..PORT + 2].copy_from_slice(&8080_u16.to_be_bytes());
+        body[INODE..].copy_from_slice(&2_u32.to_ne_bytes());
+        // Attributes follow, which the parser skips.
+        body.extend([8, 0, 1, 0, 9, 9, 9, 9]);
+        assert_eq!(parse_socket(&body, Table::Tcp4).unwrap(), None);
+        body[STATE] = Table::Tcp4.state();
+        assert_eq!(parse_socket(&body, Table::Tcp4).unwrap(), Some((2, 8080)));
+        assert!((0..SOCKET_BYTES).all(|length| parse_socket(&body[..length], Table::Tcp4).is_err()));
+    }
+}

@@ -1,0 +1,279 @@
+//! Describes a container to Docker. The isolators plan it like any other; their plan is translated here.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use protocol::container::{BRIDGE_NETWORK, is_privileged_parameter};
+use protocol::wire::v1::capability_info::Capability;
+use protocol::wire::v1::linux_info::IpcMode;
+use protocol::wire::v1::volume::{Mode, source};
+use protocol::wire::v1::{ContainerInfo, NetworkInfo, Volume};
+use protocol::{Carried, ContainerId, Limit, ResourceLimits, Resources};
+use serde::{Deserialize, Serialize};
+
+use super::api::{
+    CreateRequest, DockerLimits, DockerMount, DriverConfig, Empty, HostConfig, MountKind, PortBinding,
+    VolumeOptions,
+};
+use super::daemon::{AGENT_LABEL, CONTAINER_LABEL, DockerDaemon, container_name};
+use super::error::DockerError;
+use super::native;
+use super::parameters::{self, apply};
+use crate::host::account::Account;
+use crate::host::context::During;
+use crate::host::files;
+use crate::isolation::settings::CgroupSettings;
+use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
+use crate::provisioner::network::dns::{DnsDefaults, NetworkMode};
+use crate::provisioner::network::request::protocol_name;
+use crate::provisioner::plugins::driver_options;
+
+/// Smallest limit of memory, in bytes. Source: Mesos.
+const MIN_MEMORY_BYTES: u64 = 32 << 20;
+
+/// Everything that the proxy needs, except the command.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DockerContainer {
+    pub(super) daemon: DockerDaemon,
+    pub(super) name: String,
+    /// The provisioner's directory for the container.
+    pub(super) directory: PathBuf,
+    pub(super) body: CreateRequest,
+    pub(super) network: Option<Carried<NetworkInfo>>,
+}
+
+/// Returns the limits for the resources of a container. Source: Mesos.
+pub(crate) fn limits(
+    resources: &Resources,
+    limits: ResourceLimits,
+    settings: &CgroupSettings,
+) -> DockerLimits {
+    let millis = |limit, default| match limit {
+        Some(Limit::Amount(amount)) => Some(amount.millis()),
+        Some(Limit::Infinite) => None,
+        None => default,
+    };
+    let cpus = resources.scalar("cpus").millis();
+    let memory = resources.scalar("mem").millis();
+    let memory = millis(limits.mem, Some(memory))
+        .map(|millis| (millis.saturating_mul(1 << 20) / 1000).max(MIN_MEMORY_BYTES));
+    let quota = millis(limits.cpus, settings.enable_cfs.then_some(cpus));
+    let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    DockerLimits {
+        cpu_shares: Some(signed((cpus.saturating_mul(1024) / 1000).clamp(2, 1 << 18))),
+        cpu_quota: quota.map(|millis| signed(millis.saturating_mul(100).max(1000))),
+        memory: memory.map(signed),
+        memory_swap: memory.map(|bytes| signed(if settings.limit_swap { bytes } else { bytes * 2 })),
+        pids_limit: settings.pids_limit.map(signed),
+    }
+}
+
+/// Rejects features through which an ordinary user would act with the rights of the daemon.
+pub(crate) fn check_ordinary_user(info: &ContainerInfo) -> Result<(), DockerError> {
+    let docker = info.docker.clone().unwrap_or_default();
+    // The daemon resolves paths later than the agent could check them.
+    let is_safe = |source: &protocol::wire::v1::volume::Source| {
+        matches!(source.r#type(), source::Type::Tmpfs | source::Type::CsiVolume)
+    };
+    let feature = match docker.parameters.iter().find(|parameter| is_privileged_parameter(&parameter.key)) {
+        Some(parameter) => format!("the parameter '{}'", parameter.key),
+        None if docker.privileged() => "'privileged'".to_owned(),
+        None if !info.volumes.iter().all(|volume| volume.source.as_ref().is_some_and(is_safe)) => {
+            "volumes of the host or of the sandbox; a persistent volume can have an absolute path instead"
+                .to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(DockerError::NeedsRoot { feature })
+}
+
+impl DockerContainer {
+    /// Starts the description with the image and the limits.
+    pub(crate) fn new(
+        daemon: DockerDaemon,
+        container_id: &ContainerId,
+        host_id: &ContainerId,
+        directory: PathBuf,
+        info: &ContainerInfo,
+        limits: DockerLimits,
+    ) -> Self {
+        let docker = info.docker.clone().unwrap_or_default();
+        let labels = BTreeMap::from([
+            (AGENT_LABEL.to_owned(), daemon.owner.clone()),
+            (CONTAINER_LABEL.to_owned(), container_id.to_string()),
+        ]);
+        let body = CreateRequest {
+            host_config: HostConfig { limits, privileged: docker.privileged(), ..HostConfig::default() },
+            image: docker.image,
+            hostname: info.hostname.clone(),
+            labels: Some(labels),
+            ..CreateRequest::default()
+        };
+        Self {
+            daemon,
+            name: container_name(host_id),
+            directory,
+            body,
+            network: Carried::new(&native::network(info)),
+        }
+    }
+
+    /// Takes over a volume that Docker manages, which is mounted at `target`. Returns false for other volumes.
+    pub(crate) fn add_volume(
+        &mut self,
+        volume: &Volume,
+        target: &std::path::Path,
+        default_driver: Option<&str>,
+    ) -> bool {
+        let managed = volume.source.as_ref().filter(|source| source.r#type() == source::Type::DockerVolume);
+        let mut driver_config = DriverConfig { name: default_driver.map(str::to_owned), options: None };
+        let name = if let Some(managed) = managed.and_then(|source| source.docker_volume.as_ref()) {
+            let options = driver_options(managed).into_iter();
+            driver_config.options =
+                Some(options.map(|(key, value)| (key.to_owned(), value.to_owned())).collect());
+            driver_config.name = managed.driver.clone().or(driver_config.name);
+            &managed.name
+        } else if let Some(name) = &volume.host_path
+            && default_driver.is_some()
+            && !name.starts_with('/')
+        {
+            name
+        } else {
+            return false;
+        };
+        self.body.host_config.mounts.get_or_insert_default().push(DockerMount {
+            kind: MountKind::Volume,
+            source: name.clone(),
+            target: target.to_string_lossy().into_owned(),
+            read_only: volume.mode() == Mode::Ro,
+            volume_options: Some(VolumeOptions { driver_config }),
+        });
+        true
+    }
+
+    /// Replaces the user of the image: by an ordinary user of the host, or by root.
+    pub(crate) fn set_user(&mut self, user: Option<&Account>) {
+        self.body.user =
+            Some(user.map(Account::ids).map_or("0".to_owned(), |(uid, gid)| format!("{uid}:{gid}")));
+    }
+
+    /// Completes the description, and returns it for the proxy.
+    pub(crate) fn finish(
+        mut self,
+        info: &ContainerInfo,
+        plan: &LaunchPlan,
+        dns: &DnsDefaults,
+    ) -> Result<String, DockerError> {
+        self.add_mounts(plan)?;
+        self.add_privileges(info, plan)?;
+        let network = native::network(info);
+        // Docker takes `container:NAME` for the network of another container.
+        if !files::is_plain_name(network.name()) {
+            return Err(DockerError::NetworkName { name: network.name().to_owned() });
+        }
+        self.body.host_config.network_mode = Some(network.name().to_owned());
+        for parameter in info.docker.iter().flat_map(|docker| &docker.parameters) {
+            if parameter.key == "label"
+                && [AGENT_LABEL, CONTAINER_LABEL].iter().any(|own| parameter.value.starts_with(own))
+            {
+                return Err(DockerError::ReservedLabel);
+            }
+            apply(&mut self.body, &parameter.key, &parameter.value)?;
+        }
+        self.add_network(&network, dns);
+        Ok(serde_json::to_string(&self).during("cannot describe the Docker container")?)
+    }
+
+    fn add_network(&mut self, network: &NetworkInfo, dns: &DnsDefaults) {
+        for mapping in &network.port_mappings {
+            let port = format!("{}/{}", mapping.container_port, protocol_name(mapping.protocol()));
+            self.body.exposed_ports.get_or_insert_default().insert(port.clone(), Empty {});
+            let bindings = self.body.host_config.port_bindings.get_or_insert_default();
+            bindings.entry(port).or_default().push(PortBinding { host_port: mapping.host_port.to_string() });
+        }
+        for address in network.ip_addresses.iter().filter_map(|one| one.ip_address.as_deref()) {
+            let endpoints = &mut self.body.networking_config.get_or_insert_default().endpoints_config;
+            let requested = &mut endpoints.entry(network.name().to_owned()).or_default().ipam_config;
+            if address.contains(':') {
+                requested.ipv6_address = Some(address.to_owned());
+            } else {
+                requested.ipv4_address = Some(address.to_owned());
+            }
+        }
+        let mode = if network.name() == BRIDGE_NETWORK { NetworkMode::Bridge } else { NetworkMode::User };
+        let host = &mut self.body.host_config;
+        let has_own = host.dns.is_some() || host.dns_search.is_some() || host.dns_options.is_some();
+        if let Some(resolver) =
+            dns.find(mode, network.name()).filter(|_| !has_own && !["host", "none"].contains(&network.name()))
+        {
+            host.dns = Some(resolver.nameservers.clone());
+            host.dns_search = Some(resolver.search.clone());
+            host.dns_options = Some(resolver.options.clone());
+        }
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
+    fn add_mounts(&mut self, plan: &LaunchPlan) -> Result<(), DockerError> {
+        if !plan.overlays.is_empty() || plan.mounts.iter().any(|mount| mount.content.is_some()) {
+            return Err(DockerError::SecretOrImageVolume);
+        }
+        // Docker would follow the links that a task has put there.
+        if plan.mounts.iter().any(|mount| mount.subpath.is_some()) {
+            return Err(DockerError::PartOfVolume);
+        }
+        let host = &mut self.body.host_config;
+        for mount in &plan.mounts {
+            let target = mount.target.to_string_lossy().into_owned();
+            if let Some(source) = &mount.source
+                && mount.kind.is_none()
+            {
+                host.mounts.get_or_insert_default().push(DockerMount {
+                    kind: MountKind::Bind,
+                    source: source.to_string_lossy().into_owned(),
+                    target,
+                    read_only: mount.read_only,
+                    volume_options: None,
+                });
+            } else if target == "/dev/shm" {
+                host.shm_size =
+                    mount.options.split_once("size=").and_then(|(_, size)| parameters::number(size));
+            } else {
+                let options = format!("{},{}", if mount.read_only { "ro" } else { "exec" }, mount.options);
+                host.tmpfs.get_or_insert_default().insert(target, options);
+            }
+        }
+        let mut present = plan.devices.iter().filter(|device| device.path.exists());
+        present.try_for_each(|device| apply(&mut self.body, "device", &device.path.to_string_lossy()))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+    fn add_privileges(&mut self, info: &ContainerInfo, plan: &LaunchPlan) -> Result<(), DockerError> {
+        let linux = info.linux_info.clone().unwrap_or_default();
+        let switches = [
+            (linux.share_pid_namespace(), "pid", "host"),
+            (linux.ipc_mode() == IpcMode::ShareParent, "ipc", "host"),
+            (linux.seccomp.is_some_and(|seccomp| seccomp.unconfined()), "security-opt", "seccomp=unconfined"),
+            (plan.no_new_privileges, "security-opt", "no-new-privileges"),
+            (plan.capabilities.is_some(), "cap-drop", "ALL"),
+        ];
+        switches
+            .iter()
+            .filter(|(is_set, ..)| *is_set)
+            .try_for_each(|(_, key, value)| apply(&mut self.body, key, value))?;
+        let numbers =
+            plan.capabilities.iter().flat_map(|sets| sets.effective.as_ref().unwrap_or(&sets.bounding));
+        for capability in numbers.flat_map(|number| Capability::try_from(i32::from(*number) + ENUM_OFFSET)) {
+            apply(&mut self.body, "cap-add", capability.as_str_name())?;
+        }
+        if let Some(SeccompProfile::File(path)) = &plan.confinement.seccomp {
+            let profile = std::fs::read_to_string(path).during("cannot load the seccomp profile")?;
+            apply(&mut self.body, "security-opt", &format!("seccomp={profile}"))?;
+        }
+        for limit in info.rlimit_info.iter().flat_map(|limits| &limits.rlimits) {
+            let name = limit.r#type().as_str_name().trim_start_matches("RLMT_").to_lowercase();
+            let [soft, hard] = [limit.soft, limit.hard].map(|bound| bound.map_or(-1, u64::cast_signed));
+            apply(&mut self.body, "ulimit", &format!("{name}={soft}:{hard}"))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,169 @@
+use std::fs;
+use std::time::UNIX_EPOCH;
+
+use libactor::{Metrics, NodeConfig};
+
+use super::work_dir::{prune, record_end};
+use super::*;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+struct TestDir {
+    directory: tempfile::TempDir,
+    clock: Clock,
+    collector: Collector,
+    metrics: Metrics,
+}
+
+impl TestDir {
+    /// Creates a collector for an empty work directory, with a manual clock and a constant disk usage.
+    async fn new() -> Self {
+        let settings = SandboxGcSettings {
+            delay: 20 * HOUR,
+            headroom_millionths: 0,
+            interval: HOUR,
+            ..Default::default()
+        };
+        // With half of the disk in use, sandboxes are kept for ten hours.
+        Self::with(settings, |_| 500_000).await
+    }
+
+    async fn with(settings: SandboxGcSettings, usage: fn(&Path) -> Millionths) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let clock = Clock::manual(Clock::real().now());
+        let node = Node::bind(NodeConfig { clock: clock.clone(), ..NodeConfig::default() }).await.unwrap();
+        let work_dir = directory.path().to_owned();
+        let collector = Collector::spawn_with_usage(&node, "sandbox-gc", settings, work_dir, usage).unwrap();
+        Self { directory, clock, collector, metrics: node.metrics().clone() }
+    }
+
+    /// Makes room until the directory of an executor is removed, or without one, as much as possible.
+    async fn make_room(&self, reclaimer: &Reclaimer, executor: Option<&str>) -> bool {
+        let path =
+            executor.map(|name| self.directory.path().join("slaves/S/frameworks/F/executors").join(name));
+        let reclaimer = reclaimer.clone();
+        let is_enough = move || path.as_ref().is_some_and(|path| !path.exists());
+        tokio::task::spawn_blocking(move || reclaimer.make_room(is_enough)).await.unwrap()
+    }
+
+    fn run(&self, executor: &str, run: &str) -> PathBuf {
+        let relative = PathBuf::from(format!("slaves/S/frameworks/F/executors/{executor}/runs/{run}"));
+        let sandbox = self.directory.path().join(&relative);
+        fs::create_dir_all(&sandbox).unwrap();
+        fs::write(sandbox.join("stdout"), "output").unwrap();
+        let latest = sandbox.with_file_name("latest");
+        let _ = fs::remove_file(&latest);
+        std::os::unix::fs::symlink(run, latest).unwrap();
+        relative
+    }
+
+    fn exists(&self, relative: &str) -> bool {
+        self.directory.path().join("slaves/S/frameworks/F/executors").join(relative).exists()
+    }
+
+    fn metric(&self, name: &str) -> f64 {
+        self.metrics.snapshot()[name]
+    }
+
+    /// Advances the clock by an hour per check until a condition holds.
+    async fn wait_until(&self, condition: impl Fn() -> bool) {
+        let wait = async {
+            while !condition() {
+                self.clock.advance(HOUR);
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
+    }
+}
+
+#[libactor::test]
+async fn sandboxes_of_completed_runs_are_removed() {
+    let dir = TestDir::new().await;
+    dir.run("old", "a");
+    dir.run("old", "b");
+    let long_ago = dir.clock.now();
+    dir.clock.advance(5 * HOUR);
+    let running = dir.run("new", "c");
+    record_end(&dir.directory.path().join(&running), long_ago);
+    dir.collector.run_started(&"c".into(), &running);
+    let recovered = dir.run("new", "d");
+    record_end(&dir.directory.path().join(&recovered), long_ago);
+    dir.collector.start(&["d".into()], &Reclaimer::default());
+    dir.wait_until(|| dir.metric("gc/path_removals_succeeded") == 2.0).await;
+    dir.wait_until(|| !dir.exists("old")).await;
+    assert!(dir.exists("new/runs/c/stdout") && dir.exists("new/runs/d"));
+    dir.collector.run_ended(&"c".into());
+    dir.collector.run_ended(&"d".into());
+    dir.wait_until(|| dir.metric("gc/path_removals_pending") == 2.0).await;
+    dir.wait_until(|| dir.metric("gc/path_removals_pending") == 0.0).await;
+    assert!(!dir.directory.path().join("slaves/S").exists());
+    assert_eq!((dir.metric("gc/path_removals_succeeded"), dir.metric("gc/path_removals_failed")), (4.0, 0.0));
+}
+
+#[libactor::test]
+async fn end_time_of_a_run_is_recorded_in_its_sandbox() {
+    let dir = TestDir::new().await;
+    let run = dir.run("e", "a");
+    let sandbox = dir.directory.path().join(&run);
+    dir.clock.advance(9 * HOUR);
+    dir.collector.run_started(&"a".into(), &run);
+    dir.collector.run_ended(&"a".into());
+    let ended = UNIX_EPOCH + Duration::from_nanos(dir.clock.now().as_nanos());
+    dir.wait_until(|| fs::metadata(&sandbox).unwrap().modified().unwrap() == ended).await;
+}
+
+#[test]
+fn directories_of_a_starting_run_are_not_removed() {
+    let directory = tempfile::tempdir().unwrap();
+    let work_dir = directory.path();
+    let runs = work_dir.join("slaves/S/frameworks/F/executors/e/runs");
+    let reclaimer = Reclaimer::default();
+    std::thread::scope(|scope| {
+        reclaimer.while_creating(|| {
+            fs::create_dir_all(&runs).unwrap();
+            assert!(reclaimer.parents.try_write().is_err());
+            scope.spawn(|| prune(work_dir, &runs, &reclaimer.parents));
+            fs::create_dir(runs.join("a")).unwrap();
+        });
+    });
+    fs::remove_dir(runs.join("a")).unwrap();
+    prune(work_dir, &runs, &reclaimer.parents);
+    assert!(!work_dir.join("slaves/S").exists() && work_dir.join("slaves").exists());
+}
+
+/// Completes a run of each of these executors, with a minute after each.
+fn complete_runs(dir: &TestDir, executors: &[&str]) {
+    for executor in executors {
+        dir.collector.run_started(&(*executor).into(), &dir.run(executor, executor));
+        dir.collector.run_ended(&(*executor).into());
+        dir.clock.advance(HOUR / 60);
+    }
+}
+
+#[libactor::test]
+async fn oldest_sandboxes_make_room_until_there_is_enough() {
+    let dir = TestDir::new().await;
+    let reclaimer = Reclaimer::default();
+    dir.run("recovered", "r");
+    complete_runs(&dir, &["c", "a", "b"]);
+    assert!(!dir.make_room(&reclaimer, None).await);
+    assert!(dir.exists("c") && dir.exists("recovered"), "the running containers are not known yet");
+    dir.collector.start(&["r".into()], &reclaimer);
+    assert!(dir.make_room(&reclaimer, Some("a")).await);
+    assert_eq!(["c", "a", "b"].map(|executor| dir.exists(executor)), [false, false, true]);
+    assert!(!dir.make_room(&reclaimer, None).await);
+    assert!(!dir.exists("b") && dir.exists("recovered"));
+}
+
+#[libactor::test]
+async fn headroom_is_restored_before_the_next_interval_but_new_output_stays_readable() {
+    let dir = TestDir::with(Default::default(), |_| 950_000).await;
+    let reclaimer = Reclaimer::default();
+    reclaimer.connect(dir.collector.address.clone(), dir.directory.path().to_owned());
+    complete_runs(&dir, &["old"]);
+    dir.collector.run_started(&"new".into(), &dir.run("new", "new"));
+    dir.collector.run_ended(&"new".into());
+    tokio::task::spawn_blocking(move || reclaimer.restore_headroom()).await.unwrap();
+    assert!(!dir.exists("old") && dir.exists("new"));
+}

@@ -1,0 +1,65 @@
+//! Persistent state of a replica.
+//!
+//! [`Sled`] stores it in a directory, [`Memory`] nowhere. Writes that were reported as [`DiskEvent::Persisted`] survive
+//! a crash of the process and of the machine. Damage is detected at the start and reported as a [`DiskError`] that
+//! names the remedy, [`repair`]. Only an incomplete tail of the journal that was never reported as persisted is
+//! truncated, and this is logged.
+
+mod coverage;
+mod cursor;
+mod error;
+mod events;
+mod identity_file;
+mod limits;
+mod memory;
+mod queue;
+mod record;
+mod repair;
+mod replay;
+mod served_snapshots;
+mod snapshot_file;
+mod store;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+use libactor::Pid;
+
+use crate::replication::{Parcel, Persist, Snapshot};
+
+pub use coverage::Coverage;
+pub use error::DiskError;
+pub use identity_file::identity;
+pub use memory::Memory;
+pub use repair::repair;
+pub use store::{Sled, directory, verify};
+
+/// Executes a replica's requests in the order of the calls. No method blocks: threads do the work and report
+/// [`DiskEvent`]s.
+pub trait Storage: Send + 'static {
+    /// Executes a replica's [`Output::Persist`](crate::replication::Output::Persist).
+    fn persist(&mut self, persist: Persist);
+
+    /// Executes a replica's [`Output::SaveSnapshot`](crate::replication::Output::SaveSnapshot).
+    fn save(&mut self, snapshot: Snapshot);
+
+    /// Executes a replica's [`Output::Compact`](crate::replication::Output::Compact).
+    fn compact(&mut self, before: u64);
+
+    /// Executes [`Output::SendPiece`](crate::replication::Output::SendPiece): the piece is reported as
+    /// [`DiskEvent::Piece`], or dropped.
+    fn read_piece(&mut self, to: Pid, parcel: Parcel, index: u64, offset: u64);
+}
+
+/// EventSender of a [`Storage`].
+#[derive(Clone, Debug)]
+pub enum DiskEvent {
+    /// All writes up to this number are durable.
+    Persisted(u64),
+    /// A snapshot is durable: its last index, and its size in bytes.
+    Saved(u64, u64),
+    /// A piece of a snapshot was read and can be sent.
+    Piece(Pid, Parcel),
+    /// The disk failed and persists nothing more. The reason is for the operator.
+    Failed(String),
+}

@@ -1,0 +1,245 @@
+//! Endpoints of the actor `masters`: members, registry, and membership changes.
+//!
+//! | path | content |
+//! |---|---|
+//! | `GET /masters/status` | this master's view of the members, as JSON |
+//! | `GET /masters/registry`, `/registrar(1)/registry` | the current registry, as JSON |
+//! | `POST /masters/add` | adds a master. Body: `{"id": 4, "address": "host:5050"}` |
+//! | `POST /masters/remove` | removes a master. Body: `{"id": 4}` |
+//! | `POST /masters/replace` | replaces a master. Body: `{"old": 1, "new": 4, "address": "host:5050"}` |
+//! | `POST /masters/transfer` | transfers leadership. Body: `{"to": 2}`, or empty |
+//!
+//! A change is answered when it is complete: 200 on success, 307 with the master to ask instead, 409 with the
+//! reason of a rejection, 503 without a leader. [`api::masters`] has the types, and the reason why these
+//! paths have no version.
+
+use std::future::Future;
+use std::sync::Arc;
+
+use actix::Actor;
+use api::masters::{self as wire, AddMaster, RemoveMaster, ReplaceMaster, TransferLeadership};
+use libactor::http::{HttpBody, HttpRequest, HttpResponse, SharedBody, StatusCode};
+use libactor::shell::{Edge, ShellInstall};
+use libactor::{Context, Feeder, Gauge, Install, Machine, Node, PendingRequests, Pid, SpawnError};
+use serde::Deserialize;
+
+use crate::edge::leader;
+use crate::edge::limits::MAX_PENDING_REQUESTS;
+use crate::edge::responses::unavailable_reason;
+use crate::edge::responses::{InvalidCall, bad_request, only_get, only_post};
+use registry::MemberId;
+use registry::replication::{Input, MasterRole, MasterStatus, MembersRequest, ReplicaResponse, Status};
+
+/// Name of the actor from which Mesos's tools request the registry.
+pub(crate) const REGISTRAR: &str = "registrar(1)";
+/// Path of the registry below an actor.
+const REGISTRY: &str = "/registry";
+
+/// Maximum size of a request body, in bytes. Not in Mesos: a body contains two numbers and an address.
+const MAX_BODY: usize = 4096;
+/// Maximum length of a master's address, in bytes. Not in Mesos: host names have at most 253 bytes.
+const MAX_ADDRESS: usize = 300;
+
+/// HTTP requests that wait for the replica.
+pub(crate) type ReplicaRequests = PendingRequests<Input, ReplicaResponse>;
+
+/// Creates an empty table; `gauge` reports its size.
+pub(crate) fn requests(feeder: Arc<Feeder<Input>>, gauge: Gauge) -> ReplicaRequests {
+    PendingRequests::new(feeder, MAX_PENDING_REQUESTS).with_gauge(gauge)
+}
+
+/// Installs the endpoints on the actor [`NAME`](registry::replication::NAME).
+pub(crate) fn install<M, E>(install: &mut ShellInstall<'_, M, E>, requests: &Arc<ReplicaRequests>)
+where
+    M: Machine<Input = Input> + 'static,
+    E: Edge<M>,
+{
+    let requests = requests.clone();
+    let mut pages = Pages { install, requests };
+    pages.serve("/status", "members and their state, as JSON", status);
+    pages.serve(REGISTRY, "the current registry, as JSON", registry);
+    pages.change("/add", "adds a master. Body: id, address", |body| {
+        let AddMaster { id, address } = parse_body(body)?;
+        Ok(MembersRequest::Add { id: member_id("id", id)?, address: valid_address(address)? })
+    });
+    pages.change("/remove", "removes a master. Body: id", |body| {
+        let RemoveMaster { id } = parse_body(body)?;
+        Ok(MembersRequest::Remove { id: member_id("id", id)? })
+    });
+    pages.change("/replace", "replaces a master. Body: old, new, address, disk (optional)", |body| {
+        let ReplaceMaster { old, new, address, disk } = parse_body(body)?;
+        let old = member_id("old", old)?;
+        let new = member_id("new", new)?;
+        if disk.is_some() && old != new {
+            return Err(InvalidCall::new("'disk' is only allowed if 'old' and 'new' are equal"));
+        }
+        Ok(MembersRequest::Replace { old, new, address: valid_address(address)?, disk })
+    });
+    pages.change("/transfer", "transfers leadership. Body: to, or empty", |body| {
+        let TransferLeadership { to } =
+            if body.is_empty() { TransferLeadership::default() } else { parse_body(body)? };
+        Ok(MembersRequest::Transfer { to: to.map(|to| member_id("to", to)).transpose()? })
+    });
+}
+
+/// Serves the registry where Mesos's tools expect it: `/registrar(1)/registry`.
+///
+/// # Errors
+/// The node already has such an actor, or is shutting down.
+pub(crate) fn serve_as_registrar(node: &Node, requests: &Arc<ReplicaRequests>) -> Result<Pid, SpawnError> {
+    let requests = requests.clone();
+    let install = move |install: &mut Install<Registrar>| {
+        install.route(REGISTRY, "the current registry, as JSON", move |request| {
+            registry(requests.clone(), request)
+        });
+    };
+    node.spawn_with(REGISTRAR, |_| Registrar, install)
+}
+
+/// An actor that serves only the registry.
+struct Registrar;
+
+impl Actor for Registrar {
+    type Context = Context<Self>;
+}
+
+struct Pages<'r, 'i, M: Machine<Input = Input> + 'static, E: Edge<M>> {
+    install: &'r mut ShellInstall<'i, M, E>,
+    requests: Arc<ReplicaRequests>,
+}
+
+impl<M: Machine<Input = Input> + 'static, E: Edge<M>> Pages<'_, '_, M, E> {
+    fn serve<F, R>(&mut self, path: &str, help: &str, handler: F)
+    where
+        F: Fn(Arc<ReplicaRequests>, HttpRequest) -> R + Send + Sync + 'static,
+        R: Future<Output = HttpResponse> + Send + 'static,
+    {
+        let requests = self.requests.clone();
+        self.install.route(path, help, move |request| handler(requests.clone(), request));
+    }
+
+    fn change(
+        &mut self,
+        path: &'static str,
+        help: &str,
+        read: fn(&[u8]) -> Result<MembersRequest, InvalidCall>,
+    ) {
+        self.serve(path, help, move |requests, request| change(requests, request, read));
+    }
+}
+
+async fn status(requests: Arc<ReplicaRequests>, request: HttpRequest) -> HttpResponse {
+    match only_get(&request) {
+        Some(rejection) => rejection,
+        None => forward(&requests, &request, MembersRequest::Status).await,
+    }
+}
+
+async fn registry(requests: Arc<ReplicaRequests>, request: HttpRequest) -> HttpResponse {
+    match only_get(&request) {
+        Some(rejection) => rejection,
+        None => forward(&requests, &request, MembersRequest::Registry).await,
+    }
+}
+
+async fn change(
+    requests: Arc<ReplicaRequests>,
+    request: HttpRequest,
+    read: fn(&[u8]) -> Result<MembersRequest, InvalidCall>,
+) -> HttpResponse {
+    if let Some(rejection) = only_post(&request, MAX_BODY) {
+        return rejection;
+    }
+    match read(&request.body) {
+        Ok(wanted) => forward(&requests, &request, wanted).await,
+        Err(reason) => bad_request(reason),
+    }
+}
+
+async fn forward(requests: &ReplicaRequests, request: &HttpRequest, wanted: MembersRequest) -> HttpResponse {
+    match ask_replica(requests, request, wanted).await {
+        Ok(ReplicaResponse::Status(status)) => HttpResponse::json(&describe(*status)),
+        Ok(ReplicaResponse::Registry(state)) => {
+            let body = SharedBody::produce(move |out| out.write_all(registry::json(&state).as_bytes()));
+            HttpResponse::of(StatusCode::OK, "application/json", HttpBody::Shared(body))
+        }
+        Ok(_) => HttpResponse::empty(StatusCode::OK),
+        Err(response) => response,
+    }
+}
+
+/// Sends a request to the replica and waits for its response.
+///
+/// # Errors
+/// The response for the client, if the request was not carried out.
+pub(super) async fn ask_replica(
+    requests: &ReplicaRequests,
+    request: &HttpRequest,
+    wanted: MembersRequest,
+) -> Result<ReplicaResponse, HttpResponse> {
+    Err(match requests.try_request(|request_id| Input::Request { request_id, request: wanted }).await {
+        Ok(ReplicaResponse::NotLeading { leader: Some(leader) }) => {
+            leader::redirect_to(&leader.address().to_string(), &format!("/{}{}", request.actor, request.path))
+        }
+        Ok(ReplicaResponse::NotLeading { leader: None }) => leader::no_leader(),
+        Ok(ReplicaResponse::Rejected(reason)) => HttpResponse::text(StatusCode::CONFLICT, reason),
+        Ok(response) => return Ok(response),
+        Err(error) => HttpResponse::text(StatusCode::SERVICE_UNAVAILABLE, unavailable_reason(error)),
+    })
+}
+
+/// Converts the status of the replica to the type that clients read.
+fn describe(status: Status) -> wire::MasterStatus {
+    let member = |master: MasterStatus| wire::Member {
+        id: wire::MemberId(master.id.0),
+        address: master.address,
+        disk: master.disk,
+        role: match master.role {
+            MasterRole::Leader => wire::MemberRole::Leader,
+            MasterRole::Follower => wire::MemberRole::Follower,
+            MasterRole::Learner => wire::MemberRole::Learner,
+        },
+        matched: master.matched,
+        active: master.active,
+    };
+    wire::MasterStatus {
+        answered_at: String::new(),
+        cluster: status.cluster.map(|cluster| cluster.0),
+        id: wire::MemberId(status.id.0),
+        leader: status.leader.map(|leader| wire::MemberId(leader.0)),
+        term: status.term,
+        commit: status.commit,
+        applied: status.applied,
+        log: wire::LogRange { first: status.log.0, last: status.log.1 },
+        snapshot: wire::SnapshotSize { index: status.snapshot.0, bytes: status.snapshot.1 },
+        change: status.change,
+        masters: status.masters.into_iter().map(member).collect(),
+    }
+}
+
+fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, InvalidCall> {
+    serde_json::from_slice(body).map_err(|error| InvalidCall::new(format!("Invalid body: {error}")))
+}
+
+fn member_id(name: &str, id: wire::MemberId) -> Result<MemberId, InvalidCall> {
+    match id.0 {
+        0 => Err(InvalidCall::new(format!("'{name}' must not be 0: the ids of masters start at 1"))),
+        number => Ok(MemberId(number)),
+    }
+}
+
+/// Validates an address of the form `host:port`.
+fn valid_address(address: String) -> Result<String, InvalidCall> {
+    let readable = |host: &str, port: &str| {
+        !host.is_empty()
+            && !host.contains(|c: char| c.is_control() || c.is_whitespace() || matches!(c, '@' | '/' | ','))
+            && port.parse::<u16>().is_ok_and(|port| port != 0)
+    };
+    match address.rsplit_once(':') {
+        Some((host, port)) if address.len() <= MAX_ADDRESS && readable(host, port) => Ok(address),
+        _ => Err(InvalidCall::new("'address' must be host:port")),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,190 @@
+//! Encrypts secrets for the registry, and decrypts them for the tasks that may use them. Clear values exist
+//! only in messages to agents: the master machine never has them.
+
+use std::sync::{Arc, OnceLock};
+
+use access::login::SealingKey;
+use bytes::Bytes;
+use protocol::limits::MAX_GROUP_BYTES;
+use protocol::messages::AgentEvent;
+use protocol::validate::Invalid;
+use tokio::sync::watch;
+
+use registry::{SealedValue, Secrets};
+
+/// Reason why an open cluster has no secrets.
+const OPEN: &str =
+    "this cluster is open (--insecure), so that everyone could read its secrets: protect it first";
+
+/// Maximum size of all secrets that the master adds to a message, in bytes. A short description can refer to
+/// a secret many times.
+const MAX_REVEALED_BYTES: usize = MAX_GROUP_BYTES;
+
+/// Reason why a value cannot be encrypted.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SealError {
+    #[error("{OPEN}")]
+    OpenCluster,
+    #[error("the operating system provides no random numbers")]
+    NoRandomness,
+}
+
+/// Reason why a task cannot get a secret. The framework receives it in a status update.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RevealError {
+    #[error("Cannot use the secret '{}': {OPEN}", .0.escape_debug())]
+    OpenCluster(String),
+    #[error("There is no secret '{}': an administrator can set it", .0.escape_debug())]
+    Missing(String),
+    #[error(
+        "There is no secret '{}' for the principal '{principal}': an administrator can set it",
+        name.escape_debug()
+    )]
+    MissingFor { name: String, principal: String },
+    #[error("The secret '{}' cannot be decrypted: an administrator must set it again", .0.escape_debug())]
+    Undecryptable(String),
+    #[error("The secrets of the task have more than {MAX_REVEALED_BYTES} bytes together")]
+    TooLarge,
+    /// The description of a task reports one of the other reasons, or a value that cannot be a variable.
+    #[error("{0}")]
+    Task(String),
+}
+
+/// The secrets of the registry, and the key for them.
+#[derive(Clone, Debug)]
+pub(crate) struct SecretValues {
+    stored: watch::Receiver<Arc<Secrets>>,
+    /// Follows from the cluster's authority. Absent in an open cluster.
+    key: Arc<OnceLock<SealingKey>>,
+}
+
+impl SecretValues {
+    pub(crate) fn new(stored: watch::Receiver<Arc<Secrets>>) -> Self {
+        Self { stored, key: Arc::default() }
+    }
+
+    /// Sets the key. The first call counts.
+    pub(crate) fn set_key(&self, key: SealingKey) {
+        // An error means that it was set before.
+        let _ = self.key.set(key);
+    }
+
+    /// Encrypts a value for the registry.
+    ///
+    /// # Errors
+    /// The cluster is open, or the operating system provides no random numbers.
+    pub(crate) fn seal(&self, name: &str, value: &[u8]) -> Result<SealedValue, SealError> {
+        let sealed = self.key.get().ok_or(SealError::OpenCluster)?.seal(name, value);
+        sealed.map(SealedValue).ok_or(SealError::NoRandomness)
+    }
+
+    /// Adds the values of all secrets to which the tasks in a message refer.
+    ///
+    /// # Errors
+    /// The reason for the framework: it may not use one of the secrets, there is none with this name, or
+    /// its value cannot be a variable.
+    pub(crate) fn add_to(&self, event: &mut AgentEvent) -> Result<(), RevealError> {
+        let (framework, executor, tasks) = match event {
+            AgentEvent::RunTask { framework, task, .. } => {
+                (framework, None, std::slice::from_mut(&mut **task))
+            }
+            AgentEvent::RunTaskGroup { framework, executor, tasks, .. } => {
+                (framework, Some(executor), tasks.as_mut_slice())
+            }
+            _ => return Ok(()),
+        };
+        let principal = framework.principal.as_deref();
+        let mut bytes = 0;
+        let mut reveal_within_limit = |name: &str| {
+            let value = self.reveal(name, principal)?;
+            bytes += value.len();
+            if bytes > MAX_REVEALED_BYTES { Err(RevealError::TooLarge) } else { Ok(value) }
+        };
+        let reveal = &mut |name: &str| reveal_within_limit(name).map_err(|error| Invalid(error.to_string()));
+        if let Some(executor) = executor {
+            executor.reveal_secrets(reveal).map_err(|invalid| RevealError::Task(invalid.0))?;
+        }
+        tasks
+            .iter_mut()
+            .try_for_each(|task| task.reveal_secrets(reveal))
+            .map_err(|invalid| RevealError::Task(invalid.0))
+    }
+
+    fn reveal(&self, name: &str, principal: Option<&str>) -> Result<Bytes, RevealError> {
+        let key = self.key.get().ok_or_else(|| RevealError::OpenCluster(name.to_owned()))?;
+        let stored = self.stored.borrow();
+        let Some(secret) = stored.0.get(name).filter(|secret| secret.is_for(principal)) else {
+            let name = name.to_owned();
+            return Err(match principal {
+                Some(principal) => RevealError::MissingFor { name, principal: principal.to_owned() },
+                None => RevealError::Missing(name),
+            });
+        };
+        let value = key.open(name, &secret.value.0);
+        value.map(Bytes::from).ok_or_else(|| RevealError::Undecryptable(name.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use protocol::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo, UnixTime};
+
+    use super::*;
+    use registry::Secret;
+
+    #[test]
+    fn secrets_are_added_for_their_principals_only() {
+        let (publish, stored) = watch::channel(Arc::new(Secrets::default()));
+        let values = SecretValues::new(stored);
+        assert!(values.seal("db", b"x").unwrap_err().to_string().contains("--insecure"));
+        let event = |principal: Option<&str>, secret: &str| {
+            let principal = principal.map(ToOwned::to_owned);
+            let framework = FrameworkInfo { principal, ..FrameworkInfo::new("f") };
+            let executor = ExecutorInfo::new("e", CommandInfo::shell("true").secret_env("PASSWORD", secret));
+            let task = TaskInfo::with_executor("t", "S0".into(), "cpus:1".parse().unwrap(), executor.clone());
+            AgentEvent::RunTaskGroup {
+                framework,
+                executor: Box::new(executor),
+                tasks: vec![task],
+                launch_executor: true,
+            }
+        };
+        assert!(values.add_to(&mut event(None, "db")).unwrap_err().to_string().contains("--insecure"));
+        values.set_key(SealingKey::derive(b"key", "secrets").unwrap());
+        let secret = Secret {
+            value: values.seal("db", b"hunter2").unwrap(),
+            principals: ["alice".to_owned()].into(),
+            version: 1,
+            changed: UnixTime(1),
+        };
+        let misplaced = ("other".to_owned(), secret.clone());
+        publish.send_replace(Arc::new(Secrets(BTreeMap::from([("db".to_owned(), secret), misplaced]))));
+        for principal in [Some("alice"), None] {
+            let mut event = event(principal, "db");
+            values.add_to(&mut event).unwrap();
+            let AgentEvent::RunTaskGroup { executor, tasks, .. } = &event else { unreachable!() };
+            let of_task = &tasks[0].executor.as_ref().unwrap().command;
+            for command in [&executor.command, of_task] {
+                assert_eq!(command.variables(), Ok(vec![("PASSWORD", "hunter2")]));
+            }
+            assert!(!format!("{event:?}").contains("hunter2"));
+        }
+        let mut many = event(None, "db");
+        let AgentEvent::RunTaskGroup { executor, .. } = &mut many else { unreachable!() };
+        let variable = executor.command.secrets[0].clone();
+        executor.command.secrets = vec![variable; MAX_REVEALED_BYTES / "hunter2".len() + 1];
+        assert!(
+            values.add_to(&mut many).unwrap_err().to_string().contains("more than 15728640 bytes together")
+        );
+        for (principal, secret, part) in [
+            (Some("bob"), "db", "There is no secret 'db' for the principal 'bob'"),
+            (None, "missing", "There is no secret 'missing': "),
+            (Some("alice"), "other", "cannot be decrypted"),
+        ] {
+            let error = values.add_to(&mut event(principal, secret)).unwrap_err().to_string();
+            assert!(error.contains(part), "{error}");
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Tokens and revoked nodes. Only administrators may use these endpoints. Not in Mesos.
+//!
+//! The secret of a token appears only in the response to its creation, and its hash nowhere.
+
+use std::time::Duration;
+
+use ::access::{AccessToken, Level, NODE_ROLES, TokenHash};
+use api::tokens::{
+    CREATE, CreateToken, CreatedToken, LIST, REVOKE, REVOKE_NODE, ROTATE, RevokeNode, RevokedNode,
+    TokenDescription, TokenList, TokenReference,
+};
+use api::{ApiError, Empty, ErrorCode};
+use libactor::login::Token;
+use protocol::UnixTime;
+use registry::AccessChange;
+use router::{Failure, Json};
+
+use super::administrator::{Administrator, check_name};
+
+/// Maximum size of a request body, in bytes: enough for a name with escaped characters.
+pub(crate) const MAX_BODY_BYTES: usize = 4096;
+/// Period for which a revoked node is remembered: longer than the validity of any node certificate.
+const REVOCATION_PERIOD: Duration = Duration::from_secs(2 * 366 * 24 * 3600);
+
+/// Lists the tokens, without their secrets, and the revoked nodes.
+#[utoipa::path(get, path = LIST, tag = "access", responses(
+    (status = OK, description = "Tokens and revoked nodes", body = TokenList),
+))]
+pub(crate) async fn list_tokens(admin: Administrator) -> Result<Json<TokenList>, Failure> {
+    let registry = admin.registry().await?;
+    let revoked = registry.access.revoked_nodes.iter();
+    Ok(Json(TokenList {
+        tokens: registry.access.tokens.iter().map(|(id, token)| describe(id, token)).collect(),
+        revoked_nodes: revoked
+            .map(|(name, until)| RevokedNode { name: name.clone(), until: until.as_secs_f64() })
+            .collect(),
+    }))
+}
+
+/// Creates a token.
+#[utoipa::path(post, path = CREATE, tag = "access", request_body = CreateToken, responses(
+    (status = OK, description = "The token with its secret, which cannot be shown again", body = CreatedToken),
+))]
+pub(crate) async fn create_token(
+    admin: Administrator,
+    Json(request): Json<CreateToken>,
+) -> Result<Json<CreatedToken>, Failure> {
+    let principal = validate(&request)?;
+    let no_randomness =
+        || ApiError::new(ErrorCode::Internal, "the operating system provides no random numbers");
+    let mut generated = Token::generate().ok_or_else(no_randomness)?;
+    if let Some(fingerprint) = admin.api.authority.get() {
+        generated = generated.with_fingerprint(fingerprint.clone());
+    }
+    let now = admin.now();
+    let token = AccessToken {
+        hash: TokenHash(*generated.secret_hash().as_bytes()),
+        principal,
+        role: request.role,
+        created: now,
+        expires: request.lifetime_secs.map(|seconds| after(now, Duration::from_secs(seconds))),
+        remaining_uses: request.uses,
+    };
+    let description = describe(generated.id(), &token);
+    admin.commit(AccessChange::CreateToken { id: generated.id().to_owned(), token }).await?;
+    Ok(Json(CreatedToken { description, token: generated.to_string() }))
+}
+
+/// Revokes a token.
+#[utoipa::path(post, path = REVOKE, tag = "access", request_body = TokenReference, responses(
+    (status = OK, description = "The token is revoked", body = TokenReference),
+    (status = CONFLICT, description = "There is no such token", body = ApiError),
+))]
+pub(crate) async fn revoke_token(
+    admin: Administrator,
+    Json(token): Json<TokenReference>,
+) -> Result<Json<TokenReference>, Failure> {
+    admin.commit(AccessChange::RevokeToken { id: token.id.clone() }).await?;
+    Ok(Json(token))
+}
+
+/// Replaces the join tokens in the work directories of the masters.
+#[utoipa::path(post, path = ROTATE, tag = "access", responses(
+    (status = OK, description = "The join tokens are replaced", body = Empty),
+))]
+pub(crate) async fn rotate_join_tokens(admin: Administrator) -> Result<Json<Empty>, Failure> {
+    admin.commit(AccessChange::RotateJoinTokens).await?;
+    Ok(Json(Empty {}))
+}
+
+/// Rejects the certificates of a node.
+#[utoipa::path(post, path = REVOKE_NODE, tag = "access", request_body = RevokeNode, responses(
+    (status = OK, description = "The node is revoked", body = RevokedNode),
+))]
+pub(crate) async fn revoke_node(
+    admin: Administrator,
+    Json(RevokeNode { name }): Json<RevokeNode>,
+) -> Result<Json<RevokedNode>, Failure> {
+    check_name("name", &name)?;
+    let at = admin.now();
+    let until = after(at, REVOCATION_PERIOD);
+    admin.commit(AccessChange::RevokeNode { name: name.clone(), at, until }).await?;
+    Ok(Json(RevokedNode { name, until: until.as_secs_f64() }))
+}
+
+/// Checks the request for a token, and returns the principal of the token.
+fn validate(request: &CreateToken) -> Result<String, ApiError> {
+    let role = &request.role;
+    let admits_nodes = NODE_ROLES.contains(&role.as_str());
+    if !admits_nodes && role.parse::<Level>().is_err() {
+        let roles = "expected admin, operator, framework, viewer, agent or master";
+        return Err(ApiError::invalid(format!("unknown role '{role}': {roles}")));
+    }
+    if request.uses == Some(0) || request.lifetime_secs == Some(0) {
+        return Err(ApiError::invalid("'uses' and 'lifetime_secs' must not be 0"));
+    }
+    if request.uses.is_some() && !admits_nodes {
+        let reason = "'uses' limits how many nodes can join: only the roles agent and master have it";
+        return Err(ApiError::invalid(reason));
+    }
+    match &request.principal {
+        Some(principal) => check_name("principal", principal).map(|()| principal.clone()),
+        None if admits_nodes => Ok(role.clone()),
+        None => {
+            Err(ApiError::invalid("'principal' is missing: name the person or framework that uses the token"))
+        }
+    }
+}
+
+fn after(now: UnixTime, duration: Duration) -> UnixTime {
+    UnixTime(now.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
+}
+
+fn describe(id: &str, token: &AccessToken) -> TokenDescription {
+    TokenDescription {
+        id: id.to_owned(),
+        principal: token.principal.clone(),
+        role: token.role.clone(),
+        created: token.created.as_secs_f64(),
+        expires: token.expires.map(UnixTime::as_secs_f64),
+        remaining_uses: token.remaining_uses,
+    }
+}

@@ -1,0 +1,51 @@
+//! The endpoints that find and kill tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::ApiError;
+use api::tasks::{FIND, KILL, KillTaskRequest, TaskList, TaskQuery};
+use axum::extract::State;
+use protocol::KillPolicy;
+use router::{Json, Original, Query, Raw};
+
+use crate::core::OperatorRequest;
+use crate::edge::filter::Filter;
+use crate::edge::pages::Page;
+use crate::edge::subject::subject;
+use crate::edge::view_rights::ViewRights;
+use crate::edge::{Api, operator};
+
+/// Finds tasks of all frameworks.
+#[utoipa::path(get, path = FIND, tag = "tasks", params(TaskQuery), responses(
+    (status = OK, description = "The tasks that the client may see", body = TaskList),
+))]
+pub(crate) async fn find_tasks(
+    State(api): State<Arc<Api>>,
+    Original(request): Original,
+    Query(query): Query<TaskQuery>,
+) -> Raw {
+    let rights = ViewRights::of(&api.acls, &subject(&request));
+    Raw(router::with_error_code(api.pages.respond(Page::FoundTasks, Filter::searching(query), rights)))
+}
+
+/// Kills a task of any framework.
+///
+/// The client needs the permission `teardown_frameworks`. In Mesos, only the framework can kill a task.
+#[utoipa::path(post, path = KILL, tag = "tasks", request_body = KillTaskRequest, responses(
+    (status = ACCEPTED, description = "The agent has been instructed"),
+    (status = CONFLICT, description = "The task has ended or is unreachable", body = ApiError),
+))]
+pub(crate) async fn kill_task(
+    State(api): State<Arc<Api>>,
+    Original(request): Original,
+    Json(kill): Json<KillTaskRequest>,
+) -> Raw {
+    let policy = |seconds: u32| KillPolicy { grace_period: Some(Duration::from_secs(seconds.into())) };
+    let kill = OperatorRequest::KillTask {
+        framework_id: kill.framework_id,
+        task_id: kill.task_id,
+        kill_policy: kill.grace_period_secs.map(policy),
+    };
+    Raw(router::with_error_code(operator::request_change(&api, subject(&request), kill).await))
+}

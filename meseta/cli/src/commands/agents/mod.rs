@@ -1,0 +1,155 @@
+//! `meseta agents`: lists the agents of a cluster; drains, deactivates, reactivates or removes them.
+
+mod change;
+mod inventory;
+mod table;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::ensure;
+use clap::{Args, Subcommand};
+use client::Client;
+use protocol::AgentId;
+use protocol::notation::Span;
+
+use self::change::AgentChange;
+pub use self::inventory::{Inventory, InventoryScope, KnownAgent};
+pub use self::table::ListedAgent;
+use super::common::{ViewArgs, time_limit};
+use crate::connection::{ConnectionArgs, DEFAULT_MASTER_TIMEOUT};
+use crate::exit;
+use crate::output::{Listing, print};
+
+/// The verbs of `meseta agents`.
+#[derive(Debug, Subcommand)]
+pub enum AgentsVerb {
+    /// List the agents; this is the default
+    List(ViewArgs),
+    /// Describe an agent
+    Show {
+        /// An ID, a part of one such as S3, or a host name
+        agent: String,
+        #[command(flatten)]
+        view: ViewArgs,
+    },
+    /// End the tasks of agents and stop offering them
+    Drain(DrainArgs),
+    /// Stop offering agents; their tasks continue
+    Deactivate(AgentTargets),
+    /// Offer drained or deactivated agents again
+    Reactivate(AgentTargets),
+    /// Give up agents whose hosts are lost; their tasks are lost too
+    Gone(AgentTargets),
+}
+
+/// The agents that a verb changes.
+#[derive(Debug, Args)]
+pub struct AgentTargets {
+    /// IDs, parts of them such as S3, or host names
+    #[arg(required = true, value_name = "AGENT")]
+    agents: Vec<String>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// Arguments of `meseta agents drain`.
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    /// Longest time that a task may take to end [default: the grace period of each task]
+    #[arg(long, value_name = "DURATION")]
+    max_grace_period: Option<Span>,
+    /// Mark the agents gone once they are drained
+    #[arg(long)]
+    mark_gone: bool,
+    /// Wait until the agents are drained
+    #[arg(long)]
+    wait: bool,
+    /// Longest wait for a leading master, and with --wait for each agent to be drained [default: unlimited]
+    #[arg(long, value_name = "DURATION", value_parser = time_limit)]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    targets: AgentTargets,
+}
+
+impl AgentsVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(view) => view.show(listing),
+            Self::Show { agent, view } => view.show(|client| {
+                let inventory = Inventory::read(client, InventoryScope::Visible)?;
+                Ok(table::listing(&inventory).only(inventory.find(&agent)?.id.as_str()))
+            }),
+            Self::Drain(arguments) => arguments.run(),
+            Self::Deactivate(targets) => targets.change(AgentChange::Deactivate, None),
+            Self::Reactivate(targets) => targets.change(AgentChange::Reactivate, None),
+            Self::Gone(targets) => targets.change(AgentChange::Gone, None),
+        }
+    }
+}
+
+/// Lists the agents that this user may see.
+pub fn listing(client: &Client) -> anyhow::Result<Listing> {
+    Ok(table::listing(&Inventory::read(client, InventoryScope::Visible)?))
+}
+
+impl DrainArgs {
+    fn run(mut self) -> anyhow::Result<ExitCode> {
+        if let Some(timeout) = self.timeout {
+            self.targets.connection.master_timeout.get_or_insert(Span(timeout.min(DEFAULT_MASTER_TIMEOUT)));
+        }
+        let max_grace_period = self.max_grace_period.map(Duration::from);
+        let wait = self.wait.then(|| self.timeout.unwrap_or(Duration::MAX));
+        self.targets.change(AgentChange::Drain { max_grace_period, mark_gone: self.mark_gone }, wait)
+    }
+}
+
+impl AgentTargets {
+    /// Changes one agent after the other. A rejected change does not stop the others. With `drain_timeout`, it
+    /// then waits until each changed agent is drained.
+    fn change(&self, change: AgentChange, drain_timeout: Option<Duration>) -> anyhow::Result<ExitCode> {
+        let client = self.connection.connect()?;
+        let inventory = Inventory::read(&client, InventoryScope::Visible)?;
+        let mut code = ExitCode::SUCCESS;
+        let mut changed = Vec::new();
+        for agent in self.resolve(&inventory, change)? {
+            match change::apply(&client, agent, change) {
+                Ok(effect) => {
+                    print(&format!("{effect}\n"));
+                    changed.push(agent);
+                }
+                Err(error) => code = exit::report("agents", &error),
+            }
+        }
+        if let Some(timeout) = drain_timeout {
+            for agent in changed {
+                print(&format!("{}\n", change::wait_until_drained(&client, agent, timeout)?));
+            }
+        }
+        Ok(code)
+    }
+
+    /// Finds all agents before the first change, so that a mistyped name changes nothing.
+    fn resolve<'a>(
+        &self,
+        inventory: &'a Inventory,
+        change: AgentChange,
+    ) -> anyhow::Result<Vec<&'a KnownAgent>> {
+        let mut agents: Vec<&KnownAgent> = Vec::new();
+        for name in &self.agents {
+            if inventory.gone.contains(&AgentId::from(name.as_str())) {
+                ensure!(
+                    change == AgentChange::Gone,
+                    "agent {name} is marked gone; its host can only join as a new agent"
+                );
+                print(&format!("agent {name} is already marked gone\n"));
+                continue;
+            }
+            let agent = inventory.find(name)?;
+            if !agents.iter().any(|other| other.id == agent.id) {
+                agents.push(agent);
+            }
+        }
+        Ok(agents)
+    }
+}

@@ -1,0 +1,278 @@
+//! A list of objects, as a table for people and as JSON for scripts.
+
+use std::cmp::Reverse;
+
+use comfy_table::{Attribute, Cell, Color, Table, presets};
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::escape::single_line;
+use super::units::sort_key;
+
+/// Number of spaces between two columns.
+const COLUMN_GAP: u16 = 2;
+/// Maximum number of characters that a table shows of a cell. The width of a table must fit 16 bits.
+const MAX_CELL_CHARS: usize = 2000;
+
+/// Objects of one kind, each with a text for every column and with all its fields for scripts.
+#[derive(Clone, Debug, Default)]
+pub struct Listing {
+    /// Names of all columns. The first one identifies an object.
+    pub columns: Vec<&'static str>,
+    /// Number of columns without `--output=wide`.
+    narrow: usize,
+    pub rows: Vec<ListedObject>,
+    /// Lines below the table.
+    pub notes: Vec<String>,
+    envelope: Option<Envelope>,
+    /// Whether one object is described, with a line for each column.
+    pub is_single: bool,
+}
+
+/// A row of a [`Listing`].
+#[derive(Clone, Debug)]
+pub struct ListedObject {
+    /// Texts by column, without control characters.
+    pub cells: Vec<String>,
+    /// The object as scripts get it.
+    pub json: Value,
+}
+
+/// A JSON object around a list.
+#[derive(Clone, Debug)]
+struct Envelope {
+    fields: Map<String, Value>,
+    /// Name of the field that holds the list.
+    list_field: &'static str,
+}
+
+/// A filter or an order names a column that the list does not have.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown column '{name}': expected one of {}", .columns.join(", "))]
+pub struct UnknownColumn {
+    name: String,
+    columns: Vec<String>,
+}
+
+/// The meaning that the color of a cell conveys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tone {
+    Healthy,
+    Changing,
+    Failed,
+}
+
+impl Tone {
+    /// Returns the tone of a cell. Only states have one.
+    pub fn of_cell(column: &str, cell: &str) -> Option<Self> {
+        match cell.split(',').next().filter(|_| column == "STATE")? {
+            "running" | "active" => Some(Self::Healthy),
+            "failed" | "error" | "lost" | "gone" | "unhealthy" | "unreachable" | "disconnected" | "down" => {
+                Some(Self::Failed)
+            }
+            "staging" | "starting" | "killing" | "pending" | "updating" | "not ready" | "draining"
+            | "drained" | "deactivated" => Some(Self::Changing),
+            _ => None,
+        }
+    }
+}
+
+/// Converts an object for the output for scripts.
+pub(super) fn to_json(object: &impl Serialize) -> Value {
+    serde_json::to_value(object).expect("the maps of printed objects must have texts as keys")
+}
+
+impl Listing {
+    /// Creates an empty list. Only `--output=wide` shows the `wide` columns.
+    pub fn new(columns: &[&'static str], wide: &[&'static str]) -> Self {
+        Self { columns: [columns, wide].concat(), narrow: columns.len(), ..Self::default() }
+    }
+
+    /// Makes the list a field of the struct `document`, in the output for scripts.
+    pub fn within(self, document: &impl Serialize, list_field: &'static str) -> Self {
+        let Value::Object(fields) = to_json(document) else { return self };
+        Self { envelope: Some(Envelope { fields, list_field }), ..self }
+    }
+
+    /// Adds an object with a text for each column.
+    ///
+    /// # Panics
+    /// The number of texts differs from that of the columns.
+    pub fn push(&mut self, cells: impl IntoIterator<Item = String>, object: &impl Serialize) {
+        let cell = |text: String| if text.is_empty() { "-".to_owned() } else { single_line(&text) };
+        let cells: Vec<String> = cells.into_iter().map(cell).collect();
+        assert_eq!(cells.len(), self.columns.len(), "each column must have a cell");
+        self.rows.push(ListedObject { cells, json: to_json(object) });
+    }
+
+    /// Returns the description of the object with this text in the first column.
+    pub fn only(mut self, name: &str) -> Self {
+        let name = single_line(name);
+        self.rows.retain(|row| row.cells[0] == name);
+        Self { is_single: true, ..self }
+    }
+
+    /// Returns the names of the columns that a table shows.
+    pub fn shown_columns(&self, is_wide: bool) -> &[&'static str] {
+        if is_wide { &self.columns } else { &self.columns[..self.narrow] }
+    }
+
+    /// Returns the output for scripts.
+    pub fn json(&self) -> Value {
+        let mut objects = self.rows.iter().map(|row| row.json.clone());
+        if self.is_single {
+            return objects.next().unwrap_or_default();
+        }
+        let Some(Envelope { mut fields, list_field }) = self.envelope.clone() else {
+            return objects.collect();
+        };
+        fields.insert(list_field.to_owned(), objects.collect());
+        Value::Object(fields)
+    }
+
+    fn column(&self, name: &str) -> Result<usize, UnknownColumn> {
+        let normal = |name: &str| name.trim().to_lowercase().replace([' ', '-'], "_");
+        let columns: Vec<String> = self.columns.iter().map(|column| normal(column)).collect();
+        let position = columns.iter().position(|column| *column == normal(name));
+        position.ok_or_else(|| UnknownColumn { name: name.to_owned(), columns })
+    }
+
+    /// Removes the rows that do not meet `COLUMN=PATTERN` or `COLUMN!=PATTERN`, or that lack a text. Case is
+    /// ignored.
+    ///
+    /// # Errors
+    /// The list has no such column.
+    pub fn filter(&mut self, condition: &str) -> Result<(), UnknownColumn> {
+        let condition = condition.to_lowercase();
+        let Some((name, pattern)) = condition.split_once('=') else {
+            self.rows.retain(|row| row.cells.iter().any(|cell| cell.to_lowercase().contains(&condition)));
+            return Ok(());
+        };
+        let column = self.column(name.trim_end_matches('!'))?;
+        let is_negated = name.ends_with('!');
+        self.rows.retain(|row| matches_pattern(&row.cells[column].to_lowercase(), pattern) != is_negated);
+        Ok(())
+    }
+
+    /// Sorts by a column; `-COLUMN` reverses the order.
+    ///
+    /// # Errors
+    /// The list has no such column.
+    pub fn sort_by(&mut self, name: &str) -> Result<(), UnknownColumn> {
+        let column = self.column(name.trim_start_matches('-'))?;
+        if name.starts_with('-') {
+            self.rows.sort_by_cached_key(|row| Reverse(sort_key(&row.cells[column])));
+        } else {
+            self.rows.sort_by_cached_key(|row| sort_key(&row.cells[column]));
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the columns, and a line for each row.
+    pub fn lines(&self, is_wide: bool, has_colors: bool) -> Vec<String> {
+        let columns = self.shown_columns(is_wide);
+        let mut table = Table::new();
+        table.load_style(presets::NOTHING).force_no_tty().style_text_only();
+        if has_colors {
+            table.enforce_styling();
+        }
+        table.set_header(columns.iter().map(|name| Cell::new(name).add_attribute(Attribute::Bold)));
+        for row in &self.rows {
+            table.add_row(columns.iter().zip(&row.cells).map(|(column, text)| table_cell(column, text)));
+        }
+        for column in table.column_iter_mut() {
+            column.set_padding((0, COLUMN_GAP));
+        }
+        table.lines().map(|line| line.trim_end().to_owned()).collect()
+    }
+
+    /// Returns a line for each column of each row, and the notes.
+    pub fn details(&self) -> Vec<String> {
+        let width = self.columns.iter().map(|column| column.len()).max().unwrap_or_default();
+        let cells = self.rows.iter().flat_map(|row| self.columns.iter().zip(&row.cells));
+        cells.map(|(column, cell)| format!("{column:width$}  {cell}")).chain(self.notes.clone()).collect()
+    }
+
+    /// Returns the table as a pipe gets it.
+    pub fn text(&self) -> String {
+        [self.lines(false, false), self.notes.clone()].concat().join("\n") + "\n"
+    }
+}
+
+fn table_cell(column: &str, text: &str) -> Cell {
+    let cell = match text.char_indices().nth(MAX_CELL_CHARS) {
+        Some((end, _)) => Cell::new(format!("{}…", &text[..end])),
+        None => Cell::new(text),
+    };
+    match Tone::of_cell(column, text) {
+        Some(Tone::Healthy) => cell.fg(Color::DarkGreen),
+        Some(Tone::Changing) => cell.fg(Color::DarkYellow),
+        Some(Tone::Failed) => cell.fg(Color::DarkRed),
+        None => cell,
+    }
+}
+
+/// Returns whether a text equals a pattern in which `*` stands for any characters.
+fn matches_pattern(text: &str, pattern: &str) -> bool {
+    let parts: Vec<&str> = pattern.split('*').collect();
+    let [first, middle @ .., last] = &parts[..] else { return text == pattern };
+    let inner = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    inner
+        .and_then(|inner| middle.iter().try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)))
+        .is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listing() -> Listing {
+        let mut listing = Listing::new(&["ID", "STATE"], &["AGE"]);
+        for row in [["web-10", "running", "2h"], ["web-9", "failed", "59s"], ["db", "running", "3m"]] {
+            listing.push(row.map(Into::into), &row[0]);
+        }
+        listing
+    }
+
+    fn after(change: impl FnOnce(&mut Listing) -> Result<(), UnknownColumn>) -> String {
+        let mut listing = listing();
+        change(&mut listing)
+            .map_or_else(|problem| problem.to_string(), |()| listing.json().to_string().replace('"', ""))
+    }
+
+    #[test]
+    fn rows_are_filtered_by_patterns() {
+        for (condition, expected) in [
+            ("STATE=Running", "[web-10,db]"),
+            ("state!=running", "[web-9]"),
+            ("id=web", "[]"),
+            ("id=w*-*0", "[web-10]"),
+            ("id=db*b", "[]"),
+            ("59", "[web-9]"),
+            ("size=1", "unknown column 'size': expected one of id, state, age"),
+        ] {
+            assert_eq!(after(|listing| listing.filter(condition)), expected, "{condition}");
+        }
+    }
+
+    #[test]
+    fn numbers_and_units_are_sorted_by_value() {
+        assert_eq!(after(|listing| listing.sort_by("id")), "[db,web-9,web-10]");
+        assert_eq!(after(|listing| listing.sort_by("-age")), "[web-10,db,web-9]");
+    }
+
+    #[test]
+    fn wide_characters_are_aligned_and_control_characters_escaped() {
+        let mut listing = Listing::new(&["ID", "STATE"], &[]);
+        listing.push(["日本".into(), "a\x1b[2K\nb".into()], &());
+        assert_eq!(listing.text(), "ID    STATE\n日本  a\\u{1b}[2K\\nb\n");
+    }
+
+    #[test]
+    fn huge_cells_stay_on_their_lines() {
+        let mut listing = Listing::new(&["ID", "MESSAGE"], &[]);
+        listing.push(["a".into(), "word ".repeat(20_000)], &());
+        let lines = listing.lines(false, false);
+        assert!(lines.len() == 2 && lines[1].ends_with('…'));
+    }
+}

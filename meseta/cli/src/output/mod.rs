@@ -1,0 +1,15 @@
+//! Output of commands: lists in all formats, messages, and progress.
+
+mod escape;
+mod format;
+mod listing;
+mod progress;
+pub(crate) mod streams;
+pub mod units;
+mod yaml;
+
+pub use self::escape::{printable, single_line};
+pub use self::format::{Format, JsonArgs, ListArgs, REFRESH_INTERVAL, pause, print_json};
+pub use self::listing::{ListedObject, Listing, Tone, UnknownColumn};
+pub use self::progress::Progress;
+pub use self::streams::{has_colors, is_terminal, print, print_error, print_progress, terminal_size, write};

@@ -1,0 +1,106 @@
+//! Waiting for the result of a job.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use api::job_file::JobKind;
+use api::jobs::{JobId, JobState, JobSummary};
+use client::Client;
+
+use super::show::headline;
+use crate::exit::{self, usage};
+use crate::output::{Format, Progress, REFRESH_INTERVAL, print, print_progress};
+use crate::tasks::scheduler::JobWatch;
+
+/// Time without progress after which the reason is printed.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
+
+/// A job that needs no further waiting.
+struct JobOutcome {
+    job: JobSummary,
+    exit_status: u8,
+}
+
+/// Returns the exit status for a job that needs no further waiting.
+fn exit_status(job: &JobSummary) -> Option<u8> {
+    match job.state {
+        JobState::Succeeded => Some(0),
+        JobState::Failed | JobState::Stopped => Some(job.exit_status.clamp(1, 255) as u8),
+        JobState::Pending | JobState::Paused | JobState::Running if job.update_failure.is_some() => {
+            Some(exit::FAILED)
+        }
+        JobState::Updating if job.overdue => Some(exit::FAILED),
+        JobState::Running if job.kind == JobKind::Service && job.healthy >= job.desired => Some(0),
+        JobState::Paused => Some(0),
+        JobState::Pending
+        | JobState::Running
+        | JobState::Updating
+        | JobState::Scheduled
+        | JobState::Stopping => None,
+    }
+}
+
+/// Waits for jobs, prints a line for each, and returns the highest exit status.
+pub(in crate::tasks) fn wait_for_all(
+    client: &Client,
+    names: &[JobId],
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let mut highest = 0;
+    for name in names {
+        let JobOutcome { job, exit_status } = wait_for(client, name)?;
+        print(&format.structured(&job).unwrap_or_else(|| headline(&job) + "\n"));
+        highest = highest.max(exit_status);
+    }
+    Ok(highest.into())
+}
+
+fn wait_for(client: &Client, name: &JobId) -> anyhow::Result<JobOutcome> {
+    let mut watch = JobWatch::new(client.clone(), name.clone(), REFRESH_INTERVAL);
+    let mut progress = Progress::transient();
+    let mut explain_at = Some(client.clock().now() + EXPLAIN_AFTER);
+    let mut has_answered = false;
+    loop {
+        let job = match watch.next() {
+            Ok(update) => update.summary,
+            // The job continues without a master, so the command waits for the next one.
+            Err(error) if has_answered && error.is_unreachable() => {
+                progress.update(&error.to_string(), 0, 0);
+                client.pause();
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        has_answered = true;
+        if job.kind == JobKind::Scheduled {
+            return Err(usage(format!(
+                "a scheduled job does not end; wait for one of its runs, such as {name}:1"
+            )));
+        }
+        if let Some(exit_status) = exit_status(&job) {
+            return Ok(JobOutcome { job, exit_status });
+        }
+        let done = if job.kind == JobKind::Service { job.healthy } else { job.succeeded + job.failed };
+        let is_stuck = job.state == JobState::Pending && done == 0;
+        if is_stuck && explain_at.take_if(|at| *at <= client.clock().now()).is_some() {
+            progress.erase();
+            print_progress("wait", &headline(&job));
+        }
+        progress.update(&headline(&job), done.min(job.desired), job.desired);
+    }
+}
+
+/// Waits until a stopped or removed job has no task left.
+pub(super) fn wait_until_stopped(client: &Client, name: &JobId) -> anyhow::Result<()> {
+    let mut watch = JobWatch::new(client.clone(), name.clone(), REFRESH_INTERVAL);
+    let mut progress = Progress::transient();
+    loop {
+        match watch.next() {
+            Ok(update) if update.summary.state == JobState::Stopping => {
+                progress.update(&headline(&update.summary), 0, 0);
+            }
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            Ok(_) | Err(_) => return Ok(()),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! `meseta ps`: lists the tasks of all frameworks.
+
+use std::process::ExitCode;
+
+use api::tasks::{FoundTask, TaskQuery};
+use clap::Args;
+use protocol::TaskState;
+
+use super::lookup::{FrameworkArg, search, short_state};
+use crate::connection::ConnectionArgs;
+use crate::output::units::{age, date, megabytes, optional, pairs};
+use crate::output::{ListArgs, Listing, is_terminal};
+
+/// The arguments of `meseta ps`.
+#[derive(Debug, Args)]
+pub struct PsArgs {
+    /// ID, job or name of tasks, or the start of their IDs
+    #[arg(value_name = "TASK")]
+    name: Option<String>,
+    /// Also tasks that have ended; a filter state=VALUE implies it
+    #[arg(short, long)]
+    all: bool,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    /// Only tasks on this agent or host
+    #[arg(long, value_name = "AGENT")]
+    agent: Option<String>,
+    /// Only this number of the newest tasks, before --filter
+    #[arg(short = 'n', long, value_name = "N")]
+    last: Option<usize>,
+    #[command(flatten)]
+    list: ListArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl PsArgs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let asks_for_state =
+            self.list.filter.iter().any(|filter| filter.to_lowercase().starts_with("state="));
+        let query = TaskQuery {
+            name: self.name,
+            framework: self.framework.framework,
+            agent: self.agent,
+            all: self.all || asks_for_state,
+            limit: self.last,
+        };
+        let client = self.connection.connect()?;
+        self.list.show(|| {
+            let mut listing = task_listing(&search(&client, &query)?);
+            if listing.rows.is_empty() && !query.all && is_terminal() {
+                listing
+                    .notes
+                    .push("No task is active. 'meseta ps -a' also lists those that have ended.".to_owned());
+            }
+            Ok(listing)
+        })
+    }
+}
+
+/// Returns the table of `meseta ps`.
+pub(crate) fn task_listing(tasks: &[FoundTask]) -> Listing {
+    let wide = ["JOB", "ROLE", "USER", "RESOURCES", "STARTED", "ENDED", "MESSAGE"];
+    let mut listing =
+        Listing::new(&["ID", "STATE", "AGE", "HOST", "AGENT", "CPUS", "MEM", "FRAMEWORK"], &wide);
+    for task in tasks {
+        let used = task.resources.0.iter().filter(|(name, _)| task.resources.number(name) != Some(0.0));
+        let cells = [
+            task.id.to_string(),
+            state_cell(task),
+            age(task.started_at),
+            optional(task.host.as_ref()),
+            task.agent_id.abbreviated(),
+            optional(task.resources.number("cpus")),
+            optional(task.resources.number("mem").map(megabytes)),
+            task.framework.clone(),
+            optional(task.job.as_ref()),
+            task.role.clone(),
+            task.user.clone(),
+            pairs(used),
+            date(task.started_at),
+            date(task.ended_at),
+            optional(task.message.as_ref()),
+        ];
+        listing.push(cells, task);
+    }
+    listing
+}
+
+/// Returns the state of a task as tables show it, including the result of its health check.
+pub(crate) fn state_cell(task: &FoundTask) -> String {
+    let is_unhealthy = task.state == TaskState::Running && task.healthy == Some(false);
+    if is_unhealthy { "unhealthy".to_owned() } else { short_state(task.state) }
+}

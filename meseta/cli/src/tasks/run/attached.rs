@@ -1,0 +1,270 @@
+//! Follows an attached job to its end: prints its output and its states, and handles signals.
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use api::jobs::exit_status::{REJECTED, SIGNALED};
+use api::jobs::{JobAction, JobState, JobSummary, JobUpdate, SubmitRequest, WaitReason};
+use client::{Client, ClientError};
+use libactor::{Clock, Time};
+use nix::sys::signal::Signal;
+use protocol::TaskState;
+use protocol::output::Stream;
+
+use super::session::{JobSession, SessionEvent};
+use super::signals::{JobSignals, SignalEffect};
+use super::states::ContainerStates;
+use crate::exit::ExitError;
+use crate::output::{Progress, REFRESH_INTERVAL, print_progress, printable};
+use crate::tasks::follower::{CopyOptions, OutputFollower, Reader};
+
+/// Exit status if the tasks have succeeded, but some of their output could not be delivered.
+const OUTPUT_INCOMPLETE: i32 = 74;
+/// Time for the tasks of an interrupted job to end. It is longer than their default grace period.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for the request to stop the job, if the command does not wait for the tasks.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time to copy the rest of the output after an interrupt.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A job to attach to, and what the user sees of it.
+pub(super) struct Attachment {
+    pub(super) request: SubmitRequest,
+    /// Time for which the job survives this process.
+    pub(super) lease: Duration,
+    /// Whether all states of the tasks are printed, or only their problems.
+    pub(super) all_states: bool,
+}
+
+/// Submits a job and returns its exit status. The first interrupt stops the job and waits for its tasks; the
+/// second one does not wait.
+///
+/// # Errors
+/// The job is rejected, or cannot be followed.
+pub(super) async fn run_attached(
+    client: &Client,
+    Attachment { request, lease, all_states }: Attachment,
+    mut signals: JobSignals,
+) -> anyhow::Result<ExitCode> {
+    let is_pod = !request.job.sidecars.is_empty();
+    let copy = CopyOptions {
+        streams: &Stream::ALL,
+        since: None,
+        whole_lines: is_pod || request.job.size() > 1,
+        has_prefix: is_pod,
+        has_timestamps: false,
+        reader: Reader::Attached,
+    };
+    let mut job = AttachedJob {
+        output: OutputFollower::start(client.without_retries(), copy)?,
+        clock: client.clock().clone(),
+        all_states,
+        has_downloads: !request.job.fetch.is_empty(),
+        session: JobSession::start(client, request, lease)?,
+        states: ContainerStates::default(),
+        stage: JobStage::Submitting,
+        submitted_at: None,
+        abort: None,
+    };
+    let status = job.wait(&mut signals).await?;
+    let status = job.finish_output(status, &mut signals).await;
+    Ok(u8::try_from(status).unwrap_or(1).into())
+}
+
+/// How far the scheduler has got with the requests of this command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum JobStage {
+    Submitting,
+    Submitted,
+    Stopping,
+}
+
+/// The decision of this command to stop its job.
+#[derive(Clone, Copy, Debug)]
+struct Abort {
+    exit_status: i32,
+    /// Whether the command waits for the end of the tasks, or only until the scheduler has the request.
+    waits_for_tasks: bool,
+    deadline: Time,
+}
+
+struct AttachedJob {
+    session: JobSession,
+    output: OutputFollower,
+    clock: Clock,
+    all_states: bool,
+    has_downloads: bool,
+    states: ContainerStates,
+    stage: JobStage,
+    /// The time that the first update has reported. A later time is that of another job with the same name.
+    submitted_at: Option<f64>,
+    abort: Option<Abort>,
+}
+
+impl AttachedJob {
+    /// Waits for the end of the job and returns its exit status.
+    async fn wait(&mut self, signals: &mut JobSignals) -> anyhow::Result<i32> {
+        let mut progress = Progress::transient();
+        loop {
+            if let Some(abort) = self.abort.filter(|abort| self.is_done_waiting(abort)) {
+                return Ok(self.leave(abort));
+            }
+            let deadline = self.abort.map(|abort| abort.deadline);
+            let shows_downloads =
+                self.has_downloads && self.all_states && self.states.are_all(TaskState::Staging);
+            tokio::select! {
+                biased;
+                effect = signals.next() => self.handle_signal(effect),
+                // This passes on the requests that the copier had no room for. It ends only when it is told
+                // to.
+                _ = self.output.ended() => bail!("the thread that copies the output has failed"),
+                event = self.session.next() => {
+                    progress.erase();
+                    if let Some(status) = self.handle(event.context("the threads that watch the job have failed")?)? {
+                        return Ok(self.abort.map_or(status, |abort| abort.exit_status));
+                    }
+                }
+                () = self.clock.sleep(REFRESH_INTERVAL), if shows_downloads => {
+                    progress.update("the agent is fetching the files of the task", 0, 0);
+                }
+                () = self.clock.sleep_until(deadline.unwrap_or_default()), if deadline.is_some() => {}
+            }
+        }
+    }
+
+    fn handle_signal(&mut self, effect: SignalEffect) {
+        match effect {
+            SignalEffect::Interrupt(number) => self.stop(SIGNALED + number),
+            SignalEffect::Forward(signal) => {
+                if !self.session.request(JobAction::Signal(signal)) {
+                    print_progress(
+                        "",
+                        &format!("{} is not forwarded: the scheduler does not answer", signal.name()),
+                    );
+                }
+            }
+        }
+    }
+
+    fn stop(&mut self, exit_status: i32) {
+        let is_requested = self.abort.is_none() && self.session.request(JobAction::Stop);
+        let waits_for_tasks = is_requested && self.stage == JobStage::Submitted;
+        let deadline = self.clock.now() + if waits_for_tasks { KILL_TIMEOUT } else { STOP_TIMEOUT };
+        self.abort = Some(Abort { exit_status, waits_for_tasks, deadline });
+    }
+
+    fn is_done_waiting(&self, abort: &Abort) -> bool {
+        // A task on an unreachable agent cannot be killed before that agent returns.
+        let waits_for_tasks = abort.waits_for_tasks && !self.states.are_all(TaskState::Unreachable);
+        self.clock.now() >= abort.deadline || (self.stage == JobStage::Stopping && !waits_for_tasks)
+    }
+
+    /// Reports what becomes of a job that has not ended, and returns the exit status.
+    fn leave(&self, abort: Abort) -> i32 {
+        match self.stage {
+            JobStage::Submitting => {}
+            JobStage::Submitted => {
+                print_progress("", "the scheduler does not answer; it stops the job when the lease expires");
+            }
+            JobStage::Stopping if self.states.is_empty() => {}
+            JobStage::Stopping => {
+                print_progress(
+                    "",
+                    "not waiting for the end of the tasks; their agents kill them when they can",
+                );
+            }
+        }
+        abort.exit_status
+    }
+
+    /// Handles an event of the session. Returns the exit status if it is the last one.
+    fn handle(&mut self, event: SessionEvent) -> anyhow::Result<Option<i32>> {
+        match event {
+            SessionEvent::Submitted if self.stage == JobStage::Submitting => self.stage = JobStage::Submitted,
+            // The other thread of the session has overtaken this event.
+            SessionEvent::Submitted => {}
+            SessionEvent::Stopping => self.stage = JobStage::Stopping,
+            SessionEvent::Note(note) => print_progress("", &note),
+            SessionEvent::Update(update) => return self.update(&update),
+            SessionEvent::Rejected(error) => return Err(rejection(error)),
+            SessionEvent::Failed(error) => return Err(error).context("cannot follow the job"),
+        }
+        Ok(None)
+    }
+
+    fn update(&mut self, JobUpdate { summary: job, tasks, .. }: &JobUpdate) -> anyhow::Result<Option<i32>> {
+        if job.submitted_at > *self.submitted_at.get_or_insert(job.submitted_at) {
+            bail!(
+                "the job {} has ended, and was submitted again before this command saw its result",
+                job.name
+            );
+        }
+        for change in tasks.iter().flat_map(|report| self.states.update(report)) {
+            if change.is_shown(self.all_states) {
+                // The job continues if nobody reads its states.
+                let _ = io::stderr().lock().write_all(printable(&format!("{change}\n")).as_bytes());
+            }
+            if change.may_have_output() {
+                self.output.follow(change.sandbox.clone(), None);
+            }
+            if let Some(end) = change.end {
+                self.output.terminated(change.sandbox, end);
+            }
+        }
+        if job.waiting == Some(WaitReason::FrameworkRejected)
+            && self.states.is_empty()
+            && self.abort.is_none()
+        {
+            print_progress("", &job.message);
+            self.stop(REJECTED);
+        }
+        Ok(job.state.has_ended().then(|| self.result(job)))
+    }
+
+    /// Returns the exit status of a job that has ended, and explains it unless the states of its tasks have.
+    fn result(&self, job: &JobSummary) -> i32 {
+        let is_explained = self.abort.is_some() || (job.state == JobState::Failed && job.failed > 0);
+        if job.state != JobState::Succeeded && !is_explained {
+            print_progress("", &crate::tasks::job::headline(job));
+        }
+        let missed = (job.succeeded + job.failed).saturating_sub(self.states.ended_tasks());
+        if missed > 0 {
+            print_progress(
+                "",
+                &format!("the output of {missed} tasks is missing: the job no longer lists them"),
+            );
+        }
+        match job.state {
+            JobState::Succeeded if missed > 0 => OUTPUT_INCOMPLETE,
+            JobState::Succeeded => 0,
+            JobState::Stopped => SIGNALED + Signal::SIGTERM as i32,
+            _ => job.exit_status.max(1),
+        }
+    }
+
+    /// Copies the rest of the output, and returns the exit status of the command.
+    async fn finish_output(&mut self, status: i32, signals: &mut JobSignals) -> i32 {
+        tokio::select! {
+            biased;
+            number = signals.next_interrupt() => SIGNALED + number,
+            of_output = self.output.finish() => {
+                if status == 0 && of_output != 0 { OUTPUT_INCOMPLETE } else { status }
+            }
+            // The agent of an interrupted task may not answer.
+            () = self.clock.sleep(OUTPUT_TIMEOUT), if self.abort.is_some() => {
+                print_progress("", "not waiting for the rest of the output; 'meseta logs' shows it");
+                status
+            }
+        }
+    }
+}
+
+/// Returns the error for a job that was not submitted.
+pub(super) fn rejection(error: ClientError) -> anyhow::Error {
+    if error.is_denied() || !matches!(error, ClientError::Rejected(_)) || error.is_unreachable() {
+        return error.into();
+    }
+    ExitError::new(REJECTED as u8, error).into()
+}

@@ -1,0 +1,105 @@
+//! `meseta task`: describes a task and lists its files. Its other verbs are also commands of their own.
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use client::SandboxClient;
+
+use super::lookup::{FrameworkArg, NamedTasks};
+use super::{cp, exec, kill, logs, ps, run, why};
+use crate::connection::ConnectionArgs;
+use crate::output::{ListArgs, Listing, units};
+
+/// The verbs of `meseta task`.
+#[derive(Debug, Subcommand)]
+pub enum TaskVerb {
+    /// List tasks, as 'meseta ps'; this is the default
+    List(ps::PsArgs),
+    /// Describe a task, with the reason of its end
+    Show(ShowTaskArgs),
+    /// List a directory of its sandbox
+    Files(FilesArgs),
+    /// Print output, as 'meseta logs'
+    Logs(logs::LogsArgs),
+    /// Copy files, as 'meseta cp'
+    Cp(cp::CopyArgs),
+    /// Kill tasks, as 'meseta kill'
+    Kill(kill::KillArgs),
+    /// Run a command in its container, as 'meseta exec'
+    Exec(exec::ExecArgs),
+    /// Connect to its terminal, as 'meseta attach'
+    Attach(exec::AttachArgs),
+    /// Run a task, as 'meseta run'
+    Run(Box<run::RunArgs>),
+    /// Explain its state, as 'meseta why'
+    Why(why::WhyArgs),
+}
+
+/// The arguments of `meseta task show`.
+#[derive(Debug, Args)]
+pub struct ShowTaskArgs {
+    /// ID, job or name of the task, or the start of its ID
+    #[arg(value_name = "TASK")]
+    name: String,
+    #[command(flatten)]
+    framework: FrameworkArg,
+    #[command(flatten)]
+    list: ListArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// The arguments of `meseta task files`.
+#[derive(Debug, Args)]
+pub struct FilesArgs {
+    #[command(flatten)]
+    task: ShowTaskArgs,
+    /// Directory within the sandbox
+    #[arg(value_name = "PATH")]
+    directory: Option<String>,
+}
+
+impl TaskVerb {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List(arguments) => arguments.run(),
+            Self::Show(arguments) => arguments.run(),
+            Self::Files(arguments) => arguments.run(),
+            Self::Logs(arguments) => arguments.run(),
+            Self::Cp(arguments) => arguments.run(),
+            Self::Kill(arguments) => arguments.run(),
+            Self::Exec(arguments) => arguments.run(),
+            Self::Attach(arguments) => arguments.run(),
+            Self::Run(arguments) => arguments.run(),
+            Self::Why(arguments) => arguments.run(),
+        }
+    }
+}
+
+impl ShowTaskArgs {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let client = self.connection.connect()?;
+        self.list.show(|| {
+            let named = NamedTasks::find(&client, &self.name, self.framework.framework.as_deref())?;
+            let task = &named.only()?.task;
+            Ok(ps::task_listing(std::slice::from_ref(task)).only(task.id.as_str()))
+        })
+    }
+}
+
+impl FilesArgs {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let ShowTaskArgs { name, framework, list, connection } = self.task;
+        let client = connection.connect()?;
+        let mut sandboxes = SandboxClient::new(client.clone());
+        list.show(|| {
+            let sandbox = NamedTasks::find(&client, &name, framework.framework.as_deref())?.only()?.sandbox();
+            let mut listing = Listing::new(&["NAME", "SIZE", "AGE", "MODE"], &[]);
+            for file in sandboxes.browse(&sandbox, self.directory.as_deref().unwrap_or_default())? {
+                let age = units::age(Some(file.mtime as f64));
+                listing.push([file.name.clone(), units::size(file.size), age, file.mode.clone()], &file);
+            }
+            Ok(listing)
+        })
+    }
+}

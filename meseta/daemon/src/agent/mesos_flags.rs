@@ -1,0 +1,188 @@
+//! Flags of Mesos that agents do not need or do not support, and names of isolators that have another one
+//! here.
+
+use crate::flags::MesosFlag;
+use crate::flags::parsers::Names;
+
+const NO_APPC: &str = "Images of type APPC are not supported; tasks that request one are rejected";
+const NO_IP6: &str = "Statuses of containers on the host's network have the one address of the agent";
+const IN_WORK_DIR: &str = "Networks and volumes of containers are always recorded in the work directory";
+const NO_PORT_MAPPING: &str = "There is no isolator network/port_mapping; the network 'bridge' maps ports";
+const NO_BANDWIDTH: &str = "The network bandwidth of containers can't be limited yet; remove the flag";
+const NO_AUTHENTICATION: &str = "Each attempt to register includes the login";
+const NO_PERF: &str = "Containers have no perf statistics; remove the flag";
+const NO_PROVIDERS: &str =
+    "Resource providers are not supported yet, so their resources would be missing; remove the flag";
+const SYSTEMD: &str = "Containers outlive the agent if its unit has KillMode=process";
+const NO_NET_CLS: &str = "Network packets of containers can't be marked yet; remove the flag";
+
+/// Flags of Mesos for containers.
+pub(super) const CONTAINERS: &[MesosFlag] = &[
+    MesosFlag::ineffective("docker", "The agent uses --docker_socket, not Docker's command line"),
+    MesosFlag::fixed_switch(
+        "docker_ignore_runtime",
+        false,
+        "Let the tasks override the defaults of their images",
+    ),
+    MesosFlag::ineffective("docker_mesos_image", "Executors of Docker containers run beside the agent"),
+    MesosFlag::ineffective(
+        "docker_remove_delay",
+        "Docker containers are removed at once; their output is in the sandbox",
+    ),
+    MesosFlag::ineffective("docker_stop_timeout", "The kill policy of a task applies"),
+    MesosFlag::ineffective("docker_volume_checkpoint_dir", IN_WORK_DIR),
+    MesosFlag::fixed_switch("docker_volume_chown", false, "Let the driver set the owner of its volumes"),
+    MesosFlag::ineffective("image_provisioner_backend", "Images always use overlayfs"),
+    MesosFlag::ineffective("appc_simple_discovery_uri_prefix", NO_APPC),
+    MesosFlag::ineffective("appc_store_dir", NO_APPC),
+    MesosFlag::ineffective_switch("network_cni_metrics", "Containers have no network statistics"),
+    MesosFlag::ineffective_switch("network_cni_root_dir_persist", IN_WORK_DIR),
+    MesosFlag::ineffective("ip6", NO_IP6),
+    MesosFlag::ineffective("ip6_discovery_command", NO_IP6),
+    MesosFlag::ineffective("ephemeral_ports_per_container", NO_PORT_MAPPING),
+    MesosFlag::ineffective("eth0_name", NO_PORT_MAPPING),
+    MesosFlag::ineffective("lo_name", NO_PORT_MAPPING),
+    MesosFlag::unsupported("egress_rate_limit_per_container", &["0", "0B"], NO_BANDWIDTH),
+    MesosFlag::unsupported("ingress_rate_limit_per_container", &["0", "0B"], NO_BANDWIDTH),
+    MesosFlag::fixed_switch("egress_unique_flow_per_container", false, NO_BANDWIDTH),
+    MesosFlag::unsupported("egress_flow_classifier_parent", &["root"], NO_BANDWIDTH),
+    MesosFlag::ineffective_switch("network_enable_socket_statistics_summary", NO_PORT_MAPPING),
+    MesosFlag::ineffective_switch("network_enable_socket_statistics_details", NO_PORT_MAPPING),
+    MesosFlag::ineffective_switch("network_enable_snmp_statistics", NO_PORT_MAPPING),
+    MesosFlag::unsupported("cgroups_net_cls_primary_handle", &[], NO_NET_CLS),
+    MesosFlag::unsupported("cgroups_net_cls_secondary_handles", &[], NO_NET_CLS),
+    MesosFlag::unsupported("perf_events", &[], NO_PERF),
+    MesosFlag::ineffective("perf_duration", NO_PERF),
+    MesosFlag::ineffective("perf_interval", NO_PERF),
+    MesosFlag::ineffective(
+        "cgroups_destroy_timeout",
+        "The cgroups of a container are removed until none is left",
+    ),
+    MesosFlag::ineffective("cgroups_hierarchy", "Cgroups are used where the system has mounted them"),
+    MesosFlag::ineffective_switch(
+        "cgroups_cpu_enable_pids_and_tids_count",
+        "Processes and threads are always counted",
+    ),
+    MesosFlag::unsupported(
+        "agent_subsystems",
+        &[],
+        "The agent stays in the cgroups in which it was started; let its service manager choose them",
+    )
+    .aliases(&["slave_subsystems"]),
+    MesosFlag::unsupported(
+        "default_container_info",
+        &[],
+        "Containers have no default description yet; let the frameworks request what they need",
+    ),
+    MesosFlag::unsupported(
+        "host_path_volume_force_creation",
+        &[],
+        "Missing directories of volumes are not created; create them, then remove the flag",
+    ),
+    MesosFlag::unsupported(
+        "volume_gid_range",
+        &[],
+        "Volumes do not get groups of their own yet; remove the flag",
+    ),
+    MesosFlag::ineffective("xfs_project_range", "There is no isolator disk/xfs; disk/du measures sandboxes"),
+    MesosFlag::fixed_switch(
+        "xfs_kill_containers",
+        false,
+        "There is no isolator disk/xfs; use --enforce_container_disk_quota",
+    ),
+];
+
+/// The other flags that only the agents of Mesos have.
+pub(super) const OTHERS: &[MesosFlag] = &[
+    MesosFlag::ineffective("authentication_backoff_factor", NO_AUTHENTICATION),
+    MesosFlag::ineffective("authentication_timeout_min", NO_AUTHENTICATION),
+    MesosFlag::ineffective("authentication_timeout_max", NO_AUTHENTICATION),
+    MesosFlag::ineffective("agent_features", "The capabilities of an agent follow from its version"),
+    MesosFlag::ineffective("launcher_dir", "All parts of an agent are in one program"),
+    MesosFlag::ineffective_switch("http_command_executor", "Command executors use a connection of their own"),
+    MesosFlag::ineffective(
+        "http_heartbeat_interval",
+        "The output of containers has a heartbeat every 30 seconds",
+    ),
+    MesosFlag::ineffective(
+        "executor_reregistration_retry_interval",
+        "Executors try to reconnect until --recovery_timeout",
+    ),
+    MesosFlag::unsupported(
+        "max_completed_executors_per_framework",
+        &["150"],
+        "The agent always remembers 150 completed executors of each framework; remove the flag",
+    ),
+    MesosFlag::ineffective(
+        "hadoop_home",
+        "URIs of the form hdfs:// are not supported; tasks that have one fail",
+    ),
+    MesosFlag::ineffective_switch("systemd_enable_support", SYSTEMD),
+    MesosFlag::ineffective("systemd_runtime_directory", SYSTEMD),
+    MesosFlag::unsupported("resource_provider_config_dir", &[], NO_PROVIDERS),
+    MesosFlag::unsupported("egress_rate_per_cpu", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("minimum_egress_rate_limit", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("maximum_egress_rate_limit", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("egress_ceil_limit", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("egress_burst", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("ingress_rate_per_cpu", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("minimum_ingress_rate_limit", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("maximum_ingress_rate_limit", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("ingress_ceil_limit", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("ingress_burst", &[], NO_BANDWIDTH),
+    MesosFlag::unsupported("disk_profile_adaptor", &[], NO_PROVIDERS),
+];
+
+/// Isolators of Mesos, each with the one that has its function here. `None`: the function needs no isolator.
+const ISOLATORS: [(&str, Option<&str>); 12] = [
+    ("cgroups/cpuacct", Some("cgroups/cpu")),
+    ("filesystem/posix", Some("filesystem/posix")),
+    ("volume/host_path", Some("filesystem/linux")),
+    ("volume/sandbox_path", Some("filesystem/linux")),
+    ("volume/secret", Some("filesystem/linux")),
+    ("environment_secret", None),
+    ("docker/runtime", None),
+    ("docker/volume", None),
+    ("linux/seccomp", None),
+    ("network/cni", None),
+    ("volume/csi", None),
+    ("volume/image", None),
+];
+
+/// Replaces the names of Mesos's isolators that have another one here.
+pub(super) fn isolators(isolation: &Names) -> String {
+    let translate = |name| match ISOLATORS.iter().find(|(theirs, _)| *theirs == name) {
+        Some((_, ours)) => *ours,
+        None => Some(name),
+    };
+    isolation.0.iter().map(String::as_str).filter_map(translate).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::agent::AgentFlags;
+    use crate::flags::from_arguments;
+
+    fn isolators(text: &str) -> String {
+        super::isolators(&text.parse().unwrap())
+    }
+
+    #[test]
+    fn isolators_of_mesos_are_translated() {
+        assert_eq!(isolators("filesystem/posix,environment_secret"), "filesystem/posix");
+        assert_eq!(isolators("cgroups/cpuacct, volume/host_path,auto"), "cgroups/cpu,filesystem/linux,auto");
+    }
+
+    #[test]
+    fn harmless_flags_of_mesos_are_accepted() {
+        let flags = from_arguments::<AgentFlags>(&[
+            "--launcher_dir=/usr/libexec/mesos",
+            "--authorizer=local",
+            "--systemd_enable_support=false",
+            "--max_completed_executors_per_framework=150",
+            "--no-authenticate_http_readonly",
+        ]);
+        let warnings = flags.unwrap().warnings;
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
+    }
+}

@@ -1,0 +1,269 @@
+//! HTTP requests to masters and agents.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use api::ApiError;
+use net_client::blocking::{HttpOptions, Timeouts};
+use protocol::wire::{self, Format, WireMessage};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use ureq::http::{StatusCode, header};
+use ureq::typestate::WithBody;
+use ureq::{Body, Error, RequestBuilder, Timeout};
+
+use crate::login::{Login, Server};
+use crate::{ClientError, ConnectionError};
+
+/// Time to look up a server's name and to connect to it.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Time for the leader to execute a request, which may have to wait for the disks of a majority.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Largest response of a master, in bytes: the state of many thousand agents is far smaller.
+const MAX_RESPONSE_BYTES: u64 = 1 << 30;
+/// Largest response of an agent, and largest part of a file, in bytes. Agents return less than this.
+pub(crate) const MAX_PART_BYTES: u64 = 1 << 20;
+
+/// A response whose body has not been read.
+pub(crate) type OpenResponse = ureq::http::Response<Body>;
+
+/// A request that can be sent several times, to any server.
+#[derive(Clone)]
+pub struct Request {
+    /// The path with its encoded parameters.
+    pub(crate) target: String,
+    /// Absent for `GET`.
+    body: Option<Vec<u8>>,
+    /// The format of the body, and of the response.
+    format: Format,
+    pub(crate) timeout: Duration,
+    max_response_bytes: u64,
+}
+
+impl Request {
+    /// Creates a `GET` request.
+    pub fn get(path: &str) -> Self {
+        Self {
+            target: path.to_owned(),
+            body: None,
+            format: Format::Json,
+            timeout: REQUEST_TIMEOUT,
+            max_response_bytes: MAX_RESPONSE_BYTES,
+        }
+    }
+
+    /// Creates a `POST` request with a JSON body.
+    ///
+    /// # Panics
+    /// The type of the body has no JSON form, such as a map whose keys are not strings.
+    pub fn post(path: &str, body: &impl Serialize) -> Self {
+        let body = serde_json::to_vec(body).expect("the types of the API must have a JSON form");
+        Self { body: Some(body), ..Self::get(path) }
+    }
+
+    /// Creates a `POST` request with a message of Mesos's APIs, whose response is protobuf too.
+    pub(crate) fn post_message(path: &str, message: &impl WireMessage) -> Self {
+        Self { body: Some(wire::encode(Format::Protobuf, message)), ..Self::get(path).accepting_protobuf() }
+    }
+
+    /// Appends the fields of a struct or map as parameters. Fields that are `None` are omitted.
+    ///
+    /// # Panics
+    /// A field is a list or a struct.
+    pub fn with_query(mut self, query: &impl Serialize) -> Self {
+        let encoded = serde_urlencoded::to_string(query).expect("parameters must be flat values");
+        if !encoded.is_empty() {
+            let separator = if self.target.contains('?') { '&' } else { '?' };
+            self.target.push(separator);
+            self.target.push_str(&encoded);
+        }
+        self
+    }
+
+    /// Sets the time for one attempt, including the whole response. The default is ten seconds.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    pub(crate) fn accepting_protobuf(self) -> Self {
+        Self { format: Format::Protobuf, ..self }
+    }
+
+    pub(crate) fn with_max_response_bytes(self, max_response_bytes: u64) -> Self {
+        Self { max_response_bytes, ..self }
+    }
+}
+
+// The body may contain a secret.
+impl std::fmt::Debug for Request {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Request").field("target", &self.target).finish_non_exhaustive()
+    }
+}
+
+/// A response with its whole body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Response {
+    pub(crate) status: StatusCode,
+    pub(crate) body: Vec<u8>,
+}
+
+impl Response {
+    /// Reads the body of a response, up to a limit.
+    pub(crate) fn read(mut response: OpenResponse, max_bytes: u64) -> Result<Self, Error> {
+        let body = response.body_mut().with_config().limit(max_bytes).read_to_vec()?;
+        Ok(Self { status: response.status(), body })
+    }
+
+    /// Returns the body as it was received.
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.body
+    }
+
+    /// Parses the body as JSON.
+    ///
+    /// # Errors
+    /// The body does not have this type.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
+        serde_json::from_slice(&self.body).map_err(ClientError::invalid_response)
+    }
+
+    /// Parses the body as a message of Mesos's APIs.
+    pub(crate) fn message<M: WireMessage>(&self, format: Format) -> Result<M, ClientError> {
+        wire::decode(format, &self.body).map_err(ClientError::invalid_response)
+    }
+
+    /// Returns the failure that the response reports.
+    pub(crate) fn error(&self) -> ApiError {
+        ApiError::from_response(self.status.as_u16(), &self.body)
+    }
+
+    /// Turns a response that reports a failure into an error.
+    pub(crate) fn accepted(self) -> Result<Self, ClientError> {
+        if self.status.is_success() { Ok(self) } else { Err(self.error().into()) }
+    }
+
+    /// As [`Self::accepted`], for a path that may belong to Meseta's own API. A server that has this API
+    /// reports every 404 with a code, so a 404 without one comes from an older server.
+    pub(crate) fn accepted_for(self, request: &Request, server: Server) -> Result<Self, ClientError> {
+        let is_unknown = self.status == StatusCode::NOT_FOUND
+            && request.target.starts_with(api::PREFIX)
+            && self.json::<ApiError>().is_err();
+        if !is_unknown {
+            return self.accepted();
+        }
+        let message = match server {
+            Server::Master => "the master runs an older version; upgrade all masters first",
+            Server::Agent => "the agent runs an older version, or is an agent of Mesos",
+        };
+        Err(ApiError::new(api::ErrorCode::UnknownEndpoint, message).into())
+    }
+}
+
+/// Connections to one server. They stay open until the last clone is dropped.
+///
+/// They follow no redirects, because the caller must know which master answers, and do not use the proxies
+/// of the environment.
+#[derive(Clone)]
+pub(crate) struct ServerConnection {
+    agent: ureq::Agent,
+    /// Start of all URLs.
+    origin: String,
+    /// The server as `host:port`, for the header `Host`. With TLS, the URLs have the name in the certificate
+    /// instead.
+    pub(crate) address: String,
+    /// Value of the header `Authorization`.
+    authorization: Option<String>,
+}
+
+// The header `Authorization` contains the token.
+impl std::fmt::Debug for ServerConnection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ServerConnection").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+impl ServerConnection {
+    /// Prepares connections to the server at `host:port`. They use TLS if the login has a token or a
+    /// certificate.
+    pub(crate) fn new(address: &str, server: Server, login: &Login) -> Result<Self, ConnectionError> {
+        let Some(tls) = login.tls_for(address)? else { return Ok(Self::without_login(address)) };
+        Ok(Self {
+            agent: HttpOptions { tls: Some(tls), ..options() }.agent_for_address(address),
+            origin: format!("https://{}", server.name_in_certificates()),
+            address: address.to_owned(),
+            authorization: login.token().map(|token| format!("Bearer {token}")),
+        })
+    }
+
+    /// Prepares unencrypted connections to the server at `host:port`.
+    pub(crate) fn without_login(address: &str) -> Self {
+        Self {
+            agent: options().agent(),
+            origin: format!("http://{address}"),
+            address: address.to_owned(),
+            authorization: None,
+        }
+    }
+
+    /// Starts a `POST` request whose body is not known in advance.
+    pub(crate) fn post(&self, target: &str, timeout: Option<Duration>) -> RequestBuilder<WithBody> {
+        self.prepare(self.agent.post(format!("{}{target}", self.origin)), timeout)
+    }
+
+    /// Sends a request, and returns when the head of the response has arrived.
+    pub(crate) fn open(&self, request: &Request) -> Result<OpenResponse, ConnectionError> {
+        let format = request.format.content_type();
+        let timeout = Some(request.timeout);
+        let response = match &request.body {
+            None => {
+                let get = self.agent.get(format!("{}{}", self.origin, request.target));
+                self.prepare(get, timeout).header(header::ACCEPT, format).call()
+            }
+            Some(body) => {
+                let post = self.post(&request.target, timeout);
+                post.header(header::ACCEPT, format).content_type(format).send(body.as_slice())
+            }
+        };
+        response.map_err(|error| describe(error, request.timeout))
+    }
+
+    /// Sends a request, and returns its response with any status.
+    pub(crate) fn exchange(&self, request: &Request) -> Result<Response, ConnectionError> {
+        Response::read(self.open(request)?, request.max_response_bytes)
+            .map_err(|error| describe(error, request.timeout))
+    }
+
+    fn prepare<B>(&self, request: RequestBuilder<B>, timeout: Option<Duration>) -> RequestBuilder<B> {
+        let request = request.config().timeout_global(timeout).build().header(header::HOST, &self.address);
+        match &self.authorization {
+            Some(authorization) => request.header(header::AUTHORIZATION, authorization),
+            None => request,
+        }
+    }
+}
+
+fn options() -> HttpOptions {
+    let timeouts = Timeouts::Total { connect: CONNECT_TIMEOUT, total: REQUEST_TIMEOUT };
+    HttpOptions { reuses_connections: true, ..HttpOptions::new(timeouts) }
+}
+
+/// Converts the error of a request with this total timeout.
+pub(crate) fn describe(error: Error, timeout: Duration) -> ConnectionError {
+    match error {
+        Error::Timeout(Timeout::Resolve | Timeout::Connect) if timeout > CONNECT_TIMEOUT => {
+            ConnectionError::Disconnected("connection timed out".to_owned())
+        }
+        Error::Timeout(_) => ConnectionError::Timeout(timeout),
+        Error::Protocol(_) | Error::LargeResponseHeader(..) => ConnectionError::NotHttp,
+        Error::Io(error) if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) => {
+            ConnectionError::NotHttp
+        }
+        Error::Io(error) => ConnectionError::Disconnected(error.to_string()),
+        Error::HostNotFound => ConnectionError::Disconnected("unknown host".to_owned()),
+        other => ConnectionError::Disconnected(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

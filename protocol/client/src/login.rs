@@ -1,0 +1,214 @@
+//! The login of a client. With a token, connections are encrypted, and only go to servers whose certificate
+//! is of the authority that the token names. On the host of a master, a certificate from that master replaces
+//! the token.
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
+use std::sync::OnceLock;
+use std::time::Duration;
+use std::{io, thread};
+
+use access::messages::CLIENT;
+use libactor::login::{Fingerprint, Token};
+use libactor::security::join::{self, authority_of};
+use libactor::security::{NodeCertificate, NodeRole};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
+
+use crate::http::CONNECT_TIMEOUT;
+use crate::{ConnectionError, contexts};
+
+/// Time for the masters of this host to issue a certificate, and for another server to show that it has the
+/// same authority.
+const LOCAL_LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Kind of the server, which its certificate proves: an agent must not pose as a master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Server {
+    Master,
+    Agent,
+}
+
+impl Server {
+    /// Returns the name that only the certificates of this kind of server contain.
+    pub(crate) fn name_in_certificates(self) -> &'static str {
+        match self {
+            Self::Master => "master.libactor.internal",
+            Self::Agent => "agent.libactor.internal",
+        }
+    }
+}
+
+/// The means by which a client proves its identity, and verifies that of servers.
+#[derive(Default)]
+pub(crate) struct Login {
+    token: Option<Token>,
+    /// Settings that trust the authority of the token, once a server has presented it.
+    verified: OnceLock<TlsConfig>,
+    local: OnceLock<LocalLogin>,
+}
+
+/// A certificate that a master of this host has issued to this process.
+struct LocalLogin {
+    certificate: NodeCertificate,
+    tls: TlsConfig,
+}
+
+impl std::fmt::Debug for Login {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Login").field("token", &self.token.as_ref().map(Token::id)).finish_non_exhaustive()
+    }
+}
+
+impl Login {
+    pub(crate) fn new(token: Option<Token>) -> Self {
+        Self { token, ..Self::default() }
+    }
+
+    pub(crate) fn token(&self) -> Option<&Token> {
+        self.token.as_ref()
+    }
+
+    /// Returns whether [`Self::log_in_locally`] has received a certificate.
+    pub(crate) fn is_local(&self) -> bool {
+        self.local.get().is_some()
+    }
+
+    /// Requests a certificate for all further connections, because `servers` demand a login and there is no
+    /// token. Returns whether there is a certificate now.
+    ///
+    /// A master issues it only to root and to its own user on its own host. The masters in `known` that are
+    /// on this host are asked, and all others that run here. They may belong to other clusters, so one of the
+    /// servers must have the same authority.
+    pub(crate) fn log_in_locally(&self, servers: &[String], known: &[String]) -> bool {
+        if self.token.is_some() || servers.is_empty() {
+            return false;
+        }
+        if self.is_local() {
+            return true;
+        }
+        let mut issuers: BTreeSet<String> = known.iter().cloned().collect();
+        issuers.extend(contexts::local::running_masters());
+        issuers.retain(|issuer| !servers.contains(issuer));
+        match block_on(async { timeout(LOCAL_LOGIN_TIMEOUT, first_certificate(issuers, servers)).await }) {
+            Ok(Ok(Some(login))) => {
+                self.local.get_or_init(|| login);
+            }
+            Ok(Ok(None) | Err(_)) => tracing::debug!("no master of this host has issued a certificate"),
+            Err(error) => tracing::warn!(%error, "cannot request a certificate"),
+        }
+        self.is_local()
+    }
+
+    /// Returns a certificate for a scheduler whose masters are all on other hosts. A driver requests its
+    /// certificate only from the masters that it is given.
+    pub(crate) fn certificate_for_driver(&self, masters: &[String]) -> Option<NodeCertificate> {
+        if self.token.is_some() {
+            return None;
+        }
+        let has_local_master = block_on(async { timeout(CONNECT_TIMEOUT, is_any_local(masters)).await });
+        if matches!(has_local_master, Ok(Ok(true))) {
+            return None;
+        }
+        self.log_in_locally(masters, &[]);
+        self.local.get().map(|login| login.certificate.clone())
+    }
+
+    /// Returns the TLS settings for the server at `host:port`, or `None` if there is no login.
+    ///
+    /// # Errors
+    /// The server cannot be reached, uses no TLS, or has another authority.
+    pub(crate) fn tls_for(&self, address: &str) -> Result<Option<TlsConfig>, ConnectionError> {
+        let Some(token) = &self.token else { return Ok(self.local.get().map(|login| login.tls.clone())) };
+        // The token names one authority, so the first server that presents it is enough.
+        if let Some(tls) = self.verified.get() {
+            return Ok(Some(tls.clone()));
+        }
+        let incomplete = "the token does not name the cluster's authority; copy the whole token";
+        let fingerprint = token.fingerprint().ok_or(ConnectionError::Login(incomplete))?;
+        let resolved = address.to_socket_addrs().ok().and_then(|mut all| all.next());
+        let resolved = resolved.ok_or_else(|| disconnected("unknown host"))?;
+        // The handshake would wait far longer for a host that is down.
+        TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT).map_err(disconnected)?;
+        let authority =
+            block_on(authority_of(resolved, fingerprint)).map_err(disconnected)?.map_err(disconnected)?;
+        Ok(Some(self.verified.get_or_init(|| tls_config(&authority, None)).clone()))
+    }
+}
+
+fn disconnected(problem: impl std::fmt::Display) -> ConnectionError {
+    ConnectionError::Disconnected(problem.to_string())
+}
+
+/// Runs a handshake of libactor. The caller's thread may belong to a runtime already, so the handshake gets
+/// a thread of its own.
+fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> io::Result<T> {
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let output = runtime.block_on(future);
+        // Dropping the runtime would wait for lookups of names whose time is over.
+        runtime.shutdown_background();
+        Ok(output)
+    };
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("login".into()).spawn_scoped(scope, run)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+async fn resolve(address: &str) -> Option<SocketAddr> {
+    tokio::net::lookup_host(address).await.ok()?.next()
+}
+
+/// Resolves `host:port` if it belongs to this host.
+async fn local_address(address: &str) -> Option<SocketAddr> {
+    resolve(address).await.filter(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
+}
+
+async fn is_any_local(addresses: &[String]) -> bool {
+    for address in addresses {
+        if local_address(address).await.is_some() {
+            return true;
+        }
+    }
+    false
+}
+
+async fn first_certificate(issuers: BTreeSet<String>, servers: &[String]) -> Option<LocalLogin> {
+    let mut attempts = JoinSet::new();
+    for issuer in issuers {
+        attempts.spawn(request_certificate(issuer, servers.to_vec()));
+    }
+    loop {
+        if let Ok(Some(login)) = attempts.join_next().await? {
+            return Some(login);
+        }
+    }
+}
+
+async fn request_certificate(issuer: String, servers: Vec<String>) -> Option<LocalLogin> {
+    let role = NodeRole { role: CLIENT.to_owned(), token: None, names: Vec::new(), directory: None };
+    let certificate = match join::request(local_address(&issuer).await?, &role).await {
+        Ok(joined) => joined.certificate,
+        Err(error) => {
+            tracing::debug!(issuer, %error, "no certificate received");
+            return None;
+        }
+    };
+    let mut checks = JoinSet::new();
+    for server in servers {
+        let fingerprint = Fingerprint::of_certificate(certificate.authority());
+        checks.spawn(async move { authority_of(resolve(&server).await?, &fingerprint).await.ok() });
+    }
+    while !matches!(checks.join_next().await?, Ok(Some(_))) {}
+    let pem = certificate.to_pem().into_bytes();
+    let own =
+        ClientCert::new_with_certs(&[Certificate::from_pem(&pem).ok()?], PrivateKey::from_pem(&pem).ok()?);
+    Some(LocalLogin { tls: tls_config(certificate.authority(), Some(own)), certificate })
+}
+
+fn tls_config(authority: &[u8], own: Option<ClientCert>) -> TlsConfig {
+    let roots = RootCerts::new_with_certs(&[Certificate::from_der(authority).to_owned()]);
+    TlsConfig::builder().root_certs(roots).client_cert(own).build()
+}

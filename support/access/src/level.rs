@@ -1,0 +1,111 @@
+//! Access levels of tokens and logins.
+
+use protocol::validate::Invalid;
+
+use std::fmt;
+use std::str::FromStr;
+
+/// Kinds of requests that a subject can make. Each level includes the rights of the levels below it, except that viewers
+/// cannot act as frameworks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Level {
+    /// Reads the state of the cluster.
+    Viewer,
+    /// Also subscribes as a framework, and runs tasks.
+    Framework,
+    /// Also changes the cluster: agents, weights, frameworks of others.
+    Operator,
+    /// Also changes masters, tokens and secrets. ACLs do not restrict administrators.
+    Admin,
+}
+
+impl Level {
+    /// All levels, from the lowest.
+    pub const ALL: [Self; 4] = [Self::Viewer, Self::Framework, Self::Operator, Self::Admin];
+
+    /// Returns the name that tokens and messages use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Framework => "framework",
+            Self::Operator => "operator",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Level {
+    type Err = Invalid;
+
+    fn from_str(name: &str) -> Result<Self, Invalid> {
+        let level = Self::ALL.into_iter().find(|level| level.name() == name);
+        level.ok_or_else(|| {
+            Invalid(format!("unknown role '{name}': expected admin, operator, framework or viewer"))
+        })
+    }
+}
+
+/// Authenticated sender of a request.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Subject {
+    /// Absent for anonymous clients, and for roles that belong to nodes, such as `agent`.
+    pub level: Option<Level>,
+    /// Name of the person or framework. Absent for operators on the host of the daemon, who need no login.
+    pub principal: Option<String>,
+}
+
+impl Subject {
+    /// Operator without restrictions, such as root on the host of a master.
+    pub const ADMIN: Self = Self { level: Some(Level::Admin), principal: None };
+
+    /// Converts a role and principal that the transport has verified.
+    pub fn new(role: &str, principal: Option<&str>) -> Self {
+        let level = Level::ALL.into_iter().find(|level| level.name() == role);
+        Self { level, principal: principal.map(Into::into) }
+    }
+
+    /// Header in which a master names the client whose request it relays to an agent.
+    pub const RELAY_HEADER: &str = "meseta-on-behalf-of";
+
+    /// Encodes the subject for [`Self::RELAY_HEADER`].
+    pub fn to_header(&self) -> String {
+        serde_json::json!([self.level.map_or("", Level::name), self.principal]).to_string()
+    }
+
+    /// Decodes the result of [`Self::to_header`].
+    pub fn from_header(value: &[u8]) -> Option<Self> {
+        let (role, principal): (String, Option<String>) = serde_json::from_slice(value).ok()?;
+        Some(Self::new(&role, principal.as_deref()))
+    }
+
+    /// Checks that a framework does not claim the principal of somebody else.
+    ///
+    /// # Errors
+    /// The sentence for the framework. Source: Mesos.
+    pub fn check_principal(&self, claimed: Option<&str>) -> Result<(), Invalid> {
+        match (&self.principal, claimed) {
+            (Some(own), Some(claimed)) if own != claimed && self.level != Some(Level::Admin) => {
+                Err(Invalid(format!(
+                    "Authenticated principal '{own}' does not match principal '{claimed}' set in `FrameworkInfo`"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Names the sender in a rejection.
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.principal {
+            Some(principal) => write!(f, "principal '{principal}'"),
+            None => f.write_str("this client"),
+        }
+    }
+}

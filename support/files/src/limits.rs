@@ -1,0 +1,32 @@
+//! Limits of file serving, with units and reasons.
+
+use std::time::Duration;
+
+/// Maximum number of attached paths. An agent attaches three for each run of an executor whose sandbox it
+/// keeps.
+pub const ATTACHMENTS: usize = 50_000;
+/// Maximum length of a virtual path, in bytes: PATH_MAX of Linux.
+pub const PATH_BYTES: usize = 4096;
+/// Maximum size of one read, in bytes: 16 memory pages, as in Mesos.
+pub const READ_BYTES: usize = 64 << 10;
+/// Maximum number of listed directory entries. Larger directories are an error, so that no list is silently
+/// incomplete.
+pub const LISTED_ENTRIES: usize = 20_000;
+/// Maximum total length of the paths in one list, in bytes: names may be short while the path of their
+/// directory is long.
+pub const LISTED_BYTES: usize = 16 << 20;
+/// Maximum number of symbolic links that are followed in one list; further ones are shown as links. Each may
+/// take many steps.
+pub const LISTED_LINKS: usize = 1000;
+/// Maximum number of users, and of groups, whose names are looked up for one list; further ones are shown by
+/// number. Each may take a request to a directory service.
+pub const LISTED_OWNERS: usize = 256;
+/// Maximum number of threads that read files: more would not make disks faster.
+pub const THREADS: usize = 8;
+/// Timeout for opening a file, including the wait for a thread. Limits the delay that a hanging file system
+/// causes.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of concurrent downloads. Each holds an open file and up to three chunks.
+pub const DOWNLOADS: usize = 256;
+/// Size of a download's chunk, in bytes.
+pub const CHUNK_BYTES: usize = 64 << 10;

@@ -1,0 +1,26 @@
+//! Clients for HTTP and gRPC.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`blocking`] | HTTP for code that has its own thread: commands, downloads, registries |
+//! | `http` | asynchronous HTTP requests to an address: health checks, the search for masters of Mesos |
+//! | `grpc` | unary gRPC calls: health checks, CSI plugins |
+//!
+//! `http` and `grpc` need the feature `async`.
+
+pub mod blocking;
+#[cfg(feature = "async")]
+pub mod grpc;
+#[cfg(feature = "async")]
+pub mod http;
+#[cfg(feature = "async")]
+mod unverified_tls;
+
+/// Returns the innermost source of an error. The outer errors of hyper and tonic only name a category.
+#[cfg(feature = "async")]
+fn root_cause<'a>(mut error: &'a (dyn std::error::Error + 'static)) -> &'a (dyn std::error::Error + 'static) {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error
+}
