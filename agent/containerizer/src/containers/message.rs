@@ -38,7 +38,7 @@ pub(super) enum ContainerMessage {
         container_id: ContainerId,
         control: Arc<Control>,
     },
-    /// Nothing is left of a container. Its ID may be used again.
+    /// A container has been removed completely, so its ID may be used again.
     Removed(ContainerId),
     /// Asks whether a container is starting or running.
     IsSupervised {

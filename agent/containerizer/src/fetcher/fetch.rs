@@ -20,7 +20,7 @@ use crate::host::actor::{ActorStopped, Address};
 use crate::host::disk_space::OtherCache;
 use crate::host::threads::on_thread;
 
-/// One request, with everything that its task needs.
+/// A request to fetch URIs, with the settings and addresses that its task needs.
 pub(super) struct Fetch {
     pub(super) request: FetchRequest,
     pub(super) settings: Arc<FetcherSettings>,

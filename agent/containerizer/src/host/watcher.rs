@@ -14,7 +14,7 @@ pub(crate) struct Watcher {
 
 /// Lets a long scan pause, to limit its CPU usage, and notice that it must stop.
 pub(crate) enum Pacer {
-    /// Of a thread, which stops when the other end of the channel is dropped.
+    /// The pacer of a thread, which stops when the other end of the channel is dropped.
     Thread(Receiver<()>),
     /// For an urgent scan, which does not pause.
     Urgent,

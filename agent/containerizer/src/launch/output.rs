@@ -25,7 +25,7 @@ use crate::plan::LaunchPlan;
 /// Access mode of the pipes. Only the container can name them, and its programs may change their user.
 const PIPE_MODE: u32 = 0o666;
 
-/// One end of both pipes of a container.
+/// The reading ends or the writing ends of both pipes of a container.
 #[derive(Debug)]
 pub(crate) struct PipeEnds {
     pub(super) stdout: File,

@@ -10,7 +10,7 @@ use nix::sys::socket::{ControlMessageOwned, MsgFlags, RecvMsg, recvmsg, send};
 use super::inherited;
 use crate::host::{os, syscalls};
 
-/// What a process becomes that the launcher forks.
+/// The kind of a process that the launcher forks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessKind {
     /// The main process of a container without a monitor.

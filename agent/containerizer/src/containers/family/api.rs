@@ -84,7 +84,7 @@ impl ContainerApi {
             let mut all = lock(&inner.family.relatives);
             admit(&all, &relative, parent.as_deref())?;
             all.insert(relative.id.clone(), relative.clone());
-            // Whoever finds the container in the family can request its end, and that request must arrive later.
+            // A client that finds the container in the family can request its end. That request must arrive later.
             inner
                 .actor
                 .tell(ContainerMessage::LaunchForClient { spec: Box::new(spec), control: control.clone() });

@@ -1,4 +1,4 @@
-//! One container of any kind, as clients and other containers see it.
+//! A container of any kind, as clients and other containers see it.
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;

@@ -21,7 +21,7 @@ pub(crate) fn thaw(pid: i32) {
     let Some(hierarchy) = freezer_hierarchy(&mounts) else { return };
     match fs::write(hierarchy.join("cgroup.procs"), pid.to_string()) {
         Ok(()) => tracing::info!(pid, "thawed a frozen process of a container, to kill it"),
-        // It may have exited meanwhile.
+        // The process may have exited meanwhile.
         Err(error) => tracing::debug!(pid, %error, "cannot thaw a process"),
     }
 }
