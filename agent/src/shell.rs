@@ -147,12 +147,12 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
     let feeder = Arc::new(Feeder::default());
     let view = Arc::new(View::new(feeder.clone(), || Input::Inspect, MAX_SNAPSHOT_REQUESTS));
     let statistics = Arc::new(Statistics::new(options.containerizer.meter()));
-    let acls = options.config.acls.clone();
-    let rules = acls.clone();
+    let policy = ::access::SharedPolicy::new(::access::AccessPolicy::mesos((*options.config.acls).clone()));
+    let rules = policy.clone();
     let actor = name.clone();
-    node.authorize_http(move |request| access::reject(&rules, &actor, request));
+    node.authorize_http(move |request| access::reject(&rules.current(), &actor, request));
     let api = Arc::new(Api {
-        acls,
+        policy,
         feeder: feeder.clone(),
         node: node.clone(),
         view: view.clone(),

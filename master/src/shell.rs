@@ -91,7 +91,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
         api: api.clone(),
         shell: None,
         whitelist,
-        watcher: None,
+        watchers: Vec::new(),
     };
     let (_, shell) = shell::spawn_replacing(&site.node, NAME, machine, edge, |install| {
         install.mailbox(MAILBOX);
@@ -100,6 +100,17 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
         routes::install(install, &api);
     })?;
     Ok(RunningMachine { api, shell })
+}
+
+/// Reports the teams and users to the machine, now and at each change.
+async fn follow_directory(api: Arc<Api>, shell: ShellHandle<Input>) {
+    let mut policy = api.policy.subscribe();
+    loop {
+        let directory = policy.borrow_and_update().directory.clone();
+        if shell.feed(Input::Directory(directory)).await.is_err() || policy.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 struct MasterEdge {
@@ -115,8 +126,8 @@ struct MasterEdge {
     /// Set when the actor starts.
     shell: Option<ShellHandle<Input>>,
     whitelist: Option<PathBuf>,
-    /// Reads the whitelist regularly.
-    watcher: Option<JoinHandle<()>>,
+    /// Tasks that report changes of the whitelist and of the teams.
+    watchers: Vec<JoinHandle<()>>,
 }
 
 impl MasterEdge {
@@ -151,15 +162,16 @@ impl Edge<Master> for MasterEdge {
         self.api.begin(shell);
         tokio::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
+        self.watchers.push(tokio::spawn(follow_directory(self.api.clone(), shell.clone())));
         let clock = shell.me().node().clock().clone();
         let shell = shell.clone();
         let report = async move |hosts| shell.feed(Input::Whitelist { hosts }).await.is_ok();
         let watch = |path| tokio::task::spawn_local(whitelist::watch(path, clock, report));
-        self.watcher = self.whitelist.take().map(watch);
+        self.watchers.extend(self.whitelist.take().map(watch));
     }
 
     fn stopped(&mut self, _: &Master) {
-        if let Some(watcher) = self.watcher.take() {
+        for watcher in self.watchers.drain(..) {
             watcher.abort();
         }
         self.api.close();
@@ -265,7 +277,8 @@ impl Accept<AgentCall, Master> for MasterEdge {
         let registers = matches!(call, AgentCall::Register { .. } | AgentCall::Reregister { .. });
         if registers {
             let subject = Subject::new(identity.role(), identity.principal());
-            if !decide(&self.api.acls, &subject, &Action::all(ActionKind::RegisterAgent)).allowed {
+            if !decide(&self.api.policy.current(), &subject, &Action::all(ActionKind::RegisterAgent)).allowed
+            {
                 return Some(Input::UnauthorizedAgent { from });
             }
         }

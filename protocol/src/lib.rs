@@ -61,6 +61,7 @@ pub mod status;
 pub mod store;
 pub mod task;
 mod task_state;
+pub mod team;
 #[cfg(test)]
 mod testing;
 pub mod time;
@@ -90,4 +91,5 @@ pub use resources::{Ranges, Resource, Resources, Scalar};
 pub use secret::{CarriedSecrets, MissingSecret, SecretText, SecretVariable};
 pub use status::{Reason, Source, StatusUpdate, TaskStatus};
 pub use task::{KillPolicy, Task, TaskInfo, TaskState};
+pub use team::{Owner, TeamName};
 pub use time::UnixTime;

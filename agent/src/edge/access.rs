@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use access::launch::user_of;
-use access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
+use access::{AccessPolicy, Action, ActionKind, Level, Requirement, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use protocol::{ExecutorInfo, FrameworkInfo, Resource, Task, TaskInfo};
 
@@ -25,13 +25,17 @@ pub(crate) fn subject(request: &HttpRequest) -> Subject {
 }
 
 /// Returns the response to a request whose sender may not use the endpoint. `actor` is the name of the agent's actor.
-pub(crate) fn reject(acls: &Acls, actor: &str, request: &HttpRequest) -> Option<HttpResponse> {
-    check(acls, &subject(request), requirement(actor, request)).err().map(HttpResponse::from)
+pub(crate) fn reject(policy: &AccessPolicy, actor: &str, request: &HttpRequest) -> Option<HttpResponse> {
+    check(policy, &subject(request), requirement(actor, request)).err().map(HttpResponse::from)
 }
 
 /// Checks that a subject meets a requirement.
-pub(crate) fn check(acls: &Acls, subject: &Subject, requirement: Requirement) -> Result<(), ErrorResponse> {
-    requirement.check(acls, subject).map_err(|text| ErrorResponse::new(StatusCode::FORBIDDEN, text))
+pub(crate) fn check(
+    policy: &AccessPolicy,
+    subject: &Subject,
+    requirement: Requirement,
+) -> Result<(), ErrorResponse> {
+    requirement.check(policy, subject).map_err(|text| ErrorResponse::new(StatusCode::FORBIDDEN, text))
 }
 
 /// Returns the requirement of the endpoint that serves a request.
@@ -64,17 +68,21 @@ fn requirement(actor: &str, request: &HttpRequest) -> Requirement {
 pub(crate) async fn check_file(api: &Api, subject: &Subject, path: &str) -> Result<(), ErrorResponse> {
     let parts = parts(path);
     if parts == self::parts(LOG_PATH) {
-        return check(&api.acls, subject, Requirement::all(ActionKind::AccessMesosLog));
+        return check(&api.policy.current(), subject, Requirement::all(ActionKind::AccessMesosLog));
     }
     let mut users = Vec::new();
-    if subject.level != Some(Level::Admin) && api.acls.restrict(ActionKind::AccessSandbox) {
+    if subject.level != Some(Level::Admin) && api.policy.current().restrict(ActionKind::AccessSandbox) {
         users = users_of_sandbox(&*api.snapshot().await?, &api.work_dir, &parts);
     }
     let objects = users.iter().map(|user| Some(user.as_str()));
     // Only who may read all sandboxes may try paths without a known owner.
     let objects = if users.is_empty() { vec![None] } else { objects.collect() };
     for object in objects {
-        let decision = decide(&api.acls, subject, &Action { kind: ActionKind::AccessSandbox, object });
+        let decision = decide(
+            &api.policy.current(),
+            subject,
+            &Action { kind: ActionKind::AccessSandbox, object, team: None },
+        );
         if !decision.allowed {
             return Err(ErrorResponse::new(StatusCode::FORBIDDEN, decision.rejection(subject)));
         }
@@ -109,26 +117,26 @@ fn users_of_sandbox(snapshot: &Snapshot, work_dir: &Path, path: &[&str]) -> Vec<
 /// View permissions of a subject.
 #[derive(Clone, Debug)]
 pub(crate) struct ViewRights {
-    acls: Arc<Acls>,
+    policy: AccessPolicy,
     subject: Subject,
 }
 
 impl ViewRights {
-    pub(crate) fn new(acls: &Arc<Acls>, subject: Subject) -> Self {
-        Self { acls: acls.clone(), subject }
+    pub(crate) fn new(policy: &AccessPolicy, subject: Subject) -> Self {
+        Self { policy: policy.clone(), subject }
     }
 
     fn is_restricted(&self, kinds: &[ActionKind]) -> bool {
-        self.subject.level != Some(Level::Admin) && kinds.iter().any(|kind| self.acls.restrict(*kind))
+        self.subject.level != Some(Level::Admin) && kinds.iter().any(|kind| self.policy.restrict(*kind))
     }
 
     pub(super) fn allows(&self, kind: ActionKind, object: &str) -> bool {
-        decide(&self.acls, &self.subject, &Action::on(kind, object)).allowed
+        decide(&self.policy, &self.subject, &Action::on(kind, object)).allowed
     }
 
     /// Returns whether the subject may see the flags of the agent.
     pub(crate) fn flags(&self) -> bool {
-        decide(&self.acls, &self.subject, &Action::all(ActionKind::ViewFlags)).allowed
+        decide(&self.policy, &self.subject, &Action::all(ActionKind::ViewFlags)).allowed
     }
 
     fn executor(&self, kind: ActionKind, framework: &FrameworkInfo, executor: &ExecutorInfo) -> bool {

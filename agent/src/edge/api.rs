@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use access::Acls;
+use access::SharedPolicy;
 use containerizer::ContainerApi;
 use files::Files;
 use libactor::http::{HttpBody, HttpResponse, SharedBody, StatusCode};
@@ -39,7 +39,7 @@ pub(crate) struct Api {
     pub(crate) socket_owners: SocketOwners,
     pub(crate) requests: PendingRequests<Input, ExecutorCallResult>,
     pub(crate) streams: Arc<ExecutorStreams>,
-    pub(crate) acls: Arc<Acls>,
+    pub(crate) policy: SharedPolicy,
     /// Absent if the containerizer has only containers of executors.
     pub(crate) containers: Option<ContainerApi>,
     /// `--switch_user`: whether containers run as the users that they name.

@@ -73,8 +73,8 @@ async fn answer(api: &Api, inspection: Inspection) -> Result<InspectionResult, E
             blocking(move || encode(&entries.iter().map(entry).collect::<Vec<_>>())).await?
         }
         InspectionTarget::Usage => {
-            access::check(&api.acls, &subject, Requirement::endpoint("/monitor/statistics"))?;
-            let snapshot = ViewRights::new(&api.acls, subject).containers(api.snapshot().await?);
+            access::check(&api.policy.current(), &subject, Requirement::endpoint("/monitor/statistics"))?;
+            let snapshot = ViewRights::new(&api.policy.current(), subject).containers(api.snapshot().await?);
             let usage = api.statistics.measure(&snapshot).await;
             let now = api.node.clock().now();
             let render = move || {

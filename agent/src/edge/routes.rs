@@ -84,7 +84,7 @@ async fn serve_file(api: Arc<Api>, endpoint: Endpoint, request: HttpRequest) -> 
 }
 
 async fn state(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    let rights = ViewRights::new(&api.acls, subject(&request));
+    let rights = ViewRights::new(&api.policy.current(), subject(&request));
     match api.snapshot().await {
         Ok(snapshot) => page(JSON, move |out| {
             let snapshot = rights.state(snapshot);
@@ -103,7 +103,7 @@ async fn version(api: Arc<Api>, _: HttpRequest) -> HttpResponse {
 }
 
 async fn list_containers(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    let rights = ViewRights::new(&api.acls, subject(&request));
+    let rights = ViewRights::new(&api.policy.current(), subject(&request));
     let query = request.query;
     let matches = move |container: &Container<'_>| {
         let run = &container.run;
@@ -127,7 +127,7 @@ async fn list_containers(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
 }
 
 async fn monitor(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    let rights = ViewRights::new(&api.acls, subject(&request));
+    let rights = ViewRights::new(&api.policy.current(), subject(&request));
     respond_with_usage(api, &rights, |containers, out| {
         write_json(out, &containers.iter().map(Container::statistics_entry).collect::<Vec<_>>())
     })

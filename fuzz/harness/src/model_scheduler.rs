@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::Acls;
+use access::AccessPolicy;
 use jobs::core::{Capacity, Input, Jobs, Output, RecordChange, Tables};
 use jobs::storage::RecordStorage;
 use libactor::http::StatusCode;
@@ -58,7 +58,8 @@ impl ModelScheduler {
 
     pub(crate) fn respond(&mut self, request: &HttpRequest) -> StatusCode {
         let jobs = self.jobs.at(self.now);
-        let response = jobs::model::respond(jobs, &Acls::default(), &marathon::adapters(), request.clone());
+        let response =
+            jobs::model::respond(jobs, &AccessPolicy::default(), &marathon::adapters(), request.clone());
         self.settle();
         response.status
     }

@@ -16,7 +16,7 @@
 //! let config = JobsConfig {
 //!     masters: "127.0.0.1:5050".to_owned(),
 //!     history: std::time::Duration::from_secs(3600),
-//!     acls: Default::default(),
+//!     policy: Default::default(),
 //!     adapters: marathon::adapters(),
 //! };
 //! ```
@@ -32,7 +32,7 @@ mod v2;
 
 use std::net::SocketAddr;
 
-use access::Acls;
+use access::AccessPolicy;
 use api::job_file::JobSpec;
 use jobs::core::{JobEvent, JobOrigin, Jobs, Refusal};
 use jobs::http::{Adapter, AdapterFactory, AdapterRoute, Caller};
@@ -75,8 +75,8 @@ impl Adapter for MarathonAdapter {
         call.report_ignored(response)
     }
 
-    fn publish(&mut self, jobs: &Jobs, acls: &Acls, event: &JobEvent) {
-        self.events.publish(jobs, acls, event);
+    fn publish(&mut self, jobs: &Jobs, policy: &AccessPolicy, event: &JobEvent) {
+        self.events.publish(jobs, policy, event);
     }
 
     fn deadline(&self) -> Option<Time> {

@@ -1,6 +1,6 @@
 //! The adapters on a model of a cluster, also together with Meseta's own API.
 
-use access::Acls;
+use access::AccessPolicy;
 use jobs::model::{self, ModelCluster, variable};
 use libactor::http::HttpRequest;
 use libactor::{Identity, Random};
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 struct ApiClient {
     cluster: ModelCluster,
-    acls: Acls,
+    policy: AccessPolicy,
     identity: Identity,
     /// The header with the ignored fields of the last request.
     ignored: String,
@@ -18,7 +18,7 @@ impl ApiClient {
     fn new() -> Self {
         Self {
             cluster: ModelCluster::new(3),
-            acls: Acls::default(),
+            policy: AccessPolicy::default(),
             identity: Identity::Trusted,
             ignored: String::new(),
         }
@@ -28,7 +28,7 @@ impl ApiClient {
         let request = model::request(line, body.to_string().into()).unwrap();
         let request = HttpRequest { identity: self.identity.clone(), ..request };
         let jobs = self.cluster.jobs.at(self.cluster.now);
-        let response = model::respond(jobs, &self.acls, &crate::adapters(), request);
+        let response = model::respond(jobs, &self.policy, &crate::adapters(), request);
         self.ignored = response
             .headers
             .get("meseta-ignored-fields")
@@ -227,7 +227,8 @@ fn jobs_need_the_permissions_of_a_framework() {
         { "principals": { "values": ["alice"] }, "users": { "values": ["alice"] } },
         { "principals": { "type": "ANY" }, "users": { "type": "NONE" } },
     ]);
-    client.acls = json!({ "run_tasks": rules, "view_tasks": rules }).to_string().parse().unwrap();
+    client.policy =
+        AccessPolicy::mesos(json!({ "run_tasks": rules, "view_tasks": rules }).to_string().parse().unwrap());
     let file = |user| json!({ "job": { "name": "a", "type": "batch", "command": "x", "user": user } });
     for (role, user, status) in
         [("viewer", "alice", 403), ("framework", "root", 403), ("framework", "alice", 200)]
@@ -245,7 +246,7 @@ fn jobs_need_the_permissions_of_a_framework() {
     client.identity = Identity::verified("framework", Some("bob".into()));
     assert_eq!(client.get("/meseta/v1/jobs"), json!({ "jobs": [] }));
     client.expect(404, "GET /meseta/v1/jobs/status?name=a", Value::Null);
-    client.acls = Acls::default();
+    client.policy = AccessPolicy::default();
     client.expect(403, "POST /meseta/v1/jobs/change", json!({ "name": "a", "action": "stop" }));
     client.expect(403, "POST /meseta/v1/jobs/submit", file("bob"));
     client.identity = Identity::verified("viewer", Some("bob".into()));

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use access::Acls;
+use access::AccessPolicy;
 use libactor::Time;
 use libactor::http::{HttpRequest, HttpResponse};
 
@@ -19,7 +19,7 @@ pub trait Adapter: Send {
     fn respond(&mut self, caller: Caller<'_>, request: &HttpRequest, address: SocketAddr) -> HttpResponse;
 
     /// Reports a durable change to the subscribers of events, as far as the ACLs let them see it.
-    fn publish(&mut self, _jobs: &Jobs, _acls: &Acls, _event: &JobEvent) {}
+    fn publish(&mut self, _jobs: &Jobs, _acls: &AccessPolicy, _event: &JobEvent) {}
 
     /// Returns the time at which [`Self::tick`] is due, if it is needed at all.
     fn deadline(&self) -> Option<Time> {

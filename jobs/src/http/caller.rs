@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 
 use access::launch::{authorize_task, user_of};
-use access::{Acls, Action, ActionKind, Level, Subject, decide};
+use access::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
 use api::job_file::{JobId, JobSpec};
 use protocol::container::has_group;
 use protocol::{FrameworkInfo, Operation};
@@ -24,23 +24,23 @@ pub struct Caller<'a> {
     /// The machine. Its methods check no permissions.
     pub jobs: &'a mut Jobs,
     /// The permissions of all clients.
-    pub acls: &'a Acls,
+    pub policy: &'a AccessPolicy,
     /// The role and the principal of this client.
     pub subject: Subject,
 }
 
 /// Reports whether a client may see a job with this description.
-pub fn may_view(acls: &Acls, subject: &Subject, spec: &JobSpec) -> bool {
+pub fn may_view(policy: &AccessPolicy, subject: &Subject, spec: &JobSpec) -> bool {
     let user = user_of(None, &spec.user);
     [ActionKind::ViewFramework, ActionKind::ViewTask]
         .into_iter()
-        .all(|kind| decide(acls, subject, &Action::on(kind, user)).allowed)
+        .all(|kind| decide(policy, subject, &Action::on(kind, user)).allowed)
 }
 
 impl<'a> Caller<'a> {
     /// Combines a client with the machine, whose time must have been set with [`Jobs::at`].
-    pub fn new(jobs: &'a mut Jobs, acls: &'a Acls, subject: Subject) -> Self {
-        Self { jobs, acls, subject }
+    pub fn new(jobs: &'a mut Jobs, policy: &'a AccessPolicy, subject: Subject) -> Self {
+        Self { jobs, policy, subject }
     }
 
     /// Returns the principal that owns what this client creates; none for an administrator.
@@ -53,7 +53,9 @@ impl<'a> Caller<'a> {
 
     /// Reports whether a job exists, and the client may see it.
     pub fn is_visible(&self, name: &JobId) -> bool {
-        self.jobs.find_current(name).is_some_and(|version| may_view(self.acls, &self.subject, &version.spec))
+        self.jobs
+            .find_current(name)
+            .is_some_and(|version| may_view(self.policy, &self.subject, &version.spec))
     }
 
     /// Reports whether the client may see a job, and that job has no result yet.
@@ -62,7 +64,7 @@ impl<'a> Caller<'a> {
     }
 
     fn require(&self, kind: ActionKind, object: Option<&str>) -> Result<(), Refusal> {
-        let decision = decide(self.acls, &self.subject, &Action { kind, object });
+        let decision = decide(self.policy, &self.subject, &Action { kind, object, team: None });
         if decision.allowed { Ok(()) } else { Err(Refusal::Forbidden(decision.rejection(&self.subject))) }
     }
 
@@ -178,7 +180,7 @@ impl<'a> Caller<'a> {
         let executor =
             if let Operation::LaunchGroup { executor, .. } = &launch { Some(executor) } else { None };
         for task in launch.tasks() {
-            authorize_task(self.acls, &self.subject, &framework, executor, task)
+            authorize_task(self.policy, &self.subject, &framework, executor, task)
                 .map_err(|denial| Refusal::Forbidden(denial.to_string()))?;
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use access::{Acls, Subject};
+use access::{AccessPolicy, Subject};
 use api::jobs::{MAX_WATCH, WatchQuery};
 use api::{ApiError, ErrorCode};
 use axum::extract::FromRequestParts;
@@ -50,7 +50,12 @@ pub(crate) struct Timing {
 
 impl Errand {
     /// Returns how much longer the errand waits for a change of its job, unless it is due.
-    pub(crate) fn remaining_wait(&self, jobs: &Jobs, acls: &Acls, waited: Duration) -> Option<Duration> {
+    pub(crate) fn remaining_wait(
+        &self,
+        jobs: &Jobs,
+        policy: &AccessPolicy,
+        waited: Duration,
+    ) -> Option<Duration> {
         let watch = self.timing.watch.as_ref()?;
         let after = watch.after.as_ref()?;
         let version = jobs.find_current(&watch.name)?;
@@ -63,7 +68,7 @@ impl Errand {
         }
         // A wait would reveal a job that the client may not see. The ACLs are slow, so only a new errand asks
         // them.
-        if waited.is_zero() && !super::may_view(acls, &self.subject, &version.spec) {
+        if waited.is_zero() && !super::may_view(policy, &self.subject, &version.spec) {
             return None;
         }
         timeout.checked_sub(waited).filter(|remaining| !remaining.is_zero())
@@ -75,8 +80,8 @@ impl Errand {
     }
 
     /// Does the work.
-    pub(crate) fn run(self, jobs: &mut Jobs, acls: &Acls) -> ErrandReply {
-        (self.operation)(&mut Caller::new(jobs, acls, self.subject))
+    pub(crate) fn run(self, jobs: &mut Jobs, policy: &AccessPolicy) -> ErrandReply {
+        (self.operation)(&mut Caller::new(jobs, policy, self.subject))
     }
 }
 

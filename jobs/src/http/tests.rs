@@ -1,7 +1,7 @@
 //! Meseta's own API on a model of a cluster. The tests of the crate `marathon` cover the permissions of all
 //! APIs.
 
-use access::Acls;
+use access::AccessPolicy;
 use api::job_file::JobSpec;
 use api::jobs::{self, JobDetails, JobSummary, JobUpdate, Revision, SubmitRequest, WaitReason};
 use api::{ApiError, ErrorCode};
@@ -21,7 +21,7 @@ fn job(lines: &str) -> SubmitRequest {
 impl ModelCluster {
     fn send<T: DeserializeOwned>(&mut self, request: HttpRequest) -> Result<T, ApiError> {
         let (status, text) =
-            model::respond(self.jobs.at(self.now), &Acls::default(), &[], request).status_and_text();
+            model::respond(self.jobs.at(self.now), &AccessPolicy::default(), &[], request).status_and_text();
         if status != 200 {
             return Err(ApiError::from_response(status, text.as_bytes()));
         }

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
-use access::Acls;
+use access::AccessPolicy;
 use libactor::Identity;
 use libactor::http::{HttpRequest, HttpResponse};
 use libactor::sync::lock;
@@ -46,7 +46,7 @@ pub fn request(line: &str, body: Vec<u8>) -> Option<HttpRequest> {
 /// A handler waits for anything but the machine.
 pub fn respond(
     jobs: &mut Jobs,
-    acls: &Acls,
+    policy: &AccessPolicy,
     adapters: &[AdapterFactory],
     request: HttpRequest,
 ) -> HttpResponse {
@@ -55,7 +55,7 @@ pub fn respond(
     }
     let serves = |factory: &&AdapterFactory| factory.routes.iter().any(|route| route.actor == request.actor);
     if let Some(factory) = adapters.iter().find(serves) {
-        let caller = Caller::new(jobs, acls, http::subject_of(&request));
+        let caller = Caller::new(jobs, policy, http::subject_of(&request));
         return (factory.create)().respond(caller, &request, request.peer);
     }
     let mailbox = Arc::new(Mailbox::default());
@@ -65,7 +65,7 @@ pub fn respond(
             return response;
         }
         let errand = lock(&mailbox.0).take().expect("a waiting handler must have sent an errand");
-        let deliver = errand.run(jobs, acls);
+        let deliver = errand.run(jobs, policy);
         deliver();
     }
 }

@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::Acls;
+use access::SharedPolicy;
 use libactor::{Node, ShellHandle, SpawnError, Time};
 use protocol::AgentId;
 use protocol::store::StoreError;
@@ -41,7 +41,7 @@ pub struct JobsConfig {
     /// Time for which ended jobs and tasks are retained.
     pub history: Duration,
     /// Permissions of HTTP clients.
-    pub acls: Arc<Acls>,
+    pub policy: SharedPolicy,
     /// The APIs to serve besides Meseta's own.
     pub adapters: Vec<AdapterFactory>,
 }

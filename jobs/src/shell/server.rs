@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
-use access::Acls;
+use access::SharedPolicy;
 use libactor::http::{HttpRequest, HttpResponse};
 use libactor::{Machine, RequestId, Time};
 use tokio::sync::oneshot;
@@ -35,7 +34,7 @@ struct WaitingWatch {
 
 pub(super) struct JobsServer {
     pub(super) jobs: Jobs,
-    acls: Arc<Acls>,
+    policy: SharedPolicy,
     address: SocketAddr,
     adapters: Vec<Box<dyn Adapter>>,
     watchers: Vec<WaitingWatch>,
@@ -48,7 +47,7 @@ impl JobsServer {
     pub(super) fn new(jobs: Jobs, config: &JobsConfig, address: SocketAddr) -> Self {
         Self {
             jobs,
-            acls: config.acls.clone(),
+            policy: config.policy.clone(),
             address,
             adapters: config.adapters.iter().map(|factory| (factory.create)()).collect(),
             watchers: Vec::new(),
@@ -60,12 +59,12 @@ impl JobsServer {
     /// Runs an errand, or lets it wait for a change of its job.
     fn attend(&mut self, errand: Errand, since: Time, now: Time, out: &mut Vec<Output>) {
         let waited = now.since(since);
-        if let Some(remaining) = errand.remaining_wait(&self.jobs, &self.acls, waited) {
+        if let Some(remaining) = errand.remaining_wait(&self.jobs, &self.policy.current(), waited) {
             self.watchers.push(WaitingWatch { errand, since, due: now + remaining });
             return;
         }
         let responds_at_once = errand.timing.responds_at_once;
-        let delivery = errand.run(self.jobs.at(now), &self.acls);
+        let delivery = errand.run(self.jobs.at(now), &self.policy.current());
         if responds_at_once {
             delivery();
         } else {
@@ -85,7 +84,7 @@ impl JobsServer {
         for output in out {
             if let Output::Notify(event) = output {
                 for adapter in &mut self.adapters {
-                    adapter.publish(&self.jobs, &self.acls, event);
+                    adapter.publish(&self.jobs, &self.policy.current(), event);
                 }
             } else if let Output::Durable(id) = output
                 && let Some(delivery) = self.responses.remove(id)
@@ -106,7 +105,8 @@ impl Machine for JobsServer {
             ServerInput::Core(input) => self.jobs.handle(now, input, out),
             ServerInput::Native(errand) => self.attend(errand, now, now, out),
             ServerInput::Adapted { adapter, request, client } => {
-                let caller = Caller::new(self.jobs.at(now), &self.acls, subject_of(&request));
+                let policy = self.policy.current();
+                let caller = Caller::new(self.jobs.at(now), &policy, subject_of(&request));
                 let response = self.adapters[adapter].respond(caller, &request, self.address);
                 // An error means that the client has left.
                 self.deliver_when_durable(Box::new(move || drop(client.send(response))), now, out);

@@ -50,7 +50,7 @@ impl Fixture {
     fn new() -> Self {
         let history = Duration::from_secs(3600);
         let config =
-            JobsConfig { masters: String::new(), history, acls: Arc::default(), adapters: Vec::new() };
+            JobsConfig { masters: String::new(), history, policy: Default::default(), adapters: Vec::new() };
         let now = Time::from_nanos(1_000_000_000);
         let mut jobs = Jobs::recover(Tables::default(), history, 1, now);
         let spec = JobSpec::parse("name = 'sim'\ntype = 'batch'\ncommand = 'x'").unwrap();
@@ -129,7 +129,7 @@ async fn standby() -> (Node, Arc<JobsService>) {
     let config = JobsConfig {
         masters: String::new(),
         history: Duration::ZERO,
-        acls: Arc::default(),
+        policy: Default::default(),
         adapters: Vec::new(),
     };
     let service = JobsService::install(&node, config).unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use access::{AccessState, AccessToken};
+use access::{AccessState, AccessToken, PolicyChange, PolicyRejection};
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +49,8 @@ pub enum AccessChange {
     RemoveSecret {
         name: String,
     },
+    /// Changes teams, users or rules.
+    Policy(Box<PolicyChange>),
 }
 
 /// Reason why a change had no effect.
@@ -72,6 +74,8 @@ pub enum AccessRejection {
     TooLargeSecrets,
     #[error("there is no such secret: 'meseta secret list' shows all")]
     UnknownSecret,
+    #[error(transparent)]
+    Policy(#[from] PolicyRejection),
 }
 
 impl State {
@@ -95,8 +99,24 @@ impl State {
                 self.set_secret(name, value, principals.as_ref(), *at)
             }
             AccessChange::RemoveSecret { name } => self.remove_secret(name),
+            AccessChange::Policy(change) => change_policy(Arc::make_mut(access), change),
         }
     }
+}
+
+fn change_policy(access: &mut AccessState, change: &PolicyChange) -> Result<(), AccessRejection> {
+    let is_login_of = |token: &AccessToken, name: &str| token.principal == name && !token.admits_nodes();
+    // The new team would take over the personal team of that principal.
+    if let PolicyChange::CreateTeam { name, .. } = change
+        && access.tokens.values().any(|token| is_login_of(token, name.as_str()))
+    {
+        return Err(PolicyRejection::NameTaken.into());
+    }
+    access.policy.apply(change)?;
+    if let PolicyChange::RemoveUser { name } = change {
+        access.tokens.retain(|_, token| !is_login_of(token, name));
+    }
+    Ok(())
 }
 
 fn create_token(access: &mut AccessState, id: &str, token: &AccessToken) -> Result<(), AccessRejection> {

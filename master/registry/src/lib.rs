@@ -50,7 +50,7 @@ pub use secrets::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, Secret, Secrets};
 pub use store::{ADMINISTRATORS, Keyspace, StoreWrite};
 
 /// Newest version of operations and states that this program understands.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 
 /// The replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -35,7 +35,7 @@ impl Master {
         let claimed = Subject { level: subject.level, principal: info.principal.clone() };
         let denied = |role: &Role| {
             let action = Action::on(ActionKind::RegisterFramework, role.as_str());
-            !decide(&self.config.acls, &claimed, &action).allowed
+            !decide(&self.policy, &claimed, &action).allowed
         };
         if info.roles.iter().any(denied) {
             let id = info.id.as_ref().map_or("", FrameworkId::as_str);
@@ -84,7 +84,7 @@ impl Master {
         request: &OperatorRequest,
     ) -> Result<(), Response> {
         let check = |action: Action<'_>| {
-            let decision = decide(&self.config.acls, subject, &action);
+            let decision = decide(&self.policy, subject, &action);
             if decision.allowed {
                 Ok(())
             } else {
@@ -95,7 +95,7 @@ impl Master {
             OperatorRequest::Teardown { framework_id } | OperatorRequest::KillTask { framework_id, .. } => {
                 let framework = self.frameworks.get(framework_id);
                 let object = framework.and_then(|framework| framework.info.principal.as_deref());
-                check(Action { kind: ActionKind::TeardownFramework, object })
+                check(Action { kind: ActionKind::TeardownFramework, object, team: None })
             }
             OperatorRequest::MarkAgentGone { .. } => check(Action::all(ActionKind::MarkAgentGone)),
             OperatorRequest::DrainAgent { drain, .. } => {
@@ -112,12 +112,12 @@ impl Master {
             OperatorRequest::ChangeResources { agent_id, change } => {
                 // Frameworks may only change what is offered to them. This request reaches the volumes of all roles.
                 Requirement::Level(Level::Operator)
-                    .check(&self.config.acls, subject)
+                    .check(&self.policy, subject)
                     .map_err(|reason| Response::Rejected(RejectionKind::Forbidden, reason.0))?;
                 let existing = self.agents.get(agent_id).map(|agent| agent.info.resources.clone());
                 let change =
                     super::operations::with_recorded_creators(change.clone(), &existing.unwrap_or_default());
-                match prohibition(&self.config.acls, subject, &change) {
+                match prohibition(&self.policy, subject, &change) {
                     None => Ok(()),
                     Some(decision) => {
                         Err(Response::Rejected(RejectionKind::Forbidden, decision.rejection(subject)))

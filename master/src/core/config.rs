@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::Acls;
+use access::Rules;
 use protocol::{FaultDomain, Role};
 
 use super::limits;
@@ -80,8 +80,8 @@ pub struct MasterConfig {
     /// Weights of roles in thousandths (`--weights`). Other roles have 1000. Ignored if the registry has
     /// weights.
     pub weights: BTreeMap<Role, u64>,
-    /// What principals may do (`--acls`).
-    pub acls: Arc<Acls>,
+    /// The model of permissions, and further restrictions (`--permissions`, `--acls`, `--root_submissions`).
+    pub rules: Arc<Rules>,
     /// Whether drivers that speak libprocess must log in. If absent, all must but those of the master's user on its host.
     pub authenticate_frameworks: Option<bool>,
     /// Whether agents that speak libprocess must log in, with the same default.
@@ -144,7 +144,7 @@ impl Default for MasterConfig {
             whitelist: None,
             allocator: AllocatorConfig::default(),
             weights: BTreeMap::new(),
-            acls: Arc::default(),
+            rules: Arc::default(),
             authenticate_frameworks: None,
             authenticate_agents: None,
         }

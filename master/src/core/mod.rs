@@ -76,7 +76,7 @@ mod view;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ::access::Subject;
+use ::access::{AccessPolicy, Subject};
 use libactor::{Machine, Random, Time, Timers};
 use protocol::messages::MasterInfo;
 use protocol::resources::Interner;
@@ -104,6 +104,8 @@ pub struct Master {
     started_at: Time,
     /// Committed state of the registry. Shared with the replica until one of the two applies an operation.
     registry: Arc<registry::State>,
+    /// The rules of this master, with the latest teams and users.
+    policy: AccessPolicy,
     next_ticket: Ticket,
     requests: PendingRequests,
     agents: Agents,
@@ -177,6 +179,7 @@ impl Master {
             info,
             started_at: now,
             registry: Arc::default(),
+            policy: AccessPolicy { rules: config.rules.clone(), ..AccessPolicy::default() },
             next_ticket: Ticket::default(),
             requests: PendingRequests::default(),
             agents: Agents::default(),
@@ -202,6 +205,7 @@ impl Master {
     /// Takes over the state of the registry, before the first input. Its agents have the reregistration
     /// timeout to return.
     pub fn recover(&mut self, now: Time, registry: Arc<registry::State>) {
+        self.policy.directory = registry.access.policy.directory.clone();
         self.agents.recover(&registry);
         if !registry.admitted.is_empty() {
             self.timers.set(Timer::Recovery, now + self.config.agent_reregister_timeout);
@@ -264,6 +268,7 @@ impl Machine for Master {
                 turn.respond(request_id, Response::Maintenance(self.maintenance_status()))
             }
             Input::Whitelist { hosts } => self.update_whitelist(turn, hosts),
+            Input::Directory(directory) => self.policy.directory = directory,
             Input::Inspect => {}
         }
         self.finish_drains(turn);

@@ -4,9 +4,7 @@
 //! but administrators. The machine decides about changes again, because it knows their objects, and
 //! [`ViewRights`](super::view_rights::ViewRights) filter reads.
 
-use std::sync::Arc;
-
-use access::{Acls, Action, ActionKind, Level, Requirement, Subject, decide};
+use access::{AccessPolicy, Action, ActionKind, Level, Requirement, SharedPolicy, Subject, decide};
 use libactor::Node;
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use protocol::store::STORE;
@@ -18,32 +16,32 @@ use crate::edge::NAME;
 use registry::replication;
 
 /// Applies the ACLs to all endpoints of a node.
-pub(crate) fn protect(node: &Node, acls: Arc<Acls>) {
-    node.authorize_http(move |request| reject(&acls, request));
+pub(crate) fn protect(node: &Node, policy: SharedPolicy) {
+    node.authorize_http(move |request| reject(&policy.current(), request));
 }
 
 /// Returns the response to a request whose sender may not use the endpoint.
-fn reject(acls: &Acls, request: &HttpRequest) -> Option<HttpResponse> {
+fn reject(policy: &AccessPolicy, request: &HttpRequest) -> Option<HttpResponse> {
     let subject = subject(request);
     let route = request.path.strip_suffix(request.rest.as_str()).unwrap_or(&request.path);
     if matches!(request.actor.as_str(), replication::NAME | REGISTRAR) && route == "/registry" {
         // The registry is not filtered, so it needs the permissions to see all of its content.
         let content = [ActionKind::ViewFramework, ActionKind::ViewRole, ActionKind::GetQuota];
-        return content.into_iter().find_map(|kind| forbid(acls, &subject, Action::all(kind)));
+        return content.into_iter().find_map(|kind| forbid(policy, &subject, Action::all(kind)));
     }
-    let rejection = check(acls, &subject, requirement(request, route))?;
+    let rejection = check(policy, &subject, requirement(request, route))?;
     let is_own_api = router::path_of(request).starts_with(api::PREFIX);
     Some(if is_own_api { router::with_error_code(rejection) } else { rejection })
 }
 
 /// Returns the response to a subject that may not perform an action.
-pub(crate) fn forbid(acls: &Acls, subject: &Subject, action: Action<'_>) -> Option<HttpResponse> {
-    let decision = decide(acls, subject, &action);
+pub(crate) fn forbid(policy: &AccessPolicy, subject: &Subject, action: Action<'_>) -> Option<HttpResponse> {
+    let decision = decide(policy, subject, &action);
     (!decision.allowed).then(|| HttpResponse::text(StatusCode::FORBIDDEN, decision.rejection(subject)))
 }
 
-fn check(acls: &Acls, subject: &Subject, requirement: Requirement) -> Option<HttpResponse> {
-    let rejection = requirement.check(acls, subject).err()?;
+fn check(policy: &AccessPolicy, subject: &Subject, requirement: Requirement) -> Option<HttpResponse> {
+    let rejection = requirement.check(policy, subject).err()?;
     Some(HttpResponse::text(StatusCode::FORBIDDEN, rejection))
 }
 

@@ -52,7 +52,7 @@ mod wire_json;
 
 use std::sync::{Arc, OnceLock};
 
-use ::access::Acls;
+use ::access::SharedPolicy;
 use ::files::Files;
 use libactor::http::Readers;
 use libactor::login::Fingerprint;
@@ -95,7 +95,7 @@ pub(crate) struct MasterContext {
     pub(crate) files: Files,
     pub(crate) web: WebSettings,
     pub(crate) hooks: Hooks,
-    pub(crate) acls: Arc<Acls>,
+    pub(crate) policy: SharedPolicy,
     pub(crate) replica: Arc<ReplicaRequests>,
     /// Fingerprint of the cluster's certificate authority, once it is known.
     pub(crate) authority: Arc<OnceLock<Fingerprint>>,
@@ -108,7 +108,7 @@ impl MasterContext {
         node: &Node,
         process_info: ProcessInfo,
         leader: watch::Receiver<Leader>,
-        acls: Arc<Acls>,
+        policy: SharedPolicy,
         replica: Arc<ReplicaRequests>,
         secrets: SecretValues,
     ) -> Self {
@@ -127,7 +127,7 @@ impl MasterContext {
             files,
             web: WebSettings::default(),
             hooks: Hooks::new(Vec::new()),
-            acls,
+            policy,
             replica,
             authority,
             secrets,
@@ -152,7 +152,7 @@ pub(crate) struct Api {
     pub(crate) hooks: Hooks,
     pub(crate) replica: Arc<ReplicaRequests>,
     pub(crate) authority: Arc<OnceLock<Fingerprint>>,
-    pub(crate) acls: Arc<Acls>,
+    pub(crate) policy: SharedPolicy,
     pub(crate) secrets: SecretValues,
 }
 
@@ -166,7 +166,7 @@ impl Api {
             files,
             web,
             hooks,
-            acls,
+            policy,
             replica,
             authority,
             secrets,
@@ -199,7 +199,7 @@ impl Api {
             files,
             replica,
             authority,
-            acls,
+            policy,
             secrets,
             feeder,
             node,

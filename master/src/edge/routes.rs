@@ -100,7 +100,7 @@ where
         for (path, page, help) in PAGES {
             for path in [path.to_owned(), format!("{path}.json")] {
                 self.serve(ServedBy::Leader, &path, help, move |api, request| {
-                    let rights = ViewRights::of(&api.acls, &subject(&request));
+                    let rights = ViewRights::of(&api.policy.current(), &subject(&request));
                     std::future::ready(api.pages.respond(page, Filter::of(&request), rights))
                 });
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use access::launch::user_of;
-use access::{Acls, Action, ActionKind, Level, Subject, decide};
+use access::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
 use protocol::{AgentInfo, FrameworkInfo, Resources, Role, Task, TaskId};
 
 use super::mirror::SharedMap;
@@ -25,16 +25,16 @@ const KINDS: [ActionKind; 5] = [
 /// View permissions of a subject that may not see everything.
 #[derive(Clone, Debug)]
 pub(crate) struct ViewRights {
-    acls: Arc<Acls>,
+    policy: AccessPolicy,
     subject: Subject,
 }
 
 impl ViewRights {
     /// Returns the permissions of a subject, or `None` if it may see everything.
-    pub(crate) fn of(acls: &Arc<Acls>, subject: &Subject) -> Option<Self> {
+    pub(crate) fn of(policy: &AccessPolicy, subject: &Subject) -> Option<Self> {
         let is_restricted =
-            subject.level != Some(Level::Admin) && KINDS.into_iter().any(|kind| acls.restrict(kind));
-        is_restricted.then(|| Self { acls: acls.clone(), subject: subject.clone() })
+            subject.level != Some(Level::Admin) && KINDS.into_iter().any(|kind| policy.restrict(kind));
+        is_restricted.then(|| Self { policy: policy.clone(), subject: subject.clone() })
     }
 
     /// Returns the subject, which determines everything else.
@@ -43,7 +43,7 @@ impl ViewRights {
     }
 
     fn allows(&self, kind: ActionKind, object: Option<&str>) -> bool {
-        decide(&self.acls, &self.subject, &Action { kind, object }).allowed
+        decide(&self.policy, &self.subject, &Action { kind, object, team: None }).allowed
     }
 
     pub(crate) fn role(&self, role: &Role) -> bool {
@@ -65,7 +65,7 @@ impl ViewRights {
 
     /// Returns the part of a snapshot that the subject may see.
     pub(crate) fn filter(&self, all: &Snapshot) -> Snapshot {
-        let hidden_roles: BTreeSet<Role> = if self.acls.restrict(ActionKind::ViewRole) {
+        let hidden_roles: BTreeSet<Role> = if self.policy.restrict(ActionKind::ViewRole) {
             v0::roles::roles(all).into_keys().filter(|role| !self.role(role)).collect()
         } else {
             BTreeSet::new()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use access::{ACCESS, AccessState, WatchAccess};
+use access::{ACCESS, AccessPolicy, AccessState, SharedPolicy, WatchAccess};
 use libactor::publish::spawn_publisher;
 use libactor::{Node, SpawnError};
 use tokio::sync::watch;
@@ -16,6 +16,7 @@ pub(super) struct AccessPublisher {
     agents: watch::Sender<Arc<AccessState>>,
     secrets: watch::Sender<Arc<Secrets>>,
     revisions: watch::Sender<Revisions>,
+    policy: SharedPolicy,
 }
 
 impl AccessPublisher {
@@ -28,11 +29,12 @@ impl AccessPublisher {
         state: &State,
         secrets: watch::Sender<Arc<Secrets>>,
         revisions: watch::Sender<Revisions>,
+        policy: SharedPolicy,
     ) -> Result<(Self, watch::Receiver<Arc<AccessState>>), SpawnError> {
         let (own, published) = watch::channel(state.access.clone());
         let (agents, sent) = watch::channel(Arc::new(state.access.for_agents()));
         spawn_publisher::<WatchAccess, AccessState>(node, ACCESS, sent)?;
-        Ok((Self { own, agents, secrets, revisions }, published))
+        Ok((Self { own, agents, secrets, revisions, policy }, published))
     }
 
     /// Publishes what has changed since the last call.
@@ -52,6 +54,7 @@ impl AccessPublisher {
         if Arc::ptr_eq(state, &self.own.borrow()) {
             return;
         }
+        self.policy.set(AccessPolicy { directory: state.policy.directory.clone(), ..self.policy.current() });
         let is_new = self.own.send_if_modified(|current| {
             let is_new = current != state;
             *current = state.clone();

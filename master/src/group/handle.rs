@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use access::AccessState;
 use access::login::SealingKey;
+use access::{AccessState, PolicyChange, SharedPolicy};
 use libactor::login::Fingerprint;
 use libactor::{Node, Pid};
 use tokio::sync::watch;
@@ -16,10 +16,14 @@ use crate::edge::admin::masters::ReplicaRequests;
 use crate::edge::admin::secret_values::SecretValues;
 use crate::edge::responses::unavailable_reason;
 use crate::edge::snapshot::Snapshot;
+use registry::AccessChange;
 use registry::replication::{self, Input, Leadership, MembersRequest, ReplicaResponse};
 
 /// Pause after a read of the registry that has failed.
 const CATCH_UP_RETRY: Duration = Duration::from_millis(100);
+
+/// Pause after an attempt to store the rules that has failed.
+const STORE_RULES_RETRY: Duration = Duration::from_secs(1);
 
 /// Why a master's process must end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +44,7 @@ pub struct GroupHandle {
     pub(super) leading: watch::Receiver<Option<Arc<Api>>>,
     pub(super) requests: Arc<ReplicaRequests>,
     pub(super) access_state: watch::Receiver<Arc<AccessState>>,
+    pub(super) policy: SharedPolicy,
     pub(super) authority: Arc<OnceLock<Fingerprint>>,
     pub(super) secrets: SecretValues,
 }
@@ -96,6 +101,36 @@ impl GroupHandle {
     /// too.
     pub fn access(&self) -> watch::Receiver<Arc<AccessState>> {
         self.access_state.clone()
+    }
+
+    /// Returns the policy of this master: its own rules, with the teams and users of the registry.
+    pub fn policy(&self) -> SharedPolicy {
+        self.policy.clone()
+    }
+
+    /// Stores the rules of this master in the registry whenever it leads, so that they hold on all agents too. Returns
+    /// when the master stops.
+    pub(super) async fn store_rules(self) {
+        let mut standing = self.standing.clone();
+        let mut access = self.access();
+        loop {
+            let own = self.policy.current().rules;
+            let is_stored = access.borrow_and_update().policy.rules == own;
+            let leads = *standing.borrow_and_update() == Leadership::Leading;
+            if leads && !is_stored {
+                let change = AccessChange::Policy(Box::new(PolicyChange::SetRules((*own).clone())));
+                if let ReplicaResponse::Rejected(reason) =
+                    self.request(MembersRequest::ChangeAccess(change)).await
+                {
+                    tracing::warn!(reason, "cannot pass the ACLs on to the agents; trying again");
+                }
+            }
+            tokio::select! {
+                changed = standing.changed() => if changed.is_err() { return },
+                changed = access.changed() => if changed.is_err() { return },
+                () = self.node.clock().sleep(STORE_RULES_RETRY), if leads && !is_stored => {}
+            }
+        }
     }
 
     /// Sets the cluster's certificate authority, whose fingerprint becomes a part of new tokens. The first call counts.

@@ -30,6 +30,7 @@ mod start;
 
 use std::sync::Arc;
 
+use ::access::{AccessPolicy, SharedPolicy};
 use libactor::detect::Watch;
 use libactor::{Clock, Feeder, Node, SpawnError, shell};
 use tokio::sync::watch;
@@ -86,20 +87,27 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     let requests = Arc::new(requests);
     let (publish_secrets, secrets) = watch::channel(recovered.snapshot.state.secrets.clone());
     let secrets = SecretValues::new(secrets);
-    crate::edge::access::protect(node, config.acls.clone());
+    let stored = recovered.snapshot.state.access.policy.clone();
+    let policy = SharedPolicy::new(AccessPolicy { rules: config.rules.clone(), ..stored });
+    crate::edge::access::protect(node, policy.clone());
     let asked = requests.clone();
     let site = MasterContext {
         web,
         hooks: Hooks::new(hooks),
-        ..MasterContext::new(node, process_info, known, config.acls.clone(), asked, secrets.clone())
+        ..MasterContext::new(node, process_info, known, policy.clone(), asked, secrets.clone())
     };
     let (publish_revisions, revisions) = watch::channel(Revisions::new());
     store::start(&site, revisions, store_quota)?;
     let authority = site.authority.clone();
     let store = RegistryMetrics::new(node.metrics());
     let master_actor = MasterActor::new(site, config, max_event_subscribers, seed, store, lead, end.clone())?;
-    let (access, access_state) =
-        AccessPublisher::start(node, &recovered.snapshot.state, publish_secrets, publish_revisions)?;
+    let (access, access_state) = AccessPublisher::start(
+        node,
+        &recovered.snapshot.state,
+        publish_secrets,
+        publish_revisions,
+        policy.clone(),
+    )?;
     let edge = GroupEdge {
         problem: add_readiness_check(node),
         master_actor,
@@ -132,16 +140,19 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
         node.stop(NAME);
         return Err(error);
     }
-    Ok(GroupHandle {
+    let handle = GroupHandle {
         node: node.clone(),
         standing: stands,
         ended,
         leading,
         requests,
         access_state,
+        policy,
         authority,
         secrets,
-    })
+    };
+    tokio::task::spawn_local(handle.clone().store_rules());
+    Ok(handle)
 }
 
 /// Makes the readiness of a node depend on the problem of its replica, which the result publishes.

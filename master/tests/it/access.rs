@@ -1,7 +1,5 @@
 //! Permissions of HTTP clients on a real node.
 
-use std::sync::Arc;
-
 use api::{ApiError, ErrorCode};
 use libactor::http::{HeaderMap, HttpRequest, Method};
 use libactor::{Identity, Node};
@@ -18,11 +16,11 @@ use crate::shell::node;
 fn run(acls: &str, test: impl AsyncFnOnce(Node)) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be created");
-    let acls = Arc::new(acls.parse().expect("the ACLs are valid"));
+    let rules = access::AccessPolicy::mesos(acls.parse().expect("the ACLs are valid")).rules;
     LocalSet::new().block_on(&runtime, async {
         let node = node().await;
         node.set_delegate(master::NAME);
-        let start = Start::alone(&node, MasterConfig { acls, ..MasterConfig::default() }, 7);
+        let start = Start::alone(&node, MasterConfig { rules, ..MasterConfig::default() }, 7);
         assert!(master::start(&node, start).expect("the master can be started").leads().await);
         test(node.clone()).await;
         node.shutdown().await;

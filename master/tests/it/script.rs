@@ -112,7 +112,10 @@ impl Script {
     /// Restarts with ACLs.
     fn restrict(&mut self, json: &str) -> Result<(), String> {
         let acls = json.parse::<Acls>().map_err(|error| error.to_string())?;
-        self.restart(MasterConfig { acls: Arc::new(acls), ..MasterConfig::default() });
+        self.restart(MasterConfig {
+            rules: access::AccessPolicy::mesos(acls).rules,
+            ..MasterConfig::default()
+        });
         Ok(())
     }
 

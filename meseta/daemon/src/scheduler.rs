@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::messages::CLIENT;
-use access::{Acls, Requirement, Subject};
+use access::{AccessPolicy, Requirement, SharedPolicy, Subject};
 use anyhow::Result;
 use clap::Args;
 use cli::connection::ConnectionArgs;
@@ -62,7 +62,7 @@ impl EmbeddedSchedulerFlags {
     ///
     /// # Errors
     /// The port for Marathon's clients cannot be used.
-    pub async fn embed(&self, node: &Node, master: &GroupHandle, acls: Arc<Acls>) -> Result<()> {
+    pub async fn embed(&self, node: &Node, master: &GroupHandle) -> Result<()> {
         if let Some(port) = self.marathon_port {
             if !self.jobs {
                 return Err(
@@ -75,8 +75,10 @@ impl EmbeddedSchedulerFlags {
         if !self.jobs {
             return Ok(());
         }
-        let service =
-            JobsService::install(node, config(node.address().to_string(), self.jobs_history, acls))?;
+        let service = JobsService::install(
+            node,
+            config(node.address().to_string(), self.jobs_history, master.policy()),
+        )?;
         let master = master.clone();
         tokio::task::spawn_local(async move {
             let mut leadership = master.leadership();
@@ -98,8 +100,8 @@ impl EmbeddedSchedulerFlags {
     }
 }
 
-fn config(masters: String, history: Duration, acls: Arc<Acls>) -> JobsConfig {
-    JobsConfig { masters, history, acls, adapters: marathon::adapters() }
+fn config(masters: String, history: Duration, policy: SharedPolicy) -> JobsConfig {
+    JobsConfig { masters, history, policy, adapters: marathon::adapters() }
 }
 
 /// Returns what GET_AGENTS would, without the encoding.
@@ -215,8 +217,12 @@ impl SchedulerFlags {
 
     async fn serve(self, client: Client, program: &Program) -> Result<ExitCode> {
         let masters = client.masters();
-        let acls = self.permissions.acls(self.insecure)?;
-        let config = config(masters.join(","), self.jobs_history.unwrap_or(DEFAULT_HISTORY), acls.clone());
+        let acls = AccessPolicy::mesos((*self.permissions.acls(self.insecure)?).clone());
+        let config = config(
+            masters.join(","),
+            self.jobs_history.unwrap_or(DEFAULT_HISTORY),
+            SharedPolicy::new(acls.clone()),
+        );
         let mut signals = TerminationSignals::listen()?;
         let node = self.listen_config(&client)?.bind("", &program.version).await?;
         let login = client.clone();

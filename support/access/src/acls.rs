@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::action::{Action, ActionKind, ObjectType};
 
 /// Access control lists of a master or an agent. The default restricts nothing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acls {
     /// Whether an action is permitted if no ACL applies to it.
     pub(super) permissive: bool,
@@ -13,14 +15,14 @@ pub struct Acls {
 }
 
 /// A permission or prohibition. It applies if both of its sides do.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Acl {
     pub(super) principals: Entity,
     pub(super) objects: Entity,
 }
 
 /// The principals or objects of an ACL.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Entity {
     /// Applies to everything, and permits it.
     Any,
@@ -97,7 +99,7 @@ fn covers(pattern: &str, object: &str, object_type: ObjectType) -> bool {
 
 /// Returns whether a path is equal to another one or below it. Paths with `..` could lead anywhere, so that only `ANY` permits
 /// them.
-fn is_below(parent: &str, path: &str) -> bool {
+pub(crate) fn is_below(parent: &str, path: &str) -> bool {
     fn parts(path: &str) -> impl Iterator<Item = &str> {
         path.split('/').filter(|part| !matches!(*part, "" | "."))
     }

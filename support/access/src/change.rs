@@ -1,11 +1,11 @@
 //! Permissions for changes of resources.
 
-use super::{Acls, Action, ActionKind, Decision, Subject, decide};
+use super::{AccessPolicy, Action, ActionKind, Decision, Subject, decide};
 use protocol::{Resource, ResourceChange};
 
 /// Returns the decision that prohibits a change, if there is one. Reservations and volumes are created for a role, and removed
 /// from the principal that has created them. Source: Mesos.
-pub fn prohibition(acls: &Acls, subject: &Subject, change: &ResourceChange) -> Option<Decision> {
+pub fn prohibition(policy: &AccessPolicy, subject: &Subject, change: &ResourceChange) -> Option<Decision> {
     let reserver = |one: &Resource| one.reservations.last().and_then(|innermost| innermost.principal.clone());
     let creator = |one: &Resource| one.volume().and_then(|volume| volume.principal.clone());
     let role = |one: &Resource| Some(one.role_name().to_owned());
@@ -26,7 +26,8 @@ pub fn prohibition(acls: &Acls, subject: &Subject, change: &ResourceChange) -> O
         ResourceChange::Destroy { .. } => ActionKind::DestroyVolume,
         ResourceChange::Grow { .. } | ResourceChange::Shrink { .. } => ActionKind::ResizeVolume,
     };
-    let decisions =
-        objects.iter().map(|object| decide(acls, subject, &Action { kind, object: object.as_deref() }));
+    let decisions = objects
+        .iter()
+        .map(|object| decide(policy, subject, &Action { kind, object: object.as_deref(), team: None }));
     decisions.into_iter().find(|decision| !decision.allowed)
 }

@@ -2,9 +2,15 @@
 
 use std::fmt;
 
-use super::acls::Acls;
-use super::action::{Action, ActionKind};
-use super::{Level, Subject};
+use protocol::user::AGENT_USER;
+use protocol::{Role, TeamName};
+
+use crate::acls::is_below;
+use crate::action::{Action, ActionKind, Grant, Scope};
+use crate::directory::Directory;
+use crate::level::{Level, Subject};
+use crate::policy::AccessPolicy;
+use crate::team::{Privilege, Right};
 
 /// Whether an action is permitted, with the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,10 +26,18 @@ pub struct Decision {
 /// The fact that decides whether an action is permitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// ACLs do not restrict administrators.
+    /// Teams and ACLs do not restrict administrators.
     Administrator,
+    /// The masters have `--no-root_submissions`.
+    RootForbidden,
     /// The subject needs this level.
     Level(Level),
+    /// The subject needs this right in the team that owns the object.
+    Right(Right),
+    /// The team needs this grant.
+    Grant(Grant),
+    /// The rights in a team permit the action, and no ACL applies.
+    Team,
     /// The first ACL that applies. Entries are numbered from 1.
     Acl(usize),
     /// No ACL applies, so that `permissive` decides.
@@ -32,29 +46,127 @@ pub enum Reason {
 
 /// Decides whether a subject may perform an action.
 ///
-/// First the subject's level must be high enough. Administrators may do everything. For all others the first ACL that applies
-/// decides, and without one `permissive`.
-pub fn decide(acls: &Acls, subject: &Subject, action: &Action<'_>) -> Decision {
+/// Administrators may do everything. For all others, the level must be high enough, the rights and grants of the
+/// action's team must permit it, and no ACL may prohibit it. An action without a team concerns the team `default`,
+/// which has no members and no grants.
+pub fn decide(policy: &AccessPolicy, subject: &Subject, action: &Action<'_>) -> Decision {
     let kind = action.kind;
-    if subject.level == Some(Level::Admin) {
+    let denied = |reason| Decision { allowed: false, kind, reason };
+    if policy.rules.forbids_root && kind == ActionKind::RunTask && action.object.is_none_or(is_root) {
+        return denied(Reason::RootForbidden);
+    }
+    if subject.is_admin() {
         return Decision { allowed: true, kind, reason: Reason::Administrator };
     }
-    if let Some(level) = needed_level(subject, action)
+    if let Some(level) = needed_level(policy, subject, action)
         && subject.level < Some(level)
     {
-        return Decision { allowed: false, kind, reason: Reason::Level(level) };
+        return denied(Reason::Level(level));
     }
-    let verdict = acls.find(subject.principal.as_deref(), action);
-    Decision { allowed: verdict.allowed, kind, reason: verdict.entry.map_or(Reason::Permissive, Reason::Acl) }
+    let mut reason = Reason::Permissive;
+    if policy.separates_teams() && kind.depends_on_teams() {
+        if let Err(reason) = check_team(&policy.directory, subject, action) {
+            return denied(reason);
+        }
+        reason = Reason::Team;
+    }
+    if kind.objects().is_some() {
+        for acls in [&policy.rules.acls, &policy.local_acls] {
+            let verdict = acls.find(subject.principal.as_deref(), action);
+            if !verdict.allowed {
+                return denied(verdict.entry.map_or(Reason::Permissive, Reason::Acl));
+            }
+            reason = verdict.entry.map_or(reason, Reason::Acl);
+        }
+    }
+    Decision { allowed: true, kind, reason }
 }
 
-/// Returns the level that an action needs. A framework may remove frameworks of its own principal.
-fn needed_level(subject: &Subject, action: &Action<'_>) -> Option<Level> {
+/// Reports whether a user, which may be a number and have a group, is root.
+fn is_root(user: &str) -> bool {
+    let name = user.split(':').next().unwrap_or(user);
+    name.is_empty() || name == AGENT_USER || name.parse() == Ok(0_u32)
+}
+
+/// Returns the level that an action needs. Members may remove the frameworks of their team, and without teams, a
+/// principal may remove its own ones.
+fn needed_level(policy: &AccessPolicy, subject: &Subject, action: &Action<'_>) -> Option<Level> {
+    use ActionKind::{ActForOthers, ManageMembers, ManageSecrets, TeardownFramework};
     let is_own = action.object.is_some() && action.object == subject.principal.as_deref();
     match action.kind {
-        ActionKind::TeardownFramework if is_own => Some(Level::Framework),
+        TeardownFramework if is_own || policy.separates_teams() => Some(Level::Framework),
+        ActForOthers | ManageMembers | ManageSecrets if !policy.separates_teams() => Some(Level::Admin),
         kind => kind.level(),
     }
+}
+
+/// Checks the rights of the subject in the action's team, and the grants of that team.
+fn check_team(directory: &Directory, subject: &Subject, action: &Action<'_>) -> Result<(), Reason> {
+    let principal = subject.principal.as_deref();
+    let right = principal.zip(action.team).and_then(|(principal, team)| directory.right(principal, team));
+    let require_right = |needed| if right >= Some(needed) { Ok(()) } else { Err(Reason::Right(needed)) };
+    let require_grant = |grant| {
+        // A submitter who has left the team no longer lends it an account.
+        let member = principal.filter(|_| right >= Some(Right::Deploy));
+        let team = action.team.filter(|team| !team.is_reserved());
+        let is_granted = team.is_some_and(|team| has_grant(directory, team, member, grant, action.object));
+        if is_granted { Ok(()) } else { Err(Reason::Grant(grant)) }
+    };
+    let is_operator = subject.level >= Some(Level::Operator);
+    match action.kind.scope() {
+        Scope::Cluster => Ok(()),
+        Scope::Level(level) if subject.level >= Some(level) => Ok(()),
+        Scope::Level(level) => Err(Reason::Level(level)),
+        // A client has no principal only if the operator has opened the state to everyone.
+        Scope::State if is_operator || right.is_some() => Ok(()),
+        Scope::State if principal.is_none_or(|principal| directory.views_all(principal)) => Ok(()),
+        Scope::State => Err(Reason::Right(Right::View)),
+        Scope::Operation if is_operator => Ok(()),
+        Scope::Operation => require_right(Right::Deploy),
+        Scope::Member(needed) => require_right(needed),
+        Scope::MemberWith(grant) => require_right(Right::Deploy).and_then(|()| require_grant(grant)),
+        Scope::Request(grant) => require_grant(grant),
+    }
+}
+
+/// Reports whether a team may use an object. `member` is the principal whose own account counts too.
+fn has_grant(
+    directory: &Directory,
+    name: &TeamName,
+    member: Option<&str>,
+    grant: Grant,
+    object: Option<&str>,
+) -> bool {
+    let team = directory.team(name);
+    match (grant, object) {
+        (Grant::Privilege(privilege), _) => team.privileges.contains(&privilege),
+        // Root can become every other user anyway.
+        (Grant::Account, _) if team.privileges.contains(&Privilege::Root) => true,
+        (Grant::Image, _) if team.images.is_empty() => true,
+        (_, None) => false,
+        (Grant::Account, Some(user)) => {
+            team.accounts.contains(user) || member.and_then(|member| directory.account(member)) == Some(user)
+        }
+        (Grant::Role, Some(role)) => {
+            let role = Role::from(role);
+            role.is_default() || directory.team_of_role(&role) == *name
+        }
+        (Grant::Capability, Some(capability)) => team.capabilities.contains(capability),
+        (Grant::HostPath, Some(path)) => team.host_paths.iter().any(|parent| is_below(parent, path)),
+        (Grant::Image, Some(image)) => team.images.iter().any(|pattern| covers_image(pattern, image)),
+        (Grant::HostName, Some(host)) => directory.may_claim_host_name(name, host),
+        (Grant::Port, Some(port)) => port.parse().is_ok_and(|port| directory.may_claim_port(name, port)),
+    }
+}
+
+/// Reports whether an entry of a team's images stands for an image. An entry without a tag permits all tags.
+fn covers_image(pattern: &str, image: &str) -> bool {
+    if let Some(start) = pattern.strip_suffix('*') {
+        return image.starts_with(start) && !image.contains("..");
+    }
+    // With a slash, the colon would start the port of another registry.
+    let is_version = |rest: &str| rest.is_empty() || (rest.starts_with([':', '@']) && !rest.contains('/'));
+    image.strip_prefix(pattern).is_some_and(is_version)
 }
 
 impl Decision {
@@ -63,10 +175,22 @@ impl Decision {
         let kind = self.kind;
         let subject = subject.to_string();
         let (first, rest) = subject.split_at(1);
-        format!(
-            "403 Forbidden. {}{rest} has no permission for '{kind}'; 'meseta auth can-i {kind}' explains why",
-            first.to_uppercase()
-        )
+        let start = format!("403 Forbidden. {}{rest} has no permission for '{kind}'", first.to_uppercase());
+        if self.has_advice() {
+            self.explained(start)
+        } else {
+            format!("{start}; 'meseta auth can-i {kind}' explains why")
+        }
+    }
+
+    /// Appends the reason to the sentence about a denied action, unless that is a level or an ACL. Clients of Mesos
+    /// compare those sentences.
+    pub fn explained(&self, sentence: String) -> String {
+        if self.has_advice() { format!("{sentence}: {self}") } else { sentence }
+    }
+
+    fn has_advice(&self) -> bool {
+        matches!(self.reason, Reason::Right(_) | Reason::Grant(_) | Reason::RootForbidden)
     }
 }
 
@@ -77,12 +201,43 @@ impl fmt::Display for Decision {
         let verb = if *allowed { "permits" } else { "prohibits" };
         match reason {
             Reason::Administrator => f.write_str("ACLs do not restrict the role admin"),
+            Reason::RootForbidden => {
+                f.write_str("the masters have --no-root_submissions; choose another user")
+            }
             Reason::Level(Level::Admin) => write!(f, "'{kind}' needs the role admin"),
             Reason::Level(level) => write!(f, "'{kind}' needs at least the role {level}"),
+            Reason::Right(right) => {
+                write!(
+                    f,
+                    "this needs the right '{right}' in the owning team; 'meseta team list' shows your teams"
+                )
+            }
+            Reason::Grant(grant) => {
+                let flag = flag_for(*grant);
+                write!(
+                    f,
+                    "the team may not use it; an administrator can allow it with 'meseta team add TEAM {flag}'"
+                )
+            }
+            Reason::Team => f.write_str("the settings of the team permit it, and no ACL applies"),
             Reason::Acl(entry) => write!(f, "entry {entry} of '{kind}' in --acls {verb} it"),
             Reason::Permissive => {
                 write!(f, "no entry of '{kind}' in --acls applies, and 'permissive' is {allowed}")
             }
         }
     }
+}
+
+fn flag_for(grant: Grant) -> String {
+    let list = match grant {
+        Grant::Privilege(privilege) => return format!("--privileges={privilege}"),
+        Grant::Account => "accounts",
+        Grant::Role => "roles",
+        Grant::Capability => "capabilities",
+        Grant::HostPath => "host_paths",
+        Grant::Image => "images",
+        Grant::HostName => "host_names",
+        Grant::Port => "ports",
+    };
+    format!("--{list}=...")
 }

@@ -1,6 +1,6 @@
 //! Requirements of HTTP endpoints.
 
-use super::{Acls, Action, ActionKind, Level, Subject, decide};
+use super::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
 use protocol::validate::Invalid;
 
 /// What an endpoint requires from everyone who uses it.
@@ -44,7 +44,7 @@ impl Requirement {
     ///
     /// # Errors
     /// The text of the response, whose status is 403.
-    pub fn check(&self, acls: &Acls, subject: &Subject) -> Result<(), Invalid> {
+    pub fn check(&self, policy: &AccessPolicy, subject: &Subject) -> Result<(), Invalid> {
         match self {
             Self::Nothing => Ok(()),
             Self::Level(level) if subject.level >= Some(*level) => Ok(()),
@@ -52,7 +52,7 @@ impl Requirement {
                 "403 Forbidden. This request needs a login with at least the role {level}"
             ))),
             Self::Action(action) => {
-                let decision = decide(acls, subject, action);
+                let decision = decide(policy, subject, action);
                 if decision.allowed { Ok(()) } else { Err(Invalid(decision.rejection(subject))) }
             }
         }

@@ -1,37 +1,45 @@
 //! Actions that a task requests by its description: a user, capabilities, paths of the host, and sharing the host's namespaces.
 
-use super::{Acls, Action, ActionKind, Level, Subject, decide};
+use super::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
 use protocol::user::AGENT_USER;
 pub use protocol::user::user_of;
 use protocol::validate::Invalid;
 use protocol::wire::v1::{ContainerInfo, LinuxInfo, Volume, capability_info, linux_info};
-use protocol::{ExecutorInfo, FrameworkInfo, TaskInfo};
+use protocol::{ExecutorInfo, FrameworkInfo, Owner, TaskInfo, TeamName};
 
-/// Checks that a subject may launch a task as it is described. `executor` is that of a task group.
+/// Checks that a subject may launch a task for the owner that the task names, and that this owner may run the task
+/// as it is described. `executor` is that of a task group.
 ///
 /// # Errors
 /// The reason for the framework. Source of the sentence about users: Mesos.
 pub fn authorize_task(
-    acls: &Acls,
+    policy: &AccessPolicy,
     subject: &Subject,
     framework: &FrameworkInfo,
     executor: Option<&ExecutorInfo>,
     task: &TaskInfo,
 ) -> Result<(), Invalid> {
-    // Most masters have no ACLs, and launch many tasks.
-    if subject.level == Some(Level::Admin) || acls.is_open() {
-        return Ok(());
-    }
     let executor = executor.or(task.executor.as_ref());
+    Owner::validate_labels(&task.labels)?;
+    let owner = Owner::of(&task.labels, framework);
+    if let Some(executor) = executor {
+        Owner::validate_labels(&executor.labels)?;
+        if Owner::of(&executor.labels, framework) != owner {
+            return Err(Invalid(
+                "The labels of a task and of its executor must name the same owner".to_owned(),
+            ));
+        }
+    }
+    let subject = &acting_subject(policy, subject, framework, &owner)?;
     let executor_user = executor.map(|executor| user_of(executor.command.user.as_deref(), &framework.user));
     let own_user = task.command.as_ref().map(|command| user_of(command.user.as_deref(), &framework.user));
     for user in [executor_user, own_user].into_iter().flatten() {
-        if !decide(acls, subject, &Action::on(ActionKind::RunTask, user)).allowed {
-            return Err(Invalid(format!("Not authorized to launch as user '{user}'")));
+        let decision = decide(policy, subject, &Action::on(ActionKind::RunTask, user).in_team(&owner.team));
+        if !decision.allowed {
+            return Err(Invalid(decision.explained(format!("Not authorized to launch as user '{user}'"))));
         }
     }
-    let kinds = [ActionKind::RequestCapability, ActionKind::MountHostPath, ActionKind::RunPrivileged];
-    if !kinds.into_iter().any(|kind| acls.restrict(kind)) {
+    if subject.is_admin() {
         return Ok(());
     }
     let of_task = task.details.as_ref().and_then(|details| details.read().container);
@@ -40,7 +48,30 @@ pub fn authorize_task(
     [of_task, of_executor]
         .iter()
         .flatten()
-        .try_for_each(|container| authorize_container(acls, subject, user, container))
+        .try_for_each(|container| authorize_container(policy, subject, &owner.team, user, container))
+}
+
+/// Returns the subject whose rights apply to a task: the scheduler, or the submitter for whom it acts.
+///
+/// # Errors
+/// The scheduler may not launch tasks for this owner.
+pub fn acting_subject(
+    policy: &AccessPolicy,
+    scheduler: &Subject,
+    framework: &FrameworkInfo,
+    owner: &Owner,
+) -> Result<Subject, Invalid> {
+    let own = Owner::of_framework(framework);
+    let kind = if *owner == own { ActionKind::Deploy } else { ActionKind::ActForOthers };
+    let decision = decide(policy, scheduler, &Action::all(kind).in_team(&own.team));
+    if !decision.allowed {
+        let sentence = format!("Not authorized to launch tasks for this owner in the team '{}'", owner.team);
+        return Err(Invalid(decision.explained(sentence)));
+    }
+    if owner.submitter == own.submitter {
+        return Ok(scheduler.clone());
+    }
+    Ok(Subject { level: Some(Level::Framework), principal: owner.submitter.clone() })
 }
 
 /// Whether a container requests anything that needs a permission of its own.
@@ -55,12 +86,13 @@ pub fn requests_privileges(container: &ContainerInfo) -> bool {
 /// # Errors
 /// The reason for the client.
 pub fn authorize_container(
-    acls: &Acls,
+    policy: &AccessPolicy,
     subject: &Subject,
+    team: &TeamName,
     user: &str,
     container: &ContainerInfo,
 ) -> Result<(), Invalid> {
-    let allows = |kind, object| decide(acls, subject, &Action::on(kind, object)).allowed;
+    let allows = |kind, object| decide(policy, subject, &Action::on(kind, object).in_team(team)).allowed;
     let linux = container.linux_info.as_ref();
     if let Some(name) = capabilities(linux).find(|name| !allows(ActionKind::RequestCapability, name)) {
         return Err(Invalid(format!("Not authorized to request the capability '{name}'")));

@@ -70,6 +70,11 @@ impl Subject {
         Self { level, principal: principal.map(Into::into) }
     }
 
+    /// Reports whether the subject is an administrator, whom neither teams nor ACLs restrict.
+    pub fn is_admin(&self) -> bool {
+        self.level == Some(Level::Admin)
+    }
+
     /// Header in which a master names the client whose request it relays to an agent.
     pub const RELAY_HEADER: &str = "meseta-on-behalf-of";
 

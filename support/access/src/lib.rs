@@ -1,14 +1,16 @@
 //! Who may do what.
 //!
 //! A [`Subject`] is the authenticated sender of a request. Its [`Level`] limits the kinds of requests that it can make at all.
-//! [`Acls`], which operators write in Mesos's JSON format, restrict it further. [`decide`] combines both, and nothing else
-//! decides.
+//! Its rights in a [`Team`] limit the objects. [`Acls`], which operators write in Mesos's JSON format, restrict it further.
+//! [`decide`] combines the three, and nothing else decides.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`level`] | levels and subjects |
 //! | [`action`] | actions, with the level that each of them needs |
 //! | [`acls`], `parse` | ACLs, and their JSON |
+//! | [`team`], `directory` | teams and users |
+//! | `policy`, [`policy_change`] | all of these together, as the registry stores and changes them |
 //! | [`decision`] | the decision, with its reason |
 //! | [`endpoint`] | requirements of HTTP endpoints |
 //! | [`launch`] | actions that a task requests by its description |
@@ -28,6 +30,7 @@ pub mod audit;
 pub mod change;
 pub mod credentials;
 pub mod decision;
+mod directory;
 pub mod endpoint;
 pub mod follow;
 pub mod join_tokens;
@@ -36,7 +39,10 @@ pub mod level;
 pub mod login;
 pub mod messages;
 mod parse;
+mod policy;
+pub mod policy_change;
 pub mod realm;
+pub mod team;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -45,7 +51,11 @@ pub use acls::Acls;
 pub use action::{Action, ActionKind};
 pub use advice::ADVICE;
 pub use decision::{Decision, Reason, decide};
+pub use directory::Directory;
 pub use endpoint::Requirement;
 pub use level::{Level, Subject};
 pub use parse::ParseAclsError;
+pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
+pub use policy_change::{PolicyChange, PolicyRejection};
+pub use team::{Privilege, Right, Team, TeamLimits, User};
 pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};

@@ -6,8 +6,8 @@ fn framework(principal: &str) -> Subject {
     Subject::new("framework", Some(principal))
 }
 
-fn acls(json: &str) -> Acls {
-    json.parse().unwrap_or_else(|error| panic!("{json}: {error}"))
+fn acls(json: &str) -> AccessPolicy {
+    AccessPolicy::mesos(json.parse().unwrap_or_else(|error| panic!("{json}: {error}")))
 }
 
 fn problem(json: &str) -> String {
@@ -15,9 +15,9 @@ fn problem(json: &str) -> String {
 }
 
 /// Decides for a principal of the level `operator`, or without a principal for `-`.
-fn allows(acls: &Acls, principal: &str, action: &str, object: Option<&str>) -> bool {
+fn allows(acls: &AccessPolicy, principal: &str, action: &str, object: Option<&str>) -> bool {
     let subject = Subject::new("operator", Some(principal).filter(|name| *name != "-"));
-    decide(acls, &subject, &Action { kind: action.parse().unwrap(), object }).allowed
+    decide(acls, &subject, &Action { kind: action.parse().unwrap(), object, team: None }).allowed
 }
 
 /// The examples are those of Mesos's documentation.
@@ -86,9 +86,9 @@ fn pattern_stands_for_nested_roles_only() {
 
 #[test]
 fn levels_limit_what_acls_can_permit() {
-    let open = Acls::default();
+    let open = AccessPolicy::mesos(Acls::default());
     let closed = acls(r#"{"permissive": false}"#);
-    let decide = |acls: &Acls, level: &str, kind: ActionKind| {
+    let decide = |acls: &AccessPolicy, level: &str, kind: ActionKind| {
         decide(acls, &Subject::new(level, Some("me")), &Action::all(kind)).allowed
     };
     for kind in ActionKind::ALL.iter().copied() {
@@ -110,8 +110,8 @@ fn levels_limit_what_acls_can_permit() {
 #[test]
 fn frameworks_may_remove_their_own_frameworks() {
     let teardown = |principal| {
-        let action = Action { kind: ActionKind::TeardownFramework, object: principal };
-        decide(&Acls::default(), &framework("marathon"), &action).allowed
+        let action = Action { kind: ActionKind::TeardownFramework, object: principal, team: None };
+        decide(&AccessPolicy::mesos(Acls::default()), &framework("marathon"), &action).allowed
     };
     assert!(teardown(Some("marathon")));
     assert!(!teardown(Some("other")) && !teardown(None));
@@ -178,7 +178,7 @@ fn every_kind_of_acl_can_be_read() {
             r#"{{"{kind}": [{{"principals": {{"values": ["a"]}}, "{objects}": {{"type": "NONE"}}}}]}}"#
         );
         let acls = acls(&json);
-        assert!(acls.restrict(*kind) && !acls.is_open());
+        assert!(acls.restrict(*kind) && !acls.rules.acls.is_open());
         assert!(
             !allows(&acls, "a", kind.name(), None)
                 && (kind.level() == Some(Level::Admin) || allows(&acls, "b", kind.name(), None))

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use protocol::UnixTime;
 
+use crate::policy::AccessPolicy;
+
 /// Name of the actors that publish the [`AccessState`]. There is one beside each master.
 pub const ACCESS: &str = "access";
 
@@ -28,6 +30,8 @@ pub struct AccessState {
     pub revoked_nodes: BTreeMap<String, UnixTime>,
     /// Number of times that the join tokens of the masters have been replaced.
     pub join_generation: u64,
+    /// Teams, users and ACLs.
+    pub policy: AccessPolicy,
 }
 
 /// A token without its secret.
@@ -76,7 +80,12 @@ impl AccessState {
     pub fn for_agents(&self) -> Self {
         let logins = self.tokens.iter().filter(|(_, token)| !token.admits_nodes());
         let tokens = logins.map(|(id, token)| (id.clone(), token.clone())).collect();
-        Self { tokens, revoked_nodes: self.revoked_nodes.clone(), join_generation: self.join_generation }
+        Self {
+            tokens,
+            revoked_nodes: self.revoked_nodes.clone(),
+            join_generation: self.join_generation,
+            policy: self.policy.clone(),
+        }
     }
 }
 
@@ -96,7 +105,12 @@ mod tests {
         };
         let tokens = ["admin", "agent", "master", "viewer"].map(|role| (role.to_owned(), token(role)));
         let revoked_nodes = BTreeMap::from([("n1".to_owned(), UnixTime(9))]);
-        let state = AccessState { tokens: tokens.into(), revoked_nodes, join_generation: 2 };
+        let state = AccessState {
+            tokens: tokens.into(),
+            revoked_nodes,
+            join_generation: 2,
+            ..AccessState::default()
+        };
         let sent = state.for_agents();
         assert_eq!(sent.tokens.keys().collect::<Vec<_>>(), ["admin", "viewer"]);
         assert_eq!(sent.revoked_nodes, state.revoked_nodes);

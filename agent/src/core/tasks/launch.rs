@@ -161,8 +161,15 @@ impl Agent {
         }
         let subject = Subject { level: Some(Level::Framework), principal: framework.principal.clone() };
         let mut tasks = work.tasks().iter();
-        let checked =
-            tasks.try_for_each(|task| authorize_task(&self.config.acls, &subject, framework, None, task));
+        let checked = tasks.try_for_each(|task| {
+            authorize_task(
+                &access::AccessPolicy::mesos((*self.config.acls).clone()),
+                &subject,
+                framework,
+                None,
+                task,
+            )
+        });
         let reason = match work {
             TaskOrGroup::Task(_) => Reason::TaskUnauthorized,
             TaskOrGroup::Group(_) => Reason::TaskGroupUnauthorized,

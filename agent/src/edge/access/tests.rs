@@ -58,7 +58,7 @@ fn snapshot() -> Arc<Snapshot> {
 }
 
 fn rights(json: &str) -> ViewRights {
-    ViewRights::new(&Arc::new(json.parse().unwrap()), Subject::new("viewer", Some("alice")))
+    ViewRights::new(&AccessPolicy::mesos(json.parse().unwrap()), Subject::new("viewer", Some("alice")))
 }
 
 #[test]

@@ -97,17 +97,19 @@ fn check_acls(
     call: &ContainerCall,
     origin: Option<&ContainerOrigin>,
 ) -> Result<(), ErrorResponse> {
-    let require = |kind, object| match decide(&api.acls, subject, &Action { kind, object }) {
-        decision if decision.allowed => Ok(()),
-        decision => Err(ErrorResponse::new(StatusCode::FORBIDDEN, decision.rejection(subject))),
-    };
+    let require =
+        |kind, object| match decide(&api.policy.current(), subject, &Action { kind, object, team: None }) {
+            decision if decision.allowed => Ok(()),
+            decision => Err(ErrorResponse::new(StatusCode::FORBIDDEN, decision.rejection(subject))),
+        };
     let owner = origin.map(|origin| user_of(origin.user.as_deref(), ""));
     let is_standalone = origin.map_or(call.id.parent().is_none(), |origin| origin.executor.is_none());
     let kind = match (&call.verb, is_standalone) {
         (Verb::Launch(request), _) => {
             let user = user_of(request.command.user.as_deref().filter(|_| api.switches_user).or(owner), "");
-            let allowed =
-                request.info.iter().try_for_each(|info| authorize_container(&api.acls, subject, user, info));
+            let allowed = request.info.iter().try_for_each(|info| {
+                authorize_container(&api.policy.current(), subject, &Default::default(), user, info)
+            });
             allowed.map_err(forbidden)?;
             let (as_user, under_parent) = match request.kind {
                 ContainerKind::Session => {

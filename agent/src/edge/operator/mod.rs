@@ -50,7 +50,7 @@ async fn respond(api: &Arc<Api>, request: &HttpRequest) -> Result<HttpResponse, 
         return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
     };
     rights::check(api, &subject, &call).await?;
-    dispatch(api, ViewRights::new(&api.acls, subject), kind, call, accept.format()).await
+    dispatch(api, ViewRights::new(&api.policy.current(), subject), kind, call, accept.format()).await
 }
 
 /// Decodes the call of a request. In a stream of records, that is the first one, and the others are returned too.

@@ -33,7 +33,11 @@ pub(super) async fn check(api: &Api, subject: &Subject, call: &Call) -> Result<(
             return check_file(api, subject, path).await;
         }
         Type::GetMetrics => {
-            return check_requirement(&api.acls, subject, Requirement::endpoint("/metrics/snapshot"));
+            return check_requirement(
+                &api.policy.current(),
+                subject,
+                Requirement::endpoint("/metrics/snapshot"),
+            );
         }
         Type::GetFlags => ActionKind::ViewFlags,
         Type::SetLoggingLevel => ActionKind::SetLogLevel,
@@ -56,5 +60,5 @@ pub(super) async fn check(api: &Api, subject: &Subject, call: &Call) -> Result<(
         Type::MarkResourceProviderGone => ActionKind::MarkResourceProviderGone,
         Type::PruneImages => ActionKind::PruneImages,
     };
-    check_requirement(&api.acls, subject, Requirement::all(kind))
+    check_requirement(&api.policy.current(), subject, Requirement::all(kind))
 }

@@ -158,11 +158,11 @@ impl ApiCall<'_> {
 
     /// Returns the versions of a service that the client may see, the newest first.
     pub(super) fn versions(&self, name: &JobId) -> impl Iterator<Item = &JobVersion> + use<'_> {
-        let acls = self.caller.acls;
+        let policy = self.caller.policy;
         let subject = &self.caller.subject;
         let all = self.caller.jobs.tables().versions.of(name).rev().map(|(_, version)| &**version);
         all.filter(move |version| {
-            version.origin.framework() == "marathon" && jobs::http::may_view(acls, subject, &version.spec)
+            version.origin.framework() == "marathon" && jobs::http::may_view(policy, subject, &version.spec)
         })
     }
 

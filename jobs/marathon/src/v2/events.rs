@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use access::{Acls, Subject};
+use access::{AccessPolicy, Subject};
 use jobs::core::{DeploymentStage, Instance, JobEvent, JobOrigin, JobVersion, Jobs};
 use jobs::http::may_view;
 use jobs::limits::MAX_REQUESTS;
@@ -92,10 +92,10 @@ impl EventBus {
         }
     }
 
-    pub(crate) fn publish(&mut self, jobs: &Jobs, acls: &Acls, event: &JobEvent) {
+    pub(crate) fn publish(&mut self, jobs: &Jobs, policy: &AccessPolicy, event: &JobEvent) {
         self.clients.retain(|client| {
             let is_visible = |version: &JobVersion| {
-                version.origin.framework() == "marathon" && may_view(acls, &client.subject, &version.spec)
+                version.origin.framework() == "marathon" && may_view(policy, &client.subject, &version.spec)
             };
             client.send(&translate(jobs, event, is_visible), jobs.now())
         });

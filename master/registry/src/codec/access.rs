@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use access::{AccessState, AccessToken, TokenHash};
+use access::{AccessPolicy, AccessState, AccessToken, TokenHash};
 use bytes::Bytes;
 use protocol::UnixTime;
 use protocol::wire::registry as stored;
@@ -24,7 +24,17 @@ pub(super) fn change_to_stored(change: &AccessChange) -> Stored {
             Stored::SetSecret(secrets::set_to_stored(name, value, principals.as_ref(), *at))
         }
         AccessChange::RemoveSecret { name } => Stored::RemoveSecret(stored::SecretRef { name: name.clone() }),
+        AccessChange::Policy(change) => Stored::ChangePolicy(to_json(change)),
     }
+}
+
+/// Encodes a part of the policy. Unlike protobuf, its decoder rejects unknown fields, any of which could be a restriction.
+fn to_json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).expect("all keys of a policy must be strings")
+}
+
+pub(super) fn from_json<T: serde::de::DeserializeOwned>(json: &str) -> Decoded<T> {
+    serde_json::from_str(json).map_err(|error| format!("the policy is invalid: {error}"))
 }
 
 pub(super) fn created(stored: stored::Token) -> Decoded<AccessChange> {
@@ -69,6 +79,7 @@ pub(super) fn add_to_stored(access: &AccessState, state: &mut stored::State) {
     state.revoked_nodes =
         revoked.map(|(name, until)| stored::RevokedNode { name: name.clone(), until: until.0 }).collect();
     state.join_generation = (access.join_generation != 0).then_some(access.join_generation);
+    state.policy = (access.policy != AccessPolicy::default()).then(|| to_json(&access.policy));
 }
 
 /// Removes tokens and revoked nodes from an encoded state and decodes them.
@@ -80,6 +91,7 @@ pub(super) fn take_from_stored(state: &mut stored::State) -> Decoded<AccessState
             .map(token)
             .collect::<Decoded<BTreeMap<_, _>>>()?,
         revoked_nodes: revoked.map(|node| (node.name, UnixTime(node.until))).collect(),
+        policy: state.policy.take().as_deref().map(from_json).transpose()?.unwrap_or_default(),
         join_generation: state.join_generation.unwrap_or_default(),
     })
 }

@@ -155,6 +155,9 @@ pub(super) fn from_stored(stored: Stored) -> Decoded<Operation> {
         Stored::RevokeNode(stored) => Operation::ChangeAccess(revoked_node(stored)),
         Stored::RotateJoinTokens(_) => Operation::ChangeAccess(AccessChange::RotateJoinTokens),
         Stored::WriteStore(stored) => Operation::WriteStore(store::write(stored)),
+        Stored::ChangePolicy(json) => {
+            Operation::ChangeAccess(AccessChange::Policy(super::access::from_json(&json)?))
+        }
         Stored::SetSecret(stored) => Operation::ChangeAccess(secrets::set(stored)),
         Stored::RemoveSecret(stored::SecretRef { name }) => {
             Operation::ChangeAccess(AccessChange::RemoveSecret { name })

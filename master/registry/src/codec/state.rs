@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ::access::AccessState;
+use ::access::{AccessPolicy, AccessState};
 use protocol::wire::registry as stored;
 use protocol::{AgentId, FrameworkId, UnixTime};
 
@@ -21,6 +21,9 @@ use crate::{
 /// Returns the oldest version whose programs can read a state. The content decides, not the writer, so that
 /// masters of two versions can exchange snapshots until a newer feature is used.
 fn version_of(state: &State) -> u32 {
+    if state.access.policy != AccessPolicy::default() {
+        return 4;
+    }
     if !state.store.is_empty() {
         return 3;
     }

@@ -133,7 +133,7 @@ impl Master {
 
     fn may_view(&self, subject: &Subject, framework: &Framework) -> bool {
         let user = user_of(None, &framework.info.user);
-        decide(&self.config.acls, subject, &Action::on(ActionKind::ViewFramework, user)).allowed
+        decide(&self.policy, subject, &Action::on(ActionKind::ViewFramework, user)).allowed
     }
 
     fn causes(&self, subject: &Subject, query: &OfferQuery<'_>) -> Vec<Cause> {
@@ -187,7 +187,7 @@ impl Master {
         let record = framework.tasks.get(task_id).or_else(|| framework.unreachable.get(task_id));
         let task = record.map(|record| &record.task).or_else(|| framework.completed.get(task_id))?;
         let action = Action::on(ActionKind::ViewTask, user_of(task.user.as_deref(), &framework.info.user));
-        if !decide(&self.config.acls, subject, &action).allowed {
+        if !decide(&self.policy, subject, &action).allowed {
             return None;
         }
         let reason = match record {

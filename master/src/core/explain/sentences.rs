@@ -100,7 +100,7 @@ impl Master {
     pub(super) fn sentence(&self, subject: &Subject, role: &Role, obstacle: &Obstacle) -> String {
         let role_name = |role: &Role| {
             let is_visible =
-                decide(&self.config.acls, subject, &Action::on(ActionKind::ViewRole, role.as_str())).allowed;
+                decide(&self.policy, subject, &Action::on(ActionKind::ViewRole, role.as_str())).allowed;
             if is_visible { role.to_string() } else { "(hidden)".to_owned() }
         };
         let framework_name = |id: Option<&FrameworkId>| match id

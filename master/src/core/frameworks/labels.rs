@@ -1,7 +1,7 @@
 //! Labels with which a framework asks for scheduling that Mesos does not have. Every client of Mesos can send labels.
 
-use protocol::FrameworkInfo;
 use protocol::validate::Invalid;
+use protocol::{FrameworkInfo, Owner};
 
 use allocator::PlacementPolicy;
 
@@ -39,6 +39,7 @@ impl SchedulingLabels {
                 "gangs" => parsed.gangs = switch()?,
                 // Only the web interface uses this label, to explain why the framework waits.
                 "task_resources" => {}
+                "team" => Owner::validate_labels(&info.labels)?,
                 "gang_topology" if value.is_empty() => {
                     return Err(Invalid(expected("the name of an attribute")));
                 }
@@ -49,7 +50,7 @@ impl SchedulingLabels {
                 }
                 _ => {
                     let known =
-                        "priority, preemptible, gangs, gang_topology, gang_placement or task_resources";
+                        "team, priority, preemptible, gangs, gang_topology, gang_placement or task_resources";
                     return Err(Invalid(format!(
                         "The label '{}' is unknown: expected {known} after '{PREFIX}'",
                         label.key

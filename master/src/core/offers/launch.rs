@@ -34,9 +34,9 @@ impl Master {
         context: LaunchContext<'_>,
         task: &TaskInfo,
     ) -> Result<TaskResources, (Reason, String)> {
-        let acls = &self.config.acls;
+        let policy = &self.policy;
         let framework = &context.framework.info;
-        authorize_task(acls, &turn.subject, framework, None, task)
+        authorize_task(policy, &turn.subject, framework, None, task)
             .map_err(|invalid| (Reason::TaskUnauthorized, invalid.0))
             .and_then(|()| validate::task(context, task).map_err(|invalid| (Reason::TaskInvalid, invalid.0)))
     }
@@ -49,11 +49,11 @@ impl Master {
         executor: &ExecutorInfo,
         tasks: &[TaskInfo],
     ) -> Result<GroupResources, (Reason, String)> {
-        let acls = &self.config.acls;
+        let policy = &self.policy;
         let framework = &context.framework.info;
         tasks
             .iter()
-            .try_for_each(|task| authorize_task(acls, &turn.subject, framework, Some(executor), task))
+            .try_for_each(|task| authorize_task(policy, &turn.subject, framework, Some(executor), task))
             .map_err(|invalid| (Reason::TaskGroupUnauthorized, invalid.0))
             .and_then(|()| {
                 let valid = validate::group(context, executor, tasks);

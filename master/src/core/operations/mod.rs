@@ -92,7 +92,7 @@ impl Master {
         }
         change.validate(principal.as_deref(), Some(role))?;
         let change = with_recorded_creators(change, resources);
-        if prohibition(&self.config.acls, &turn.subject, &change).is_some() {
+        if prohibition(&self.policy, &turn.subject, &change).is_some() {
             let what = described(change.kind());
             let principal = principal.unwrap_or_default();
             return Err(Invalid(format!("Not authorized to {what} as '{principal}'")));

@@ -90,6 +90,7 @@ fn describe(change: &AccessChange) -> String {
         AccessChange::RotateJoinTokens => "join tokens rotated".to_owned(),
         AccessChange::SetSecret { name, .. } => format!("secret set name={name}"),
         AccessChange::RemoveSecret { name } => format!("secret removed name={name}"),
+        AccessChange::Policy(_) => "policy changed".to_owned(),
     }
 }
 

@@ -25,7 +25,11 @@ pub(crate) async fn can_i(
         ApiError::invalid(format!("{reason}: expected one of {}", names.join(", ")))
     })?;
     let about = subject_of(&question, subject(&request))?;
-    let decision = decide(&api.acls, &about, &Action { kind, object: question.object.as_deref() });
+    let decision = decide(
+        &api.policy.current(),
+        &about,
+        &Action { kind, object: question.object.as_deref(), team: None },
+    );
     Ok(Json(PermissionAnswer { allowed: decision.allowed, explanation: decision.to_string() }))
 }
 

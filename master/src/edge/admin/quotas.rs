@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use access::{Acls, Action, ActionKind, Subject, decide};
+use access::{AccessPolicy, Action, ActionKind, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use protocol::wire::v1::master::call::UpdateQuota;
 use protocol::wire::v1::quota::{QuotaConfig, QuotaInfo, QuotaRequest, QuotaStatus};
@@ -28,13 +28,13 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
         Method::GET | Method::HEAD => {
             let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
             let mut json = Vec::new();
-            wire::to_json(&status(&snapshot, &api.acls, &subject(&request)), &mut json);
+            wire::to_json(&status(&snapshot, &api.policy.current(), &subject(&request)), &mut json);
             return HttpResponse::new(StatusCode::OK, "application/json", json);
         }
         Method::POST => match wire::decode_object::<QuotaRequest>(&request.body) {
             Ok(quota) => {
                 let action = Action::on(ActionKind::UpdateQuota, quota.role());
-                if let Some(rejection) = forbid(&api.acls, &subject(&request), action) {
+                if let Some(rejection) = forbid(&api.policy.current(), &subject(&request), action) {
                     return rejection;
                 }
                 set(api, quota).await
@@ -50,7 +50,7 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
         Method::DELETE => {
             let role = request.rest.trim_start_matches('/').to_owned();
             let action = Action::on(ActionKind::UpdateQuota, &role);
-            if let Some(rejection) = forbid(&api.acls, &subject(&request), action) {
+            if let Some(rejection) = forbid(&api.policy.current(), &subject(&request), action) {
                 return rejection;
             }
             let path = format!("/{}{}", request.actor, request.path);
@@ -70,9 +70,9 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
 }
 
 /// Returns the quotas of the roles that `get_quotas` permits a subject to see. Source: Mesos.
-pub(crate) fn status(snapshot: &Snapshot, acls: &Acls, subject: &Subject) -> QuotaStatus {
+pub(crate) fn status(snapshot: &Snapshot, policy: &AccessPolicy, subject: &Subject) -> QuotaStatus {
     let may_see =
-        |role: &Role| decide(acls, subject, &Action::on(ActionKind::GetQuota, role.as_str())).allowed;
+        |role: &Role| decide(policy, subject, &Action::on(ActionKind::GetQuota, role.as_str())).allowed;
     let visible = || snapshot.quotas.iter().filter(|(role, _)| may_see(role));
     let amounts = |amounts: &Amounts| {
         amounts

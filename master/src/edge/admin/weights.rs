@@ -27,7 +27,7 @@ pub(crate) async fn respond(api: &Api, request: HttpRequest) -> HttpResponse {
     match request.method {
         Method::GET | Method::HEAD => {
             let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
-            let rights = ViewRights::of(&api.acls, &subject(&request));
+            let rights = ViewRights::of(&api.policy.current(), &subject(&request));
             let shown = || {
                 let weights = snapshot.weights.iter();
                 let sees = |role: &Role| rights.as_ref().is_none_or(|rights| rights.role(role));

@@ -231,7 +231,7 @@ impl MasterWire {
         } else {
             Subject::new("", identity.principal())
         };
-        if !decide(&self.api.acls, &subject, &Action::all(ActionKind::RegisterAgent)).allowed {
+        if !decide(&self.api.policy.current(), &subject, &Action::all(ActionKind::RegisterAgent)).allowed {
             return Err(DropReason::Forbidden(format!(
                 "the ACL 'register_agents' does not permit {subject} to register"
             )));

@@ -72,14 +72,14 @@ async fn execute(api: &Arc<Api>, request: &HttpRequest, call: Call) -> HttpRespo
         Err(rejection) => return reject(rejection),
     };
     let subject = subject(request);
-    match rights::reject(&api.acls, &subject, &call) {
+    match rights::reject(&api.policy.current(), &subject, &call) {
         Some(rejection) => rejection,
         None => answer(api, subject, call, format).await,
     }
 }
 
 async fn answer(api: &Arc<Api>, subject: Subject, call: Call, format: Format) -> HttpResponse {
-    let view = ViewRights::of(&api.acls, &subject);
+    let view = ViewRights::of(&api.policy.current(), &subject);
     let page = |read| api.pages.respond(Page::Operator(read, format), Filter::default(), view.clone());
     match call.r#type() {
         Type::GetHealth
@@ -137,7 +137,7 @@ async fn answer(api: &Arc<Api>, subject: Subject, call: Call, format: Format) ->
         | Type::DestroyVolumes
         | Type::GrowVolume
         | Type::ShrinkVolume => {
-            let forbidden = rights::reject_change(&api.acls, &subject, call.r#type());
+            let forbidden = rights::reject_change(&api.policy.current(), &subject, call.r#type());
             match resources::change(call) {
                 Ok(request) => request_change(api, subject, request).await,
                 Err(reason) => forbidden.unwrap_or_else(|| bad_request(reason)),

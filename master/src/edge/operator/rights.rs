@@ -1,13 +1,13 @@
 //! Permissions for operator calls whose objects the machine does not know.
 
-use access::{Acls, Action, ActionKind, Subject};
+use access::{AccessPolicy, Action, ActionKind, Subject};
 use libactor::http::HttpResponse;
 use protocol::wire::v1::master::{Call, call::Type};
 
 use crate::edge::access::forbid;
 
 /// Returns the response to a subject that may not change all resources in this way. The machine decides about single ones.
-pub(super) fn reject_change(acls: &Acls, subject: &Subject, kind: Type) -> Option<HttpResponse> {
+pub(super) fn reject_change(policy: &AccessPolicy, subject: &Subject, kind: Type) -> Option<HttpResponse> {
     let kind = match kind {
         Type::ReserveResources => ActionKind::ReserveResources,
         Type::UnreserveResources => ActionKind::UnreserveResources,
@@ -15,11 +15,11 @@ pub(super) fn reject_change(acls: &Acls, subject: &Subject, kind: Type) -> Optio
         Type::DestroyVolumes => ActionKind::DestroyVolume,
         _ => ActionKind::ResizeVolume,
     };
-    forbid(acls, subject, Action::all(kind))
+    forbid(policy, subject, Action::all(kind))
 }
 
 /// Returns the response to a subject that may not send a call. Other calls are filtered, or decided by the machine.
-pub(super) fn reject(acls: &Acls, subject: &Subject, call: &Call) -> Option<HttpResponse> {
+pub(super) fn reject(policy: &AccessPolicy, subject: &Subject, call: &Call) -> Option<HttpResponse> {
     let action = match call.r#type() {
         // All clients with a login may read these.
         Type::GetHealth | Type::GetVersion | Type::GetMaster | Type::GetLoggingLevel => return None,
@@ -67,5 +67,5 @@ pub(super) fn reject(acls: &Acls, subject: &Subject, call: &Call) -> Option<Http
         }
         Type::Unknown => return None,
     };
-    forbid(acls, subject, action)
+    forbid(policy, subject, action)
 }

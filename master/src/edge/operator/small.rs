@@ -53,8 +53,9 @@ pub(super) async fn answer(
         },
         Type::GetQuota => {
             let Some(snapshot) = api.view.snapshot().await else { return unavailable() };
-            let get_quota =
-                Some(response::GetQuota { status: quotas::status(&snapshot, &api.acls, subject) });
+            let get_quota = Some(response::GetQuota {
+                status: quotas::status(&snapshot, &api.policy.current(), subject),
+            });
             Response { get_quota, ..of(response::Type::GetQuota) }
         }
         Type::GetWeights | Type::GetMaster => return of_snapshot(api, rights, call, format).await,

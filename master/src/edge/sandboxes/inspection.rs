@@ -189,7 +189,11 @@ impl SandboxReader {
         };
         let user = view.task.user.as_deref();
         let decision = |kind, user| {
-            decide(&self.api.acls, &self.subject, &Action::on(kind, user_of(user, &framework.info.user)))
+            decide(
+                &self.api.policy.current(),
+                &self.subject,
+                &Action::on(kind, user_of(user, &framework.info.user)),
+            )
         };
         if !decision(ActionKind::ViewFramework, None).allowed || !decision(ActionKind::ViewTask, user).allowed
         {
@@ -208,7 +212,7 @@ impl SandboxReader {
         path: &str,
     ) -> Result<SandboxLocation, ApiError> {
         for kind in [ActionKind::ViewFramework, ActionKind::ViewTask, ActionKind::AccessSandbox] {
-            Requirement::all(kind).check(&self.api.acls, &self.subject).map_err(forbidden)?;
+            Requirement::all(kind).check(&self.api.policy.current(), &self.subject).map_err(forbidden)?;
         }
         let task_id = query.task_id.as_str();
         let in_pod = SandboxLocation {

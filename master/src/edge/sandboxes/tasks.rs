@@ -25,7 +25,7 @@ pub(crate) async fn find_tasks(
     Original(request): Original,
     Query(query): Query<TaskQuery>,
 ) -> Raw {
-    let rights = ViewRights::of(&api.acls, &subject(&request));
+    let rights = ViewRights::of(&api.policy.current(), &subject(&request));
     Raw(router::with_error_code(api.pages.respond(Page::FoundTasks, Filter::searching(query), rights)))
 }
 

@@ -41,8 +41,8 @@ pub(crate) fn cluster() -> TestCluster {
 }
 
 pub(crate) fn rights(json: &str) -> ViewRights {
-    let acls: Arc<Acls> = Arc::new(json.parse().unwrap());
-    ViewRights::of(&acls, &Subject::new("viewer", Some("alice"))).expect("the ACLs restrict the view")
+    let policy = AccessPolicy::mesos(json.parse().unwrap());
+    ViewRights::of(&policy, &Subject::new("viewer", Some("alice"))).expect("the ACLs restrict the view")
 }
 
 pub(crate) const SHOWN_ONLY: &str = r#"{"permissive": false,
@@ -115,9 +115,9 @@ fn events_of_hidden_frameworks_are_not_sent() {
 fn unrestricted_subjects_need_no_filter() {
     let viewer = Subject::new("viewer", Some("alice"));
     assert!(ViewRights::of(&Arc::default(), &viewer).is_none());
-    let closed: Arc<Acls> = Arc::new(r#"{"permissive": false}"#.parse().unwrap());
+    let closed = AccessPolicy::mesos(r#"{"permissive": false}"#.parse().unwrap());
     assert!(ViewRights::of(&closed, &Subject::ADMIN).is_none());
-    let other: Arc<Acls> = Arc::new(
+    let other = AccessPolicy::mesos(
         r#"{"run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#.parse().unwrap(),
     );
     assert!(ViewRights::of(&other, &viewer).is_none());

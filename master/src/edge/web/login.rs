@@ -49,7 +49,7 @@ fn session(api: &Api, request: &HttpRequest) -> HttpResponse {
     let subject = subject(request);
     // ACLs can permit an action for some objects only. The page offers it then, and the master decides about each request.
     let may_try = |kind: &&ActionKind| match kind.objects() {
-        Some("agents" | "machines") => decide(&api.acls, &subject, &Action::all(**kind)).allowed,
+        Some("agents" | "machines") => decide(&api.policy.current(), &subject, &Action::all(**kind)).allowed,
         _ => subject.level >= kind.level(),
     };
     let actions: Vec<_> = ActionKind::ALL.iter().filter(may_try).map(|kind| kind.name()).collect();

@@ -73,7 +73,7 @@ impl ResultSource {
             }
         };
         let subject = subject(request);
-        requirement.check(&api.acls, &subject).map_err(|reason| failure(403, &reason.0))?;
+        requirement.check(&api.policy.current(), &subject).map_err(|reason| failure(403, &reason.0))?;
         let request = HttpRequest {
             target: query.path.clone(),
             query: query.parameters.clone(),
@@ -81,7 +81,7 @@ impl ResultSource {
             body: bytes::Bytes::new(),
             ..request.clone()
         };
-        Ok(Self { query, request, rights: ViewRights::of(&api.acls, &subject), interval })
+        Ok(Self { query, request, rights: ViewRights::of(&api.policy.current(), &subject), interval })
     }
 
     /// Returns the reader, unless all readers get the same result.

@@ -92,7 +92,7 @@ impl Harness {
         let requests = masters::requests(Arc::default(), node.metrics().gauge("open"));
         let secrets = SecretValues::new(watch::channel(Arc::default()).1);
         let requests = Arc::new(requests);
-        let site = MasterContext::new(&node, process_info, known, Arc::default(), requests, secrets);
+        let site = MasterContext::new(&node, process_info, known, Default::default(), requests, secrets);
         let store = RegistryMetrics::new(node.metrics());
         let (end, _) = watch::channel(None);
         let master_actor = MasterActor::new(site, MasterConfig::default(), 10, 7, store, lead, end).unwrap();

@@ -8,6 +8,7 @@ use libactor::limits::MAX_WORKERS;
 
 use super::config::{AgentHealthFlags, HistoryFlags, LoginRequirementFlags, OfferFlags};
 use super::membership::ReplicationFlags;
+use super::rules::ModelFlags;
 use super::scheduling::{AllocatorFlags, PriorityFlags};
 use crate::flags::parsers::{Names, optional_path, port};
 use crate::flags::{DaemonFlags, MesosFlag, NO_MODULES, SourceFlags};
@@ -60,6 +61,8 @@ pub struct MasterFlags {
     pub history: HistoryFlags,
     #[command(flatten)]
     pub scheduler: EmbeddedSchedulerFlags,
+    #[command(flatten)]
+    pub model: ModelFlags,
     #[command(flatten)]
     pub permissions: PermissionFlags,
     #[command(flatten)]

@@ -22,6 +22,7 @@ mod hooks;
 mod membership;
 mod names;
 pub mod repair;
+mod rules;
 mod scheduling;
 mod storage;
 pub mod web;
@@ -124,7 +125,7 @@ fn master_config(flags: &MasterFlags, plugins: Plugins) -> Result<MasterConfig, 
     let mut config = MasterConfig {
         hostname: flags.address.hostname(),
         cluster: flags.cluster.clone(),
-        acls: flags.permissions.acls(flags.logins.insecure)?,
+        rules: flags.model.rules(&*flags.permissions.acls(flags.logins.insecure)?),
         ..MasterConfig::default()
     };
     flags.required_logins.apply(flags.logins.insecure, &mut config)?;
@@ -162,7 +163,6 @@ async fn serve(
     membership.choose_advertised_ip(&mut listen).await?;
     let policy = listen.policy.clone();
     let hostname = master.config.hostname.clone();
-    let acls = master.config.acls.clone();
     master.web.directory = flags.webui_dir.clone().filter(|directory| web::is_usable(directory));
     master.web.audit_log = policy.is_some().then(|| work_dir.path().join("audit.log"));
 
@@ -201,7 +201,7 @@ async fn serve(
     if let Some(admission) = &admission {
         admission.use_registry(&handle);
     }
-    flags.scheduler.embed(&node, &handle, acls).await?;
+    flags.scheduler.embed(&node, &handle).await?;
     node.readiness().set_starting(false);
 
     let failure = wait_for_end(&node, &handle, &flags, &membership, signals).await;

@@ -40,11 +40,6 @@ pub const SECURITY: &[MesosFlag] = &[MesosFlag::unsupported(
 pub const MASTER_SECURITY: &[MesosFlag] = &[
     MesosFlag::unsupported("authenticators", &["crammd5"], NO_MODULES),
     MesosFlag::unsupported("http_framework_authenticators", &["basic"], NO_MODULES),
-    MesosFlag::fixed_switch(
-        "root_submissions",
-        true,
-        "Frameworks of root can't be rejected yet; restrict the access to the port, then remove the flag",
-    ),
     MesosFlag::unsupported(
         "rate_limits",
         &[],

@@ -34,7 +34,7 @@ pub struct Operation {
     /// A program that does not understand this version cannot apply the operation.
     #[prost(uint32, required, tag = "1")]
     pub version: u32,
-    #[prost(oneof = "operation::Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34")]
+    #[prost(oneof = "operation::Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35")]
     pub operation: ::core::option::Option<operation::Operation>,
 }
 /// Nested message and enum types in `Operation`.
@@ -108,6 +108,9 @@ pub mod operation {
         RemoveSecret(super::SecretRef),
         #[prost(message, tag = "34")]
         WriteStore(super::StoreWrite),
+        /// Since version 4. A `PolicyChange` in JSON.
+        #[prost(string, tag = "35")]
+        ChangePolicy(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -313,6 +316,9 @@ pub struct State {
     pub secrets: ::prost::alloc::vec::Vec<Secret>,
     #[prost(message, repeated, tag = "19")]
     pub keyspaces: ::prost::alloc::vec::Vec<Keyspace>,
+    /// Since version 4. An `AccessPolicy` in JSON; absent for the default.
+    #[prost(string, optional, tag = "20")]
+    pub policy: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Keyspace {

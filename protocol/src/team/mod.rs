@@ -1,0 +1,7 @@
+//! Teams: the owners of everything on a cluster. Not in Mesos. `docs/internals/teams.md` has the design.
+
+mod name;
+mod owner;
+
+pub use name::TeamName;
+pub use owner::{Owner, SUBMITTER_LABEL, TEAM_LABEL};

@@ -1,0 +1,131 @@
+//! The teams and users of a cluster.
+
+use std::collections::BTreeMap;
+
+use protocol::user::AGENT_USER;
+use protocol::{Ranges, Role, TeamName};
+use serde::{Deserialize, Serialize};
+
+use crate::team::{Privilege, Right, Team, User};
+
+/// Lowest port that a team can claim without a grant.
+const FIRST_FREE_PORT: u16 = 1024;
+
+/// The teams and users of a cluster. Every principal has a personal team, also without a record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Directory {
+    /// The shared teams.
+    pub teams: BTreeMap<TeamName, Team>,
+    /// The users, by principal. Their names are also those of their personal teams.
+    pub users: BTreeMap<String, User>,
+    /// Settings of the personal teams that have none of their own.
+    pub personal_defaults: Team,
+}
+
+impl Directory {
+    /// Returns the settings of a team. A name that no shared team has is that of a personal team.
+    pub fn team(&self, name: &TeamName) -> &Team {
+        let personal = || self.users.get(name.as_str())?.personal_team.as_deref();
+        self.teams.get(name).or_else(personal).unwrap_or(&self.personal_defaults)
+    }
+
+    /// Reports whether a user has left.
+    pub fn is_removed(&self, principal: &str) -> bool {
+        self.users.get(principal).is_some_and(|user| user.is_removed)
+    }
+
+    /// Returns the right of a principal in a team, as a member or through a group.
+    pub fn right(&self, principal: &str, name: &TeamName) -> Option<Right> {
+        if self.is_removed(principal) {
+            return None;
+        }
+        let Some(team) = self.teams.get(name) else {
+            return (*name == TeamName::personal(principal)).then_some(Right::Manage);
+        };
+        let groups = self.users.get(principal).into_iter().flat_map(|user| &user.groups);
+        groups.filter_map(|group| team.groups.get(group)).chain(team.members.get(principal)).max().copied()
+    }
+
+    /// Returns all teams of a principal, including the personal one, with its right in each.
+    pub fn teams_of(&self, principal: &str) -> BTreeMap<TeamName, Right> {
+        let names = self.teams.keys().cloned().chain([TeamName::personal(principal)]);
+        names.filter_map(|name| self.right(principal, &name).map(|right| (name, right))).collect()
+    }
+
+    /// Reports whether a principal is in a team with the privilege to see the jobs and tasks of all teams.
+    pub fn views_all(&self, principal: &str) -> bool {
+        let personal = TeamName::personal(principal);
+        let mut teams = self.teams.iter().chain([(&personal, self.team(&personal))]);
+        teams.any(|(name, team)| {
+            team.privileges.contains(&Privilege::ViewAll) && self.right(principal, name).is_some()
+        })
+    }
+
+    /// Returns the own Unix account of a principal. It is never root.
+    pub fn account<'a>(&'a self, principal: &'a str) -> Option<&'a str> {
+        let account = match self.users.get(principal) {
+            Some(user) => user.account.as_deref().filter(|_| !user.is_removed),
+            None => Some(principal),
+        };
+        account.filter(|account| is_ordinary_account(account))
+    }
+
+    /// Returns the roles of a team, each of which stands for everything below it too. The first one is the default
+    /// of its jobs. The team `default` has none of its own.
+    pub fn roles(&self, name: &TeamName) -> Vec<Role> {
+        match self.teams.get(name) {
+            Some(team) => team.roles.clone(),
+            None if name.is_reserved() => Vec::new(),
+            None => vec![name.personal_role()],
+        }
+    }
+
+    /// Returns the team that has a role, and so owns its reservations and volumes. The roles of no other team
+    /// belong to the team `default`.
+    pub fn team_of_role(&self, role: &Role) -> TeamName {
+        if let Some(name) = TeamName::of_personal_role(role.as_str()) {
+            let is_personal = !self.teams.contains_key(&name) && !name.is_reserved();
+            return if is_personal { name } else { TeamName::default() };
+        }
+        let owner = self.teams.iter().find(|(_, team)| team.roles.iter().any(|own| role.is_in(own)));
+        owner.map(|(name, _)| name.clone()).unwrap_or_default()
+    }
+
+    /// Reports whether a team may claim a host name at load balancers, unless a service has it already.
+    pub(crate) fn may_claim_host_name(&self, name: &TeamName, host: &str) -> bool {
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let has = |team: &Team| team.host_names.iter().any(|pattern| covers_host_name(pattern, &host));
+        let own = self.team(name);
+        has(own) || (own.host_names.is_empty() && !self.stored_teams().any(has))
+    }
+
+    /// Reports whether a team may claim a port at load balancers, unless a service has it already.
+    pub fn may_claim_port(&self, name: &TeamName, port: u16) -> bool {
+        let wanted = Ranges::from_iter([(u64::from(port), u64::from(port))]);
+        let has = |team: &Team| team.ports.contains(&wanted);
+        let own = self.team(name);
+        has(own) || (own.ports.is_empty() && port >= FIRST_FREE_PORT && !self.stored_teams().any(has))
+    }
+
+    fn stored_teams(&self) -> impl Iterator<Item = &Team> {
+        let personal = self.users.values().filter_map(|user| user.personal_team.as_deref());
+        self.teams.values().chain(personal).chain([&self.personal_defaults])
+    }
+}
+
+/// Reports whether a text is the name of a Unix account other than root. Numbers and groups could name root too.
+pub(crate) fn is_ordinary_account(account: &str) -> bool {
+    account != AGENT_USER
+        && account.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '_')
+        && account.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte))
+        && !account.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Reports whether an entry of [`Team::host_names`] stands for a name in lowercase.
+pub(crate) fn covers_host_name(pattern: &str, host: &str) -> bool {
+    match pattern.strip_prefix('*') {
+        Some(domain) => host.ends_with(domain),
+        None => pattern == host,
+    }
+}

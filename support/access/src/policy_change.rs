@@ -1,0 +1,222 @@
+//! Changes of teams and users. Every master applies them to its registry, with the same result.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::{Role, TeamName};
+use serde::{Deserialize, Serialize};
+
+use crate::directory::{Directory, covers_host_name, is_ordinary_account};
+use crate::policy::{AccessPolicy, Rules};
+use crate::team::{Right, Team, User};
+
+/// Maximum number of shared teams. Every agent receives the list.
+pub const MAX_TEAMS: usize = 2000;
+/// Maximum number of users, including removed ones. Every agent receives the list.
+pub const MAX_USERS: usize = 20_000;
+/// Maximum number of members of a team. Larger teams use the groups of an identity provider.
+pub const MAX_MEMBERS: usize = 1000;
+/// Maximum length of the name of a user, in bytes.
+const MAX_USER_BYTES: usize = 128;
+
+/// A change of the [`AccessPolicy`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum PolicyChange {
+    /// Stores the flags of the leading master.
+    SetRules(Rules),
+    /// Creates a shared team, and those of its members that are no users yet.
+    CreateTeam { name: TeamName, team: Team },
+    /// Replaces the settings of a team, unless another change has come first.
+    UpdateTeam { name: TeamName, expected: Team, team: Team },
+    /// Removes a shared team.
+    RemoveTeam { name: TeamName },
+    /// Creates a user, changes one, or brings a removed one back.
+    AddUser {
+        name: String,
+        /// Absent: as before, and for a new user the account of the same name.
+        account: Option<String>,
+        /// Shared teams that the user joins.
+        teams: BTreeMap<TeamName, Right>,
+    },
+    /// Removes a user from all teams. The registry also revokes the user's tokens.
+    RemoveUser { name: String },
+}
+
+/// Reason why a change had no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PolicyRejection {
+    #[error("a team or a user has this name already: choose another one")]
+    NameTaken,
+    #[error("the name of a team has at most 40 lowercase letters and digits, with single '-' between them")]
+    InvalidTeamName,
+    #[error(
+        "the name of a user starts with a letter or digit, has at most {MAX_USER_BYTES} letters, digits and '.-_@', \
+         and is not that of a team"
+    )]
+    InvalidUserName,
+    #[error(
+        "an account must be the name of a Unix user other than root; for root, grant the privilege 'root'"
+    )]
+    InvalidAccount,
+    #[error("there is no such team: 'meseta team list' shows all")]
+    UnknownTeam,
+    #[error("a member was removed from the cluster: 'meseta user add' brings a user back")]
+    RemovedMember,
+    #[error("the team was changed at the same time: repeat the request")]
+    Outdated,
+    #[error("a personal team has no members, groups or further roles: create a shared team")]
+    PersonalTeam,
+    #[error(
+        "a team needs a role that is not '*' or 'users', and neither above nor below the role of another team"
+    )]
+    RoleTaken,
+    #[error("another team has one of these host names or ports: remove it there first")]
+    RouteTaken,
+    #[error(
+        "a cluster has at most {MAX_TEAMS} teams and {MAX_USERS} users, and a team {MAX_MEMBERS} members"
+    )]
+    TooMany,
+}
+
+impl AccessPolicy {
+    /// Applies a change completely, or not at all.
+    ///
+    /// # Errors
+    /// The reason why nothing has changed.
+    pub fn apply(&mut self, change: &PolicyChange) -> Result<(), PolicyRejection> {
+        let mut directory = Directory::clone(&self.directory);
+        match change {
+            PolicyChange::SetRules(rules) => self.rules = Arc::new(rules.clone()),
+            PolicyChange::CreateTeam { name, team } => directory.create_team(name, team)?,
+            PolicyChange::UpdateTeam { name, expected, team } => {
+                directory.update_team(name, expected, team)?
+            }
+            PolicyChange::RemoveTeam { name } => {
+                directory.teams.remove(name).ok_or(PolicyRejection::UnknownTeam)?;
+            }
+            PolicyChange::AddUser { name, account, teams } => {
+                directory.add_user(name, account.as_deref(), teams)?;
+            }
+            PolicyChange::RemoveUser { name } => directory.remove_user(name)?,
+        }
+        let has_large_team = directory.teams.values().any(|team| team.members.len() > MAX_MEMBERS);
+        if has_large_team || directory.teams.len() > MAX_TEAMS || directory.users.len() > MAX_USERS {
+            return Err(PolicyRejection::TooMany);
+        }
+        self.directory = Arc::new(directory);
+        Ok(())
+    }
+}
+
+impl Directory {
+    fn create_team(&mut self, name: &TeamName, team: &Team) -> Result<(), PolicyRejection> {
+        if !name.is_plain() {
+            return Err(PolicyRejection::InvalidTeamName);
+        }
+        if name.is_reserved() || self.teams.contains_key(name) || self.users.contains_key(name.as_str()) {
+            return Err(PolicyRejection::NameTaken);
+        }
+        self.install_shared_team(name, team)
+    }
+
+    fn update_team(&mut self, name: &TeamName, expected: &Team, team: &Team) -> Result<(), PolicyRejection> {
+        if self.team(name) != expected {
+            return Err(PolicyRejection::Outdated);
+        }
+        if self.teams.contains_key(name) {
+            return self.install_shared_team(name, team);
+        }
+        self.check_grants(name, team)?;
+        if *name == TeamName::users() {
+            self.personal_defaults = team.clone();
+        } else {
+            let user = self.users.get_mut(name.as_str()).filter(|user| !user.is_removed);
+            user.ok_or(PolicyRejection::UnknownTeam)?.personal_team = Some(Box::new(team.clone()));
+        }
+        if team.members.is_empty() && team.groups.is_empty() && team.roles.is_empty() {
+            Ok(())
+        } else {
+            Err(PolicyRejection::PersonalTeam)
+        }
+    }
+
+    fn install_shared_team(&mut self, name: &TeamName, team: &Team) -> Result<(), PolicyRejection> {
+        self.check_grants(name, team)?;
+        let reserved = [Role::default(), Role::from(TeamName::users().as_str())];
+        let mut taken = self.other_teams(name).flat_map(|other| &other.roles).chain(&reserved);
+        let overlaps = |other: &Role| team.roles.iter().any(|role| role.is_in(other) || other.is_in(role));
+        if team.roles.is_empty() || taken.any(overlaps) {
+            return Err(PolicyRejection::RoleTaken);
+        }
+        drop(taken);
+        self.teams.insert(name.clone(), team.clone());
+        for member in team.members.keys() {
+            if self.ensure_user(member)?.is_removed {
+                return Err(PolicyRejection::RemovedMember);
+            }
+        }
+        Ok(())
+    }
+
+    fn other_teams(&self, name: &TeamName) -> impl Iterator<Item = &Team> {
+        self.teams.iter().filter(move |(other, _)| *other != name).map(|(_, team)| team)
+    }
+
+    fn check_grants(&self, name: &TeamName, team: &Team) -> Result<(), PolicyRejection> {
+        if !team.accounts.iter().all(|account| is_ordinary_account(account)) {
+            return Err(PolicyRejection::InvalidAccount);
+        }
+        let overlaps = |other: &String| {
+            team.host_names.iter().any(|own| covers_host_name(own, other) || covers_host_name(other, own))
+        };
+        for other in self.other_teams(name) {
+            if other.host_names.iter().any(overlaps) || !other.ports.intersection(&team.ports).is_empty() {
+                return Err(PolicyRejection::RouteTaken);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the record of a user. A new one has the account that the principal had without a record.
+    fn ensure_user(&mut self, name: &str) -> Result<&mut User, PolicyRejection> {
+        let personal = TeamName::personal(name);
+        if name.len() > MAX_USER_BYTES || personal.as_str() != name || self.teams.contains_key(&personal) {
+            return Err(PolicyRejection::InvalidUserName);
+        }
+        let account = self.account(name).map(str::to_owned);
+        Ok(self.users.entry(name.to_owned()).or_insert(User { account, ..User::default() }))
+    }
+
+    fn add_user(
+        &mut self,
+        name: &str,
+        account: Option<&str>,
+        teams: &BTreeMap<TeamName, Right>,
+    ) -> Result<(), PolicyRejection> {
+        let user = self.ensure_user(name)?;
+        user.is_removed = false;
+        if let Some(account) = account {
+            if !is_ordinary_account(account) {
+                return Err(PolicyRejection::InvalidAccount);
+            }
+            user.account = Some(account.to_owned());
+        }
+        for (team, right) in teams {
+            let team = self.teams.get_mut(team).ok_or(PolicyRejection::UnknownTeam)?;
+            team.members.insert(name.to_owned(), *right);
+        }
+        Ok(())
+    }
+
+    fn remove_user(&mut self, name: &str) -> Result<(), PolicyRejection> {
+        let user = self.ensure_user(name)?;
+        user.is_removed = true;
+        user.groups.clear();
+        user.personal_team = None;
+        for team in self.teams.values_mut() {
+            team.members.remove(name);
+        }
+        Ok(())
+    }
+}

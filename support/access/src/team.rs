@@ -1,0 +1,156 @@
+//! Teams and users, as the registry stores them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+
+use protocol::validate::Invalid;
+use protocol::{Ranges, Role};
+use serde::{Deserialize, Serialize};
+
+/// The right of a member in a team. Each right includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Right {
+    /// Sees the team's jobs, tasks and logs.
+    View,
+    /// Also runs, changes and stops the team's jobs, and sets its secrets.
+    Deploy,
+    /// Also adds and removes members.
+    Manage,
+}
+
+/// A permission that reaches beyond a team, so that only an administrator grants it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Privilege {
+    /// Tasks may run as root.
+    Root,
+    /// Tasks may request devices of the host. GPUs are resources, and need no privilege.
+    Devices,
+    /// Tasks may raise their resource limits (`setrlimit`).
+    RaisedLimits,
+    /// Containers may be privileged, share namespaces with the host, and use volumes of plugins.
+    PrivilegedContainers,
+    /// Frameworks may launch tasks in the name of other teams and people.
+    ActForOthers,
+    /// Members see the jobs and tasks of all teams, but not their files. For monitoring, DNS and load balancers.
+    ViewAll,
+}
+
+/// A shared or personal team.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Team {
+    /// Rights by principal. Empty for a personal team, which its person manages.
+    pub members: BTreeMap<String, Right>,
+    /// Rights by group of the identity provider.
+    pub groups: BTreeMap<String, Right>,
+    /// Roles of a shared team, each with everything below it. The first one is the default of its jobs.
+    pub roles: Vec<Role>,
+    /// Unix accounts as which tasks may run, besides that of their submitter.
+    pub accounts: BTreeSet<String>,
+    /// Permissions beyond the team.
+    pub privileges: BTreeSet<Privilege>,
+    /// Linux capabilities that tasks may request, such as `NET_ADMIN`.
+    pub capabilities: BTreeSet<String>,
+    /// Absolute paths that tasks may mount, each with everything below it.
+    pub host_paths: BTreeSet<String>,
+    /// Images that tasks may use. A final `*` stands for any rest. Empty: all.
+    pub images: BTreeSet<String>,
+    /// Host names at load balancers that belong to the team. A leading `*.` stands for all names below a domain.
+    /// Empty: the team may claim those that belong to no team.
+    pub host_names: BTreeSet<String>,
+    /// Ports at load balancers that belong to the team. Empty: it may claim those above 1023 that belong to no team.
+    pub ports: Ranges,
+    /// Limits of the team's objects.
+    pub limits: TeamLimits,
+}
+
+/// Limits of what a team can make the masters store and serve. The quota of its role limits its resources.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TeamLimits {
+    /// Jobs that have not ended, and groups of Marathon.
+    pub jobs: u64,
+    /// Size of the records of its jobs, in bytes.
+    pub stored_bytes: u64,
+    /// Frameworks that are subscribed or may return.
+    pub frameworks: u64,
+    /// Dynamic reservations and volumes.
+    pub reservations: u64,
+    /// Secrets.
+    pub secrets: u64,
+}
+
+impl Default for TeamLimits {
+    fn default() -> Self {
+        Self { jobs: 10_000, stored_bytes: 16 << 20, frameworks: 32, reservations: 1000, secrets: 100 }
+    }
+}
+
+/// A person or a program. A principal without such a record has the Unix account of its own name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct User {
+    /// The user's own Unix account. Absent: tasks can only run as the accounts of teams.
+    pub account: Option<String>,
+    /// Groups that the identity provider has reported at the last login.
+    pub groups: BTreeSet<String>,
+    /// Settings of the personal team. Absent: those of `users`.
+    pub personal_team: Option<Box<Team>>,
+    /// Whether the user has left. The record stays, so that no password or identity provider brings the user back.
+    pub is_removed: bool,
+}
+
+impl Right {
+    /// All rights, from the lowest.
+    pub const ALL: [Self; 3] = [Self::View, Self::Deploy, Self::Manage];
+}
+
+impl Privilege {
+    /// All privileges.
+    pub const ALL: [Self; 6] = [
+        Self::Root,
+        Self::Devices,
+        Self::RaisedLimits,
+        Self::PrivilegedContainers,
+        Self::ActForOthers,
+        Self::ViewAll,
+    ];
+}
+
+impl fmt::Display for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl fmt::Display for Privilege {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl FromStr for Right {
+    type Err = Invalid;
+
+    fn from_str(name: &str) -> Result<Self, Invalid> {
+        find_named("right", &Self::ALL, name)
+    }
+}
+
+impl FromStr for Privilege {
+    type Err = Invalid;
+
+    fn from_str(name: &str) -> Result<Self, Invalid> {
+        find_named("privilege", &Self::ALL, name)
+    }
+}
+
+fn find_named<T: Copy + fmt::Display>(kind: &str, all: &[T], name: &str) -> Result<T, Invalid> {
+    all.iter().copied().find(|one| one.to_string() == name).ok_or_else(|| {
+        let names: Vec<String> = all.iter().map(T::to_string).collect();
+        Invalid(format!("unknown {kind} '{name}': expected one of {}", names.join(", ")))
+    })
+}
