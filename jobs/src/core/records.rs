@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::job_file::{JobId, JobKind, JobSpec};
 use libactor::Time;
-use protocol::{AgentId, FrameworkId, Ranges, Reason, Role, TaskId, TaskState};
+use protocol::{AgentId, FrameworkId, Owner, Ranges, Reason, Role, TaskId, TaskState};
 use serde::{Deserialize, Serialize};
 
 use super::table::Table;
@@ -194,6 +194,11 @@ pub struct JobVersion {
 }
 
 impl JobVersion {
+    /// Returns the team of the job, and the principal whose rights the tasks of this version have.
+    pub fn owner(&self) -> Owner {
+        Owner { team: self.spec.name.team(), submitter: self.principal.clone() }
+    }
+
     /// Returns the identity under which the tasks of this version are launched.
     pub fn tenant(&self) -> Tenant {
         Tenant {

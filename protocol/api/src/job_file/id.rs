@@ -5,11 +5,14 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use protocol::TeamName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Separates the name of a scheduled job from the number of a run.
 const RUN_SEPARATOR: char = ':';
+/// Precedes the name of the team. The first one counts, because that name may contain more of them.
+const TEAM_SEPARATOR: char = '@';
 
 /// The name of a job, such as `shop/web`, or of a run of a scheduled job, such as `backup:3`.
 ///
@@ -24,6 +27,12 @@ impl JobId {
     /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// Returns the team that owns the job. A name without a valid team is one of the team `default`.
+    pub fn team(&self) -> TeamName {
+        let (job, _) = self.split_once(RUN_SEPARATOR).unwrap_or((self.as_str(), ""));
+        job.split_once(TEAM_SEPARATOR).and_then(|(_, team)| team.parse().ok()).unwrap_or_default()
     }
 
     /// Returns the name of a run of this scheduled job.
