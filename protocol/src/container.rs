@@ -18,6 +18,10 @@ pub const MARK_VARIABLE: &str = "MESETA_CONTAINER_MARK";
 /// Account on the host of a task whose user exists only in its image.
 pub const UNPRIVILEGED_ACCOUNT: &str = "nobody";
 
+/// The label of a task whose user is only its account on the host. With the value `true`, the command runs as the user
+/// of its image, as if the framework had named the account. In a task group, the account is that of the executor.
+pub const IMAGE_USER_LABEL: &str = "meseta.image_user";
+
 /// Parameters of Docker containers that give them no access to their host and lift no limit.
 const UNPRIVILEGED_PARAMETERS: &str = "add-host cap-drop dns dns-option dns-search entrypoint env hostname init label \
     read-only shm-size stop-signal tmpfs workdir";
@@ -49,6 +53,11 @@ pub fn has_group(user: &str) -> bool {
 /// Returns the account that a task with this user has on its host.
 pub fn host_account(user: &str) -> &str {
     if has_group(user) { UNPRIVILEGED_ACCOUNT } else { user }
+}
+
+/// Returns whether a task with these labels runs as the user of its image. See [`IMAGE_USER_LABEL`].
+pub fn retains_image_user(labels: &[Label]) -> bool {
+    labels.iter().any(|label| label.key == IMAGE_USER_LABEL && label.value.as_deref() == Some("true"))
 }
 
 /// The build to which an agent has resolved the tag of an image. Status updates carry it as a label.

@@ -92,6 +92,9 @@ impl TaskContainer {
         let checks = TaskChecks::from_task(task)?;
         self.link_sandbox(task).map_err(LaunchFailure::LinkSandbox)?;
         let mut command = task.command.clone().ok_or(LaunchFailure::NoCommand)?;
+        if protocol::container::retains_image_user(&task.labels) {
+            command.user = None;
+        }
         environment.push(("MESOS_TASK_ID".to_owned(), task.task_id.to_string()));
         environment.push(("MESOS_TASK_NAME".to_owned(), task.name.clone()));
         command.environment.0.splice(..0, environment);

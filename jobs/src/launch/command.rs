@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use api::job_file::{CommandLine, FetchSpec};
+use api::job_file::{CommandLine, FetchSpec, Sidecar};
 use api::jobs::exit_status::NOT_STARTED;
+use protocol::container::host_account;
 use protocol::wire::v1::environment::{Variable, variable};
 use protocol::wire::v1::{CommandInfo, Environment, command_info};
 
@@ -56,16 +57,25 @@ impl TaskContext<'_> {
         let mut variables = self.variables();
         variables.extend(fields.env.clone());
         variables.extend(preamble.variables);
-        // A container without an image has the user of its framework, and one with an image that of the
-        // image.
-        let replaces_image_user = self.version.sets_image_user && fields.image.is_some();
-        let user_of_job = replaces_image_user.then(|| self.version.spec.user.clone());
         CommandInfo {
-            user: fields.user.clone().or(user_of_job),
+            user: self.named_user(fields).or_else(|| self.account()),
             environment: Some(environment(variables, &fields.secrets)),
             uris: fields.fetch.iter().map(uri).collect(),
             ..self.program(member, &preamble.text)
         }
+    }
+
+    /// Returns the job's account on the agents; none for the agent's own user.
+    pub(super) fn account(&self) -> Option<String> {
+        let account = host_account(&self.version.spec.user);
+        (!account.is_empty()).then(|| account.to_owned())
+    }
+
+    /// Returns the user that the job file has chosen for a container, in place of the job's account or of the user
+    /// of its image.
+    pub(super) fn named_user(&self, fields: &Sidecar) -> Option<String> {
+        let replaces_image_user = self.version.sets_image_user && fields.image.is_some();
+        fields.user.clone().or_else(|| replaces_image_user.then(|| self.version.spec.user.clone()))
     }
 
     /// Returns the steps that write the job's scripts, and change to its working directory.

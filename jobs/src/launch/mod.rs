@@ -15,15 +15,18 @@ mod environment;
 use std::collections::BTreeMap;
 
 use api::job_file::{JobSpec, Sidecar, SpecError, TaskLimits, VolumeSpec};
+use protocol::container::IMAGE_USER_LABEL;
 use protocol::pod::{KIND_LABEL, ON_FAILURE_LABEL, READINESS_LABEL};
 use protocol::validate::{self, Invalid};
 use protocol::wire::{convert, v1};
 use protocol::{ExecutorInfo, KillPolicy, Operation, Resources, TaskId, TaskInfo};
 
-use crate::core::{Instance, JobVersion};
+use crate::core::{Instance, JobOrigin, JobVersion};
 
 /// The label of a task that names its job. The runs of a scheduled job have the name of that job.
 pub const JOB_LABEL: &str = "meseta.job";
+/// The label of a task that was submitted through the API of `marathon` or `chronos`. DNS names contain its value.
+pub(crate) const API_LABEL: &str = "meseta.api";
 /// The variable with the time for which a run was scheduled.
 pub(crate) const SCHEDULED_AT: &str = "MESETA_SCHEDULED_AT";
 /// Separates the name of a sidecar from the ID of its main task.
@@ -180,6 +183,8 @@ impl TaskContext<'_> {
     fn executor(&self, resources: Resources) -> ExecutorInfo {
         let mut executor = ExecutorInfo::default_executor(self.task.id.as_str(), resources);
         executor.framework_id = Some(self.task.framework_id.clone());
+        executor.labels = self.version.owner().labels();
+        executor.command.user = self.account();
         executor.set_details(v1::ExecutorInfo { container: self.pod_container(), ..executor.details() });
         executor
     }
@@ -197,7 +202,7 @@ impl TaskContext<'_> {
         let mut own_labels = self.labels(fields);
         own_labels.insert(JOB_LABEL.to_owned(), job.to_string());
         let readiness = fields.ready.as_ref().or(spec.readiness.as_ref().filter(|_| member.is_own));
-        let task = convert::task_info(v1::TaskInfo {
+        let mut task = convert::task_info(v1::TaskInfo {
             task_id: (&id).into(),
             agent_id: (&self.task.agent_id).into(),
             command: Some(self.command(member)),
@@ -210,6 +215,7 @@ impl TaskContext<'_> {
             name,
             ..v1::TaskInfo::default()
         });
+        task.labels.extend(self.version.owner().labels());
         TaskInfo {
             resources,
             kill_policy: spec.kill_grace.as_ref().map(|grace| KillPolicy { grace_period: Some(grace.0) }),
@@ -218,9 +224,15 @@ impl TaskContext<'_> {
         }
     }
 
-    /// Returns the job's labels, and those from which the executor of a pod learns the part of a container.
+    /// Returns the job's labels, and those that agents, executors and DNS interpret.
     fn labels(&self, fields: &Sidecar) -> BTreeMap<String, String> {
         let mut labels = self.version.spec.labels.clone();
+        if self.version.origin != JobOrigin::Native {
+            labels.insert(API_LABEL.to_owned(), self.version.origin.framework().to_owned());
+        }
+        if fields.image.is_some() && self.named_user(fields).is_none() {
+            labels.insert(IMAGE_USER_LABEL.to_owned(), "true".to_owned());
+        }
         if !fields.main {
             labels.insert(KIND_LABEL.to_owned(), if fields.init { "init" } else { "sidecar" }.to_owned());
         }

@@ -101,7 +101,7 @@ pub enum Call {
         /// The content of the message.
         data: Bytes,
     },
-    /// Requests a gang, if the framework has the label `meseta.gangs=true`. Otherwise the call is ignored, as in Mesos.
+    /// Requests a gang, if the framework has the label `meseta.gangs`. Otherwise the call is ignored, as in Mesos.
     Request {
         /// The requested resources.
         #[serde(deserialize_with = "Request::deserialize_shared")]

@@ -60,6 +60,9 @@ impl Agent {
             // For sessions, which have the variables of the task.
             executor.command.environment.clone_from(&command.environment);
             executor.command.secrets.clone_from(&command.secrets);
+            if protocol::container::retains_image_user(&first.labels) {
+                executor.command.user = None;
+            }
         }
         ContainerSpec {
             container_id: container_id.clone(),
