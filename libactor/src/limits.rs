@@ -195,3 +195,12 @@ pub const GROUP_REFRESH: Duration = Duration::from_secs(5);
 
 /// Maximum duration of a test with the attribute `test`. Longer ones fail, so that a lost message does not block them forever.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Maximum number of open requests, streams and connections of nodes in one [share](crate::security::Policy::share_of).
+pub const SHARE_CONNECTIONS: usize = 512;
+/// Maximum number of requests of nodes that wait for their replies, in one share. Further ones are not read yet.
+pub const SHARE_PENDING_REPLIES: usize = 64;
+/// Maximum size of the messages of one share that wait in mailboxes, in bytes. Further ones are not read yet.
+pub const SHARE_MESSAGE_BYTES: usize = 2 * MAX_FRAME_BYTES;
+/// Maximum number of these messages.
+pub const SHARE_MESSAGES: usize = 1024;

@@ -74,6 +74,8 @@ impl<T: Serialize + Send + 'static> Reply<T> {
 
 /// Destination of a response to another node.
 pub(crate) struct RemoteReply {
+    /// Counts the request against the share of its sender.
+    pub(crate) _charged: Option<tokio::sync::OwnedSemaphorePermit>,
     pub(crate) out: mpsc::Sender<Outgoing>,
     pub(crate) id: u64,
     pub(crate) done: bool,

@@ -29,6 +29,8 @@ pub struct HttpLimits {
     pub connections: usize,
     /// What pages in browsers can request.
     pub browsers: BrowserAccess,
+    /// Paths that respond with status 403 to everyone, under each of their spellings.
+    pub disabled_paths: Vec<String>,
 }
 
 impl HttpLimits {
@@ -50,6 +52,7 @@ impl Default for HttpLimits {
             stream_bytes: limits::HTTP_STREAM_BYTES,
             connections: limits::HTTP_CONNECTIONS,
             browsers: BrowserAccess::default(),
+            disabled_paths: Vec::new(),
         }
     }
 }

@@ -33,6 +33,7 @@
 //! The server adds gzip, JSONP, `HEAD` and `Content-Length` to all of them. Large request bodies are decoded
 //! with [`Readers`].
 
+mod body_memory;
 mod browser;
 mod builtin;
 mod bulk;
@@ -51,6 +52,7 @@ mod path;
 mod profiler;
 mod readers;
 mod relay;
+mod report;
 mod request_stream;
 mod respond;
 mod route;

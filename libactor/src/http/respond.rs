@@ -18,6 +18,7 @@ use crate::Advice;
 use crate::Identity;
 use crate::limits::{GZIP_MIN_BYTES, MAX_JSONP_BYTES, SHARED_CHUNK_BYTES as TURN_BYTES};
 use crate::net::activity::{Activity, RequestGuard};
+use crate::net::shares::Charge;
 use crate::security::Security;
 
 /// The properties of a request that its response depends on.
@@ -121,9 +122,7 @@ pub(crate) async fn respond(
     if let (Some(length), true) = (length, has_body) {
         headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
     }
-    let activity = serving.activity().clone();
-    let mut answer =
-        Response::new(ResponseBody { form, gave: false, activity, rejected: None, _serving: serving });
+    let mut answer = Response::new(ResponseBody::new(form, serving));
     *answer.status_mut() = status;
     *answer.headers_mut() = headers;
     answer
@@ -162,14 +161,21 @@ pub(crate) struct ResponseBody {
     activity: Arc<Activity>,
     /// Ends when the client of a stream is no longer allowed to read it.
     rejected: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Counts the request against the share of its client until the response ends.
+    pub(super) charge: Option<Charge>,
     _serving: RequestGuard,
 }
 
 impl ResponseBody {
+    fn new(form: Form, serving: RequestGuard) -> Self {
+        let activity = serving.activity().clone();
+        Self { form, gave: false, activity, rejected: None, charge: None, _serving: serving }
+    }
+
     /// Ends a stream when the certificate or token of its client is revoked or expires.
     pub(crate) fn end_with_login(&mut self, security: &Security, identity: &Identity) {
         if let Identity::Verified(verified) = identity
-            && (verified.node.is_some() || verified.login.is_some())
+            && (verified.node.is_some() || verified.login.is_some() || verified.principal.is_some())
             && matches!(self.form, Form::Pushed(_) | Form::Stream(_) | Form::Interactive(_))
         {
             self.rejected = Some(Box::pin(security.clone().rejected(verified.clone())));

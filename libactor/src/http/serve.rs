@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
+use super::body_memory::ChargedBytes;
 use super::connection::HttpIo;
 use super::forward::OriginalClient;
 use super::gzip::{self, DecompressError};
@@ -24,18 +25,20 @@ use super::head::RequestError;
 use super::head::libprocess_message;
 #[cfg(feature = "libprocess")]
 use super::libprocess::Inbound;
+use super::report::{RequestFacts, RequestReport};
 use super::respond::{ResponseBody, ResponseOptions, respond};
 use super::stream::Streams;
 use super::{
-    CallName, HeaderMap, HttpLimits, HttpRequest, HttpResponse, RequestStream, Sniffed, StatusCode, bulk,
-    lists, path, route,
+    HeaderMap, HttpLimits, HttpRequest, HttpResponse, RequestStream, Sniffed, StatusCode, bulk, lists, path,
+    route,
 };
 use crate::incident::Incident;
 use crate::limits::{HTTP_LINGER, HTTP_STREAMS_BYTES, SLOW_CHECK_INTERVAL, SMALL_FRAME_BYTES, is_too_slow};
 use crate::login::LoginError;
 use crate::net::activity::{Activity, RequestGuard};
+use crate::net::shares::Charge;
 use crate::net::{AcceptedConnection, Stream};
-use crate::security::{Exchange, HttpHead, RemoteClient};
+use crate::security::{HttpHead, Policy, RemoteClient, RequestLimit};
 use crate::{Counter, Identity, Node};
 
 /// The HTTP server of a node.
@@ -186,16 +189,13 @@ async fn handle(
     let peer = client.address;
     server.requests.increment();
     let options = ResponseOptions::new(&request);
-    let method = request.method().clone();
-    let uri = request.uri().clone();
-    let mut identity = Identity::Anonymous;
-    let call = CallName::default();
-    let mut original_peer = peer;
-    let response = match read(&server, &client, &serving, request).await {
-        Ok((segments, mut request, _room)) => {
-            identity = request.identity.clone();
-            original_peer = request.peer;
-            request.call = call.clone();
+    let mut report = RequestReport::new(server.node.security().policy().cloned(), client, &request);
+    let read = read(&server, &mut report, &serving, request).await;
+    let RequestFacts { method, uri, .. } = &report.facts;
+    let mut charge = None;
+    let response = match read {
+        Ok((segments, request, charged)) => {
+            charge = charged;
             route::serve_route(&server.node, &segments, request).await
         }
         Err(NotRead::Unauthenticated(response)) => response,
@@ -211,21 +211,11 @@ async fn handle(
     if response.status == StatusCode::NOT_FOUND {
         tracing::debug!("{peer} {method} {}: no such path; /help lists the routes", uri.path());
     }
-    if let Some(policy) = server.node.security().policy() {
-        let client = &RemoteClient { address: original_peer, ..RemoteClient::clone(&client) };
-        let status = response.status;
-        let call = call.get().copied();
-        policy.responded(&Exchange {
-            method: &method,
-            path: uri.path(),
-            call,
-            client,
-            identity: &identity,
-            status,
-        });
-    }
+    let identity = report.facts.identity.clone();
+    report.finish(&response);
     let mut response = respond(&server, options, response, peer, serving).await;
     response.body_mut().end_with_login(server.node.security(), &identity);
+    response.body_mut().charge = charge;
     Ok(response)
 }
 
@@ -247,10 +237,11 @@ impl From<RequestError> for NotRead {
 /// Reads a request, or returns the reason for rejecting it.
 async fn read(
     server: &HttpServer,
-    client: &RemoteClient,
+    report: &mut RequestReport,
     serving: &RequestGuard,
     request: Request<Incoming>,
-) -> Result<(Vec<String>, HttpRequest, [MemoryPermit; 2]), NotRead> {
+) -> Result<(Vec<String>, HttpRequest, Option<Charge>), NotRead> {
+    let client = &report.client.clone();
     let (mut parts, body) = request.into_parts();
     lists::join_lines(&mut parts.headers);
     server.limits.browsers.check(&parts.method, &parts.uri, &parts.headers)?;
@@ -260,34 +251,41 @@ async fn read(
             "Invalid percent escape in the query: expecting UTF-8 in the form of '%' and two hexadecimal digits",
         )
     })?;
-    let identity = match server.node.security().policy() {
-        None => Identity::Trusted,
-        Some(policy) => {
-            let head = HttpHead { method: &parts.method, path: &segments, headers: &parts.headers };
-            match policy.authenticate(&head, client) {
-                Err(response) if response.status == StatusCode::UNAUTHORIZED => {
-                    let identity = async { policy.reconsider(&head, client)?.await.ok()? }.await;
-                    identity.ok_or(NotRead::Unauthenticated(response))?
-                }
-                result => result.map_err(NotRead::Unauthenticated)?,
-            }
-        }
-    };
-    check_revocation(server, &identity)?;
+    let head = HttpHead { method: &parts.method, path: &segments, headers: &parts.headers };
     let policy = server.node.security().policy().map(AsRef::as_ref);
+    let identity = authenticate(policy, &head, client).await?;
+    report.facts.identity = identity.clone();
+    check_revocation(server, &identity)?;
     let (peer, identity) = match OriginalClient::named_by(&parts.headers, &identity, policy)? {
         Some(original) => (original.address, original.identity()),
         None => (client.address, identity),
     };
+    if peer != client.address {
+        Arc::make_mut(&mut report.client).address = peer;
+    }
+    let facts = &mut report.facts;
+    facts.identity = identity.clone();
     check_revocation(server, &identity)?;
+    let mut charge = None;
+    if let Some(policy) = policy
+        && let Some(share) = policy.share_of(&identity, peer.ip())
+    {
+        let charged = charge.insert(charge_request(server, policy, share, &head).await?);
+        facts.charged = ChargedBytes::new(charged, &server.limits);
+    }
     let (stream, (body, permit)) = if RequestStream::is_announced(&parts.headers) {
         (Some(RequestStream::new(body, server.node.security(), &identity)), (Bytes::new(), None))
     } else {
-        let whole = read_body(server, body).await?;
+        let whole = read_body(server, body, &mut facts.charged).await?;
         serving.has_body();
         (None, whole)
     };
     let (body, more) = decode_body(server, &parts.headers, body).await?;
+    if more.is_some() {
+        facts.charged.add(body.len(), &server.memory)?;
+    }
+    facts.body = body.clone();
+    facts.memory = [permit, more];
     let request = HttpRequest {
         method: parts.method,
         target: parts.uri.path_and_query().map(|target| target.as_str().to_owned()).unwrap_or_default(),
@@ -300,9 +298,43 @@ async fn read(
         stream,
         peer,
         identity,
-        call: CallName::default(),
+        call: facts.call.clone(),
     };
-    Ok((segments, request, [permit, more]))
+    Ok((segments, request, charge))
+}
+
+async fn authenticate(
+    policy: Option<&dyn Policy>,
+    head: &HttpHead<'_>,
+    client: &RemoteClient,
+) -> Result<Identity, NotRead> {
+    let Some(policy) = policy else { return Ok(Identity::Trusted) };
+    match policy.authenticate(head, client) {
+        Err(response) if response.status == StatusCode::UNAUTHORIZED => {
+            let identity = async { policy.reconsider(head, client)?.await.ok()? }.await;
+            identity.ok_or(NotRead::Unauthenticated(response))
+        }
+        result => result.map_err(NotRead::Unauthenticated),
+    }
+}
+
+/// Counts a request against the share of its client, and waits for its turn.
+async fn charge_request(
+    server: &HttpServer,
+    policy: &dyn Policy,
+    share: String,
+    head: &HttpHead<'_>,
+) -> Result<Charge, RequestError> {
+    let too_many = |kind: &str| {
+        let text = format!("Too many {kind} are open at once: close some of yours, or try again later");
+        RequestError::new(StatusCode::TOO_MANY_REQUESTS, text)
+    };
+    let mut charge = server.node.connections().shares.charge(share).ok_or_else(|| too_many("requests"))?;
+    if let Some(RequestLimit { kind, concurrent, wait }) = policy.limit_of(head) {
+        let turn = timeout(wait, charge.limit(kind, concurrent).acquire_owned()).await;
+        charge.hold(turn.ok().and_then(Result::ok).ok_or_else(|| too_many(kind))?);
+    }
+    Ok(charge)
 }
 
 #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
@@ -311,7 +343,7 @@ fn check_revocation(server: &HttpServer, identity: &Identity) -> Result<(), NotR
         if server.node.security().policy().is_some_and(|policy| !policy.has_all_tokens()) {
             return Err(NotRead::Unauthenticated(HttpResponse::retry_soon(LoginError::TokensIncomplete)));
         }
-        let text = "401 Unauthorized. The certificate or token is revoked or has expired: log in with another one.\n";
+        let text = "401 Unauthorized. The certificate or token is revoked or has expired, or its user was removed: log in with another one.\n";
         return Err(NotRead::Unauthenticated(HttpResponse::text(StatusCode::UNAUTHORIZED, text)));
     }
     Ok(())
@@ -357,7 +389,11 @@ pub(super) fn no_room() -> RequestError {
 }
 
 /// Reads a body within the limits of time, size and shared memory. Dropping the permit releases the memory.
-async fn read_body(server: &HttpServer, body: Incoming) -> Result<(Bytes, MemoryPermit), RequestError> {
+async fn read_body(
+    server: &HttpServer,
+    body: Incoming,
+    charged: &mut ChargedBytes,
+) -> Result<(Bytes, MemoryPermit), RequestError> {
     if body.is_end_stream() {
         return Ok((Bytes::new(), None));
     }
@@ -367,7 +403,7 @@ async fn read_body(server: &HttpServer, body: Incoming) -> Result<(Bytes, Memory
         return Err(too_large(server));
     }
     let within: Duration = server.limits.body_timeout;
-    timeout(within, read_chunks(server, body, limit)).await.unwrap_or_else(|_| {
+    timeout(within, read_chunks(server, body, limit, charged)).await.unwrap_or_else(|_| {
         let text = "The request body did not arrive in time";
         Err(RequestError::new(StatusCode::REQUEST_TIMEOUT, text))
     })
@@ -377,6 +413,7 @@ async fn read_chunks(
     server: &HttpServer,
     mut body: Incoming,
     limit: usize,
+    charged: &mut ChargedBytes,
 ) -> Result<(Bytes, MemoryPermit), RequestError> {
     let mut whole = BytesMut::new();
     let mut taken: MemoryPermit = None;
@@ -398,6 +435,7 @@ async fn read_chunks(
             return Err(too_large(server));
         }
         let more = server.memory.clone().try_acquire_many_owned(chunk.len() as u32).map_err(|_| no_room())?;
+        charged.add(chunk.len(), &server.memory)?;
         match &mut taken {
             Some(taken) => taken.merge(more),
             None => taken = Some(more),

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::activity::Activity;
+use super::shares::Shares;
 use super::turns::Turns;
 use crate::sync::lock;
 
@@ -26,6 +27,7 @@ pub(crate) struct Connections {
     open: Mutex<BTreeMap<u64, Arc<ConnectionRecord>>>,
     /// Includes the handshakes of dialed connections.
     pub(super) handshakes: Turns,
+    pub(crate) shares: Shares,
 }
 
 struct ConnectionRecord {
@@ -67,6 +69,7 @@ impl Connections {
             next: AtomicU64::new(0),
             open: Mutex::default(),
             handshakes: Turns::new(),
+            shares: Shares::new(if cfg!(feature = "http") { max.min(max_http) } else { max }),
         })
     }
 

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::AsyncReadExt;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout};
 
 use super::delivery::{Deliverer, Heading, PendingDelivery};
 use super::frame::{self, ConnectionError, Head};
 use super::handshake::{Peer, PeerCertificate, shake_hands};
 use super::room::FrameRoom;
+use super::shares::Charge;
 use super::stream::{StreamReader, StreamWriter};
 use super::writer::{FrameEncoder, FrameWriter};
 use super::{AcceptedConnection, Outgoing, Stream};
@@ -22,11 +23,11 @@ use crate::actor::RemoteReply;
 use crate::incident::Incident;
 use crate::limits::{
     ANSWER_QUEUE, FRAME_TIMEOUT, LAST_FRAME_TIMEOUT, MAILBOX_WAIT, MAX_CONNECTION_LINKS,
-    MAX_DELIVERIES_PER_TURN, MAX_FRAMES_PER_WRITE, READ_BYTES, RECEIVED_BYTES, SLOW_CHECK_INTERVAL,
-    SMALL_FRAME_BYTES, is_too_slow,
+    MAX_DELIVERIES_PER_TURN, MAX_FRAMES_PER_WRITE, READ_BYTES, RECEIVED_BYTES, SHARE_MESSAGE_BYTES,
+    SHARE_MESSAGES, SHARE_PENDING_REPLIES, SLOW_CHECK_INTERVAL, SMALL_FRAME_BYTES, is_too_slow,
 };
 use crate::security::{HeldAddress, Security};
-use crate::{Counter, Node};
+use crate::{Counter, Identity, Node};
 
 /// An accepted connection.
 struct Inbound {
@@ -43,6 +44,8 @@ struct Inbound {
     connection: AcceptedConnection,
     /// Memory for the current frame, if it is large.
     room: FrameRoom,
+    /// Present if the peer has a share.
+    charge: Option<Charge>,
     received: Counter,
     answers_lost: Counter,
 }
@@ -60,18 +63,24 @@ pub(crate) async fn serve(
     };
     let Peer { address: remote, identity, is_logged_in, held } = peer;
     let security = node.security().clone();
+    let share = security.policy().and_then(|policy| policy.share_of(&identity, socket.ip()));
+    let charge = match share.map(|share| node.connections().shares.charge(share)) {
+        Some(None) => return node.report_incident(Incident::TooManyConnections, &identity),
+        charge => charge.flatten(),
+    };
     let _logged_in = is_logged_in.then(|| security.logged_in(remote));
     connection.received();
     let (out, waiting) = mpsc::channel(ANSWER_QUEUE);
     let mut inbound = Inbound {
         id: node.next_number(),
         remote,
-        deliverer: Deliverer::new(node.clone(), remote, identity),
+        deliverer: Deliverer::new(node.clone(), remote, identity.clone()),
         links: HashMap::new(),
         out,
         heartbeat: None,
         connection,
         room: FrameRoom::default(),
+        charge,
         received: node.metrics().counter("libactor/frames_received"),
         answers_lost: node.metrics().counter("libactor/dropped_answer"),
         node,
@@ -85,7 +94,7 @@ pub(crate) async fn serve(
     let result = tokio::select! {
         result = inbound.read_frames(read) => result,
         result = &mut writing => result,
-        error = rejected(&security, held.as_ref(), remote) => Err(error),
+        error = rejected(&security, identity, held.as_ref(), remote) => Err(error),
         () = async { tokio::select! { () = over.cancelled() => {}, () = full.cancelled() => {} } } => {
             if full.is_cancelled() {
                 inbound.node.report_incident(Incident::TooManyConnections, &remote);
@@ -109,10 +118,17 @@ pub(crate) async fn serve(
 }
 
 /// Waits until the certificate of a peer is revoked, or another node has its address.
-async fn rejected(security: &Security, held: Option<&HeldAddress>, remote: SocketAddr) -> ConnectionError {
-    let Some(held) = held else { return std::future::pending().await };
+async fn rejected(
+    security: &Security,
+    identity: Identity,
+    held: Option<&HeldAddress>,
+    remote: SocketAddr,
+) -> ConnectionError {
+    let (Identity::Verified(identity), Some(held)) = (identity, held) else {
+        return std::future::pending().await;
+    };
     tokio::select! {
-        () = security.revoked(held.node()) => ConnectionError::Revoked,
+        () = security.clone().rejected(identity) => ConnectionError::Revoked,
         () = held.lost() => ConnectionError::ForgedAddress(remote),
     }
 }
@@ -151,10 +167,17 @@ impl Inbound {
             while let Some(length) = frame::complete(&buffer)? {
                 let (head, body) = frame::open(&buffer[4..4 + length])?;
                 self.received.increment();
+                let mut charged = None;
+                if self.charge.is_some() {
+                    self.charge_frame(length).await;
+                    if matches!(head, Head::Ask { .. }) {
+                        charged = self.wait_for_share("replies", SHARE_PENDING_REPLIES, 1).await;
+                    }
+                }
                 if length > SMALL_FRAME_BYTES {
                     self.make_room(length).await?;
                 }
-                if let Some(waiting) = self.handle_frame(head, body)? {
+                if let Some(waiting) = self.handle_frame(head, body, charged)? {
                     self.wait_for_room(waiting).await;
                 }
                 self.room = FrameRoom::default();
@@ -172,6 +195,7 @@ impl Inbound {
             let arrived = frame::announced(&buffer).map_or(0, |length| length.min(buffer.len()));
             if arrived > READ_BYTES {
                 let before = Instant::now();
+                self.charge_frame(frame::announced(&buffer).unwrap_or(arrived)).await;
                 self.make_room(arrived).await?;
                 start = start.map(|start| start + before.elapsed());
             }
@@ -214,6 +238,30 @@ impl Inbound {
         }
     }
 
+    /// Waits until the share of the peer has room for the current frame, so that TCP slows down a flood.
+    async fn charge_frame(&mut self, length: usize) {
+        if self.room.charged.is_none() {
+            let bytes = length.clamp(SHARE_MESSAGE_BYTES / SHARE_MESSAGES, SHARE_MESSAGE_BYTES);
+            self.room.charged = self.wait_for_share("messages", SHARE_MESSAGE_BYTES, bytes as u32).await;
+        }
+    }
+
+    /// Waits for permits of the peer's share. Returns `None` if the peer has no share.
+    async fn wait_for_share(
+        &mut self,
+        purpose: &'static str,
+        limit: usize,
+        permits: u32,
+    ) -> Option<OwnedSemaphorePermit> {
+        let mut permit = Box::pin(self.charge.as_ref()?.limit(purpose, limit).acquire_many_owned(permits));
+        loop {
+            match timeout(self.time_until_pong(MAILBOX_WAIT), &mut permit).await {
+                Ok(permit) => return permit.ok(),
+                Err(_) => self.pong_if_due(),
+            }
+        }
+    }
+
     /// Waits for memory for this many bytes of a large frame.
     async fn make_room(&mut self, bytes: usize) -> Result<(), ConnectionError> {
         let more = bytes.saturating_sub(self.room.bytes());
@@ -244,7 +292,12 @@ impl Inbound {
     }
 
     /// Handles a frame. Returns its message if that must wait for room in a mailbox.
-    fn handle_frame(&mut self, head: Head, body: &[u8]) -> Result<Option<PendingDelivery>, ConnectionError> {
+    fn handle_frame(
+        &mut self,
+        head: Head,
+        body: &[u8],
+        charged: Option<OwnedSemaphorePermit>,
+    ) -> Result<Option<PendingDelivery>, ConnectionError> {
         match head {
             Head::Name => self.deliverer.add_name(body)?,
             Head::Forget => self.deliverer.forget_names(),
@@ -254,7 +307,7 @@ impl Inbound {
             Head::Ask { id, from, to, message } => {
                 let out = self.out.clone();
                 let lost = self.answers_lost.clone();
-                let reply = RemoteReply { out, id, done: false, lost };
+                let reply = RemoteReply { out, id, done: false, lost, _charged: charged };
                 return self.deliverer.deliver(
                     Heading { from, to, message },
                     body,

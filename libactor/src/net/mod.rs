@@ -26,6 +26,7 @@ mod inbound;
 mod outbox;
 mod peer;
 mod room;
+pub(crate) mod shares;
 mod stream;
 mod turns;
 mod writer;

@@ -8,6 +8,8 @@ pub(crate) struct FrameRoom {
     permit: Option<OwnedSemaphorePermit>,
     /// Allows the frame to exceed the limit.
     pub(super) excess: Option<OwnedSemaphorePermit>,
+    /// Counts the frame against the share of its sender, even if it is small.
+    pub(super) charged: Option<OwnedSemaphorePermit>,
 }
 
 impl FrameRoom {
@@ -17,7 +19,7 @@ impl FrameRoom {
     }
 
     pub(super) fn is_used(&self) -> bool {
-        self.permit.is_some() || self.excess.is_some()
+        self.permit.is_some() || self.excess.is_some() || self.charged.is_some()
     }
 
     pub(super) fn add(&mut self, permit: OwnedSemaphorePermit) {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, RwLock};
 
 use super::{Node, NodeConfig};
-use crate::http::{HttpLimits, HttpRequest, HttpResponse};
+use crate::http::{HttpLimits, HttpRequest, HttpResponse, StatusCode};
 #[cfg(feature = "libprocess")]
 use crate::libprocess::Receivers;
 use crate::sync::{read, write};
@@ -61,8 +61,26 @@ impl Node {
     }
 
     pub(crate) fn reject_http(&self, request: &HttpRequest) -> Option<HttpResponse> {
+        if let Some(path) = self.http_limits().disabled_paths.iter().find(|path| self.is_for(request, path)) {
+            // Source: libprocess.
+            return Some(HttpResponse::text(StatusCode::FORBIDDEN, format!("Endpoint '{path}' is disabled")));
+        }
         let authorize = read(&self.0.hooks.authorize).clone();
         authorize.and_then(|authorize| authorize(request))
+    }
+
+    /// Whether a request reaches the endpoint with this path. A route also serves the paths below it, the delegate's
+    /// name is optional, and old clients append `.json`.
+    fn is_for(&self, request: &HttpRequest, path: &str) -> bool {
+        fn plain(path: &str) -> &str {
+            path.trim_matches('/').trim_end_matches(".json")
+        }
+        let needs_no_actor = request.actor.is_empty() || self.delegate().as_ref() == Some(&request.actor);
+        let route = request.path.strip_suffix(request.rest.as_str()).unwrap_or(&request.path);
+        [route, &request.path].into_iter().any(|own| {
+            plain(&format!("{}{own}", request.actor)) == plain(path)
+                || (needs_no_actor && plain(own) == plain(path))
+        })
     }
 
     /// Handles a request that has not arrived over a connection, with the identity that it contains.

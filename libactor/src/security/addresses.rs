@@ -24,7 +24,6 @@ struct Holder {
 pub(crate) struct HeldAddress {
     all: Arc<HeldAddresses>,
     address: SocketAddr,
-    node: String,
     lost: CancellationToken,
 }
 
@@ -52,16 +51,11 @@ impl HeldAddresses {
         });
         holder.connections += 1;
         let lost = holder.lost.clone();
-        Some(HeldAddress { all: self.clone(), address, node: node.to_owned(), lost })
+        Some(HeldAddress { all: self.clone(), address, lost })
     }
 }
 
 impl HeldAddress {
-    /// Returns the name of the node.
-    pub(crate) fn node(&self) -> &str {
-        &self.node
-    }
-
     /// Waits until another node has the address.
     pub(crate) async fn lost(&self) {
         self.lost.cancelled().await;

@@ -67,7 +67,7 @@ pub use files::{
 };
 pub(crate) use policy::Forbidden;
 #[cfg(feature = "http")]
-pub use policy::{Exchange, HttpHead};
+pub use policy::{Exchange, HttpHead, RequestLimit};
 pub use policy::{Policy, RemoteClient};
 pub use private_file::{open_private, write_private};
 pub use state::{Revocations, Security};

@@ -59,14 +59,34 @@ pub struct Exchange<'a> {
     pub method: &'a Method,
     /// The path without the query, as received.
     pub path: &'a str,
+    /// The decoded query. Empty if it is invalid.
+    pub query: &'a std::collections::BTreeMap<String, String>,
+    /// The value of the header `Content-Type`.
+    pub content_type: Option<&'a str>,
+    /// The body of the request. Empty if it was not read, or is a stream.
+    pub body: &'a [u8],
+    /// The body of the response, if it is small and was available at once.
+    pub response: &'a [u8],
     /// Name of the call in the body, if the handler has recorded it ([`HttpRequest::call`](crate::HttpRequest::call)).
     pub call: Option<&'a str>,
     /// Client that has sent the request. For a forwarded request, the address is that of the original client.
     pub client: &'a RemoteClient,
     /// Identity of the client; anonymous if its login was rejected.
     pub identity: &'a Identity,
-    /// Status of the response.
+    /// Status of the response, or 499 if the client has left before. Its request may have taken effect all the same.
     pub status: StatusCode,
+}
+
+/// A limit for one kind of requests within a [share](Policy::share_of). A request counts until its response ends.
+#[cfg(feature = "http")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestLimit {
+    /// Name of the kind in the plural, such as `downloads`.
+    pub kind: &'static str,
+    /// Maximum number of such requests at a time.
+    pub concurrent: usize,
+    /// Time for which a further request waits, before it gets status 429.
+    pub wait: std::time::Duration,
 }
 
 /// Rules of a closed node.
@@ -115,6 +135,21 @@ pub trait Policy: Send + Sync + 'static {
         true
     }
 
+    /// Returns the name of the share to which the requests, messages and connections of a client are charged. A share
+    /// gets only a part of each limit of the node, and all shares together leave room for the clients without one. By
+    /// default, no client has a share.
+    fn share_of(&self, identity: &Identity, source: IpAddr) -> Option<String> {
+        let _ = (identity, source);
+        None
+    }
+
+    /// Returns a further limit for a request of a client with a share.
+    #[cfg(feature = "http")]
+    fn limit_of(&self, request: &HttpHead<'_>) -> Option<RequestLimit> {
+        let _ = request;
+        None
+    }
+
     /// Whether a node with this role may send messages with this name.
     fn accepts(&self, role: &str, message: &str) -> bool;
 
@@ -143,7 +178,8 @@ pub trait Policy: Send + Sync + 'static {
         }
     }
 
-    /// Called for each request over HTTP when its response starts, for example to log it.
+    /// Called for each request over HTTP when its response starts, for example to log it. If the request has a
+    /// large body, the call is made a moment later on another thread.
     #[cfg(feature = "http")]
     fn responded(&self, exchange: &Exchange<'_>) {
         let _ = exchange;

@@ -22,6 +22,8 @@ pub struct Revocations {
     pub nodes: BTreeSet<String>,
     /// IDs of the valid logins. Certificates that were issued for another login are rejected. `None` while they are unknown.
     pub logins: Option<BTreeSet<String>>,
+    /// Principals that are rejected, however they have logged in.
+    pub principals: BTreeSet<String>,
 }
 
 impl Revocations {
@@ -34,6 +36,7 @@ impl Revocations {
     fn contains_identity(&self, identity: &VerifiedIdentity) -> bool {
         let is_valid = |login: &String| self.logins.as_ref().is_none_or(|logins| logins.contains(login));
         identity.node.as_ref().is_some_and(|node| self.contains(&node.name))
+            || identity.principal.as_ref().is_some_and(|principal| self.principals.contains(principal))
             || identity.login.as_ref().is_some_and(|login| !is_valid(login))
     }
 }
@@ -121,13 +124,6 @@ impl Security {
         is_proven: bool,
     ) -> Option<HeldAddress> {
         self.0.addresses.hold(address, node, is_proven)
-    }
-
-    /// Waits until a node is revoked.
-    pub(crate) async fn revoked(&self, node: &str) {
-        let mut revoked = self.0.revoked.subscribe();
-        // An error is impossible: this object owns the sender.
-        let _ = revoked.wait_for(|revoked| revoked.contains(node)).await;
     }
 
     /// Records a connection of a process that has logged in without TLS and listens at `address`, until the result is dropped.

@@ -61,7 +61,7 @@ async fn revoked_certificate_is_rejected_over_https() {
         let mut former = connect(&master, &own, directory.path()).await;
         assert_eq!(status(&mut former).await, "200");
         let nodes = BTreeSet::from([own.identity().node.clone()]);
-        master.security().set_revoked(Revocations { nodes, logins: None });
+        master.security().set_revoked(Revocations { nodes, ..Revocations::default() });
         assert_eq!(status(&mut former).await, "401");
         assert_eq!(status(&mut connect(&master, &own, directory.path()).await).await, "401");
         master.shutdown().await;
@@ -84,6 +84,7 @@ async fn event_stream_ends_when_its_token_is_revoked() {
         spawned.unwrap();
         let logins = |valid: &[&str]| Revocations {
             nodes: BTreeSet::new(),
+            principals: BTreeSet::new(),
             logins: Some(valid.iter().copied().map(Into::into).collect()),
         };
         master.security().set_revoked(logins(&["alice", "bob"]));

@@ -160,7 +160,9 @@ async fn revoked_node_is_disconnected_and_rejected() {
         assert_eq!(agent.ask(&receiver, Double(2), DAY).await.unwrap(), 4);
         assert_eq!(other.ask(&receiver, Double(2), DAY).await.unwrap(), 4);
         let name = agent.security().certificate().unwrap().identity().node.clone();
-        master.security().set_revoked(Revocations { nodes: BTreeSet::from([name]), logins: None });
+        master
+            .security()
+            .set_revoked(Revocations { nodes: BTreeSet::from([name]), ..Revocations::default() });
         until(&master, "closed_unauthenticated", 1.0).await;
         assert!(agent.ask(&receiver, Double(2), DAY).await.is_err());
         assert_eq!(other.ask(&receiver, Double(3), DAY).await.unwrap(), 6);

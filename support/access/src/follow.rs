@@ -32,10 +32,12 @@ pub fn follow(
             let tokens = token_accounts(&state);
             let now = clock.now();
             let (logins, next) = valid_logins(&tokens, now.time_of_day());
+            let removed = state.policy.directory.users.iter().filter(|(_, user)| user.is_removed);
             // Before the accounts, or a new token would be rejected as revoked.
             security.set_revoked(Revocations {
                 nodes: state.revoked_nodes.keys().cloned().collect(),
                 logins: Some(logins),
+                principals: removed.map(|(name, _)| name.clone()).collect(),
             });
             accounts.set_tokens(tokens);
             accounts.set_tokens_complete(is_complete);

@@ -72,7 +72,8 @@ async fn certificate_is_revoked_with_the_login_that_has_requested_it() {
     let cluster = Cluster::new();
     let (viewer, _) = cluster.join("viewer", Some("alice"), &[], None).await;
     let (agent, _) = cluster.join("agent", None, &[], None).await;
-    let revoked = Revocations { nodes: BTreeSet::new(), logins: Some(BTreeSet::from(["alice".to_owned()])) };
+    let revoked =
+        Revocations { logins: Some(BTreeSet::from(["alice".to_owned()])), ..Revocations::default() };
     for former in [None, Some(&viewer), Some(&agent)] {
         let (admin, identity) = cluster.join("admin", Some("bob"), &[], former).await;
         assert!(revoked.contains(&identity.node), "{identity:?}");

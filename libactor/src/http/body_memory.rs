@@ -1,0 +1,45 @@
+//! The memory for the body of one request.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::head::RequestError;
+use super::{HttpLimits, StatusCode};
+use crate::net::shares::Charge;
+
+/// The bytes of a body that count against the share of its client. Dropping this releases them.
+#[derive(Default)]
+pub(super) struct ChargedBytes {
+    /// Absent if the client has no share.
+    share: Option<Arc<Semaphore>>,
+    /// Bytes of the node's memory for bodies that are left to the clients without a share.
+    reserve: usize,
+    taken: Option<OwnedSemaphorePermit>,
+}
+
+impl ChargedBytes {
+    /// Uses a share that has room for two bodies of the maximum size.
+    pub(super) fn new(charge: &Charge, limits: &HttpLimits) -> Self {
+        Self {
+            share: Some(charge.limit("bodies", limits.body_bytes.saturating_mul(2))),
+            reserve: limits.bodies_bytes.saturating_sub(limits.body_bytes) / 8,
+            taken: None,
+        }
+    }
+
+    /// Charges bytes that were just taken from the node's `memory`.
+    pub(super) fn add(&mut self, bytes: usize, memory: &Semaphore) -> Result<(), RequestError> {
+        let Some(share) = self.share.clone() else { return Ok(()) };
+        let more = share.try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)).ok();
+        let Some(mut more) = more.filter(|_| memory.available_permits() >= self.reserve) else {
+            let text = "Too many large requests at once: send them one after another";
+            return Err(RequestError::new(StatusCode::TOO_MANY_REQUESTS, text));
+        };
+        if let Some(taken) = self.taken.take() {
+            more.merge(taken);
+        }
+        self.taken = Some(more);
+        Ok(())
+    }
+}

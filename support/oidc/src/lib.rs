@@ -1,0 +1,336 @@
+//! The client of an identity provider, for OpenID Connect. All methods block.
+//!
+//! Commands use the device flow (RFC 8628), and browsers the code flow with PKCE (RFC 7636). The person's side holds
+//! the secrets of an unfinished login, so that unauthenticated clients cannot make a master store anything.
+
+#![warn(missing_docs)]
+
+mod types;
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use net_client::blocking::{CertificatesError, HttpOptions, Timeouts, system_tls};
+use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreDeviceAuthorizationResponse};
+use openidconnect::url::form_urlencoded::byte_serialize;
+use openidconnect::{
+    ClientId, ClientSecret, CsrfToken, DeviceCodeErrorResponse, DeviceCodeErrorResponseType, HttpRequest,
+    HttpResponse, IssuerUrl, Nonce, NonceVerifier, PkceCodeChallenge, RedirectUrl, Scope, SyncHttpClient,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use types::{DiscoveredClient, DiscoveredMetadata, IssuedTokens, UserInfo};
+
+/// Time for one request to the provider.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum size of a response of the provider, in bytes.
+const MAX_RESPONSE_BYTES: u64 = 1 << 20;
+
+/// The registration of a cluster at a provider.
+pub struct ProviderSettings {
+    /// URL of the provider, exactly as its tokens name it.
+    pub issuer: String,
+    /// Name of the cluster at the provider.
+    pub client_id: String,
+    /// Absent for a public client.
+    pub client_secret: Option<String>,
+    /// Scopes besides `openid`. Absent: those of `profile`, `email` and `groups` that the provider lists.
+    pub scopes: Option<Vec<String>>,
+    /// The claim with the name of a person.
+    pub name_claim: String,
+    /// The claim with the groups of a person.
+    pub groups_claim: String,
+}
+
+/// Reason why a login has no result.
+#[derive(Debug, thiserror::Error)]
+pub enum ProviderError {
+    /// The issuer is no URL, or its connections would not be encrypted.
+    #[error("expected a URL that starts with https://")]
+    InvalidIssuer,
+    /// The trusted certificates cannot be read.
+    #[error(transparent)]
+    Certificates(#[from] CertificatesError),
+    /// The provider cannot be reached, or does not follow the protocol.
+    #[error("cannot use the identity provider: {0}")]
+    Unusable(String),
+    /// The provider has not confirmed the person.
+    #[error("the login at the identity provider has failed: {0}")]
+    Denied(String),
+    /// The person has not confirmed the device yet.
+    #[error("the login is not confirmed yet")]
+    Pending {
+        /// Whether the provider demands longer pauses.
+        slow_down: bool,
+    },
+}
+
+/// A person whom the provider has confirmed.
+#[derive(Debug)]
+pub struct Person {
+    /// The ID of the person at the provider, which never changes.
+    pub subject: String,
+    /// The name, which people can choose themselves at some providers.
+    pub name: String,
+    /// The groups at the time of the login.
+    pub groups: BTreeSet<String>,
+}
+
+/// A login that a person confirms on another device.
+pub struct DeviceGrant {
+    /// The page that the person opens.
+    pub url: String,
+    /// The code that the person enters or compares there.
+    pub user_code: String,
+    /// The secret for [`Provider::finish_device_login`].
+    pub device_code: String,
+    /// Pause between two calls of that method.
+    pub interval: Duration,
+    /// Time until the codes expire.
+    pub lifetime: Duration,
+}
+
+/// An unfinished login, which a browser stores while it visits the provider.
+#[derive(Serialize, Deserialize)]
+pub struct BrowserGrant {
+    url: String,
+    /// The browser accepts only a code that returns with this value.
+    state: String,
+    nonce: String,
+    verifier: String,
+    redirect_uri: String,
+}
+
+/// An identity provider. It is first contacted by a login, so that masters start while it is down.
+pub struct Provider {
+    settings: ProviderSettings,
+    issuer: IssuerUrl,
+    http: ureq::Agent,
+    metadata: Mutex<Option<DiscoveredMetadata>>,
+}
+
+impl Provider {
+    /// Checks the settings.
+    ///
+    /// # Errors
+    /// The issuer is invalid, or the trusted certificates cannot be read.
+    pub fn new(settings: ProviderSettings) -> Result<Self, ProviderError> {
+        let issuer = IssuerUrl::new(settings.issuer.clone()).map_err(|_| ProviderError::InvalidIssuer)?;
+        let is_loopback = matches!(issuer.url().host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        if issuer.url().scheme() != "https" && !is_loopback {
+            return Err(ProviderError::InvalidIssuer);
+        }
+        let options = HttpOptions {
+            uses_proxies: !is_loopback,
+            tls: Some(system_tls()?),
+            ..HttpOptions::new(Timeouts::Total { connect: TIMEOUT, total: TIMEOUT })
+        };
+        Ok(Self { settings, issuer, http: options.agent(), metadata: Mutex::default() })
+    }
+
+    /// Returns the URL of the provider.
+    pub fn issuer(&self) -> &str {
+        &self.settings.issuer
+    }
+
+    /// Starts the login of a command.
+    ///
+    /// # Errors
+    /// The provider cannot be reached, or does not permit the device flow.
+    pub fn start_device_login(&self) -> Result<DeviceGrant, ProviderError> {
+        let metadata = self.metadata()?;
+        let Some(url) = metadata.additional_metadata().device_authorization_endpoint.clone() else {
+            return Err(ProviderError::Unusable("it offers no device flow; enable that there".into()));
+        };
+        let scopes = self.scopes(&metadata);
+        let client = self.client(metadata).set_device_authorization_url(url);
+        let grant: CoreDeviceAuthorizationResponse =
+            client.exchange_device_code().add_scopes(scopes).request(self).map_err(unusable)?;
+        let complete = grant.verification_uri_complete().map(|url| url.secret().clone());
+        Ok(DeviceGrant {
+            url: complete.unwrap_or_else(|| grant.verification_uri().to_string()),
+            user_code: grant.user_code().secret().clone(),
+            device_code: grant.device_code().secret().clone(),
+            interval: grant.interval(),
+            lifetime: grant.expires_in(),
+        })
+    }
+
+    /// Asks once whether the person has confirmed the login of a command.
+    ///
+    /// # Errors
+    /// [`ProviderError::Pending`] until then.
+    pub fn finish_device_login(&self, device_code: &str) -> Result<Person, ProviderError> {
+        let grant_type = "urn:ietf:params:oauth:grant-type:device_code";
+        let tokens = self.request_tokens(&[("grant_type", grant_type), ("device_code", device_code)])?;
+        // The device flow has no nonce.
+        self.identify(tokens, |_: Option<&Nonce>| Ok(()))
+    }
+
+    /// Starts the login of a browser. The provider checks that `redirect_uri` is registered.
+    ///
+    /// # Errors
+    /// The provider cannot be reached, or the address is no URL.
+    pub fn start_browser_login(&self, redirect_uri: String) -> Result<BrowserGrant, ProviderError> {
+        let metadata = self.metadata()?;
+        let scopes = self.scopes(&metadata);
+        let client =
+            self.client(metadata).set_redirect_uri(RedirectUrl::new(redirect_uri.clone()).map_err(denied)?);
+        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
+        let (url, state, nonce) = client
+            .authorize_url(
+                CoreAuthenticationFlow::AuthorizationCode,
+                CsrfToken::new_random,
+                Nonce::new_random,
+            )
+            .add_scopes(scopes)
+            .set_pkce_challenge(challenge)
+            .url();
+        Ok(BrowserGrant {
+            url: url.into(),
+            state: state.into_secret(),
+            nonce: nonce.secret().clone(),
+            verifier: verifier.into_secret(),
+            redirect_uri,
+        })
+    }
+
+    /// Redeems the code with which a browser has returned.
+    ///
+    /// # Errors
+    /// The provider cannot be reached, or the code does not belong to the grant.
+    pub fn finish_browser_login(&self, grant: BrowserGrant, code: &str) -> Result<Person, ProviderError> {
+        let tokens = self.request_tokens(&[
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("code_verifier", &grant.verifier),
+            ("redirect_uri", &grant.redirect_uri),
+        ])?;
+        self.identify(tokens, &Nonce::new(grant.nonce))
+    }
+
+    /// Calls the token endpoint once. For a device, the library would poll until the person has answered.
+    fn request_tokens(&self, parameters: &[(&str, &str)]) -> Result<IssuedTokens, ProviderError> {
+        let metadata = self.metadata()?;
+        let url =
+            metadata.token_endpoint().ok_or(ProviderError::Unusable("it has no token endpoint".into()))?;
+        let mut request = self.http.post(url.as_str()).header("accept", "application/json");
+        let mut form = parameters.to_vec();
+        if let Some(secret) = &self.settings.client_secret {
+            let login = [&self.settings.client_id, secret]
+                .map(|part| byte_serialize(part.as_bytes()).collect::<String>());
+            request = request.header("authorization", format!("Basic {}", STANDARD.encode(login.join(":"))));
+        } else {
+            form.push(("client_id", &self.settings.client_id));
+        }
+        let response = request.send_form(form).and_then(read).map_err(unusable)?;
+        if response.status().is_success() {
+            return serde_json::from_slice(response.body()).map_err(unusable);
+        }
+        let error: DeviceCodeErrorResponse = serde_json::from_slice(response.body()).map_err(unusable)?;
+        Err(match error.error() {
+            DeviceCodeErrorResponseType::AuthorizationPending => ProviderError::Pending { slow_down: false },
+            DeviceCodeErrorResponseType::SlowDown => ProviderError::Pending { slow_down: true },
+            _ => ProviderError::Denied(error.to_string()),
+        })
+    }
+
+    /// Verifies the ID token, and asks the provider for the claims that are not in it.
+    fn identify(&self, tokens: IssuedTokens, nonce: impl NonceVerifier) -> Result<Person, ProviderError> {
+        // The provider may have replaced its keys.
+        let client = self.client(self.discover()?);
+        let verified = tokens.id_token.into_claims(&client.id_token_verifier(), nonce).map_err(denied)?;
+        let subject = verified.subject().clone();
+        let mut sources = vec![serde_json::to_value(verified).map_err(unusable)?];
+        let ProviderSettings { name_claim, groups_claim, .. } = &self.settings;
+        if [name_claim, groups_claim].iter().any(|name| sources[0].get(name).is_none())
+            && let Ok(request) = client.user_info(tokens.access_token, Some(subject.clone()))
+        {
+            let more: UserInfo = request.request(self).map_err(unusable)?;
+            sources.push(serde_json::to_value(more).map_err(unusable)?);
+        }
+        let claim = |name: &str| sources.iter().find_map(|claims| claims.get(name));
+        let Some(name) = claim(name_claim).and_then(Value::as_str) else {
+            let advice = "check --oidc_name_claim and --oidc_scopes of the masters";
+            return Err(ProviderError::Denied(format!("it reports no claim '{name_claim}'; {advice}")));
+        };
+        if name_claim == "email" && claim("email_verified") == Some(&Value::Bool(false)) {
+            return Err(ProviderError::Denied("verify your e-mail address there first".into()));
+        }
+        let groups = match claim(groups_claim) {
+            Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).map(Into::into).collect(),
+            Some(Value::String(only)) => BTreeSet::from([only.clone()]),
+            _ => BTreeSet::new(),
+        };
+        Ok(Person { subject: subject.to_string(), name: name.to_owned(), groups })
+    }
+
+    fn scopes(&self, metadata: &DiscoveredMetadata) -> Vec<Scope> {
+        if let Some(scopes) = &self.settings.scopes {
+            return scopes.iter().cloned().map(Scope::new).collect();
+        }
+        let usual = ["profile", "email", "groups"].map(|name| Scope::new(name.into()));
+        usual
+            .into_iter()
+            .filter(|scope| metadata.scopes_supported().is_none_or(|all| all.contains(scope)))
+            .collect()
+    }
+
+    fn client(&self, metadata: DiscoveredMetadata) -> DiscoveredClient {
+        let id = ClientId::new(self.settings.client_id.clone());
+        CoreClient::from_provider_metadata(
+            metadata,
+            id,
+            self.settings.client_secret.clone().map(ClientSecret::new),
+        )
+    }
+
+    /// Returns the endpoints as they were at the last login.
+    fn metadata(&self) -> Result<DiscoveredMetadata, ProviderError> {
+        let known = self.metadata.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        known.map_or_else(|| self.discover(), Ok)
+    }
+
+    fn discover(&self) -> Result<DiscoveredMetadata, ProviderError> {
+        let metadata = DiscoveredMetadata::discover(&self.issuer, self).map_err(unusable)?;
+        *self.metadata.lock().unwrap_or_else(PoisonError::into_inner) = Some(metadata.clone());
+        Ok(metadata)
+    }
+}
+
+impl SyncHttpClient for Provider {
+    type Error = ureq::Error;
+
+    fn call(&self, request: HttpRequest) -> Result<HttpResponse, ureq::Error> {
+        read(if request.body().is_empty() {
+            self.http.run(request.map(drop))
+        } else {
+            self.http.run(request)
+        }?)
+    }
+}
+
+fn read(response: ureq::http::Response<ureq::Body>) -> Result<HttpResponse, ureq::Error> {
+    let (head, body) = response.into_parts();
+    Ok(HttpResponse::from_parts(head, body.into_with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?))
+}
+
+fn unusable(error: impl Error) -> ProviderError {
+    ProviderError::Unusable(with_causes(&error))
+}
+
+fn denied(error: impl Error) -> ProviderError {
+    ProviderError::Denied(with_causes(&error))
+}
+
+fn with_causes(error: &dyn Error) -> String {
+    match error.source() {
+        Some(cause) => format!("{error}: {}", with_causes(cause)),
+        None => error.to_string(),
+    }
+}
