@@ -10,7 +10,7 @@
 //! | `launch` | the Mesos tasks for an instance of a job |
 //! | [`storage`] | the machine's records in the key-value store |
 //! | [`http`] | the routes of the API, and the permissions of its clients |
-//! | [`shell`] | runs the machine with its drivers |
+//! | [`shell`] | runs the machine with its driver |
 //! | [`discovery`] | the DNS server and the load balancer for running tasks |
 //! | `model` | with the feature `model`: a small cluster for tests |
 //!

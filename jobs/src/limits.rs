@@ -5,10 +5,14 @@ use std::time::Duration;
 
 /// Maximum number of jobs, including ended ones.
 pub(crate) const MAX_JOBS: usize = 100_000;
-/// Maximum number of frameworks. Each one has a thread.
-pub(crate) const MAX_FRAMEWORKS: usize = 512;
-/// Maximum number of frameworks of a principal other than the administrators.
-pub(crate) const MAX_OWN_FRAMEWORKS: usize = 32;
+/// Maximum number of roles of the framework. Its description stays valid even if each has the longest name.
+pub(crate) const MAX_ROLES: usize = 900;
+/// Maximum number of these roles for one submitter in a team, other than the administrators.
+pub(crate) const MAX_OWN_ROLES: usize = 32;
+/// Number of kills after which a task of the previous release's frameworks is given up: two minutes.
+pub(crate) const MAX_RETIREMENT_KILLS: u32 = 24;
+/// Maximum number of writes and starts of a driver that wait for the node's thread.
+pub(crate) const MAX_CHORES: usize = 16;
 /// Size of all records above which ended jobs are removed early, in bytes.
 pub(crate) const HISTORY_BYTES: u64 = 64 << 20;
 /// Size of all records above which nothing new is accepted, in bytes. The store allows twice as much.

@@ -1,6 +1,6 @@
 //! The machine of the jobs with one agent, on which every task runs until it is killed.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use libactor::http::StatusCode;
 use libactor::{HttpRequest, Machine, Time};
 use protocol::messages::{Call, MasterInfo};
 use protocol::store::StoreEntry;
-use protocol::{AgentInfo, FrameworkId, Offer, Source, TaskId, TaskState, TaskStatus, validate};
+use protocol::{AgentInfo, FrameworkInfo, Offer, Source, TaskId, TaskState, TaskStatus, validate};
 use scheduler_driver::core::Callback;
 
 const HISTORY: Duration = Duration::from_secs(3600);
@@ -24,7 +24,7 @@ pub(crate) struct ModelScheduler {
     agent: Arc<AgentInfo>,
     storage: RecordStorage,
     store: BTreeMap<String, StoreEntry>,
-    frameworks: BTreeSet<FrameworkId>,
+    framework: FrameworkInfo,
     inputs: VecDeque<Input>,
 }
 
@@ -46,7 +46,7 @@ impl ModelScheduler {
             agent: Arc::new(agent),
             storage: RecordStorage::default(),
             store: BTreeMap::new(),
-            frameworks: BTreeSet::new(),
+            framework: FrameworkInfo::new(""),
             inputs: VecDeque::new(),
         };
         let free = model.agent.resources.clone();
@@ -64,16 +64,17 @@ impl ModelScheduler {
         response.status
     }
 
-    /// Offers the whole agent to each framework, and lets time pass.
+    /// Offers the whole agent to each role, and lets time pass.
     pub(crate) fn offer(&mut self) {
-        for framework_id in &self.frameworks {
+        for role in &self.framework.roles {
+            let Some(framework_id) = &self.framework.id else { break };
             let offer = Offer {
                 id: "offer".into(),
                 framework_id: framework_id.clone(),
                 agent_id: "agent".into(),
                 hostname: self.agent.hostname.clone(),
                 address: "10.0.0.2:5051".to_owned(),
-                role: "*".into(),
+                role: role.clone(),
                 resources: self.agent.resources.clone(),
                 attributes: self.agent.attributes.clone(),
                 domain: None,
@@ -113,7 +114,7 @@ impl ModelScheduler {
     fn execute(&mut self, output: Output) {
         match output {
             Output::Persist(changes) => self.persist(changes),
-            Output::Subscribe(id, _) => {
+            Output::Subscribe(framework) => {
                 let master = MasterInfo {
                     id: "master".into(),
                     pid: String::new(),
@@ -121,17 +122,18 @@ impl ModelScheduler {
                     version: String::new(),
                     domain: None,
                 };
-                self.frameworks.insert(id.clone());
-                self.inputs.push_back(Input::Driver(id, Callback::Reregistered { master }));
+                self.describe(framework);
+                self.notify(Callback::Reregistered { master });
             }
-            Output::Teardown(id) => drop(self.frameworks.remove(&id)),
-            Output::Call(id, Call::Accept { operations, .. }) => {
+            Output::Teardown => self.framework.id = None,
+            Output::Call(Call::UpdateFramework { framework, .. }) => self.describe(framework),
+            Output::Call(Call::Accept { operations, .. }) => {
                 for task in operations.iter().flat_map(|operation| operation.tasks()) {
                     validate::task_id(&task.task_id).expect("a master must accept the ID of a task");
-                    self.report(&id, task.task_id.clone(), TaskState::Running);
+                    self.report(task.task_id.clone(), TaskState::Running);
                 }
             }
-            Output::Call(id, Call::Kill { task_id, .. }) => self.report(&id, task_id, TaskState::Killed),
+            Output::Call(Call::Kill { task_id, .. }) => self.report(task_id, TaskState::Killed),
             Output::Call(..) | Output::Durable(_) | Output::Notify(_) => {}
         }
     }
@@ -151,8 +153,17 @@ impl ModelScheduler {
         self.inputs.push_back(Input::Persisted { bytes: self.storage.bytes() });
     }
 
-    fn report(&mut self, framework_id: &FrameworkId, task_id: TaskId, state: TaskState) {
+    fn report(&mut self, task_id: TaskId, state: TaskState) {
         let status = TaskStatus::new(task_id, state, Source::Executor);
-        self.inputs.push_back(Input::Driver(framework_id.clone(), Callback::Update(status)));
+        self.notify(Callback::Update(status));
+    }
+
+    fn notify(&mut self, callback: Callback) {
+        self.inputs.extend(self.framework.id.clone().map(|id| Input::Driver(id, callback)));
+    }
+
+    fn describe(&mut self, framework: FrameworkInfo) {
+        validate::framework(&framework).expect("no job may make the framework invalid");
+        self.framework = framework;
     }
 }

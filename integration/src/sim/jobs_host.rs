@@ -51,7 +51,7 @@ pub(super) fn load(state: &State) -> (RecordStorage, jobs::core::Tables) {
     RecordStorage::load(page.entries).expect("the records must be readable")
 }
 
-/// The process of the scheduler. All jobs must have the same tenant.
+/// The process of the scheduler.
 #[derive(Debug)]
 pub struct JobsHost {
     world: Rc<RefCell<JobsWorld>>,
@@ -153,7 +153,8 @@ impl JobsHost {
                         self.term.as_mut().expect("outputs must belong to a term").1.write(changes);
                     self.write(now, transaction, cx);
                 }
-                Output::Subscribe(id, framework) => {
+                Output::Subscribe(framework) => {
+                    let id = framework.id.clone().expect("the machine must choose the ID");
                     let suppressed_roles = framework.roles.clone();
                     let seed = self.random.next_u64();
                     let config = SessionConfig {
@@ -167,12 +168,12 @@ impl JobsHost {
                     self.drive(now, Some(session::Input::Start), cx);
                     self.drive(now, Some(session::Input::MasterDetected { master: self.leader.clone() }), cx);
                 }
-                Output::Call(_, call) => self.drive(now, Some(session::Input::Call(call)), cx),
+                Output::Call(call) => self.drive(now, Some(session::Input::Call(call)), cx),
                 Output::Durable(RequestId(remaining)) => {
                     let files = &mut self.world.borrow_mut().files;
                     files.drain(..files.len().saturating_sub(remaining as usize));
                 }
-                Output::Teardown(id) => panic!("the framework {id} must stay"),
+                Output::Teardown => panic!("the framework must stay"),
                 Output::Notify(_) => {}
             }
         }

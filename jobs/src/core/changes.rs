@@ -189,7 +189,7 @@ impl Jobs {
                 executor_id: task.id.as_str().into(),
                 data: format!("signal {}", signal.name()).into(),
             };
-            self.held.push(Output::Call(task.framework_id.clone(), call));
+            self.held.push(Output::Call(call));
         }
         Ok(())
     }

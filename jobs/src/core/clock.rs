@@ -89,7 +89,7 @@ impl Jobs {
         for demand in self.demands.values_mut() {
             demand.since = convert(demand.since);
         }
-        for gang in self.subscriptions.values_mut().filter_map(|subscription| subscription.gang.as_mut()) {
+        for gang in self.subscription.roles.values_mut().filter_map(|role| role.gang.as_mut()) {
             gang.at = convert(gang.at);
         }
     }

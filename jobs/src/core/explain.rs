@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use api::job_file::{JobId, Schedule};
 use api::jobs::{WaitReason, WantedOffer};
 use libactor::Time;
-use protocol::{AgentId, AgentInfo, Resource, Resources, Scalar};
+use protocol::{AgentId, AgentInfo, Resource, Resources, Role, Scalar};
 
 use super::placement::{Obstacle, Placer, Vacancy};
 use super::{JobVersion, Jobs, VolumeKey};
 use crate::launch;
+use crate::limits::{MAX_OWN_ROLES, MAX_ROLES};
 use crate::time::format_time;
 
 /// The reason why a job does not have all its tasks.
@@ -117,7 +118,7 @@ impl Jobs {
         let fixed_ports: Vec<u16> = spec.ports.iter().filter_map(|port| port.host_port).collect();
         let resources = demand.size.clone() + launch::port_resources(&fixed_ports);
         Some(WantedOffer {
-            framework_id: demand.framework_id.clone(),
+            framework_id: self.framework_id()?.clone(),
             role: spec.role(),
             resources: resources.to_string(),
         })
@@ -127,7 +128,11 @@ impl Jobs {
     /// time is at least the start of the wait.
     pub fn last_unused_offer(&self, name: &JobId) -> Option<Time> {
         let demand = self.demands.get(name)?;
-        self.subscriptions[&demand.framework_id].offered_at.max(Some(demand.since))
+        self.subscription
+            .roles
+            .get(&demand.lane.role)
+            .and_then(|role| role.offered_at)
+            .max(Some(demand.since))
     }
 
     /// Returns the time of the last offer that a task of the job's current version has used.
@@ -240,11 +245,36 @@ impl Jobs {
         }
     }
 
-    fn explain_demand(&self, name: &JobId) -> Option<Wait> {
-        let demand = self.demands.get(name)?;
-        if let Some(error) = &self.subscriptions[&demand.framework_id].error {
+    /// Explains why the framework does not ask for offers in a role.
+    fn explain_subscription(&self, role: &Role) -> Option<Wait> {
+        if !self.is_permitted(role) {
+            let message =
+                format!("the role '{role}' is not present in the master's --roles; choose another role");
+            return Some(Wait::new(WaitReason::FrameworkRejected, message));
+        }
+        if let Some(error) = &self.subscription.error {
             let message = format!("the master rejects the job's framework: {error}");
             return Some(Wait::new(WaitReason::FrameworkRejected, message));
+        }
+        if self.is_retiring() {
+            return Some(Wait::new(
+                WaitReason::Offer,
+                "waits until the tasks from before the upgrade have ended",
+            ));
+        }
+        (self.subscription.lacks_roles && !self.subscription.roles.contains_key(role)).then(|| {
+            let message = format!(
+                "waits for jobs in other roles: at most {MAX_OWN_ROLES} roles of one submitter, and {MAX_ROLES} in \
+                 all, get offers at once"
+            );
+            Wait::new(WaitReason::Offer, message)
+        })
+    }
+
+    fn explain_demand(&self, name: &JobId) -> Option<Wait> {
+        let demand = self.demands.get(name)?;
+        if let Some(wait) = self.explain_subscription(&demand.lane.role) {
+            return Some(wait);
         }
         let version = &demand.wanted.version;
         let placer = Placer::new(self, version, self.tasks(name));

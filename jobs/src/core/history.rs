@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::job_file::JobId;
 use libactor::Time;
-use protocol::FrameworkId;
 
 use super::{Alarm, Instance, Jobs, TaskKey, VersionKey};
 use crate::limits::{
@@ -87,8 +86,8 @@ impl Jobs {
             }
         }
         self.tables.ended.retain(|task| !is_old(task.ended_at));
-        self.tables.abandoned.retain(|task| self.subscriptions.contains_key(&task.framework_id));
-        self.sweep_frameworks();
+        self.tables.abandoned.retain(|task| self.tables.frameworks.contains_key(&task.framework_id));
+        self.sweep_framework();
     }
 
     /// Returns the jobs that others still wait for.
@@ -113,26 +112,5 @@ impl Jobs {
             }
         }
         surplus
-    }
-
-    /// Removes the frameworks that nothing refers to, and reconciles the others. The master shows the ended
-    /// tasks of a framework, and thus their logs, only as long as that framework exists.
-    fn sweep_frameworks(&mut self) {
-        let names = self.tables.jobs.keys().filter(|name| !name.is_run());
-        let of_volumes = self.tables.volumes.values().map(|claim| claim.tenant.clone());
-        let tenants: BTreeSet<_> = names.map(|name| self.current(name).tenant()).chain(of_volumes).collect();
-        let tasks = self.tables.tasks.values().chain(self.tables.ended.values());
-        let used: BTreeSet<FrameworkId> = tasks.map(|task| task.framework_id.clone()).collect();
-        for id in self.framework_ids() {
-            let subscription = &self.subscriptions[&id];
-            let is_needed = used.contains(&id)
-                || !subscription.queue.is_empty()
-                || tenants.contains(&self.tables.frameworks[&id]);
-            if is_needed || !subscription.connected {
-                self.reconcile_all(&id);
-            } else {
-                self.remove_framework(&id);
-            }
-        }
     }
 }

@@ -19,7 +19,9 @@
 //! | `review`, `service`, `batch`, `scheduled` | decisions about a job |
 //! | `backoff` | delays after failures |
 //! | `leases`, `revisions` | clients that follow a job |
-//! | `frameworks`, `updates`, `pods` | subscriptions, reconciliation and status updates |
+//! | `framework`, `roles`, `updates`, `pods` | the subscription, reconciliation and status updates |
+//! | `lanes`, `sharing` | the order of waiting jobs, and fairness between the owners in a role |
+//! | `retirement` | the removal of the previous release's frameworks |
 //! | `offers`, `placement`, `gangs`, `volumes` | the choice of agents, and launches |
 //! | `digests` | the builds of images that versions record |
 //! | `explain`, `plan` | reasons for waiting, and the effects of a submission |
@@ -33,21 +35,25 @@ mod clock;
 mod deployments;
 mod digests;
 mod explain;
-mod frameworks;
+mod framework;
 mod gangs;
 mod history;
 mod keys;
+mod lanes;
 mod leases;
 mod offers;
 mod placement;
 mod plan;
 mod pods;
 mod records;
+mod retirement;
 mod review;
 mod revisions;
+mod roles;
 mod scheduled;
 mod service;
 mod service_ports;
+mod sharing;
 mod submissions;
 mod table;
 #[cfg(test)]
@@ -56,13 +62,13 @@ mod updates;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::job_file::JobId;
 use libactor::{Machine, Random, RequestId, Time, Timers};
 use protocol::messages::Call;
-use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Resources, TaskId};
+use protocol::{AgentId, AgentInfo, FrameworkId, FrameworkInfo, Resources, Role, TaskId};
 use scheduler_driver::core::Callback;
 
 pub use changes::Refusal;
@@ -78,7 +84,8 @@ pub use records::{
 pub use submissions::Submission;
 
 use crate::limits::{MAX_CLOCK_SKEW, MAX_EVENTS, MAX_MESSAGE_CHARS};
-use frameworks::Subscription;
+use framework::Subscription;
+use lanes::{ClusterSize, Lanes};
 use records::RecordedEvent;
 use review::Demand;
 use revisions::Revisions;
@@ -86,8 +93,10 @@ use revisions::Revisions;
 /// Facts for the scheduler. Users change jobs with methods such as [`Jobs::submit`].
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The driver of a framework reports an event.
+    /// The driver reports an event. Late events of a removed framework are ignored.
     Driver(FrameworkId, Callback),
+    /// The master's `--roles`; empty if it accepts all roles.
+    ListedRoles(BTreeSet<Role>),
     /// All registered agents, as the master lists them. Repeated about once a second.
     Agents(BTreeMap<AgentId, Capacity>),
     /// The last [`Output::Persist`] is durable. If it fails instead, the machine must be recovered from the
@@ -106,13 +115,13 @@ pub enum Output {
     /// Write and remove records, unless another scheduler has written any. One such output is pending at a
     /// time.
     Persist(Vec<RecordChange>),
-    /// Start a driver with explicit acknowledgements and a suppressed role, in place of any earlier one for
-    /// this ID.
-    Subscribe(FrameworkId, FrameworkInfo),
-    /// Stop a driver, and remove its framework.
-    Teardown(FrameworkId),
-    /// Send a call through the driver of a framework.
-    Call(FrameworkId, Call),
+    /// Start a driver with explicit acknowledgements and suppressed roles, in place of any earlier one. The
+    /// description has an ID.
+    Subscribe(FrameworkInfo),
+    /// Stop the driver, and remove its framework.
+    Teardown,
+    /// Send a call through the driver.
+    Call(Call),
     /// The response to [`Input::Confirm`].
     Durable(RequestId),
     /// Inform the subscribers of events.
@@ -157,8 +166,9 @@ pub struct Capacity {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Alarm {
     Review(JobId),
-    Reconcile(FrameworkId),
-    Subscribe(FrameworkId),
+    Reconcile,
+    Subscribe,
+    Retire,
     Sweep,
 }
 
@@ -177,7 +187,11 @@ pub struct Jobs {
     random: Random,
     timers: Timers<Alarm>,
     agents: BTreeMap<AgentId, Capacity>,
-    subscriptions: BTreeMap<FrameworkId, Subscription>,
+    cluster_size: OnceLock<ClusterSize>,
+    subscription: Subscription,
+    /// The last [`Input::ListedRoles`].
+    listed_roles: BTreeSet<Role>,
+    lanes: Lanes,
     /// The key of each active task.
     task_keys: BTreeMap<TaskId, TaskKey>,
     /// Tasks that wait for resources, by job.
@@ -203,12 +217,15 @@ impl Jobs {
     /// retained.
     pub fn recover(tables: Tables, history: Duration, seed: u64, reading: Time) -> Self {
         let now = reading.time_of_day();
-        let mut timers = Timers::default();
-        for id in tables.frameworks.keys() {
-            timers.set(Alarm::Subscribe(id.clone()), now);
+        let mut lanes = Lanes::default();
+        for (key, task) in tables.tasks.iter() {
+            lanes.add_task(&tables.versions[&VersionKey::new(&key.job, task.version)]);
         }
         let mut jobs = Self {
-            subscriptions: tables.frameworks.keys().map(|id| (id.clone(), Subscription::default())).collect(),
+            subscription: Subscription::default(),
+            listed_roles: BTreeSet::new(),
+            lanes,
+            cluster_size: OnceLock::new(),
             task_keys: tables.tasks.iter().map(|(key, task)| (task.id.clone(), key.clone())).collect(),
             stale: tables.jobs.keys().cloned().collect(),
             tables,
@@ -217,7 +234,7 @@ impl Jobs {
             reading,
             clock_trusted_from: now,
             random: Random::new(seed),
-            timers,
+            timers: Timers::default(),
             agents: BTreeMap::new(),
             demands: BTreeMap::new(),
             dependents: BTreeMap::new(),
@@ -331,6 +348,7 @@ impl Machine for Jobs {
         self.at(now);
         match input {
             Input::Driver(id, callback) => self.callback(&id, callback, out),
+            Input::ListedRoles(roles) => self.set_listed_roles(roles),
             Input::Agents(agents) => self.update_agents(agents),
             Input::Persisted { bytes } => {
                 self.stored_bytes = bytes;
@@ -356,12 +374,15 @@ impl Machine for Jobs {
                 Alarm::Review(name) => {
                     self.stale.insert(name);
                 }
-                Alarm::Reconcile(id) => self.reconcile(&id),
-                Alarm::Subscribe(id) => self.subscribe(&id),
+                Alarm::Reconcile => self.reconcile(),
+                Alarm::Subscribe => self.subscribe(),
+                Alarm::Retire => self.kill_retired_tasks(),
                 Alarm::Sweep => self.sweep(),
             }
         }
+        self.finish_retirement();
         self.review_stale();
+        self.ensure_framework();
         self.use_offers();
         self.review_stale();
         self.request_offers();
@@ -371,8 +392,8 @@ impl Machine for Jobs {
 
     fn check(&self) {
         assert_eq!(self.task_keys.len(), self.tables.tasks.len(), "each task must have one key");
-        let queued: usize = self.subscriptions.values().map(|subscription| subscription.queue.len()).sum();
-        assert_eq!(queued, self.demands.len(), "each demand must be in one queue");
+        let queued: usize = self.lanes.iter().map(|(_, lane)| lane.waiting.len()).sum();
+        assert_eq!(queued, self.demands.len(), "each demand must be in one lane");
         for (name, job) in self.tables.jobs.iter() {
             let needs_lease = job.is_active() && self.current(name).lease.is_some();
             assert_eq!(
@@ -385,7 +406,7 @@ impl Machine for Jobs {
         for (key, task) in self.tables.tasks.iter() {
             let name = &key.job;
             assert!(self.tables.jobs[name].ended_at.is_none(), "an ended job has the task {key}");
-            assert!(self.subscriptions.contains_key(&task.framework_id), "{key} has no framework");
+            assert!(self.tables.frameworks.contains_key(&task.framework_id), "{key} has no framework");
             let is_exclusive = self.version(name, task.version).spec.is_exclusive();
             assert!(!is_exclusive || positions.insert((name, task.position)), "{key} is a second copy");
         }

@@ -1,16 +1,17 @@
 //! The use of offers. None is held: each one is used or declined in the tick after its arrival.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::job_file::{JobId, JobKind, Rule};
 use protocol::messages::Call;
-use protocol::{AgentId, AgentInfo, Filters, FrameworkId, Offer, OfferId, Operation, Resources, Scalar};
+use protocol::{AgentId, AgentInfo, Filters, Offer, OfferId, Operation, Resources, Role};
 
 use super::batch::retry_key;
-use super::frameworks::ReservedAgent;
+use super::lanes::{LaneId, LaneKind, ReservedAgent};
 use super::placement::{Fit, Placement, Placer, Vacancy};
-use super::records::VolumeClaim;
+use super::records::{Reserver, VolumeClaim};
+use super::sharing::PlannedLaunch;
 use super::{Capacity, Instance, JobVersion, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::{Peers, TaskContext};
 use crate::limits::TASKS_PER_TURN;
@@ -24,12 +25,6 @@ pub(super) struct AgentOffers {
     /// The address of the agent as `ip:port`.
     address: String,
     pub(super) operations: Vec<Operation>,
-}
-
-/// An instance of a job that the offers have room for.
-struct PlannedLaunch {
-    version: Arc<JobVersion>,
-    placement: Placement,
 }
 
 /// Merges offers by agent. Agents with a scheduled maintenance come last.
@@ -62,21 +57,23 @@ impl AgentOffers {
 
 impl Jobs {
     pub(super) fn use_offers(&mut self) {
-        for id in self.framework_ids() {
-            if self.subscriptions[&id].offers.is_empty() {
-                continue;
-            }
-            self.subscription(&id).offered_at = Some(self.now);
-            if self.tables.frameworks[&id].gangs {
-                self.launch_gang(&id);
-            } else {
-                self.launch_queue(&id);
+        let mut groups: BTreeMap<(Role, LaneKind), Vec<Offer>> = BTreeMap::new();
+        for offer in std::mem::take(&mut self.subscription.offers) {
+            let kind = if offer.id.is_for_gang() { LaneKind::Gangs } else { LaneKind::Tasks };
+            groups.entry((offer.role.clone(), kind)).or_default().push(offer);
+        }
+        for ((role, kind), offers) in groups {
+            // The master rescinds the offers of a role that the framework has left.
+            let Some(state) = self.subscription.roles.get_mut(&role) else { continue };
+            state.offered_at = Some(self.now);
+            match kind {
+                LaneKind::Gangs => self.launch_gang(&role, offers),
+                LaneKind::Tasks => self.launch_tasks(&role, by_agent(offers)),
             }
         }
     }
 
-    fn launch_queue(&mut self, id: &FrameworkId) {
-        let mut offers = by_agent(std::mem::take(&mut self.subscription(id).offers));
+    fn launch_tasks(&mut self, role: &Role, mut offers: Vec<AgentOffers>) {
         for AgentOffers { agent_id, info, .. } in &offers {
             // An offer can be newer than the list of agents. Constraints need every agent, so the offer
             // stands in for it.
@@ -88,10 +85,12 @@ impl Jobs {
             };
             self.agents.entry(agent_id.clone()).or_insert_with(capacity);
         }
-        let placed = self.place_queue(id, &offers);
-        self.subscription(id).must_revive |= placed.len() >= TASKS_PER_TURN;
+        let placed = self.place_lanes(role, offers.iter().map(AgentOffers::vacancy).collect());
+        if placed.len() >= TASKS_PER_TURN {
+            self.want_offers(role, LaneKind::Tasks);
+        }
         for PlannedLaunch { version, placement } in placed {
-            self.launch(id, &version, placement, &mut offers, None);
+            self.launch(&version, placement, &mut offers, None);
         }
         let filters = Filters::default();
         let mut declined = Vec::new();
@@ -100,60 +99,17 @@ impl Jobs {
             if operations.is_empty() {
                 declined.extend(offer_ids);
             } else {
-                self.held.push(Output::Call(id.clone(), Call::Accept { offer_ids, operations, filters }));
+                self.held.push(Output::Call(Call::Accept { offer_ids, operations, filters }));
             }
         }
         if !declined.is_empty() {
-            self.held.push(Output::Call(id.clone(), Call::Decline { offer_ids: declined, filters }));
+            self.held.push(Output::Call(Call::Decline { offer_ids: declined, filters }));
         }
-    }
-
-    /// Places the waiting tasks of a framework in the order of their jobs.
-    fn place_queue(&self, id: &FrameworkId, offers: &[AgentOffers]) -> Vec<PlannedLaunch> {
-        let subscription = &self.subscriptions[id];
-        let mut vacancies: Vec<_> = offers.iter().map(AgentOffers::vacancy).collect();
-        let mut placed = Vec::new();
-        let mut too_large = BTreeSet::new();
-        // The reservation takes effect only if the job for which it was made still lacks resources.
-        let mut withheld: Option<&ReservedAgent> = None;
-        for rank in &subscription.queue {
-            let demand = &self.demands[&rank.job];
-            let version = &demand.wanted.version;
-            if let Some(reserved) = withheld.take_if(|reserved| rank.priority() < reserved.min_priority)
-                && let Some(vacancy) = vacancies.iter_mut().find(|one| *one.agent_id == reserved.agent_id)
-            {
-                vacancy.free = Resources::new();
-            }
-            let is_large_enough = |vacancy: &Vacancy<'_>| {
-                demand.size.iter().all(|one| vacancy.free.scalar(&one.name) >= demand.size.scalar(&one.name))
-            };
-            let before = placed.len();
-            if too_large.contains(&demand.size) || !vacancies.iter().any(is_large_enough) {
-                too_large.insert(&demand.size);
-            } else if !self.has_uncounted_tasks(&rank.job) {
-                let positions = demand.wanted.positions().take(TASKS_PER_TURN - before);
-                let mut placer = Placer::new(self, version, self.tasks(&rank.job));
-                for placement in placer.place(&mut vacancies, positions) {
-                    placed.push(PlannedLaunch { version: version.clone(), placement });
-                }
-                let is_exhausted = vacancies.iter().all(|vacancy| vacancy.free.cpus() == Scalar::ZERO);
-                if placed.len() == TASKS_PER_TURN || is_exhausted {
-                    break;
-                }
-            }
-            if placed.len() - before < demand.wanted.count
-                && let Some(reserved) = &subscription.reserved
-                && reserved.min_priority == rank.priority()
-            {
-                withheld = Some(reserved);
-            }
-        }
-        placed
     }
 
     /// Reports whether a job has constraints that count its tasks, and tasks whose agents have not returned
     /// after a failover.
-    fn has_uncounted_tasks(&self, name: &JobId) -> bool {
+    pub(super) fn has_uncounted_tasks(&self, name: &JobId) -> bool {
         let counts = |rule: &Rule| matches!(rule, Rule::MaxPer(_) | Rule::Cluster);
         self.current(name).spec.constraints.iter().any(|constraint| counts(&constraint.rule))
             && self
@@ -164,7 +120,6 @@ impl Jobs {
     /// Records a new task, and adds its operations to the offers.
     pub(super) fn launch(
         &mut self,
-        id: &FrameworkId,
         version: &JobVersion,
         placement: Placement,
         offers: &mut [AgentOffers],
@@ -184,6 +139,7 @@ impl Jobs {
         let key = TaskKey { job: name.clone(), serial: job.launched };
         let task_id =
             format!("{}.{}.{}-{}", name.task_id_prefix(), version.spec.index(position), job.tag, key.serial);
+        let framework_id = self.subscription.id.clone().expect("offers must belong to a framework");
         let task = Instance {
             host: offers.info.hostname.clone(),
             ip: offers.ip().to_owned(),
@@ -191,12 +147,13 @@ impl Jobs {
             ports,
             position,
             launched_at: self.now,
-            ..Instance::new(task_id.into(), id.clone(), offers.agent_id.clone(), version)
+            ..Instance::new(task_id.into(), framework_id, offers.agent_id.clone(), version)
         };
         let attempt = job.retries.get(&retry_key(&version.spec, position)).map_or(0, |retry| retry.failures);
         offers.operations.push(TaskContext { version, task: &task, attempt, peers }.operation(parts));
         self.task_keys.insert(task.id.clone(), key.clone());
         self.tables.tasks.insert(key.clone(), task);
+        self.lanes.add_task(version);
         self.touch_task(&key);
         // Placements derive their ports from the generator without advancing it. The next one must choose
         // others.
@@ -205,7 +162,9 @@ impl Jobs {
             demand.since = self.now;
         }
         // The task may have evened out groups, so that declined agents are useful again.
-        self.subscription(id).must_revive |= !version.spec.constraints.is_empty();
+        if !version.spec.constraints.is_empty() {
+            self.want_offers(&version.spec.role(), LaneKind::Tasks);
+        }
         self.stale.insert(name.clone());
     }
 
@@ -219,24 +178,25 @@ impl Jobs {
             id,
             agent_id: offers.agent_id.clone(),
             host: offers.info.hostname.clone(),
-            tenant: version.tenant(),
+            reserver: Reserver { principal: version.principal.clone(), role: version.spec.role() },
             created: false,
             released_at: None,
         };
         self.tables.volumes.insert(key, claim);
     }
 
-    /// Chooses an agent on which the first waiting job fits once the framework's batch tasks there have
+    /// Chooses an agent on which the first waiting job fits once the lane's batch tasks there have
     /// ended. Needed only if jobs with a lower priority wait too.
-    pub(super) fn agent_to_reserve(&self, id: &FrameworkId) -> Option<ReservedAgent> {
-        let queue = &self.subscriptions[id].queue;
+    pub(super) fn agent_to_reserve(&self, id: &LaneId) -> Option<ReservedAgent> {
+        let queue = &self.lanes.get(id)?.waiting;
         let first = queue.first()?;
         if queue.last()?.priority() == first.priority() {
             return None;
         }
         let mut ending: BTreeMap<&AgentId, Resources> = BTreeMap::new();
         for (key, task) in self.tables.tasks.iter() {
-            if task.framework_id == *id && self.current(&key.job).spec.kind() == JobKind::Batch {
+            let version = self.version(&key.job, task.version);
+            if version.spec.kind() == JobKind::Batch && LaneId::of(version) == *id {
                 *ending.entry(&task.agent_id).or_default() += self.resources_of(key);
             }
         }

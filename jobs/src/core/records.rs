@@ -70,8 +70,8 @@ macro_rules! tables {
 }
 
 tables! {
-    /// The frameworks that launch the tasks.
-    frameworks: Framework(FrameworkId => Tenant),
+    /// The framework that launches the tasks, or those of the previous release.
+    frameworks: Framework(FrameworkId => FrameworkRecord),
     /// The retained versions of all jobs.
     versions: Version(VersionKey => Arc<JobVersion>),
     /// The jobs, including the runs of scheduled jobs.
@@ -111,20 +111,16 @@ impl Tables {
     }
 }
 
-/// The identity under which tasks are launched. Each one is a framework, so that the master applies shares,
-/// quotas and permissions.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Tenant {
-    /// The name of the framework.
-    pub name: String,
-    /// Absent for administrators.
+/// A framework of the scheduler.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FrameworkRecord {
+    /// Whether this is the framework of all jobs. The others are of the previous release, and are being retired.
+    pub is_shared: bool,
+    /// The principal of a retired framework.
     pub principal: Option<String>,
-    /// The account on the agents.
+    /// The user of a retired framework.
     pub user: String,
-    /// The role whose resources the tasks use.
-    pub role: Role,
-    /// Whether the framework launches gangs, one at a time.
-    pub gangs: bool,
 }
 
 /// The API through which a job was submitted, with the JSON that it shows for the job.
@@ -150,7 +146,7 @@ impl JobOrigin {
         }
     }
 
-    /// Returns the name of the framework, which is a part of the tasks' names in DNS.
+    /// Returns the name that stands for the framework in the tasks' names in DNS.
     pub fn framework(&self) -> &'static str {
         match self {
             Self::Native => "jobs",
@@ -197,17 +193,6 @@ impl JobVersion {
     /// Returns the team of the job, and the principal whose rights the tasks of this version have.
     pub fn owner(&self) -> Owner {
         Owner { team: self.spec.name.team(), submitter: self.principal.clone() }
-    }
-
-    /// Returns the identity under which the tasks of this version are launched.
-    pub fn tenant(&self) -> Tenant {
-        Tenant {
-            name: self.origin.framework().to_owned(),
-            principal: self.principal.clone(),
-            user: protocol::container::host_account(&self.spec.user).to_owned(),
-            role: self.spec.role(),
-            gangs: self.spec.nodes.is_some(),
-        }
     }
 }
 
@@ -539,11 +524,21 @@ pub struct VolumeClaim {
     /// The host name of that agent.
     pub host: String,
     /// The identity under which the volumes are reserved.
-    pub tenant: Tenant,
+    #[serde(alias = "tenant")]
+    pub reserver: Reserver,
     /// Whether a task has used the volumes. They are never created again then.
     pub created: bool,
     /// Since when the volumes wait for their destruction.
     pub released_at: Option<Time>,
+}
+
+/// The identity in a reservation.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Reserver {
+    /// Absent for administrators.
+    pub principal: Option<String>,
+    /// The role for which the resources are reserved.
+    pub role: Role,
 }
 
 /// A change of several services that clients of Marathon wait for.

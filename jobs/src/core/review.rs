@@ -8,8 +8,9 @@ use std::time::Duration;
 use api::job_file::{Dependency, JobId, JobKind};
 use libactor::Time;
 use protocol::messages::Call;
-use protocol::{FrameworkId, Ranges, Resources};
+use protocol::{Ranges, Resources};
 
+use super::lanes::{LaneId, LaneKind, size_of_task};
 use super::records::Outcome;
 use super::{Alarm, Instance, JobEvent, JobResult, JobVersion, Jobs, Output, TaskKey};
 use crate::limits::KILL_INTERVAL;
@@ -46,13 +47,13 @@ impl Rank {
     }
 }
 
-/// Tasks that wait for the offers of a framework.
+/// Tasks that wait for offers.
 #[derive(Debug)]
 pub(super) struct Demand {
     pub(super) wanted: Wanted,
     /// The scalar resources of one instance.
     pub(super) size: Resources,
-    pub(super) framework_id: FrameworkId,
+    pub(super) lane: LaneId,
     /// The start of the wait, or the time of the last launch.
     pub(super) since: Time,
     rank: Rank,
@@ -67,6 +68,14 @@ pub(super) fn free_positions(size: u32, used: impl IntoIterator<Item = u32>) -> 
 
 pub(super) fn each_position(positions: &Ranges) -> impl Iterator<Item = u32> {
     positions.iter().flat_map(|(first, last)| first as u32..=last as u32)
+}
+
+impl Instance {
+    /// Returns the calls that kill the task with its sidecars.
+    pub(super) fn kills(&self) -> impl Iterator<Item = Output> {
+        let kill = |task_id| Call::Kill { task_id, agent_id: Some(self.agent_id.clone()), kill_policy: None };
+        self.live_ids().into_iter().map(kill).map(Output::Call)
+    }
 }
 
 impl Jobs {
@@ -253,14 +262,11 @@ impl Jobs {
         for key in self.tables.tasks.keys_of_where(name, |task| task.kill_at.is_some_and(|at| at <= self.now))
         {
             let task = self.tables.tasks.edit_in_memory(&key);
-            if !self.subscriptions[&task.framework_id].connected {
+            if !self.subscription.reaches(task) {
                 continue;
             }
             task.kill_at = Some(self.now + KILL_INTERVAL);
-            for task_id in task.live_ids() {
-                let call = Call::Kill { task_id, agent_id: Some(task.agent_id.clone()), kill_policy: None };
-                self.held.push(Output::Call(task.framework_id.clone(), call));
-            }
+            self.held.extend(task.kills());
         }
     }
 
@@ -305,7 +311,10 @@ impl Jobs {
     pub(super) fn set_demand(&mut self, name: &JobId, wanted: Option<Wanted>) {
         let old = self.demands.remove(name);
         if let Some(old) = &old {
-            self.subscription(&old.framework_id).queue.remove(&old.rank);
+            self.lanes.entry(&old.lane).waiting.remove(&old.rank);
+            if old.lane.kind == LaneKind::Gangs {
+                self.want_offers(&old.lane.role, LaneKind::Gangs);
+            }
         }
         let Some(wanted) = wanted else { return };
         let old = old.filter(|old| old.wanted.version.number == wanted.version.number);
@@ -315,24 +324,24 @@ impl Jobs {
         let demand = match old {
             Some(old) => Demand { wanted, ..old },
             None => {
-                let framework_id = self.ensure_framework(wanted.version.tenant());
                 let rank = Rank {
                     priority: Reverse(self.current(name).spec.priority),
                     submitted_at: self.tables.jobs[name].submitted_at,
                     job: name.clone(),
                 };
                 Demand {
-                    size: crate::launch::sizes(&wanted.version.spec).iter().sum(),
+                    size: size_of_task(&wanted.version),
+                    lane: LaneId::of(&wanted.version),
                     wanted,
-                    framework_id,
                     since: self.now,
                     rank,
                 }
             }
         };
-        let subscription = self.subscription(&demand.framework_id);
-        subscription.queue.insert(demand.rank.clone());
-        subscription.must_revive |= has_grown;
+        self.lanes.entry(&demand.lane).waiting.insert(demand.rank.clone());
+        if has_grown {
+            self.want_offers(&demand.lane.role, demand.lane.kind);
+        }
         self.demands.insert(name.clone(), demand);
     }
 }

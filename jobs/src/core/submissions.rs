@@ -90,7 +90,6 @@ impl Jobs {
         }
         let mut versions: Vec<_> =
             submissions.into_iter().map(|submission| self.next_version(submission)).collect();
-        self.check_tenants(versions.iter().map(JobVersion::tenant).collect())?;
         self.assign_service_ports(&mut versions)?;
         Ok(versions)
     }
@@ -258,7 +257,6 @@ impl Jobs {
         if running.is_none() {
             self.grant_lease(name);
         }
-        self.ensure_framework(version.tenant());
         self.reset_timetable(&version, running.as_deref());
         self.record_event(name, format!("version {}: {}", version.number, version.note));
         self.trim_versions(name);

@@ -4,8 +4,9 @@ use api::job_file::{CheckSpec, JobKind, JobSpec};
 use api::jobs::exit_status::TIMED_OUT;
 use libactor::Time;
 use protocol::messages::Call;
-use protocol::{FrameworkId, Reason, TaskId, TaskState, TaskStatus};
+use protocol::{Reason, TaskId, TaskState, TaskStatus};
 
+use super::lanes::LaneId;
 use super::{Instance, JobEvent, Jobs, Output, TaskKey, VolumeKey};
 use crate::launch::SIDECAR_SEPARATOR;
 use crate::limits::MAX_MESSAGE_CHARS;
@@ -77,7 +78,7 @@ impl Instance {
 }
 
 impl Jobs {
-    pub(super) fn status_update(&mut self, id: &FrameworkId, status: TaskStatus, out: &mut Vec<Output>) {
+    pub(super) fn status_update(&mut self, status: TaskStatus, out: &mut Vec<Output>) {
         let (main, sidecar) = match status.task_id.as_str().split_once(SIDECAR_SEPARATOR) {
             Some((main, sidecar)) => (TaskId::from(main), Some(sidecar)),
             None => (status.task_id.clone(), None),
@@ -90,12 +91,11 @@ impl Jobs {
                 None => self.update_task(&key, &status),
             }
         } else {
-            self.update_unknown_task(id, &status);
+            self.update_unknown_task(&status);
         }
         let Some(uuid) = status.uuid else { return };
         let Some(agent_id) = status.agent_id else { return };
-        let acknowledgement =
-            Output::Call(id.clone(), Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
+        let acknowledgement = Output::Call(Call::Acknowledge { agent_id, task_id: status.task_id, uuid });
         // After a failover, reconciliation recovers the state of an active task, but neither an end nor the
         // digests. Only these must be durable before the agent stops repeating them.
         if has_ended(status.state) || has_new_digests {
@@ -106,7 +106,7 @@ impl Jobs {
     }
 
     /// Kills a task that has no record, such as one that was replaced while it was unreachable.
-    fn update_unknown_task(&mut self, id: &FrameworkId, status: &TaskStatus) {
+    fn update_unknown_task(&mut self, status: &TaskStatus) {
         if has_ended(status.state) {
             self.tables.abandoned.remove(&status.task_id);
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Killing) {
@@ -115,7 +115,7 @@ impl Jobs {
             self.must_write = true;
             let task_id = status.task_id.clone();
             let call = Call::Kill { task_id, agent_id: status.agent_id.clone(), kill_policy: None };
-            self.held.push(Output::Call(id.clone(), call));
+            self.held.push(Output::Call(call));
         }
     }
 
@@ -178,13 +178,15 @@ impl Jobs {
         );
         let is_failure = matches!(verdict.state, TaskState::Failed | TaskState::Error | TaskState::Killed)
             || (is_service && verdict.state == TaskState::Finished);
-        task.failed = is_failure && !was_moved && task.kill_at.is_none();
+        let was_retired = verdict.state == TaskState::Killed && self.is_retired(&task.framework_id);
+        task.failed = is_failure && !was_moved && !was_retired && task.kill_at.is_none();
         task.launch_failed = task.is_failed_launch(self.now);
         task.ended_at = Some(self.now);
         task.ready_since = None;
         task.revision = self.revisions.advance();
         task.end_sidecars();
         self.task_keys.remove(&task.id);
+        self.lanes.remove_task(&version);
         self.archive(key, task.clone());
         if task.state == TaskState::GoneByOperator {
             self.tables.volumes.remove(&VolumeKey::of_instance(name, task.position));
@@ -197,7 +199,10 @@ impl Jobs {
             }
         }
         // The job's constraints counted this task, so they may now admit agents whose offers were declined.
-        self.subscription(&task.framework_id).must_revive |= !version.spec.constraints.is_empty();
+        if !version.spec.constraints.is_empty() {
+            let lane = LaneId::of(&version);
+            self.want_offers(&lane.role, lane.kind);
+        }
         self.stale.insert(name.clone());
         self.held.push(Output::Notify(JobEvent::Task(version, task)));
     }

@@ -8,6 +8,7 @@ use api::job_file::JobId;
 use protocol::resources::{Disk, PersistentVolume, Reservation, ReservationKind};
 use protocol::{Label, Operation, Resource, ResourceChange, Resources};
 
+use super::lanes::LaneKind;
 use super::placement::Obstacle;
 use super::records::VolumeClaim;
 use super::{JobVersion, Jobs, Tables, VolumeKey};
@@ -51,10 +52,12 @@ pub(super) fn plan(
         |claim| claim.id.clone(),
     );
     let labels = vec![Label { key: CLAIM_LABEL.to_owned(), value: Some(claim_id.clone()) }];
+    // A teammate may have submitted a later version.
+    let principal = claim.map_or(&version.principal, |claim| &claim.reserver.principal);
     let reservation = Reservation {
         kind: ReservationKind::Dynamic,
         role: version.spec.role(),
-        principal: version.principal.clone(),
+        principal: principal.clone(),
         labels,
     };
     let mut plan = VolumePlan { claim_id, volumes: Resources::new(), operations: Vec::new() };
@@ -63,7 +66,7 @@ pub(super) fn plan(
             id: format!("{}-{number}", plan.claim_id),
             shared: false,
             extra_copies: 0,
-            principal: version.principal.clone(),
+            principal: principal.clone(),
             container_path: crate::launch::sandbox_path(spec, number),
             read_only: false,
         };
@@ -113,8 +116,7 @@ impl Jobs {
 
     pub(super) fn release_volume(&mut self, key: &VolumeKey) {
         let Some(claim) = self.tables.volumes.remove(key) else { return };
-        let id = self.ensure_framework(claim.tenant.clone());
-        self.subscription(&id).must_revive = true;
+        self.want_offers(&claim.reserver.role, LaneKind::Tasks);
         let released = VolumeKey::Released(claim.id.clone());
         self.tables.volumes.insert(released, VolumeClaim { released_at: Some(self.now), ..claim });
     }

@@ -94,7 +94,7 @@ impl<'a> Caller<'a> {
     /// The client lacks the permission for one of them.
     pub fn may_wipe(&self, name: &JobId) -> Result<(), Refusal> {
         for (_, claim) in self.jobs.tables().volumes.of(name) {
-            self.require(ActionKind::DestroyVolume, claim.tenant.principal.as_deref())?;
+            self.require(ActionKind::DestroyVolume, claim.reserver.principal.as_deref())?;
         }
         Ok(())
     }

@@ -8,16 +8,16 @@
 
 mod http;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use libactor::{Machine, Time};
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
-use protocol::messages::{Call, MasterInfo};
+use protocol::messages::{Call, MasterInfo, Request};
 use protocol::store::StoreEntry;
 use protocol::{
-    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, Offer, Operation, Reason, Resources, Source,
-    TaskId, TaskInfo, TaskState, TaskStatus,
+    AgentId, AgentInfo, CheckStatus, Command, FrameworkId, FrameworkInfo, Offer, Operation, Reason,
+    Resources, Role, Source, TaskId, TaskInfo, TaskState, TaskStatus,
 };
 use scheduler_driver::core::Callback;
 
@@ -49,8 +49,12 @@ pub struct ModelCluster {
     /// Whether launched tasks stay in TASK_STAGING.
     pub(crate) pulls_hang: bool,
     pub(crate) inputs: VecDeque<Input>,
-    /// Whether each framework wants offers.
-    pub(crate) revived: BTreeMap<FrameworkId, bool>,
+    /// The last description of the framework.
+    pub(crate) framework: FrameworkInfo,
+    /// The roles that want offers.
+    pub(crate) revived: BTreeSet<Role>,
+    /// The members of the waiting gangs.
+    pub(crate) gangs: BTreeMap<Role, Vec<Request>>,
     /// The lowest number of serving tasks since a test has reset it.
     pub(crate) min_serving: usize,
     /// The highest number of running tasks since a test has reset it.
@@ -127,7 +131,9 @@ impl ModelCluster {
             running: BTreeMap::new(),
             pulls_hang: false,
             inputs: VecDeque::new(),
-            revived: BTreeMap::new(),
+            framework: FrameworkInfo::new(""),
+            revived: BTreeSet::new(),
+            gangs: BTreeMap::new(),
             min_serving: 0,
             max_running: 0,
             launch_failure: None,
@@ -155,11 +161,14 @@ impl ModelCluster {
             let capacities = self.agents.keys().map(|id| (id.clone(), self.capacity(id))).collect();
             self.inputs.push_back(Input::Agents(capacities));
             self.settle();
-            for (id, _) in self.revived.clone().into_iter().filter(|(_, revived)| *revived) {
+            for role in self.gangs.clone().keys() {
+                self.offer_gang(role);
+                self.settle();
+            }
+            for role in self.revived.clone() {
                 let offers =
-                    self.agents.keys().map(|agent_id| self.offer(&id, agent_id, self.free(agent_id)));
-                let offers = Callback::Offers(offers.collect());
-                self.inputs.push_back(Input::Driver(id, offers));
+                    self.agents.keys().map(|agent_id| self.offer(&role, agent_id, self.unclaimed(agent_id)));
+                self.notify(Callback::Offers(offers.collect()));
                 self.settle();
             }
         }
@@ -189,14 +198,14 @@ impl ModelCluster {
         }
     }
 
-    fn offer(&self, id: &FrameworkId, agent_id: &AgentId, resources: Resources) -> Offer {
+    fn offer(&self, role: &Role, agent_id: &AgentId, resources: Resources) -> Offer {
         Offer {
             id: agent_id.as_str().into(),
-            framework_id: id.clone(),
+            framework_id: self.framework_id(),
             agent_id: agent_id.clone(),
             hostname: agent_id.to_string(),
             address: format!("10.0.0.{}:5051", &agent_id.as_str()[1..]),
-            role: "*".into(),
+            role: role.clone(),
             resources,
             attributes: self.agents[agent_id].attributes.clone(),
             domain: None,
@@ -259,7 +268,9 @@ impl ModelCluster {
     fn execute(&mut self, output: Output) {
         match output {
             Output::Persist(changes) => self.persist(changes),
-            Output::Subscribe(id, _) => {
+            Output::Subscribe(framework) => {
+                self.describe(framework.clone(), &framework.roles);
+                self.gangs.clear();
                 let master = MasterInfo {
                     id: "m".into(),
                     pid: String::new(),
@@ -267,10 +278,10 @@ impl ModelCluster {
                     version: String::new(),
                     domain: None,
                 };
-                self.inputs.push_back(Input::Driver(id, Callback::Reregistered { master }));
+                self.notify(Callback::Reregistered { master });
             }
-            Output::Call(id, call) => self.call(id, call),
-            Output::Teardown(_) | Output::Durable(_) | Output::Notify(_) => {}
+            Output::Call(call) => self.call(call),
+            Output::Teardown | Output::Durable(_) | Output::Notify(_) => {}
         }
     }
 
@@ -289,22 +300,64 @@ impl ModelCluster {
         self.inputs.push_back(Input::Persisted { bytes: self.storage.bytes() });
     }
 
-    fn call(&mut self, id: FrameworkId, call: Call) {
-        match call {
-            Call::Revive { .. } | Call::Suppress { .. } => {
-                self.revived.insert(id, matches!(call, Call::Revive { .. }));
+    /// Passes an event of the present framework to the machine.
+    fn notify(&mut self, callback: Callback) {
+        self.inputs.push_back(Input::Driver(self.framework_id(), callback));
+    }
+
+    fn framework_id(&self) -> FrameworkId {
+        self.framework.id.clone().unwrap()
+    }
+
+    fn describe(&mut self, framework: FrameworkInfo, suppressed: &BTreeSet<Role>) {
+        protocol::validate::framework(&framework).unwrap();
+        self.revived = &framework.roles - suppressed;
+        self.framework = framework;
+    }
+
+    /// Offers a gang if its resources are free. Otherwise the gang waits.
+    fn offer_gang(&mut self, role: &Role) {
+        let Some(requests) = self.gangs.get(role) else { return };
+        let mut offers = Vec::new();
+        for request in requests {
+            let agent_id = request.agent_id.as_ref().unwrap();
+            if !self.agents.contains_key(agent_id) || !self.free(agent_id).contains(&request.resources) {
+                return;
             }
+            let offer = self.offer(role, agent_id, request.resources.clone());
+            offers.push(Offer { id: offer.id.for_gang(), ..offer });
+        }
+        self.gangs.remove(role);
+        self.notify(Callback::Offers(offers));
+    }
+
+    /// Returns the free resources of an agent that no waiting gang holds.
+    fn unclaimed(&self, id: &AgentId) -> Resources {
+        let claims = self.gangs.values().flatten().filter(|request| request.agent_id.as_ref() == Some(id));
+        self.free(id) - claims.map(|request| &request.resources).sum()
+    }
+
+    fn call(&mut self, call: Call) {
+        match call {
+            Call::UpdateFramework { framework, suppressed_roles, .. } => {
+                self.describe(framework, &suppressed_roles)
+            }
+            Call::Revive { roles } => {
+                assert!(roles.is_subset(&self.framework.roles), "the master would ignore the call");
+                self.revived.extend(roles);
+            }
+            Call::Suppress { roles } => self.revived.retain(|role| !roles.contains(role)),
             Call::Kill { task_id, .. } => self.report(&task_id, TaskState::Killed, |_| {}),
             Call::Reconcile { tasks } => self.report_running(tasks.into_iter().map(|task| task.task_id)),
             Call::Request { requests } => {
-                let offers =
-                    requests.into_iter().map(|one| self.offer(&id, &one.agent_id.unwrap(), one.resources));
-                let offers = Callback::Offers(offers.collect());
-                self.inputs.push_back(Input::Driver(id, offers));
+                let role = requests[0].role.clone().unwrap();
+                self.gangs.insert(role.clone(), requests);
+                self.gangs.retain(|_, requests| !requests[0].resources.is_empty());
+                self.offer_gang(&role);
             }
             Call::Accept { offer_ids, operations, .. } => {
                 for operation in operations {
-                    self.apply(&id, &offer_ids[0].as_str().into(), &operation);
+                    self.apply(&self.framework_id(), &offer_ids[0].as_str().into(), &operation);
                 }
             }
             _ => {}

@@ -1,6 +1,4 @@
-//! The actor of one term, and the drivers of its frameworks.
-
-use std::collections::BTreeMap;
+//! The actor of one term, and the driver of its framework.
 
 use libactor::{Edge, Me, Node, Pid, ShellHandle, SpawnError, Time, shell};
 use protocol::messages::MasterInfo;
@@ -33,36 +31,37 @@ pub(super) fn spawn(
     activity: watch::Sender<bool>,
 ) -> Result<ShellHandle<ServerInput>, SpawnError> {
     let server = JobsServer::new(jobs, &config, node.address());
-    let edge = Drivers { masters: config.masters, chores, activity, drivers: BTreeMap::new(), shell: None };
+    let edge = MasterEdge { masters: config.masters, chores, activity, driver: None, shell: None };
     let name = format!("jobs-{:x}", driver::seed());
     shell::spawn_beside(node, &name, NEIGHBOR, server, edge).map(|(_, shell)| shell)
 }
 
 /// Executes the outputs for the masters.
-struct Drivers {
+struct MasterEdge {
     masters: String,
     chores: mpsc::Sender<Chore>,
     activity: watch::Sender<bool>,
-    drivers: BTreeMap<FrameworkId, SchedulerDriver>,
+    driver: Option<SchedulerDriver>,
     shell: Option<ShellHandle<ServerInput>>,
 }
 
-impl Drivers {
-    fn build(&mut self, id: FrameworkId, framework: FrameworkInfo, node: &Node) -> SchedulerDriver {
+impl MasterEdge {
+    fn build(&mut self, framework: FrameworkInfo, node: &Node) -> SchedulerDriver {
         let shell = self.shell.clone().expect("outputs must follow the start");
-        let forwarder = Forwarder { id: id.clone(), shell, runtime: Handle::current() };
+        let id = framework.id.clone().expect("the machine must choose the ID");
+        let forwarder = Forwarder { id, shell, runtime: Handle::current() };
         let roles = framework.roles.clone();
         let builder = SchedulerDriver::builder(forwarder, framework, &self.masters)
             .implicit_acknowledgements(false)
             .suppressed_roles(roles);
         let driver =
             builder.node(node).build().expect("the client of the store must have validated the addresses");
-        self.drivers.insert(id, driver.clone());
+        self.driver = Some(driver.clone());
         driver
     }
 }
 
-impl Edge<JobsServer> for Drivers {
+impl Edge<JobsServer> for MasterEdge {
     fn started(&mut self, shell: &ShellHandle<ServerInput>) {
         self.shell = Some(shell.clone());
     }
@@ -71,15 +70,15 @@ impl Edge<JobsServer> for Drivers {
         // A driver that has ended ignores calls, and has reported its error to the machine.
         let chore = match output {
             Output::Persist(changes) => Chore::Write(changes),
-            Output::Subscribe(id, framework) => Chore::Start(self.build(id, framework, me.node())),
-            Output::Teardown(id) => {
-                if let Some(driver) = self.drivers.remove(&id) {
+            Output::Subscribe(framework) => Chore::Start(self.build(framework, me.node())),
+            Output::Teardown => {
+                if let Some(driver) = self.driver.take() {
                     driver.stop(false);
                 }
                 return;
             }
-            Output::Call(id, call) => {
-                if let Some(driver) = self.drivers.get(&id) {
+            Output::Call(call) => {
+                if let Some(driver) = &self.driver {
                     driver.call(call);
                 }
                 return;
@@ -103,7 +102,7 @@ impl Edge<JobsServer> for Drivers {
     }
 
     fn stopped(&mut self, _: &JobsServer) {
-        for driver in self.drivers.values() {
+        if let Some(driver) = &self.driver {
             driver.stop(true);
         }
     }

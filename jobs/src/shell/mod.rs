@@ -11,16 +11,16 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use access::SharedPolicy;
-use libactor::{Node, ShellHandle, SpawnError, Time};
-use protocol::AgentId;
+use libactor::{Machine, Node, ShellHandle, SpawnError, Time};
 use protocol::store::StoreError;
+use protocol::{AgentId, Role};
 use scheduler_driver::StateStore;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
@@ -30,7 +30,7 @@ use self::actor::Chore;
 use self::server::ServerInput;
 use crate::core::{Capacity, Input, Jobs};
 use crate::http::AdapterFactory;
-use crate::limits::{AGENTS_INTERVAL, MAX_FRAMEWORKS, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
+use crate::limits::{AGENTS_INTERVAL, MAX_CHORES, MAX_REQUESTS, MAX_WATCHES, RETRY_INTERVAL};
 use crate::storage::{LoadError, PREFIX, RecordStorage};
 
 /// Settings of the scheduler.
@@ -92,6 +92,7 @@ pub struct JobsService {
     /// The time of the last attempt to list the agents.
     agents_listed: watch::Sender<Time>,
     agents_wanted: Notify,
+    listed_roles: watch::Sender<BTreeSet<Role>>,
 }
 
 /// Stops the machine of a term, also if the term is cancelled.
@@ -117,6 +118,7 @@ impl JobsService {
             watches: Semaphore::new(MAX_WATCHES),
             agents_listed: watch::Sender::default(),
             agents_wanted: Notify::new(),
+            listed_roles: watch::Sender::default(),
         });
         let destination = service.destination.subscribe();
         node.readiness().check("jobs", move || match &*destination.borrow() {
@@ -132,6 +134,16 @@ impl JobsService {
         self.destination.send_replace(
             leader.map_or_else(|| Destination::Nowhere("no master leads".to_owned()), Destination::Elsewhere),
         );
+    }
+
+    /// Sets the master's `--roles`, which take effect with the next list of the agents. The master would reject the
+    /// framework of all jobs for a single other role.
+    pub fn set_listed_roles(&self, roles: BTreeSet<Role>) {
+        self.listed_roles.send_replace(roles);
+    }
+
+    fn listed_roles(&self) -> Input {
+        Input::ListedRoles(self.listed_roles.borrow().clone())
     }
 
     /// Schedules jobs until the future is dropped, which leaves their tasks running. `agents` lists the
@@ -160,13 +172,15 @@ impl JobsService {
         let store = StateStore::on_node(&self.node, &self.config.masters)
             .map_err(|error| TermError::Masters(error.into()))?;
         let (storage, tables) = RecordStorage::load(store.list(PREFIX).await?.entries)?;
-        let jobs = Jobs::recover(tables, self.config.history, driver::seed(), self.node.clock().now());
-        let (chores, queue) = mpsc::channel(2 * MAX_FRAMEWORKS);
+        let mut jobs = Jobs::recover(tables, self.config.history, driver::seed(), self.node.clock().now());
+        jobs.handle(self.node.clock().now(), self.listed_roles(), &mut Vec::new());
+        let (chores, queue) = mpsc::channel(MAX_CHORES);
         let (activity, mut is_active) = watch::channel(false);
         let guard = TermGuard(actor::spawn(&self.node, self.config.clone(), jobs, chores, activity)?);
         let list_agents = async {
             loop {
                 if let Some(agents) = agents().await {
+                    feed(&guard.0, self.listed_roles()).await?;
                     feed(&guard.0, Input::Agents(agents)).await?;
                 }
                 self.agents_listed.send_replace(self.node.clock().now());

@@ -87,6 +87,8 @@ pub(super) struct RoleState {
     pub(super) gpus: Bits,
     /// Clients that wait for a gang.
     pub(super) claimants: Bits,
+    /// Those of `claimants` that want nothing but their claims.
+    pub(super) only_claims: Bits,
     pub(super) kinds: ClientsByKinds,
     /// Clients with offer constraints, and their frameworks.
     pub(super) constrained: BTreeMap<u32, u32>,

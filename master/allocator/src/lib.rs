@@ -68,6 +68,8 @@ pub struct FrameworkDemand {
     pub active: bool,
     /// Priority among the frameworks of a role. The highest is first, whatever its share.
     pub priority: i32,
+    /// Whether the framework also gets ordinary offers in a role in which it waits for a gang.
+    pub offers_beside_gangs: bool,
     /// The agents from which the framework wants offers.
     pub constraints: Arc<CompiledConstraints>,
     /// Whether the framework has the REGION_AWARE capability.
@@ -196,7 +198,8 @@ pub trait Allocator: Send + std::fmt::Debug {
         agent_ids: &[&AgentId],
     ) -> Vec<Withheld>;
     /// Restricts the grants of a framework in a role to these resources, for a gang. They are granted once, in parts if
-    /// need be, even if it suppresses or filters offers. `None` ends the restriction.
+    /// need be, even if it suppresses or filters offers. `None` ends the restriction. With
+    /// [`FrameworkDemand::offers_beside_gangs`], it gets other resources too.
     fn set_claims(
         &mut self,
         framework_id: &FrameworkId,

@@ -33,6 +33,13 @@ impl Master {
             self.counters.count("dropped_messages");
             return;
         }
+        if let Some(call) = self.defer_behind_update(&id, call) {
+            self.call_without_response(turn, &id, call);
+        }
+    }
+
+    /// Handles an authorized call from the actor of a scheduler.
+    pub(super) fn call_without_response(&mut self, turn: &mut Turn<'_>, id: &FrameworkId, call: Call) {
         if let Some(Response::Rejected(_, reason)) = self.call(turn, None, id.clone(), call) {
             tracing::warn!(framework_id = %id, reason, "call rejected");
             self.counters.count("dropped_messages");

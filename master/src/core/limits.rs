@@ -38,9 +38,9 @@ pub const RECOVERY_AGENT_REMOVAL_LIMIT: u32 = 100;
 pub const MAX_AGENTS_IN_PRUNE: usize = 1000;
 /// Removed frameworks that are shown.
 pub const MAX_COMPLETED_FRAMEWORKS: usize = 50;
-/// Terminated tasks that are shown, per framework.
+/// Terminated tasks that are shown, per framework and owner.
 pub const MAX_COMPLETED_TASKS_PER_FRAMEWORK: usize = 1000;
-/// Tasks on unreachable agents, per framework.
+/// Tasks on unreachable agents, per framework and owner.
 pub const MAX_UNREACHABLE_TASKS_PER_FRAMEWORK: usize = 1000;
 /// Removed agents whose IDs a master remembers, to reject them.
 pub const MAX_REMOVED_AGENTS: usize = 100_000;
@@ -55,12 +55,16 @@ pub const MAX_FRAMEWORKS: usize = 100_000;
 pub const MAX_IDLE_DESCRIPTION_BYTES: usize = 16 << 20;
 /// Agents that are registered, arriving or recovered. As many as Mesos's registry holds.
 pub const MAX_AGENTS: usize = 102_400;
-/// Tasks of one framework whose termination it has not acknowledged. Not in Mesos.
+/// Tasks of one framework and owner whose termination it has not acknowledged. Not in Mesos.
 pub const MAX_TASKS_PER_FRAMEWORK: usize = 1_000_000;
 /// Operations on the resources of an agent that are pending or unacknowledged. Not in Mesos.
 pub const MAX_OPERATIONS_PER_AGENT: usize = 1_000;
 /// Subscriptions and updates of one framework that wait for the registry. Not in Mesos.
 pub const MAX_PENDING_SUBSCRIPTIONS: usize = 16;
+/// Roles and members of gangs in the calls that wait for an update of their framework. Not in Mesos.
+pub const MAX_DEFERRED_ITEMS: usize = 100_000;
+/// Owners whose ended or unreachable tasks have a limit of their own, per framework. Further ones share one. Not in Mesos.
+pub const MAX_OWNERS_PER_FRAMEWORK: usize = 512;
 /// Roles with a weight. Not in Mesos.
 pub const MAX_WEIGHTS: usize = 10_000;
 /// Roles with a quota. Not in Mesos.
@@ -87,6 +91,8 @@ pub const ALLOCATOR_RECOVERY_FACTOR: u64 = 800;
 pub const GANG_HOLD_TIMEOUT: Duration = Duration::from_secs(300);
 /// Gangs that wait for resources. Not in Mesos.
 pub const MAX_GANGS: usize = 1_000;
+/// Waiting gangs of the frameworks of one team, other than that of the administrators. Not in Mesos.
+pub const MAX_GANGS_PER_TEAM: usize = 64;
 /// Different sizes among the members of a gang that name no agent. Each is compared with all agents. Not in Mesos.
 pub const MAX_GANG_SHAPES: usize = 8;
 /// Visits of agents and tasks after which no further gang is planned in an allocation. Not in Mesos.

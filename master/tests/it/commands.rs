@@ -154,14 +154,19 @@ impl Script {
         Ok(all.find(|operation| operation.uuid.0[15] == short.0[15]).map_or(short, |found| found.uuid))
     }
 
-    /// Parses members of a gang with their number, such as `3{cpus:1}` or `1@S0{cpus:1}`.
+    /// Parses members of a gang with their number, such as `3{cpus:1}` or `1@S0{cpus:1}`. `role=r` applies to the following ones.
     fn requests(&self, words: &[&str]) -> Result<Vec<Request>, String> {
         let mut requests = Vec::new();
+        let mut role = None;
         for word in words {
+            if let Some(name) = word.strip_prefix("role=") {
+                role = Some(name.into());
+                continue;
+            }
             let (place, resources) = braced(word)?;
             let (count, agent_id) = self.id_and_agent(place);
             let count = count.parse().map_err(|_| "expected a number")?;
-            requests.extend(std::iter::repeat_n(Request { agent_id, resources, role: None }, count));
+            requests.extend(std::iter::repeat_n(Request { agent_id, resources, role: role.clone() }, count));
         }
         Ok(requests)
     }
@@ -175,17 +180,22 @@ impl Script {
     }
 
     /// Parses tasks. They are launched separately until `group+e1{cpus:0.1}` starts a task group on an executor, which
-    /// `launch` ends. `role=r` and `problem=reason` apply to the following tasks. `create_disk=id` is an
+    /// `launch` ends. `role=r`, `owner=team` and `problem=reason` apply to the following tasks. `create_disk=id` is an
     /// operation that the master does not support, and `reserve/id{cpus(r,DYNAMIC):1}` one that it does.
     fn operations(&self, words: &[&str]) -> Result<(Vec<Operation>, Filters), String> {
         let mut filters = Filters::default();
         let mut operations = vec![Operation::Launch { tasks: Vec::new() }];
         let mut allocated_to = None;
         let mut problem = None;
+        let mut labels = Vec::new();
         for word in words {
             match word.split_once('=') {
                 Some(("refuse", time)) => filters.refuse = duration(time)?,
                 Some(("role", role)) => allocated_to = Some(Role::from(role)),
+                Some(("owner", team)) => {
+                    labels =
+                        protocol::Owner { team: protocol::TeamName::personal(team), submitter: None }.labels()
+                }
                 Some(("problem", why)) => problem = Some(why.replace('_', " ")),
                 Some(("create_disk", id)) => operations.push(create_disk(id)),
                 None if CHANGES.iter().any(|kind| word.starts_with(kind)) => {
@@ -202,7 +212,12 @@ impl Script {
                     (None, Some(Operation::Launch { tasks } | Operation::LaunchGroup { tasks, .. })) => {
                         let allocated_to = allocated_to.clone();
                         let problem = problem.clone();
-                        tasks.push(TaskInfo { allocated_to, problem, ..self.task_info(word)? });
+                        tasks.push(TaskInfo {
+                            allocated_to,
+                            problem,
+                            labels: labels.clone(),
+                            ..self.task_info(word)?
+                        });
                     }
                     (None, _) => return Err("a task needs an operation".to_owned()),
                 },

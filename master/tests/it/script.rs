@@ -427,7 +427,8 @@ impl Script {
             }
         }
         let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        let short = (word.len() == 4 && digits(word)) || word.strip_prefix(['S', 'O']).is_some_and(digits);
+        let short = (word.len() == 4 && digits(word))
+            || word.trim_end_matches("-gang").strip_prefix(['S', 'O']).is_some_and(digits);
         if short { format!("{}{word}", self.prefix) } else { word.to_owned() }
     }
 }

@@ -1,6 +1,6 @@
 //! The scheduler of jobs: within a master, or apart as `meseta jobs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use libactor::Node;
 use libactor::http::{HttpResponse, StatusCode};
 use libactor::security::NodeRole;
 use master::GroupHandle;
-use protocol::AgentId;
 use protocol::notation::ByteSize;
+use protocol::{AgentId, Role};
 use registry::replication::Leadership;
 
 use crate::flags::invalid;
-use crate::flags::parsers::{SecretFile, duration, ip_address, port};
+use crate::flags::parsers::{SecretFile, duration, ip_address, items, port};
 use crate::node::listen::{AddressFlags, ListenConfig};
 use crate::node::logins::{PermissionFlags, passwords};
 use crate::node::policy::{DaemonPolicy, LoginRules};
@@ -58,11 +58,11 @@ pub struct EmbeddedSchedulerFlags {
 }
 
 impl EmbeddedSchedulerFlags {
-    /// Runs the scheduler whenever the master leads, unless the flags leave it out.
+    /// Runs the scheduler whenever the master leads, unless the flags leave it out. `roles` are its `--roles`.
     ///
     /// # Errors
     /// The port for Marathon's clients cannot be used.
-    pub async fn embed(&self, node: &Node, master: &GroupHandle) -> Result<()> {
+    pub async fn embed(&self, node: &Node, master: &GroupHandle, roles: BTreeSet<Role>) -> Result<()> {
         if let Some(port) = self.marathon_port {
             if !self.jobs {
                 return Err(
@@ -79,6 +79,7 @@ impl EmbeddedSchedulerFlags {
             node,
             config(node.address().to_string(), self.jobs_history, master.policy()),
         )?;
+        service.set_listed_roles(roles);
         let master = master.clone();
         tokio::task::spawn_local(async move {
             let mut leadership = master.leadership();
@@ -118,6 +119,11 @@ async fn agents_in_process(master: &GroupHandle) -> Option<BTreeMap<AgentId, Cap
         agents.insert(agent.id.clone(), capacity);
     }
     Some(agents)
+}
+
+async fn roles_over_http(client: Client) -> Result<BTreeSet<Role>> {
+    let roles = tokio::task::spawn_blocking(move || client.master_flag("roles")).await??;
+    Ok(items(&roles.unwrap_or_default()).map(Role::from).collect())
 }
 
 async fn agents_over_http(client: Client) -> Result<BTreeMap<AgentId, Capacity>> {
@@ -242,6 +248,10 @@ impl SchedulerFlags {
         let service = JobsService::install(&node, config)?;
         tracing::info!("listening on {}", node.pid("jobs"));
         let agents = async || {
+            match roles_over_http(client.clone()).await {
+                Ok(roles) => service.set_listed_roles(roles),
+                Err(error) => tracing::warn!("cannot read the master's --roles: {error}"),
+            }
             let agents = agents_over_http(client.clone()).await;
             agents.inspect_err(|error| tracing::warn!("cannot list the agents: {error}")).ok()
         };

@@ -165,15 +165,13 @@ impl ApiCall<'_> {
     }
 
     fn info(&self) -> Answered {
-        let framework =
-            self.caller.jobs.tables().frameworks.iter().find(|(_, tenant)| tenant.name == "marathon");
         ok(json!({
             "name": "marathon",
             "version": VERSION,
             "buildref": concat!("meseta-", env!("CARGO_PKG_VERSION")),
             "elected": true,
             "leader": self.address,
-            "frameworkId": framework.map_or("", |(id, _)| id.as_str()),
+            "frameworkId": self.caller.jobs.framework_id().map_or("", |id| id.as_str()),
             "marathon_config": {
                 "checkpoint": true,
                 "framework_name": "marathon",

@@ -53,8 +53,8 @@ fn describe_output(output: &Output) -> Vec<String> {
             vec![format!("persist{}", keys.collect::<String>())]
         }
         Output::Subscribe(..) => vec!["subscribe".to_owned()],
-        Output::Teardown(_) => vec!["teardown".to_owned()],
-        Output::Call(_, call) => describe_call(call),
+        Output::Teardown => vec!["teardown".to_owned()],
+        Output::Call(call) => describe_call(call),
         Output::Durable(_) | Output::Notify(_) => Vec::new(),
     }
 }
@@ -62,7 +62,7 @@ fn describe_output(output: &Output) -> Vec<String> {
 fn describe_call(call: &Call) -> Vec<String> {
     let line = match call {
         Call::Accept { operations, .. } => return operations.iter().flat_map(describe_operation).collect(),
-        Call::Decline { .. } => return Vec::new(),
+        Call::Decline { .. } | Call::UpdateFramework { .. } => return Vec::new(),
         Call::Revive { .. } => "revive".to_owned(),
         Call::Suppress { .. } => "suppress".to_owned(),
         Call::Kill { task_id, .. } => format!("kill {}", short(task_id)),

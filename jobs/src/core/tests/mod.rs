@@ -5,6 +5,7 @@ mod backoff;
 mod batch;
 mod clocks;
 mod digests;
+mod framework;
 mod golden;
 mod pods;
 mod scheduled;

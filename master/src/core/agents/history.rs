@@ -9,7 +9,7 @@ use std::sync::Arc;
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, FrameworkInfo, Task};
 
-use crate::core::frameworks::Framework;
+use crate::core::frameworks::{Framework, NamedOwner};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
 
@@ -67,9 +67,10 @@ impl Framework {
         let known = self.tasks.contains_key(id)
             || self.unreachable.contains_key(id)
             || self.completed.contains_key(id);
-        let added = !known && !self.completed.is_full();
+        let owner = NamedOwner::of(&task.labels);
+        let added = !known && !self.completed.is_full_in(&owner);
         if added {
-            self.completed.insert(id.clone(), Arc::new(task));
+            self.completed.insert_in(owner, id.clone(), Arc::new(task));
         }
         added
     }

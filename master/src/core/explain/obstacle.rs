@@ -7,8 +7,8 @@ use protocol::{AgentId, FrameworkId, Resource, Resources, Role};
 
 use crate::core::Master;
 use crate::core::agents::Agent;
-use crate::core::frameworks::Framework;
-use crate::core::gangs::GangStatus;
+use crate::core::frameworks::{Framework, GangMode};
+use crate::core::gangs::{GangId, GangStatus};
 use crate::core::offers::OfferRecord;
 use allocator::{FrameworkDemand, Withheld};
 
@@ -96,13 +96,10 @@ impl Master {
             Obstacle::NotSubscribed
         } else if let Some((agents, until)) = self.missing_agents(now) {
             return Some((Obstacle::Recovering(agents), Some(query.seconds_until(until))));
-        } else if let Some(reason) = &framework.gang_error {
-            Obstacle::GangRejected(reason.clone())
-        } else if let Some(status) = self.gangs.status(&framework.id, role) {
-            if let Some(offer) = self.offer_delaying_gang(&framework.id) {
-                return Some(offered_to(now, offer));
-            }
-            Obstacle::Gang(status.clone())
+        } else if (framework.scheduling.gangs != GangMode::Mixed || framework.suppressed.contains(role))
+            && let Some(obstacle) = self.obstacle_of_gang(query)
+        {
+            return Some(obstacle);
         } else if framework.suppressed.contains(role) {
             Obstacle::Suppressed
         } else if self.agents().is_empty() {
@@ -111,6 +108,22 @@ impl Master {
             return None;
         };
         Some((obstacle, None))
+    }
+
+    /// Returns the obstacle of the gang that the framework has requested in the role, with its duration in seconds.
+    pub(super) fn obstacle_of_gang(&self, query: &OfferQuery<'_>) -> Option<(Obstacle, Option<u64>)> {
+        let OfferQuery { now, framework, role, .. } = *query;
+        if let Some(rejection) = &framework.gang_error
+            && rejection.role.as_ref().is_none_or(|rejected| rejected == role)
+        {
+            return Some((Obstacle::GangRejected(rejection.reason.clone()), None));
+        }
+        let id = GangId::new(&framework.id, role);
+        let status = self.gangs.status(&id)?;
+        match self.offer_delaying_gang(&id) {
+            Some(offer) => Some(offered_to(now, offer)),
+            None => Some((Obstacle::Gang(status.clone()), None)),
+        }
     }
 
     /// Returns the first obstacle on each of these agents, with the seconds until a filter expires or since an offer was made.
@@ -182,7 +195,8 @@ impl Master {
             return (Obstacle::InUse(query.missing(&unused), None), None);
         }
         let offers = agent.offers.iter().filter_map(|id| self.offers.get(id));
-        let others: Vec<_> = offers.filter(|offer| offer.framework_id != framework.id).collect();
+        let others: Vec<_> =
+            offers.filter(|offer| offer.held || offer.framework_id != framework.id).collect();
         let left = unused.available_besides(&others.iter().map(|offer| &offer.resources).sum());
         let missing = query.missing(&left);
         let holds_missing = |held: &Resources| {

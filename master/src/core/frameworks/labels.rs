@@ -7,6 +7,29 @@ use allocator::PlacementPolicy;
 
 const PREFIX: &str = "meseta.";
 
+/// The meaning of REQUEST and ACCEPT for a framework: the value of its label `meseta.gangs`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::core) enum GangMode {
+    /// `false`: REQUEST is ignored, as in Mesos.
+    #[default]
+    Off,
+    /// `true`: one gang waits in place of the other offers of its role, and every ACCEPT launches all tasks or none.
+    Only,
+    /// `mixed`: one gang waits in each role, beside ordinary offers. Only the offers of a gang are accepted atomically.
+    Mixed,
+}
+
+impl GangMode {
+    fn named(name: &str) -> Option<Self> {
+        match name {
+            "false" => Some(Self::Off),
+            "true" => Some(Self::Only),
+            "mixed" => Some(Self::Mixed),
+            _ => None,
+        }
+    }
+}
+
 /// The settings in the labels of a framework.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::core) struct SchedulingLabels {
@@ -14,8 +37,7 @@ pub(in crate::core) struct SchedulingLabels {
     pub(in crate::core) priority: i32,
     /// Whether the framework's tasks may be preempted.
     pub(in crate::core) preemptible: bool,
-    /// Whether REQUEST describes a gang, and ACCEPT launches all of its tasks or none.
-    pub(in crate::core) gangs: bool,
+    pub(in crate::core) gangs: GangMode,
     /// An attribute that has the same value on all agents of a gang.
     pub(in crate::core) topology: Option<String>,
     pub(in crate::core) placement: Option<PlacementPolicy>,
@@ -36,7 +58,9 @@ impl SchedulingLabels {
             match name {
                 "priority" => parsed.priority = value.parse().map_err(|_| expected("a whole number"))?,
                 "preemptible" => parsed.preemptible = switch()?,
-                "gangs" => parsed.gangs = switch()?,
+                "gangs" => {
+                    parsed.gangs = GangMode::named(value).ok_or_else(|| expected("true, false or mixed"))?
+                }
                 // Only the web interface uses this label, to explain why the framework waits.
                 "task_resources" => {}
                 "team" => Owner::validate_labels(&info.labels)?,
@@ -58,7 +82,7 @@ impl SchedulingLabels {
                 }
             }
         }
-        if !parsed.gangs && (parsed.topology.is_some() || parsed.placement.is_some()) {
+        if parsed.gangs == GangMode::Off && (parsed.topology.is_some() || parsed.placement.is_some()) {
             return Err(Invalid(
                 "The topology and the placement of gangs need the label meseta.gangs=true".to_owned(),
             ));

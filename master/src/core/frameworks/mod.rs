@@ -6,12 +6,14 @@
 //! | `subscribe`, `pending` | subscriptions and new descriptions, before and after the registry has them |
 //! | `removal` | disconnection, failover timeout, teardown |
 //! | `options`, `labels`, `suppress` | offers that a framework wants: constraints, priority, and roles without offers |
+//! | `owners` | the limits of tasks, which apply to each owner for whom a framework acts |
 //! | `counters`, `validate` | metrics, checks of calls |
 
 mod counters;
 mod idle;
 mod labels;
 mod options;
+mod owners;
 mod pending;
 mod removal;
 mod subscribe;
@@ -32,6 +34,7 @@ use protocol::{
 };
 
 use super::bounded_map::BoundedMap;
+use super::gangs::GangRejection;
 use super::tasks::TaskRecord;
 use super::turn::Turn;
 use super::{Change, Master, MasterConfig};
@@ -39,7 +42,9 @@ use allocator::hashed_map::HashedMap;
 use allocator::{CompiledConstraints, FrameworkDemand, Quantities};
 
 pub use counters::FrameworkCounters;
+pub(in crate::core) use labels::GangMode;
 use labels::SchedulingLabels;
+pub use owners::NamedOwner;
 
 /// A framework with its tasks.
 #[derive(Clone, Debug)]
@@ -71,15 +76,17 @@ pub struct Framework {
     /// The settings in the labels of `info`.
     pub(in crate::core) scheduling: SchedulingLabels,
     /// The reason why the last REQUEST was rejected. A driver receives no response, so explanations report it.
-    pub(in crate::core) gang_error: Option<String>,
+    pub(in crate::core) gang_error: Option<GangRejection>,
     pub offers: BTreeSet<OfferId>,
     pub counters: FrameworkCounters,
     /// Tasks on registered agents whose termination the framework has not acknowledged.
     pub tasks: HashedMap<TaskId, TaskRecord>,
+    /// Number of the `tasks` of each owner.
+    task_counts: BTreeMap<NamedOwner, usize>,
     /// Tasks on unreachable agents.
-    pub unreachable: BoundedMap<TaskId, TaskRecord>,
+    pub unreachable: BoundedMap<TaskId, TaskRecord, NamedOwner>,
     /// Tasks that have terminated.
-    pub completed: BoundedMap<TaskId, Arc<Task>>,
+    pub completed: BoundedMap<TaskId, Arc<Task>, NamedOwner>,
 }
 
 /// Connection of a framework as the registry holds it, once it has committed everything that this master has
@@ -114,6 +121,7 @@ impl Framework {
             offers: BTreeSet::new(),
             counters: FrameworkCounters::default(),
             tasks: HashedMap::default(),
+            task_counts: BTreeMap::new(),
             unreachable: BoundedMap::new(config.max_unreachable_tasks_per_framework),
             completed: BoundedMap::new(config.max_completed_tasks_per_framework),
         }
@@ -155,6 +163,7 @@ impl Framework {
             special: allocator::SpecialResources::accepted_by(&self.info),
             active: self.pid.is_some(),
             priority: self.scheduling.priority,
+            offers_beside_gangs: self.scheduling.gangs == GangMode::Mixed,
             constraints: self.constraints.clone(),
             region_aware: self.info.can(Capability::RegionAware),
             minimums: self.info.offer_filters.iter().map(minimum).collect(),
@@ -163,7 +172,10 @@ impl Framework {
 
     pub(in crate::core) fn add_task(&mut self, record: TaskRecord) {
         self.counters.enter(record.task.state);
-        self.tasks.insert(record.task.task_id.clone(), record);
+        self.count_task(&record.task);
+        if let Some(replaced) = self.tasks.insert(record.task.task_id.clone(), record) {
+            self.discount_task(&replaced.task);
+        }
     }
 
     pub(in crate::core) fn take_task(&mut self, task_id: &TaskId) -> Option<TaskRecord> {
@@ -172,11 +184,13 @@ impl Framework {
             self.tasks.shrink_to(2 * self.tasks.len());
         }
         self.counters.leave(record.task.state);
+        self.discount_task(&record.task);
         Some(record)
     }
 
     pub(in crate::core) fn take_all_tasks(&mut self) -> HashedMap<TaskId, TaskRecord> {
         let tasks = std::mem::take(&mut self.tasks);
+        self.task_counts.clear();
         tasks.values().for_each(|record| self.counters.leave(record.task.state));
         tasks
     }
@@ -236,11 +250,11 @@ impl Framework {
         false
     }
 
-    /// Adds a task to the completed ones. If there are too many, the oldest is dropped.
+    /// Adds a task to the completed ones. If its owner has too many, their oldest is dropped.
     pub(in crate::core) fn complete(&mut self, turn: &mut Turn<'_>, task: Arc<Task>) {
         let task_id = task.task_id.clone();
         turn.changed(Change::TaskMoved(self.id.clone(), task_id.clone()));
-        if let Some(dropped) = self.completed.insert(task_id, task) {
+        if let Some(dropped) = self.completed.insert_in(NamedOwner::of(&task.labels), task_id, task) {
             turn.changed(Change::TaskMoved(self.id.clone(), dropped));
         }
     }

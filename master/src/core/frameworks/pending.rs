@@ -13,11 +13,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use libactor::{Pid, Time};
+use protocol::messages::Call;
 use protocol::{FrameworkId, FrameworkInfo, UnixTime};
 
 use super::options::FrameworkOptions;
 use super::{Framework, Recorded};
-use crate::core::limits::MAX_PENDING_SUBSCRIPTIONS;
+use crate::core::limits::{MAX_DEFERRED_ITEMS, MAX_PENDING_SUBSCRIPTIONS};
 use crate::core::requests::{RequestKind, too_many};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master, RejectionKind, RequestId, Response, Ticket, Timer};
@@ -45,7 +46,15 @@ enum PendingChange {
         resubscribed: bool,
     },
     /// A new description without a subscription.
-    Update { ticket: Ticket, options: FrameworkOptions },
+    Update { ticket: Ticket, options: FrameworkOptions, deferred: DeferredCalls },
+}
+
+/// Calls that have followed an update, and depend on its roles.
+#[derive(Clone, Debug, Default)]
+struct DeferredCalls {
+    calls: Vec<Call>,
+    /// Number of the calls, and of their roles and requests.
+    items: usize,
 }
 
 impl PendingSubscription {
@@ -146,8 +155,30 @@ impl Master {
         let pending = self.frameworks.pending.entry(id.clone());
         let pending = pending.or_insert_with(|| PendingSubscription::new(info.clone(), false));
         pending.info = info;
-        pending.changes.push_back(PendingChange::Update { ticket, options });
+        pending.changes.push_back(PendingChange::Update {
+            ticket,
+            options,
+            deferred: DeferredCalls::default(),
+        });
         None
+    }
+
+    /// Lets a call about roles wait for a pending update of its framework, or else returns the call. A driver receives no
+    /// response to an update, so it cannot wait itself.
+    pub(in crate::core) fn defer_behind_update(&mut self, id: &FrameworkId, call: Call) -> Option<Call> {
+        let items = match &call {
+            Call::Revive { roles } | Call::Suppress { roles } => 1 + roles.len(),
+            Call::Request { requests } => 1 + requests.len(),
+            _ => return Some(call),
+        };
+        match self.frameworks.pending.get_mut(id).and_then(|pending| pending.changes.back_mut()) {
+            Some(PendingChange::Update { deferred, .. }) if deferred.items + items <= MAX_DEFERRED_ITEMS => {
+                deferred.items += items;
+                deferred.calls.push(call);
+                None
+            }
+            _ => Some(call),
+        }
     }
 
     fn record_description(
@@ -225,7 +256,14 @@ impl Master {
             }
             // The scheduler that has taken its place follows.
             PendingChange::Subscribe { pid: None, .. } => {}
-            PendingChange::Update { options, .. } => self.describe(turn, &id, info, Some(options)),
+            PendingChange::Update { options, deferred, .. } => {
+                self.describe(turn, &id, info, Some(options));
+                if self.frameworks.get(&id).is_some_and(|framework| framework.pid.is_some()) {
+                    for call in deferred.calls {
+                        self.call_without_response(turn, &id, call);
+                    }
+                }
+            }
         }
         if last {
             self.correct_connection(turn, &id);

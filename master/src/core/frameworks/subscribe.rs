@@ -318,7 +318,7 @@ impl Master {
         for offer_id in void {
             self.rescind(turn, &offer_id);
         }
-        self.review_gang(turn, id);
+        self.review_gangs(turn, id);
         self.allocator.update_framework(id, demand);
         self.allocate_soon(turn.now);
         self.start_failover_timer(id);

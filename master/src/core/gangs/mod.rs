@@ -24,26 +24,49 @@ use libactor::Time;
 use protocol::{AgentId, FrameworkId, Offer, OfferId, Resources, Role};
 
 use super::Master;
+use super::frameworks::GangMode;
 use super::offers::OfferRecord;
 use super::turn::Turn;
 use allocator::{Grant, Withheld};
 use plan::{GangPlan, Inventory, Reach};
 use preempt::{PreemptionNotice, Victims};
 
-/// The gangs that wait for resources, at most one of each framework.
+/// The gangs that wait for resources, at most one of each framework and role.
 #[derive(Debug, Default)]
 pub(super) struct Gangs {
-    waiting: BTreeMap<FrameworkId, Gang>,
+    waiting: BTreeMap<GangId, Gang>,
     /// The keys of `waiting` by priority, then by arrival.
-    queue: Vec<FrameworkId>,
+    queue: Vec<GangId>,
     /// Whether the next allocation plans all gangs again.
     needs_plan: bool,
     notices: BTreeMap<OfferId, PreemptionNotice>,
 }
 
+/// Identifies a waiting gang.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct GangId {
+    framework_id: FrameworkId,
+    role: Role,
+}
+
+impl GangId {
+    pub(super) fn new(framework_id: &FrameworkId, role: &Role) -> Self {
+        Self { framework_id: framework_id.clone(), role: role.clone() }
+    }
+}
+
+/// The reason why a REQUEST was rejected.
+#[derive(Clone, Debug)]
+pub(super) struct GangRejection {
+    /// Absent if the call has named no role of its framework.
+    pub(super) role: Option<Role>,
+    pub(super) reason: String,
+}
+
 #[derive(Debug)]
 struct Gang {
-    role: Role,
+    /// The mode of the framework at the time of the request.
+    mode: GangMode,
     /// Members that name their agent come first, then the largest.
     members: Vec<GangMembers>,
     /// The planned resources. Empty without a plan.
@@ -86,13 +109,20 @@ impl Gangs {
         self.needs_plan = !self.waiting.is_empty() || !self.notices.is_empty();
     }
 
-    /// Returns the status of a framework's gang in a role.
-    pub(super) fn status(&self, id: &FrameworkId, role: &Role) -> Option<&GangStatus> {
-        self.waiting.get(id).filter(|gang| gang.role == *role).map(|gang| &gang.status)
+    pub(super) fn status(&self, id: &GangId) -> Option<&GangStatus> {
+        self.waiting.get(id).map(|gang| &gang.status)
     }
 
-    pub(super) fn waits_in(&self, id: &FrameworkId, role: &Role) -> bool {
-        self.status(id, role).is_some()
+    /// Returns the gang that waits in the role of a grant.
+    pub(super) fn waiting_for(&self, grant: &Grant) -> Option<GangId> {
+        if self.waiting.is_empty() {
+            return None;
+        }
+        Some(GangId::new(&grant.framework_id, &grant.role)).filter(|id| self.waiting.contains_key(id))
+    }
+
+    fn of_framework(&self, id: &FrameworkId) -> Vec<GangId> {
+        self.queue.iter().filter(|gang| gang.framework_id == *id).cloned().collect()
     }
 }
 
@@ -123,7 +153,7 @@ impl Master {
     fn make_room(
         &mut self,
         turn: &mut Turn<'_>,
-        id: &FrameworkId,
+        id: &GangId,
         plan: &GangPlan,
         inventory: &Inventory,
         victims: &mut Victims,
@@ -151,16 +181,16 @@ impl Master {
     }
 
     /// Whether the gang of a framework has a higher priority than another framework in a role.
-    fn gang_outranks(&self, id: &FrameworkId, other: &FrameworkId, role: &Role) -> bool {
+    fn gang_outranks(&self, id: &GangId, other: &FrameworkId, role: &Role) -> bool {
         let priority = |id| self.frameworks()[id].scheduling.priority;
-        self.config.allocator.outranks((&self.gangs.waiting[id].role, priority(id)), (role, priority(other)))
+        self.config.allocator.outranks((&id.role, priority(&id.framework_id)), (role, priority(other)))
     }
 
     /// Replaces the claims of a gang. Held resources that it no longer claims are released.
     fn set_claims(
         &mut self,
         turn: &mut Turn<'_>,
-        id: &FrameworkId,
+        id: &GangId,
         claims: BTreeMap<AgentId, Resources>,
         status: GangStatus,
     ) {
@@ -169,7 +199,7 @@ impl Master {
         gang.claims = claims;
         gang.status = status;
         gang.held.retain(|_, offer_id| self.offers.get(offer_id).is_some());
-        let role = gang.role.clone();
+        let GangId { framework_id, role } = id;
         for (agent_id, offer_id) in gang.held.clone() {
             let held = self.offers()[&offer_id].resources.clone();
             let claim = missing.entry(agent_id.clone()).or_default();
@@ -178,44 +208,64 @@ impl Master {
             if kept != held
                 && let Some(offer) = self.remove_offer(turn, &offer_id)
             {
-                self.allocator.recover(turn.now, id, &role, &agent_id, &(held - kept.clone()), None);
+                self.allocator.recover(turn.now, framework_id, role, &agent_id, &(held - kept.clone()), None);
                 if !kept.is_empty() {
-                    self.hold_for_gang(turn, Grant { resources: kept, ..offer.into() });
+                    self.hold_for_gang(turn, id, Grant { resources: kept, ..offer.into() });
                 }
             }
         }
         missing.retain(|_, resources| !resources.is_empty());
-        self.allocator.set_claims(id, &role, Some(missing));
+        self.allocator.set_claims(framework_id, role, Some(missing));
     }
 
     /// Holds the grants of one allocation for a gang. If they are all that it claims, they are added to `offers` at once.
     pub(super) fn serve_gang(
         &mut self,
         turn: &mut Turn<'_>,
-        id: &FrameworkId,
+        id: &GangId,
         mut grants: Vec<Grant>,
         offers: &mut Vec<Offer>,
     ) {
         grants.sort_by(|one, other| one.agent_id.cmp(&other.agent_id));
         let gang = &self.gangs.waiting[id];
-        if gang.held.is_empty() && grants.iter().map(|one| (&one.agent_id, &one.resources)).eq(&gang.claims) {
+        if gang.mode == GangMode::Mixed {
+            offers.extend(grants.into_iter().filter_map(|grant| self.divide_grant(turn, id, grant)));
+        } else if gang.held.is_empty()
+            && grants.iter().map(|one| (&one.agent_id, &one.resources)).eq(&gang.claims)
+        {
             self.remove_gang(id);
             offers.extend(grants.into_iter().filter_map(|grant| self.offer(turn, grant)));
         } else {
-            grants.into_iter().for_each(|grant| self.hold_for_gang(turn, grant));
+            grants.into_iter().for_each(|grant| self.hold_for_gang(turn, id, grant));
         }
     }
 
+    /// Holds the part of a grant that a gang lacks, and returns the rest as an ordinary offer.
+    fn divide_grant(&mut self, turn: &mut Turn<'_>, id: &GangId, mut grant: Grant) -> Option<Offer> {
+        let gang = &self.gangs.waiting[id];
+        let missing =
+            gang.claims.get(&grant.agent_id).map(|claim| self.missing_part(gang, &grant.agent_id, claim));
+        let claimed = missing.unwrap_or_default().intersection(&grant.resources);
+        if !claimed.is_empty() {
+            grant.resources -= &claimed;
+            self.hold_for_gang(turn, id, Grant { resources: claimed, ..grant.clone() });
+        }
+        if grant.resources.is_empty() { None } else { self.offer(turn, grant) }
+    }
+
     /// Adds a grant to the offer that a gang holds of the same agent.
-    fn hold_for_gang(&mut self, turn: &mut Turn<'_>, grant: Grant) {
-        let previous = self.gangs.waiting[&grant.framework_id].held.get(&grant.agent_id).cloned();
+    fn hold_for_gang(&mut self, turn: &mut Turn<'_>, id: &GangId, grant: Grant) {
+        let previous = self.gangs.waiting[id].held.get(&grant.agent_id).cloned();
         if previous.is_some_and(|offer_id| self.enlarge_offer(turn, offer_id, &grant.resources)) {
             return;
         }
-        let id = grant.framework_id.clone();
+        let mut offer_id = self.offers.next_id(&self.info.id);
+        if self.gangs.waiting[id].mode == GangMode::Mixed {
+            offer_id = offer_id.for_gang();
+        }
         let agent_id = grant.agent_id.clone();
-        if let Some(offer_id) = self.add_offer(turn, grant)
-            && let Some(gang) = self.gangs.waiting.get_mut(&id)
+        if let Some(offer_id) = self.add_offer(turn, offer_id, grant)
+            && let Some(gang) = self.gangs.waiting.get_mut(id)
         {
             gang.held.insert(agent_id, offer_id);
         }
@@ -228,12 +278,12 @@ impl Master {
     }
 
     /// Returns the oldest offer to another framework with resources that a gang lacks, if the gang waits only for offers.
-    pub(super) fn offer_delaying_gang(&self, id: &FrameworkId) -> Option<&OfferRecord> {
+    pub(super) fn offer_delaying_gang(&self, id: &GangId) -> Option<&OfferRecord> {
         let gang = self.gangs.waiting.get(id).filter(|gang| gang.status == GangStatus::AwaitingOffers)?;
         let of_agent = |(agent_id, claim): (&AgentId, &Resources)| {
             let missing = self.missing_part(gang, agent_id, claim);
             let offers = self.agents().get(agent_id)?.offers.iter().filter_map(|id| self.offers.get(id));
-            let others = offers.filter(|offer| !offer.held && offer.framework_id != *id);
+            let others = offers.filter(|offer| !offer.held && offer.framework_id != id.framework_id);
             others
                 .filter(|offer| !offer.resources.intersection(&missing).is_empty())
                 .min_by_key(|offer| offer.made_at)
@@ -243,7 +293,7 @@ impl Master {
 
     /// Removes the gangs that hold all of their claims, and returns their offers.
     pub(super) fn take_complete_gangs(&mut self) -> Vec<OfferId> {
-        let is_complete = |id: &&FrameworkId| {
+        let is_complete = |id: &&GangId| {
             let gang = &self.gangs.waiting[*id];
             let held = gang
                 .held
@@ -251,36 +301,42 @@ impl Master {
                 .filter_map(|(agent_id, id)| Some((agent_id, &self.offers.get(id)?.resources)));
             !gang.claims.is_empty() && held.eq(&gang.claims)
         };
-        let complete: Vec<FrameworkId> = self.gangs.queue.iter().filter(is_complete).cloned().collect();
+        let complete: Vec<GangId> = self.gangs.queue.iter().filter(is_complete).cloned().collect();
         complete.iter().flat_map(|id| self.remove_gang(id)).collect()
     }
 
-    /// Removes the gang of a framework, if it has one, and returns its offers.
-    fn remove_gang(&mut self, id: &FrameworkId) -> Vec<OfferId> {
+    /// Removes a gang, if it waits, and returns its offers.
+    fn remove_gang(&mut self, id: &GangId) -> Vec<OfferId> {
         let Some(gang) = self.gangs.waiting.remove(id) else { return Vec::new() };
         self.gangs.queue.retain(|other| other != id);
-        self.allocator.set_claims(id, &gang.role, None);
+        self.allocator.set_claims(&id.framework_id, &id.role, None);
         gang.held.into_values().collect()
     }
 
-    /// Removes the gang of a framework, if it has one, and releases its resources.
-    pub(super) fn cancel_gang(&mut self, turn: &mut Turn<'_>, id: &FrameworkId) {
+    /// Removes a gang, if it waits, and releases its resources.
+    fn cancel_gang(&mut self, turn: &mut Turn<'_>, id: &GangId) {
         self.remove_gang(id).iter().for_each(|offer_id| self.rescind(turn, offer_id));
+    }
+
+    /// Removes all gangs of a framework, and releases their resources.
+    pub(super) fn cancel_gangs(&mut self, turn: &mut Turn<'_>, framework_id: &FrameworkId) {
+        for id in self.gangs.of_framework(framework_id) {
+            self.cancel_gang(turn, &id);
+        }
     }
 
     /// Checks that only waiting gangs hold offers, and only resources that they claim.
     pub(super) fn check_gangs(&self) {
         assert_eq!(self.gangs.queue.len(), self.gangs.waiting.len(), "each gang must be queued once");
-        for id in &self.gangs.queue {
+        for GangId { framework_id: id, role } in &self.gangs.queue {
             let framework = &self.frameworks()[id];
-            let role = &self.gangs.waiting[id].role;
             assert!(
                 framework.pid.is_some() && framework.info.roles.contains(role),
                 "gang of {id}: not subscribed"
             );
         }
         for (id, offer) in self.offers().iter().filter(|(_, offer)| offer.held) {
-            let gang = &self.gangs.waiting[&offer.framework_id];
+            let gang = &self.gangs.waiting[&GangId::new(&offer.framework_id, &offer.role)];
             assert_eq!(gang.held[&offer.agent_id], *id, "a gang must list its offers");
             assert!(
                 gang.claims[&offer.agent_id].contains(&offer.resources),

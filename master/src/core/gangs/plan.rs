@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Time;
 use protocol::resources::Value;
-use protocol::{AgentId, AttributeValue, FrameworkId, Resource, Resources, Role, Scalar};
+use protocol::{AgentId, AttributeValue, Resource, Resources, Role, Scalar};
 
-use super::{Gang, GangMembers, GangStatus};
+use super::{Gang, GangId, GangMembers, GangStatus};
 use crate::core::Master;
 use crate::core::agents::Agent;
 use crate::core::limits::MAX_PLANNING_STEPS;
@@ -93,16 +93,16 @@ impl Inventory {
         }
     }
 
-    /// Plans the gang of a framework.
+    /// Plans a gang.
     ///
     /// # Errors
     /// The reason why the gang must not claim anything.
-    pub(super) fn plan(&self, master: &Master, now: Time, id: &FrameworkId) -> Result<GangPlan, GangStatus> {
+    pub(super) fn plan(&self, master: &Master, now: Time, id: &GangId) -> Result<GangPlan, GangStatus> {
         if self.steps.get() > MAX_PLANNING_STEPS {
             return Err(GangStatus::Queued);
         }
         let gang = &master.gangs.waiting[id];
-        let labels = &master.frameworks()[id].scheduling;
+        let labels = &master.frameworks()[&id.framework_id].scheduling;
         let policy = labels.placement.or(master.config.allocator.placement).unwrap_or(PlacementPolicy::Pack);
         let reach = if now < gang.yield_until { Reach::Free } else { Reach::Total };
         let planner = Planner {
@@ -166,7 +166,7 @@ impl Inventory {
 struct Planner<'a> {
     master: &'a Master,
     inventory: &'a Inventory,
-    id: &'a FrameworkId,
+    id: &'a GangId,
     gang: &'a Gang,
     policy: PlacementPolicy,
     /// The furthest reach that is allowed.
@@ -277,17 +277,18 @@ impl Planner<'_> {
         plan: &mut GangPlan,
     ) -> Option<u64> {
         let agent = &self.inventory.agents[at];
-        let role = &self.gang.role;
+        let role = &self.id.role;
         let mut supply = self.supply(agent, reach);
         if supply.iter().any(|one| one.reservations.len() > 1) {
-            let accepted = SpecialResources::accepted_by(&self.master.frameworks()[self.id].info);
+            let accepted =
+                SpecialResources::accepted_by(&self.master.frameworks()[&self.id.framework_id].info);
             supply = supply.filtered(|one| accepted.allow(one));
         }
         if let Some(own) = plan.claims.get(&at) {
             supply -= own;
         }
         let count = member.iter().map(|wanted| copies(&supply, wanted, role)).min()?.min(most);
-        if count == 0 || !self.master.allocator.admits(self.id, role, &agent.id) {
+        if count == 0 || !self.master.allocator.admits(&self.id.framework_id, role, &agent.id) {
             return None;
         }
         let query = (supply, member.clone(), count);
@@ -337,7 +338,7 @@ impl Planner<'_> {
             more += &missing;
             released += missing - (unused.clone() - agent.offered.clone());
         }
-        self.master.allocator.denied_by_quotas(&self.gang.role, &more, &released)
+        self.master.allocator.denied_by_quotas(&self.id.role, &more, &released)
     }
 }
 

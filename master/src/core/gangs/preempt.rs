@@ -10,6 +10,7 @@ use protocol::{
     AgentId, FrameworkId, InverseOffer, KillPolicy, Resources, Role, TaskId, Unavailability, UnixTime,
 };
 
+use super::GangId;
 use crate::core::Master;
 use crate::core::agents::Agent;
 use crate::core::frameworks::Framework;
@@ -48,11 +49,7 @@ fn owner(record: &TaskRecord) -> (AgentId, FrameworkId) {
 
 impl Master {
     /// Returns the tasks of an agent that are being killed, or that a framework's gang may preempt.
-    pub(super) fn evictable_tasks(
-        &self,
-        id: &FrameworkId,
-        agent: &Agent,
-    ) -> impl Iterator<Item = &TaskRecord> {
+    pub(super) fn evictable_tasks(&self, id: &GangId, agent: &Agent) -> impl Iterator<Item = &TaskRecord> {
         let tasks = self.config.preemption_notice.iter().flat_map(move |_| &agent.tasks);
         // Consecutive tasks usually have the same owner.
         let mut framework: Option<&Framework> = None;
@@ -80,11 +77,11 @@ impl Master {
     }
 
     /// Returns which tasks of an owner the gang of a framework may preempt.
-    fn preemptible_by(&self, id: &FrameworkId, (victim, role): TaskOwner<'_>) -> Preemptible {
+    fn preemptible_by(&self, id: &GangId, (victim, role): TaskOwner<'_>) -> Preemptible {
         // A role with a guarantee would be offered the resources again, unless the gang belongs to it.
         let is_guaranteed = |role: Role| {
             self.quotas().get(&role).is_some_and(|quota| !quota.guarantees.is_empty())
-                && !self.gangs.waiting[id].role.is_in(&role)
+                && !id.role.is_in(&role)
         };
         if !self.gang_outranks(id, victim, role) || role.with_ancestors().any(is_guaranteed) {
             return Preemptible::None;
@@ -98,7 +95,7 @@ impl Master {
     /// end, including those that are being killed already.
     pub(super) fn choose_victims(
         &self,
-        id: &FrameworkId,
+        id: &GangId,
         agent: &Agent,
         missing: &Resources,
         victims: &mut Victims,

@@ -6,17 +6,17 @@ use libactor::Time;
 use protocol::limits::MAX_TASKS_IN_CALL;
 use protocol::messages::Request;
 use protocol::validate::Invalid;
-use protocol::{FrameworkId, Role};
+use protocol::{FrameworkId, Owner, Role};
 
-use super::{Gang, GangMembers, GangStatus};
-use crate::core::frameworks::Framework;
-use crate::core::limits::{MAX_GANG_SHAPES, MAX_GANGS};
+use super::{Gang, GangId, GangMembers, GangRejection, GangStatus};
+use crate::core::frameworks::{Framework, GangMode};
+use crate::core::limits::{MAX_GANG_SHAPES, MAX_GANGS, MAX_GANGS_PER_TEAM};
 use crate::core::turn::Turn;
 use crate::core::{Master, RejectionKind, Response};
 use allocator::PlacementPolicy;
 
 impl Master {
-    /// Replaces the gang of a framework; a call without requests cancels it. The calls of frameworks that have not asked for
+    /// Replaces a gang of a framework; a call without requests cancels all. The calls of frameworks that have not asked for
     /// gangs are ignored, as by Mesos's allocator.
     pub(in crate::core) fn request_resources(
         &mut self,
@@ -25,31 +25,57 @@ impl Master {
         requests: Vec<Request>,
     ) -> Response {
         self.counters.count("messages_resource_request");
-        self.cancel_gang(turn, id);
         let Some(framework) = self.frameworks.get_mut(id) else { return Response::Accepted };
         framework.gang_error = None;
-        if !framework.scheduling.gangs || requests.is_empty() {
+        let mode = framework.scheduling.gangs;
+        let role = role_of(framework, &requests);
+        if mode != GangMode::Mixed || requests.is_empty() {
+            self.cancel_gangs(turn, id);
+        }
+        if mode == GangMode::Off || requests.is_empty() {
             return Response::Accepted;
         }
-        let valid = match self.gangs.waiting.len() {
-            MAX_GANGS.. => Err(Invalid(format!("{MAX_GANGS} gangs are waiting already: try again later"))),
-            _ => role_of(framework, &requests).and_then(|role| Ok((role, members(&requests)?))),
-        };
-        let (role, members) = match valid {
-            Ok(valid) => valid,
-            Err(Invalid(reason)) => {
-                framework.gang_error = Some(reason.clone());
-                return Response::Rejected(RejectionKind::Invalid, reason);
-            }
-        };
-        // The framework's own offers would otherwise block its gang.
-        for offer_id in framework.offers.clone() {
-            if self.offers()[&offer_id].role == role {
-                self.rescind(turn, &offer_id);
+        let named = role.as_ref().ok().cloned();
+        let replaced =
+            role.and_then(|role| self.replace_gang(turn, &GangId::new(id, &role), mode, &requests));
+        let Err(Invalid(reason)) = replaced else { return Response::Accepted };
+        if let Some(framework) = self.frameworks.get_mut(id) {
+            framework.gang_error = Some(GangRejection { role: named, reason: reason.clone() });
+        }
+        Response::Rejected(RejectionKind::Invalid, reason)
+    }
+
+    /// Replaces the gang of one role. With [`GangMode::Mixed`], a single request without resources cancels it.
+    fn replace_gang(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: &GangId,
+        mode: GangMode,
+        requests: &[Request],
+    ) -> Result<(), Invalid> {
+        self.cancel_gang(turn, id);
+        if mode == GangMode::Mixed && matches!(requests, [only] if only.resources.is_empty()) {
+            return Ok(());
+        }
+        if self.gangs.waiting.len() >= MAX_GANGS {
+            return Err(Invalid(format!("{MAX_GANGS} gangs are waiting already: try again later")));
+        }
+        if self.is_out_of_gangs(&id.framework_id) {
+            return Err(Invalid(format!(
+                "A team can have {MAX_GANGS_PER_TEAM} waiting gangs: try again later"
+            )));
+        }
+        let members = members(requests)?;
+        if mode == GangMode::Only {
+            // The framework's own offers would otherwise block its gang.
+            for offer_id in self.frameworks()[&id.framework_id].offers.clone() {
+                if self.offers()[&offer_id].role == id.role {
+                    self.rescind(turn, &offer_id);
+                }
             }
         }
         let gang = Gang {
-            role,
+            mode,
             members,
             claims: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -60,14 +86,23 @@ impl Master {
         self.gangs.waiting.insert(id.clone(), gang);
         self.enqueue_gang(id);
         self.gangs.plan_again();
-        self.allocate_on_demand(turn.now, id);
-        Response::Accepted
+        self.allocate_on_demand(turn.now, &id.framework_id);
+        Ok(())
+    }
+
+    /// Reports whether the team of a framework has as many waiting gangs as it may. With many roles, a single framework
+    /// could otherwise fill the queue.
+    fn is_out_of_gangs(&self, id: &FrameworkId) -> bool {
+        let team_of = |id| Owner::of_framework(&self.frameworks()[id].info).team;
+        let team = team_of(id);
+        let own = self.gangs.queue.iter().filter(|gang| team_of(&gang.framework_id) == team);
+        self.policy.separates_teams() && !team.is_default() && own.count() >= MAX_GANGS_PER_TEAM
     }
 
     /// Starts the next turn of a gang, behind all others of its priority.
-    fn enqueue_gang(&mut self, id: &FrameworkId) {
+    fn enqueue_gang(&mut self, id: &GangId) {
         self.gangs.queue.retain(|other| other != id);
-        let is_lower = |other: &FrameworkId| self.gang_outranks(id, other, &self.gangs.waiting[other].role);
+        let is_lower = |other: &GangId| self.gang_outranks(id, &other.framework_id, &other.role);
         let at = self.gangs.queue.iter().position(is_lower).unwrap_or(self.gangs.queue.len());
         self.gangs.queue.insert(at, id.clone());
         let limit = self.config.hold_limit();
@@ -90,13 +125,15 @@ impl Master {
         }
     }
 
-    /// Applies a new description of a framework to its gang. The gang is cancelled if the framework has left its role.
-    pub(in crate::core) fn review_gang(&mut self, turn: &mut Turn<'_>, id: &FrameworkId) {
-        let (Some(gang), Some(framework)) = (self.gangs.waiting.get(id), self.frameworks.get(id)) else {
-            return;
-        };
-        if !framework.scheduling.gangs || !framework.info.roles.contains(&gang.role) {
-            self.cancel_gang(turn, id);
+    /// Cancels the gangs of a framework whose new description lacks their role, or has another mode.
+    pub(in crate::core) fn review_gangs(&mut self, turn: &mut Turn<'_>, framework_id: &FrameworkId) {
+        for id in self.gangs.of_framework(framework_id) {
+            let framework = &self.frameworks()[framework_id];
+            if framework.scheduling.gangs != self.gangs.waiting[&id].mode
+                || !framework.info.roles.contains(&id.role)
+            {
+                self.cancel_gang(turn, &id);
+            }
         }
         self.gangs.plan_again();
     }

@@ -17,6 +17,7 @@ use protocol::{
 
 use super::validate::truncated;
 use crate::core::Master;
+use crate::core::frameworks::GangMode;
 use crate::core::operations::Offered;
 use crate::core::tasks::visible_state;
 use crate::core::turn::Turn;
@@ -41,7 +42,11 @@ impl Master {
         filters: Filters,
     ) {
         self.counters.count("messages_launch_tasks");
-        let is_atomic = self.frameworks.get(framework_id).is_some_and(|framework| framework.scheduling.gangs);
+        let is_atomic = match self.frameworks.get(framework_id).map(|framework| framework.scheduling.gangs) {
+            None | Some(GangMode::Off) => false,
+            Some(GangMode::Only) => true,
+            Some(GangMode::Mixed) => offer_ids.iter().any(OfferId::is_for_gang),
+        };
         match task_count(&operations) {
             1..=MAX_TASKS_IN_CALL if is_atomic => {
                 self.accept_atomically(turn, framework_id, offer_ids, operations, filters)

@@ -1,4 +1,4 @@
-//! ACCEPT of a framework with gangs: the offers may be of several agents, and either all tasks are launched or none.
+//! ACCEPT of a gang: the offers may be of several agents, and either all tasks are launched or none.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,12 +92,9 @@ impl Master {
         {
             return Err(Invalid(format!("Task has duplicate ID: {}", task.task_id)));
         }
-        let existing = self.frameworks.get(id).map_or(0, |framework| framework.tasks.len());
-        let room = self.config.bounds.tasks_per_framework.saturating_sub(existing);
-        if ids.len() > room {
-            return Err(Invalid(format!("The framework may have {room} more tasks, not {}", ids.len())));
-        }
-        Ok(())
+        let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
+        framework
+            .check_room(operations.iter().flat_map(Operation::tasks), self.config.bounds.tasks_per_framework)
     }
 
     /// Checks the launches on one agent as if they were executed in order.

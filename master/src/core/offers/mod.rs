@@ -126,8 +126,8 @@ impl Master {
         let mut offers = Vec::new();
         let mut for_gangs = BTreeMap::<_, Vec<_>>::new();
         for grant in grants {
-            if self.gangs.waits_in(&grant.framework_id, &grant.role) {
-                for_gangs.entry(grant.framework_id.clone()).or_default().push(grant)
+            if let Some(id) = self.gangs.waiting_for(&grant) {
+                for_gangs.entry(id).or_default().push(grant)
             } else {
                 offers.extend(self.offer(turn, grant))
             }
@@ -168,12 +168,13 @@ impl Master {
 
     /// Records an offer, and returns it as its framework receives it.
     pub(super) fn offer(&mut self, turn: &mut Turn<'_>, grant: Grant) -> Option<Offer> {
-        let id = self.add_offer(turn, grant)?;
+        let id = self.offers.next_id(&self.info.id);
+        let id = self.add_offer(turn, id, grant)?;
         self.publish_offer(turn, id)
     }
 
     /// Records an offer. It is held until it is published.
-    pub(super) fn add_offer(&mut self, turn: &mut Turn<'_>, grant: Grant) -> Option<OfferId> {
+    pub(super) fn add_offer(&mut self, turn: &mut Turn<'_>, id: OfferId, grant: Grant) -> Option<OfferId> {
         let Grant { framework_id, role, agent_id, resources } = grant;
         let framework = self.frameworks.get_mut(&framework_id).filter(|framework| framework.pid.is_some());
         let deactivated = self.registry.is_deactivated(&agent_id);
@@ -185,7 +186,6 @@ impl Master {
             return None;
         };
         let resources = agent.info.resources.describe(resources);
-        let id = self.offers.next_id(&self.info.id);
         framework.offers.insert(id.clone());
         agent.add_offer(id.clone(), &resources);
         turn.changed(Change::Offer(framework_id.clone(), agent_id.clone(), id.clone()));
@@ -297,10 +297,10 @@ impl Master {
         }
     }
 
-    /// Returns all offers of a framework to the allocator, and drops its gang and its inverse offers. `notify`: the
+    /// Returns all offers of a framework to the allocator, and drops its gangs and its inverse offers. `notify`: the
     /// framework receives an event for each offer.
     pub(super) fn return_offers_of_framework(&mut self, turn: &mut Turn<'_>, id: &FrameworkId, notify: bool) {
-        self.cancel_gang(turn, id);
+        self.cancel_gangs(turn, id);
         self.inverse_offers.reset_framework(id);
         let offers = self.frameworks.get(id).map(|framework| framework.offers.clone()).unwrap_or_default();
         for offer_id in offers {

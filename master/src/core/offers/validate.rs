@@ -12,7 +12,7 @@ use protocol::validate::Invalid;
 use protocol::{CommandInfo, ExecutorInfo, Resource, Resources, Role, Scalar, TaskInfo};
 
 use crate::core::agents::Agent;
-use crate::core::frameworks::Framework;
+use crate::core::frameworks::{Framework, NamedOwner};
 use crate::core::limits::{MIN_GROUP_CPUS, MIN_GROUP_MEM};
 
 /// State that a launch is checked against.
@@ -92,7 +92,7 @@ fn common(context: LaunchContext<'_>, task: &TaskInfo) -> Result<(), Invalid> {
     if framework.unreachable.contains_key(&task.task_id) {
         return Err(Invalid(format!("Task reuses the ID of an unreachable task: {}", task.task_id)));
     }
-    if framework.tasks.len() >= max_tasks {
+    if framework.task_count(&NamedOwner::of(&task.labels)) >= max_tasks {
         return Err(Invalid(format!(
             "The framework has {max_tasks} tasks whose end it has not acknowledged: that is the most"
         )));
@@ -153,10 +153,7 @@ pub(super) fn group(
     requested: &ExecutorInfo,
     tasks: &[TaskInfo],
 ) -> Result<GroupResources, Invalid> {
-    let room = context.max_tasks.saturating_sub(context.framework.tasks.len());
-    if tasks.len() > room {
-        return Err(Invalid(format!("The framework may have {room} more tasks, not {}", tasks.len())));
-    }
+    context.framework.check_room(tasks, context.max_tasks)?;
     let invalid_task = |task: &TaskInfo, reason: &str| {
         format!("Task '{}' is invalid: {reason}", truncated(task.task_id.as_str()))
     };

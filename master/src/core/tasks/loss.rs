@@ -9,7 +9,7 @@ use protocol::{
 };
 
 use super::{add_status, visible_state};
-use crate::core::frameworks::Framework;
+use crate::core::frameworks::{Framework, NamedOwner};
 use crate::core::turn::Turn;
 use crate::core::{Change, Master};
 
@@ -77,7 +77,8 @@ impl Master {
         turn.changed(Change::TaskUpdated { task: record.task.clone(), status: status.clone() });
         if loss.state == TaskState::Unreachable {
             record.unreachable_since = loss.unreachable_since;
-            if let Some(dropped) = framework.unreachable.insert(task_id.clone(), record) {
+            let owner = NamedOwner::of(&record.task.labels);
+            if let Some(dropped) = framework.unreachable.insert_in(owner, task_id.clone(), record) {
                 turn.changed(Change::TaskMoved(framework_id.clone(), dropped));
             }
         } else {
@@ -135,7 +136,7 @@ impl Master {
                 add_status(task, killed.clone());
             }
             turn.changed(Change::TaskUpdated { task: task.clone(), status: killed });
-            framework.completed.insert(task_id, task);
+            framework.completed.insert_in(NamedOwner::of(&task.labels), task_id, task);
         }
         agents
     }

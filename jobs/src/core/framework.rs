@@ -1,0 +1,243 @@
+//! The framework of the scheduler: its subscription, its removal, and reconciliation.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::messages::{Call, ReconcileTask};
+use protocol::{Capability, FrameworkId, FrameworkInfo, Label, Offer, OfferId, Role, TaskState};
+use scheduler_driver::core::Callback;
+
+use super::records::FrameworkRecord;
+use super::roles::SubscribedRole;
+use super::{Alarm, Instance, JobResult, Jobs, Output};
+use crate::limits::{RETRY_INTERVAL, TASKS_PER_TURN};
+
+/// The name of the framework.
+const NAME: &str = "jobs";
+/// Time for which tasks continue without a scheduler.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
+/// The error for a framework that an administrator has removed. Source: Mesos.
+const REMOVED: &str = "Framework has been removed";
+
+/// The state of the framework that a failover discards.
+#[derive(Debug, Default)]
+pub(super) struct Subscription {
+    /// Absent while there are no jobs.
+    pub(super) id: Option<FrameworkId>,
+    /// Whether the master has accepted the ID.
+    is_accepted: bool,
+    pub(super) connected: bool,
+    /// The reason why the master has rejected the framework.
+    pub(super) error: Option<String>,
+    pub(super) roles: BTreeMap<Role, SubscribedRole>,
+    /// Whether the roles must be chosen again.
+    pub(super) has_stale_roles: bool,
+    /// Whether a limit has left out a role that jobs use.
+    pub(super) lacks_roles: bool,
+    /// Whether the master may have missed the last description.
+    pub(super) must_describe: bool,
+    /// Offers that the next tick uses or declines.
+    pub(super) offers: Vec<Offer>,
+    /// Number of times that the tasks of a retired framework were killed.
+    pub(super) retirement_kills: u32,
+    to_reconcile: Vec<ReconcileTask>,
+}
+
+impl Subscription {
+    /// Reports whether calls about a task reach its framework.
+    pub(super) fn reaches(&self, task: &Instance) -> bool {
+        self.connected && self.id.as_ref() == Some(&task.framework_id)
+    }
+
+    fn rescind(&mut self, offer_id: &OfferId) {
+        for offer in self.offers.extract_if(.., |offer| offer.id == *offer_id) {
+            if offer.id.is_for_gang()
+                && let Some(role) = self.roles.get_mut(&offer.role)
+            {
+                role.gang = None;
+            }
+        }
+    }
+}
+
+impl Jobs {
+    /// Returns the ID of the framework, once the master has accepted it. A client that learned the ID earlier could
+    /// subscribe with it first.
+    pub fn framework_id(&self) -> Option<&FrameworkId> {
+        self.subscription.id.as_ref().filter(|_| self.subscription.is_accepted)
+    }
+
+    /// Returns the description of the framework. It has no user and no principal, because each task names its own.
+    pub(super) fn description(&self, id: &FrameworkId) -> FrameworkInfo {
+        use Capability::{GpuResources, MultiRole, PartitionAware, ReservationRefinement, TaskKillingState};
+        let record = &self.tables.frameworks[id];
+        FrameworkInfo {
+            id: Some(id.clone()),
+            user: record.user.clone(),
+            principal: record.principal.clone(),
+            roles: self.subscription.roles.keys().cloned().collect(),
+            failover_timeout: FAILOVER_TIMEOUT,
+            checkpoint: true,
+            capabilities: [GpuResources, MultiRole, PartitionAware, ReservationRefinement, TaskKillingState]
+                .into(),
+            labels: vec![Label { key: "meseta.gangs".to_owned(), value: Some("mixed".to_owned()) }],
+            ..FrameworkInfo::new(NAME)
+        }
+    }
+
+    /// Reports whether any record needs the framework. The master shows ended tasks, and thus their logs, only as long
+    /// as their framework exists.
+    fn needs_framework(&self) -> bool {
+        !(self.tables.jobs.is_empty() && self.tables.volumes.is_empty())
+    }
+
+    /// Subscribes as the stored framework, or as a new one if that is needed. The scheduler chooses the ID itself, so
+    /// that it can store the ID before it subscribes.
+    pub(super) fn ensure_framework(&mut self) {
+        if self.subscription.id.is_some() {
+            return;
+        }
+        if self.tables.frameworks.is_empty() && self.needs_framework() {
+            let id = FrameworkId::from(format!("{NAME}-{:016x}", self.random.next_u64()));
+            self.tables
+                .frameworks
+                .insert(id, FrameworkRecord { is_shared: true, ..FrameworkRecord::default() });
+        }
+        self.subscription.id = self.tables.frameworks.keys().next().cloned();
+        self.subscribe();
+    }
+
+    pub(super) fn subscribe(&mut self) {
+        let Some(id) = self.subscription.id.clone() else { return };
+        self.subscription.roles.clear();
+        self.choose_roles();
+        self.must_write = true;
+        self.held.push(Output::Subscribe(self.description(&id)));
+    }
+
+    pub(super) fn callback(&mut self, id: &FrameworkId, callback: Callback, out: &mut Vec<Output>) {
+        let subscription = &mut self.subscription;
+        if subscription.id.as_ref() != Some(id) {
+            return;
+        }
+        match callback {
+            Callback::Registered { .. } | Callback::Reregistered { .. } => {
+                subscription.is_accepted = true;
+                subscription.connected = true;
+                subscription.error = None;
+                for role in subscription.roles.values_mut() {
+                    role.must_revive = true;
+                    role.must_review_gangs = true;
+                }
+                self.reconcile_all();
+                self.kill_retired_tasks();
+            }
+            Callback::Disconnected => self.disconnected(),
+            Callback::Offers(offers) => subscription.offers.extend(offers),
+            Callback::Rescinded(offer_id) => subscription.rescind(&offer_id),
+            Callback::Update(status) => self.status_update(status, out),
+            // Mesos's ERROR event has no code, so its sentence is the only sign of a removal.
+            Callback::Error(message) if message == REMOVED => self.handle_teardown(),
+            Callback::Error(message) => {
+                if subscription.error.replace(message.clone()).as_ref() != Some(&message) {
+                    tracing::warn!(framework_id = %id, reason = message, "framework of jobs rejected; retrying");
+                }
+                self.disconnected();
+                self.timers.set(Alarm::Subscribe, self.now + RETRY_INTERVAL);
+            }
+            // Status updates report the effects of these on tasks.
+            Callback::InverseOffers(_)
+            | Callback::InverseOfferRescinded(_)
+            | Callback::OperationUpdate(_)
+            | Callback::Message { .. }
+            | Callback::AgentLost(_)
+            | Callback::ExecutorLost { .. } => {}
+        }
+    }
+
+    fn disconnected(&mut self) {
+        self.subscription.connected = false;
+        self.subscription.must_describe = true;
+        self.subscription.offers.clear();
+        for role in self.subscription.roles.values_mut() {
+            role.gang = None;
+        }
+        for task in self.tables.tasks.edit_all_in_memory() {
+            task.confirmed = false;
+        }
+    }
+
+    /// Stops the running and the waiting jobs after an administrator has removed their framework.
+    fn handle_teardown(&mut self) {
+        if !self.is_retiring() {
+            for name in self.demands.keys().cloned().collect::<Vec<_>>() {
+                self.decide(&name, JobResult::Stopped, REMOVED.to_owned());
+            }
+        }
+        self.remove_framework(REMOVED);
+    }
+
+    /// Removes the framework. Jobs with tasks in it are stopped for this reason: the tasks may still be running, and
+    /// nothing reports their end.
+    pub(super) fn remove_framework(&mut self, reason: &str) {
+        let Some(id) = std::mem::take(&mut self.subscription).id else { return };
+        for key in self.tables.tasks.keys_where(|task| task.framework_id == id) {
+            self.decide(&key.job, JobResult::Stopped, reason.to_owned());
+            let task = self.tables.tasks.edit(&key);
+            task.state = TaskState::Gone;
+            task.reason = None;
+            task.message = reason.to_owned();
+            self.end_task(&key);
+        }
+        self.tables.frameworks.remove(&id);
+        self.timers.cancel(&Alarm::Subscribe);
+        self.held.push(Output::Teardown);
+    }
+
+    /// Removes the framework if nothing needs it. Otherwise drops its unused roles, and repairs lost messages.
+    pub(super) fn sweep_framework(&mut self) {
+        if self.subscription.connected && !self.needs_framework() {
+            self.remove_framework(REMOVED);
+        }
+        self.lanes.remove_idle();
+        self.subscription.has_stale_roles = true;
+        self.subscription.must_describe |= !self.demands.is_empty();
+        self.reconcile_all();
+    }
+
+    /// Asks for the state of all tasks, in case a message was lost.
+    fn reconcile_all(&mut self) {
+        let tasks = self.tables.abandoned.values().chain(self.tables.tasks.values());
+        self.subscription.to_reconcile =
+            tasks.filter(|task| self.subscription.reaches(task)).flat_map(references).collect();
+        let stopping = self.tables.tasks.iter().filter(|(_, task)| task.kill_at.is_some());
+        self.stale.extend(stopping.map(|(key, _)| key.job.clone()));
+        self.reconcile();
+    }
+
+    /// Asks for the state of the next tasks, until each one is confirmed. The master is silent about agents
+    /// that are recovering.
+    pub(super) fn reconcile(&mut self) {
+        let subscription = &mut self.subscription;
+        if !subscription.connected {
+            return;
+        }
+        if subscription.to_reconcile.is_empty() {
+            let open =
+                self.tables.tasks.values().filter(|task| subscription.reaches(task) && !task.confirmed);
+            subscription.to_reconcile = open.flat_map(references).collect();
+        }
+        let remaining = subscription.to_reconcile.len().saturating_sub(TASKS_PER_TURN);
+        let tasks = subscription.to_reconcile.split_off(remaining);
+        if !tasks.is_empty() {
+            self.held.push(Output::Call(Call::Reconcile { tasks }));
+            self.timers.set(Alarm::Reconcile, self.now + RETRY_INTERVAL);
+        }
+    }
+}
+
+fn references(task: &Instance) -> impl Iterator<Item = ReconcileTask> {
+    task.live_ids()
+        .into_iter()
+        .map(|task_id| ReconcileTask { task_id, agent_id: Some(task.agent_id.clone()) })
+}

@@ -1,0 +1,182 @@
+//! One framework for all owners: its roles, the shares within a role, and the upgrade from many frameworks.
+
+use protocol::container::retains_image_user;
+use protocol::store::StoreEntry;
+use protocol::{Owner, Role, TaskState};
+use serde_json::json;
+
+use super::{Input, JobResult, ModelCluster, Submission, command, id, submission};
+use crate::limits::{MAX_OWN_ROLES, MAX_ROLES};
+
+/// Submits a batch job of a principal. Its command is its name.
+fn submit_as(cluster: &mut ModelCluster, principal: &str, name: &str, lines: &str) {
+    let job = submission(name, "batch", &format!("command='{name}';{lines}"));
+    let job = Submission { principal: Some(principal.to_owned()), ..job };
+    cluster.jobs.at(cluster.now).submit(vec![job]).unwrap();
+}
+
+fn roles(cluster: &ModelCluster) -> Vec<&str> {
+    cluster.framework.roles.iter().map(Role::as_str).collect()
+}
+
+#[test]
+fn tasks_of_all_owners_share_one_framework_and_name_their_owner() {
+    let cluster = &mut ModelCluster::new(1);
+    submit_as(cluster, "ann", "a", "role='one';user='ann'");
+    cluster.run(2);
+    submit_as(cluster, "bob", "b", "role='two';user='bob';image='alpine'");
+    cluster.run(2);
+    assert_eq!(cluster.jobs.tables.frameworks.len(), 1);
+    assert_eq!(cluster.framework.principal, None);
+    assert_eq!(cluster.launched.len(), 2);
+    for (task, name) in cluster.launched.iter().zip(["ann", "bob"]) {
+        assert_eq!(Owner::of(&task.labels, &cluster.framework).submitter.as_deref(), Some(name));
+        assert_eq!(task.command.as_ref().unwrap().user.as_deref(), Some(name));
+        assert_eq!(retains_image_user(&task.labels), name == "bob");
+    }
+}
+
+#[test]
+fn roles_come_and_go_with_their_jobs() {
+    let cluster = &mut ModelCluster::new(1);
+    submit_as(cluster, "ann", "runs", "role='one'");
+    submit_as(cluster, "bob", "waits", "role='two';resources.cpus=5");
+    cluster.run(2);
+    assert_eq!(roles(cluster), ["*", "one", "two"]);
+    assert_eq!(cluster.revived, ["two".into()].into());
+    cluster.jobs.stop(&id("waits"));
+    cluster.run(60);
+    assert_eq!(roles(cluster), ["*", "one"]);
+    assert!(cluster.revived.is_empty());
+}
+
+#[test]
+fn role_that_the_master_does_not_list_delays_only_its_jobs() {
+    let cluster = &mut ModelCluster::new(1);
+    cluster.inputs.push_back(Input::ListedRoles(["one".into()].into()));
+    submit_as(cluster, "ann", "a", "role='one'");
+    submit_as(cluster, "bob", "b", "role='two'");
+    cluster.run(2);
+    assert_eq!(roles(cluster), ["*", "one"]);
+    cluster.assert_explains("b", "--roles");
+    cluster.inputs.push_back(Input::ListedRoles([].into()));
+    cluster.run(2);
+    assert_eq!(cluster.census(command), "a b");
+}
+
+#[test]
+fn numerous_roles_of_one_owner_leave_room_for_others() {
+    let cluster = &mut ModelCluster::new(1);
+    for number in 10..50 {
+        submit_as(cluster, "eve", &format!("e{number}"), &format!("role='e/{number}';resources.cpus=5"));
+    }
+    cluster.run(1);
+    submit_as(cluster, "ann", "a", "role='one'");
+    cluster.run(1);
+    assert_eq!(roles(cluster).len(), MAX_OWN_ROLES + 2);
+    assert_eq!(cluster.census(command), "a");
+    cluster.assert_explains("e49", "waits for jobs in other roles");
+}
+
+#[test]
+fn description_with_the_most_and_longest_roles_is_valid() {
+    let cluster = &mut ModelCluster::new(1);
+    let job =
+        |number| submission(&format!("j{number}"), "batch", &format!("command='x';role='{number:0255}'"));
+    cluster.jobs.at(cluster.now).submit((0..=MAX_ROLES).map(job).collect()).unwrap();
+    cluster.settle();
+    assert_eq!(roles(cluster).len(), MAX_ROLES);
+    protocol::validate::framework(&cluster.framework).unwrap();
+}
+
+#[test]
+fn owners_in_a_role_get_equal_shares_whatever_their_priorities() {
+    let cluster = &mut ModelCluster::new(1);
+    submit_as(cluster, "eve", "e", "array='1-50';resources.cpus=1;priority=100");
+    cluster.run(2);
+    submit_as(cluster, "ann", "a", "array='1-50';resources.cpus=1");
+    cluster.run(1);
+    cluster.fail_over();
+    for task_id in cluster.running_ids() {
+        cluster.report(&task_id, TaskState::Finished, |_| {});
+        cluster.run(1);
+    }
+    assert_eq!(cluster.census(command), "a a e e");
+}
+
+/// Returns a cluster in which a gang has claimed everything, and waits for a task that never ends.
+fn cluster_with_waiting_gang() -> ModelCluster {
+    let mut cluster = ModelCluster::new(2);
+    submit_as(&mut cluster, "bob", "b", "resources.cpus=1");
+    cluster.run(1);
+    submit_as(&mut cluster, "eve", "e", "nodes=2;resources.cpus=4;priority=100");
+    cluster.run(2);
+    cluster
+}
+
+#[test]
+fn waiting_gang_leaves_resources_to_owners_with_lower_shares() {
+    let cluster = &mut cluster_with_waiting_gang();
+    submit_as(cluster, "ann", "a", "resources.cpus=1");
+    cluster.run(2);
+    assert_eq!(cluster.census(command), "a b");
+    cluster.jobs.stop(&id("a"));
+    cluster.jobs.stop(&id("b"));
+    cluster.run(3);
+    assert_eq!(cluster.census(command), "e e");
+}
+
+#[test]
+fn waiting_gang_does_not_block_the_gang_of_another_owner() {
+    let cluster = &mut cluster_with_waiting_gang();
+    submit_as(cluster, "ann", "a", "nodes=2;resources.cpus=1");
+    cluster.run(2);
+    assert_eq!(cluster.census(command), "a a b");
+}
+
+/// Returns a cluster whose store and tasks are as the previous release has left them, with a framework for each job.
+fn cluster_before_upgrade() -> ModelCluster {
+    let mut cluster = ModelCluster::new(2);
+    cluster.submit("db", "service", "command='db';volumes=[{path='data',size=1}]", 2);
+    cluster.submit("sim", "batch", "command='sim';constraints=['hostname IS a1']", 2);
+    let shared = cluster.jobs.framework_id().unwrap().to_string();
+    cluster.store.remove(&format!("jobs/frameworks/{shared}")).unwrap();
+    for task in cluster.running.values_mut() {
+        let name = command(&task.info);
+        task.framework_id = format!("jobs-of-{name}").into();
+        for entry in cluster.store.values_mut().filter(|entry| entry.key.contains(&format!("/{name}@"))) {
+            let text = String::from_utf8_lossy(&entry.value).replace("reserver", "tenant");
+            entry.value = text.replace(&shared, task.framework_id.as_str()).into();
+        }
+        let tenant = json!({ "name": "jobs", "principal": name, "user": name, "role": "*", "gangs": false });
+        let key = format!("jobs/frameworks/{}", task.framework_id);
+        let value = json!({ "Framework": tenant }).to_string().into();
+        cluster.store.insert(key.clone(), StoreEntry { key, value, version: 1 });
+    }
+    cluster
+}
+
+#[test]
+fn tasks_of_the_previous_release_end_before_they_start_again() {
+    let cluster = &mut cluster_before_upgrade();
+    cluster.fail_over();
+    assert_eq!(cluster.census(command), "");
+    cluster.run(5);
+    assert_eq!(cluster.census(command), "db sim");
+    assert_eq!(cluster.launched.len(), 4);
+    assert_eq!(cluster.jobs.tables.frameworks.len(), 1);
+    assert!(cluster.running.values().all(|task| Some(&task.framework_id) == cluster.jobs.framework_id()));
+    assert!(cluster.jobs.tables.jobs["sim"].events.iter().any(|event| event.message.contains("upgrade")));
+}
+
+#[test]
+fn job_whose_old_task_may_still_run_is_stopped_with_the_reason() {
+    let cluster = &mut cluster_before_upgrade();
+    let agent = cluster.launched[0].agent_id.clone();
+    cluster.agents.remove(&agent);
+    cluster.fail_over();
+    cluster.run(130);
+    assert_eq!(cluster.result("db"), Some(JobResult::Stopped));
+    cluster.assert_explains("db", "did not report its end");
+    assert_eq!(cluster.launched.iter().map(command).collect::<Vec<_>>(), ["db", "sim", "sim"]);
+}
