@@ -1,8 +1,8 @@
-//! Tokens and revoked nodes, as the leading master reports them.
+//! Tokens, revoked nodes and the policy of the cluster, as the leading master reports them.
 
 use std::sync::Arc;
 
-use access::{ACCESS, AccessState, WatchAccess};
+use access::{ACCESS, AccessPolicy, AccessState, Acls, WatchAccess};
 use libactor::detect::Leader;
 use libactor::{Node, SpawnError, publish};
 use tokio::sync::watch;
@@ -20,4 +20,33 @@ pub fn follow(
     master: watch::Receiver<Option<Leader>>,
 ) -> Result<watch::Receiver<Arc<AccessState>>, SpawnError> {
     publish::subscribe(node, FOLLOWER, ACCESS, WatchAccess, master)
+}
+
+/// Returns the policy of the cluster, which is `None` until it is known. `state` is the result of [`follow`], and
+/// `master` the leader of either kind. Masters of Apache Mesos have no teams, so only levels and ACLs decide there.
+pub fn policy(
+    mut state: watch::Receiver<Arc<AccessState>>,
+    mut master: watch::Receiver<Option<Leader>>,
+) -> watch::Receiver<Option<AccessPolicy>> {
+    let (sender, policy) = watch::channel(None);
+    tokio::spawn(async move {
+        let mut reported = None;
+        let mut follows_mesos = false;
+        loop {
+            if let Some(leader) = &*master.borrow_and_update() {
+                follows_mesos = leader.pid.is_libprocess();
+            }
+            sender.send_replace(if follows_mesos {
+                Some(AccessPolicy::mesos(Acls::default()))
+            } else {
+                reported.clone()
+            });
+            tokio::select! {
+                Ok(()) = state.changed() => reported = Some(state.borrow_and_update().policy.clone()),
+                Ok(()) = master.changed() => {}
+                () = sender.closed() => return,
+            }
+        }
+    });
+    policy
 }

@@ -11,7 +11,7 @@
 //! | [`edge`] | the HTTP endpoints, the metrics, and the resources of the host |
 //! | [`oversubscription`] | estimates revocable resources, and selects containers to preempt |
 //! | [`sandbox_gc`] | removes the sandboxes of completed executors |
-//! | [`access`] | tokens and revoked nodes of the cluster |
+//! | [`access`] | tokens, revoked nodes and the policy of the cluster |
 //! | [`shell`] | runs the state machine: [`shell::start`] |
 //! | [`crash_points`] | named points at which tests crash the process |
 //!

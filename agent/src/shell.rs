@@ -26,6 +26,7 @@ use crate::edge::libprocess::AgentWire;
 use crate::edge::limits::{MAX_PENDING_REQUESTS, MAX_SNAPSHOT_REQUESTS};
 use crate::edge::metrics::AgentMetrics;
 use crate::edge::pipes::{self, Pipes};
+use crate::edge::policy::AgentPolicy;
 use crate::edge::sandboxes::{Sandboxes, files};
 use crate::edge::snapshot::Snapshot;
 use crate::edge::socket_owners::SocketOwners;
@@ -52,6 +53,9 @@ pub struct AgentOptions<C> {
     pub checkpoint: OpenCheckpoint,
     /// The leading master, as reported by [`detect`] or fixed.
     pub master: watch::Receiver<Option<Leader>>,
+    /// The policy of the cluster, as reported by [`policy`](crate::access::policy) or fixed. While it is `None`, only
+    /// administrators and executors are served.
+    pub policy: watch::Receiver<Option<::access::AccessPolicy>>,
     /// `--work_dir`, which sandbox paths are relative to.
     pub work_dir: PathBuf,
     pub sandbox_gc: SandboxGcSettings,
@@ -147,10 +151,10 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
     let feeder = Arc::new(Feeder::default());
     let view = Arc::new(View::new(feeder.clone(), || Input::Inspect, MAX_SNAPSHOT_REQUESTS));
     let statistics = Arc::new(Statistics::new(options.containerizer.meter()));
-    let policy = ::access::SharedPolicy::new(::access::AccessPolicy::mesos((*options.config.acls).clone()));
-    let rules = policy.clone();
-    let actor = name.clone();
-    node.authorize_http(move |request| access::reject(&rules.current(), &actor, request));
+    let policy = AgentPolicy::new(options.policy, &options.config);
+    access::protect(node, policy.clone(), name.clone());
+    let files = files(options.log_file.as_deref());
+    let sandboxes = Sandboxes::new(files.clone(), options.work_dir.clone());
     let api = Arc::new(Api {
         policy,
         feeder: feeder.clone(),
@@ -159,7 +163,8 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
         version: options.version,
         flags: options.flags,
         work_dir: options.work_dir.clone(),
-        files: files(options.log_file.as_deref()),
+        files,
+        sandboxes: sandboxes.clone(),
         log_file: options.log_file,
         statistics: statistics.clone(),
         containers: options.containerizer.api(),
@@ -170,7 +175,6 @@ pub fn start<C: Containerizer>(node: &Node, mut options: AgentOptions<C>) -> Res
     });
     let pipes = Arc::new(Pipes::new(feeder.clone(), node.address()));
     let volumes = Volumes::new(options.work_dir.clone(), feeder, &machine.config().info.resources);
-    let sandboxes = Sandboxes::new(api.files.clone(), options.work_dir.clone());
     sandboxes.recover(&machine);
     let collector_name = format!("{name}-sandbox-gc");
     let sandbox_gc = Arc::new(Collector::spawn(node, &collector_name, options.sandbox_gc, options.work_dir)?);
@@ -366,6 +370,7 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
     }
 
     fn after(&mut self, machine: &Agent, now: Time) {
+        self.sandboxes.assign_owners(machine);
         self.readiness.set_phase(machine.phase());
         self.metrics.update(machine, now);
         self.api.view.publish(|| Arc::new(Snapshot::take(machine, now)));

@@ -38,6 +38,7 @@ pub use containers::family::console::InputAttachment;
 pub use containers::family::directories::is_guarded;
 pub use containers::family::error::ContainerCallError;
 pub use containers::family::origin::{ContainerKind, ContainerOrigin, ContainerRequest, ContainerResult};
+pub use containers::family::reading;
 pub use containers::family::relative::Relative;
 pub use containers::family::streams::OutputChunk;
 pub use containers::full_disk::make_room_to_start;

@@ -45,11 +45,11 @@ pub struct AgentConfig {
     pub switch_user: bool,
     /// `--executor_environment_variables`: set for every executor.
     pub executor_environment: Vec<(String, String)>,
-    /// Signs the tokens with which executors log in. Without it, executors need none.
+    /// Signs the tickets of clients, and the tokens with which executors log in. Without it, executors need none.
     pub executor_key: Option<JwtKey>,
     /// The login for a master of Apache Mesos.
     pub credential: Option<CramKey>,
-    /// `--acls`: what principals may do.
+    /// `--acls`: restrictions of this agent, in addition to the policy of the cluster.
     pub acls: Arc<Acls>,
 }
 

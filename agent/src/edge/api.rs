@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use access::SharedPolicy;
 use containerizer::ContainerApi;
 use files::Files;
 use libactor::http::{HttpBody, HttpResponse, SharedBody, StatusCode};
@@ -14,6 +13,8 @@ use protocol::wire::common::VersionInfo;
 use serde::Serialize;
 
 use super::error_response::ErrorResponse;
+use super::policy::AgentPolicy;
+use super::sandboxes::Sandboxes;
 use super::snapshot::Snapshot;
 use super::socket_owners::SocketOwners;
 use super::statistics::Statistics;
@@ -35,11 +36,12 @@ pub(crate) struct Api {
     pub(crate) work_dir: PathBuf,
     pub(crate) log_file: Option<PathBuf>,
     pub(crate) files: Files,
+    pub(crate) sandboxes: Arc<Sandboxes>,
     pub(crate) statistics: Arc<Statistics>,
     pub(crate) socket_owners: SocketOwners,
     pub(crate) requests: PendingRequests<Input, ExecutorCallResult>,
     pub(crate) streams: Arc<ExecutorStreams>,
-    pub(crate) policy: SharedPolicy,
+    pub(crate) policy: AgentPolicy,
     /// Absent if the containerizer has only containers of executors.
     pub(crate) containers: Option<ContainerApi>,
     /// `--switch_user`: whether containers run as the users that they name.

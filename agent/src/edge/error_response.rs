@@ -21,6 +21,16 @@ impl ErrorResponse {
         Self::new(StatusCode::BAD_REQUEST, message.to_string())
     }
 
+    /// 403 Forbidden, with the reason.
+    pub(crate) fn forbidden(reason: impl Display) -> Self {
+        Self::new(StatusCode::FORBIDDEN, format!("403 Forbidden. {reason}"))
+    }
+
+    /// 503 Service Unavailable, for a request that the client should repeat.
+    pub(crate) fn retry_soon(reason: &str) -> Self {
+        Self(Box::new(HttpResponse::retry_soon(reason)))
+    }
+
     /// 501 Not Implemented, for calls of type `UNKNOWN`. Source: Mesos.
     pub(crate) fn not_implemented() -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, "501 Not Implemented.")

@@ -1,4 +1,4 @@
-//! Answers the reads that a master makes for its clients: files in sandboxes, and resource usage.
+//! Answers the requests that a master makes for its clients: for files in sandboxes, resource usage, and tickets.
 //!
 //! Sandboxes are found in the work directory, so that they can be read until they are removed, also when the agent has restarted
 //! or no longer lists their executors.
@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use ::access::{Requirement, Subject};
+use ::api::tickets::{IssuedTicket, TicketScope};
 use bytes::Bytes;
-use files::{FileInfo, Files, FilesError, ReadFile};
+use files::{FileInfo, FilesError, ReadFile};
 use libactor::http::{HttpBody, HttpResponse, StatusCode};
-use libactor::{Reply, SpawnError, actor, message};
+use libactor::{Reply, SpawnError, VerifiedIdentity, actor, message};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
 use serde::Serialize;
 use serde_json::json;
@@ -18,14 +19,19 @@ use tokio::sync::Semaphore;
 use super::access::{self, ViewRights};
 use super::api::Api;
 use super::error_response::ErrorResponse;
+use super::file_rights::ClientFiles;
+use super::sandboxes::RunOwner;
 use super::statistics::{Container, containers};
-use super::{output, sandboxes};
+use super::{output, sandboxes, tickets};
 
 /// Maximum number of inspections in progress; further ones are rejected. Each may occupy a thread.
 const MAX_INSPECTIONS: usize = 32;
 
 #[message(reply = InspectionResult, name = "meseta.agent.Inspect")]
 struct Inspect(Inspection);
+
+#[message(reply = Option<IssuedTicket>, name = "meseta.agent.IssueTicket")]
+struct IssueTicket(VerifiedIdentity, TicketScope);
 
 struct Inspector {
     api: Arc<Api>,
@@ -40,6 +46,10 @@ pub(crate) fn start(api: &Arc<Api>, agent: &str) -> Result<(), SpawnError> {
 
 #[actor]
 impl Inspector {
+    fn issue_ticket(&mut self, IssueTicket(holder, scope): IssueTicket, reply: Reply<Option<IssuedTicket>>) {
+        reply.send(tickets::issue(&self.api, holder, scope));
+    }
+
     fn inspect(&mut self, Inspect(inspection): Inspect, reply: Reply<InspectionResult>) {
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             return reply.send(failure(ErrorResponse::unavailable()));
@@ -56,25 +66,25 @@ async fn answer(api: &Api, inspection: Inspection) -> Result<InspectionResult, E
     let subject = Subject::new(&inspection.role, inspection.principal.as_deref());
     let body = match inspection.target {
         InspectionTarget::File { location, offset, length } => {
-            let (files, path) = open(api, &subject, &location).await?;
-            return Ok(file_part(files.read(&path, offset, length).await?));
+            let (client, path) = open(api, &subject, &location).await?;
+            return Ok(file_part(client.files.read(&path, offset, length).await?));
         }
         InspectionTarget::FollowedFile { location, offset, length } => {
-            let (files, path) = open(api, &subject, &location).await?;
-            return Ok(file_part(output::read_file(&files, &path, offset, length).await?));
+            let (client, path) = open(api, &subject, &location).await?;
+            return Ok(file_part(output::read_file(&client.files, &path, offset, length).await?));
         }
         InspectionTarget::Output { location, request } => {
-            let (files, path) = open(api, &subject, &location).await?;
-            output::read_output(&files, &path, request).await?.encode()
+            let (client, path) = open(api, &subject, &location).await?;
+            output::read_output(&client, &path, request).await?.encode()
         }
         InspectionTarget::Directory(location) => {
-            let (files, path) = open(api, &subject, &location).await?;
-            let entries = files.browse(&path).await?;
+            let (client, path) = open(api, &subject, &location).await?;
+            let entries = client.files.browse(&path).await?;
             blocking(move || encode(&entries.iter().map(entry).collect::<Vec<_>>())).await?
         }
         InspectionTarget::Usage => {
-            access::check(&api.policy.current(), &subject, Requirement::endpoint("/monitor/statistics"))?;
-            let snapshot = ViewRights::new(&api.policy.current(), subject).containers(api.snapshot().await?);
+            access::check(&api.policy, &subject, Requirement::endpoint("/monitor/statistics"))?;
+            let snapshot = ViewRights::new(&api.policy, subject)?.containers(api.snapshot().await?);
             let usage = api.statistics.measure(&snapshot).await;
             let now = api.node.clock().now();
             let render = move || {
@@ -101,7 +111,7 @@ async fn open(
     api: &Api,
     subject: &Subject,
     location: &SandboxLocation,
-) -> Result<(Files, String), ErrorResponse> {
+) -> Result<(ClientFiles, String), ErrorResponse> {
     let SandboxLocation { agent_id, framework_id, executor_id, container_id, path } = location;
     let run = container_id.as_ref().map_or("latest", |id| id.as_str());
     let names = [agent_id.as_str(), framework_id.as_str(), executor_id.as_str(), run];
@@ -109,7 +119,7 @@ async fn open(
         return Err(ErrorResponse::bad_request(format!("'{name}' is not a valid ID")));
     }
     let sandbox = format!("slaves/{agent_id}/frameworks/{framework_id}/executors/{executor_id}/runs/{run}");
-    access::check_file(api, subject, &sandbox).await?;
+    let known = api.sandboxes.clone();
     let directory = api.work_dir.join(sandbox);
     let attach = move || {
         let files = sandboxes::files(None);
@@ -118,9 +128,12 @@ async fn open(
             output::missing_sandbox()
         };
         files.attach("/sandbox", directory).map_err(missing)?;
-        Ok(files)
+        let root = files.root_of("/sandbox")?;
+        let owner = known.owner_of_sandbox(&root).or_else(|| RunOwner::recorded_in(&root));
+        Ok((files, root, owner))
     };
-    Ok((blocking(attach).await?, format!("/sandbox/{path}")))
+    let (files, root, owner) = blocking(attach).await?;
+    Ok((ClientFiles::of_sandbox(api, subject, files, root, owner)?, format!("/sandbox/{path}")))
 }
 
 async fn blocking<T: Send + 'static>(

@@ -17,7 +17,8 @@
 //! | `sandboxes` | serves sandboxes as files |
 //! | `inspector` | reads files and usage for the clients of a master |
 //! | `volumes` | creates and erases persistent volumes |
-//! | `access` | permissions of clients |
+//! | `policy`, `access`, `file_rights` | the policy of the cluster, and the permissions of clients |
+//! | `tickets` | logins for one purpose at this agent |
 
 pub(crate) mod access;
 pub(crate) mod api;
@@ -25,6 +26,7 @@ pub(crate) mod containers;
 mod error_response;
 mod executor_api;
 pub(crate) mod executor_identity;
+mod file_rights;
 mod images;
 pub(crate) mod inspector;
 pub mod libprocess;
@@ -33,6 +35,7 @@ pub mod metrics;
 mod operator;
 mod output;
 pub(crate) mod pipes;
+pub(crate) mod policy;
 pub mod probe;
 pub(crate) mod routes;
 pub(crate) mod sandboxes;
@@ -40,6 +43,7 @@ pub mod snapshot;
 pub(crate) mod socket_owners;
 pub(crate) mod statistics;
 pub(crate) mod streams;
+mod tickets;
 mod v0;
 pub(crate) mod view;
 pub(crate) mod volumes;

@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
+use access::ActionKind;
 use containerizer::launch::logger::reader;
 use files::limits::READ_BYTES;
 use files::{Files, FilesError, ReadFile};
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use protocol::output::{OutputPart, OutputRequest, Stream};
 
-use super::access::{self, subject};
+use super::access::subject;
 use super::api::Api;
 use super::error_response::ErrorResponse;
+use super::file_rights::ClientFiles;
 
 /// Handles a request to `/files/output`.
 pub(super) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
@@ -19,9 +21,9 @@ pub(super) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse 
             .query
             .get("path")
             .ok_or_else(|| ErrorResponse::bad_request("Missing parameter 'path'"))?;
-        access::check_file(&api, &subject(&request), sandbox).await?;
+        let files = ClientFiles::at(&api, &subject(&api, &request), sandbox)?;
         let wanted = OutputRequest::from_query(&request.query).map_err(ErrorResponse::bad_request)?;
-        read_output(&api.files, sandbox, wanted).await
+        read_output(&files, sandbox, wanted).await
     };
     match answer.await {
         Ok(part) => HttpResponse::new(StatusCode::OK, "application/octet-stream", part.encode())
@@ -33,11 +35,15 @@ pub(super) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse 
 /// Reads the output in the sandbox with this virtual path. A missing sandbox has the status 410, because an agent without
 /// this endpoint responds with 404.
 pub(super) async fn read_output(
-    files: &Files,
+    client: &ClientFiles,
     sandbox: &str,
     request: OutputRequest,
 ) -> Result<OutputPart, ErrorResponse> {
-    match files.in_directory(sandbox, move |sandbox| reader::read_output(sandbox, &request)).await {
+    if request.attached {
+        // The confirmation lets the logger drop output that the attached reader may not have received.
+        client.permit.check(ActionKind::Deploy, None)?;
+    }
+    match client.files.in_directory(sandbox, move |sandbox| reader::read_output(sandbox, &request)).await {
         Err(FilesError::NotFound) => Err(missing_sandbox()),
         part => Ok(part?),
     }

@@ -9,9 +9,11 @@ use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use libactor::shell::{Edge, ShellInstall};
 use serde_json::json;
 
-use super::access::{self, ViewRights, subject};
+use super::access::{ViewRights, subject};
 use super::api::{Api, JSON, page, write_json};
+use super::error_response::ErrorResponse;
 use super::executor_api;
+use super::file_rights::{ClientFiles, visible_paths};
 use super::statistics::{Container, containers};
 use super::v0;
 use super::{operator, output};
@@ -22,7 +24,9 @@ pub(crate) fn install<E: Edge<Agent>>(api: &Arc<Api>, install: &mut ShellInstall
     let mut route = Routes { api, install };
     for (endpoint, paths, help) in Endpoint::ALL {
         for path in paths {
-            route.add(path, help, move |api, request| serve_file(api, endpoint, request));
+            route.add(path, help, move |api, request| async move {
+                serve_file(&api, endpoint, &request).await.unwrap_or_else(Into::into)
+            });
         }
     }
     route.add(
@@ -66,25 +70,32 @@ impl<E: Edge<Agent>> Routes<'_, '_, E> {
     }
 }
 
-async fn serve_file(api: Arc<Api>, endpoint: Endpoint, request: HttpRequest) -> HttpResponse {
+async fn serve_file(
+    api: &Arc<Api>,
+    endpoint: Endpoint,
+    request: &HttpRequest,
+) -> Result<HttpResponse, ErrorResponse> {
+    let subject = subject(api, request);
+    if endpoint == Endpoint::Debug {
+        let api = api.clone();
+        let list =
+            tokio::task::spawn_blocking(move || Ok(HttpResponse::json(&visible_paths(&api, &subject)?)));
+        return list.await.map_err(|_| ErrorResponse::unavailable())?;
+    }
     let path = request.query.get("path").map(String::as_str).unwrap_or_default();
-    if endpoint != Endpoint::Debug
-        && let Err(rejection) = access::check_file(&api, &subject(&request), path).await
-    {
-        return rejection.into();
-    }
+    let ClientFiles { files, permit } = ClientFiles::at(api, &subject, path)?;
     if endpoint != Endpoint::Read {
-        return endpoint.answer(&api.files, &request).await;
+        return Ok(permit.guard(endpoint.answer(&files, request).await));
     }
-    let read = async {
-        let query = ReadQuery::of(&request)?;
-        output::read_file(&api.files, query.path, query.offset, query.length).await
-    };
-    read.await.map_or_else(|error| error.response(), |part| part.response())
+    let query = ReadQuery::of(request)?;
+    Ok(output::read_file(&files, query.path, query.offset, query.length).await?.response())
 }
 
 async fn state(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    let rights = ViewRights::new(&api.policy.current(), subject(&request));
+    let rights = match ViewRights::new(&api.policy, subject(&api, &request)) {
+        Ok(rights) => rights,
+        Err(error) => return error.into(),
+    };
     match api.snapshot().await {
         Ok(snapshot) => page(JSON, move |out| {
             let snapshot = rights.state(snapshot);
@@ -103,7 +114,7 @@ async fn version(api: Arc<Api>, _: HttpRequest) -> HttpResponse {
 }
 
 async fn list_containers(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    let rights = ViewRights::new(&api.policy.current(), subject(&request));
+    let subject = subject(&api, &request);
     let query = request.query;
     let matches = move |container: &Container<'_>| {
         let run = &container.run;
@@ -115,7 +126,7 @@ async fn list_containers(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
         .iter()
         .all(|(name, value)| query.get(*name).is_none_or(|expected| expected == value))
     };
-    respond_with_usage(api, &rights, move |containers, out| {
+    respond_with_usage(api, subject, move |containers, out| {
         let entries: Vec<_> = containers
             .iter()
             .filter(|container| matches(container))
@@ -127,8 +138,8 @@ async fn list_containers(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
 }
 
 async fn monitor(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
-    let rights = ViewRights::new(&api.policy.current(), subject(&request));
-    respond_with_usage(api, &rights, |containers, out| {
+    let subject = subject(&api, &request);
+    respond_with_usage(api, subject, |containers, out| {
         write_json(out, &containers.iter().map(Container::statistics_entry).collect::<Vec<_>>())
     })
     .await
@@ -137,12 +148,12 @@ async fn monitor(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
 /// Measures the resource usage of all containers and renders the response, both on other threads.
 async fn respond_with_usage(
     api: Arc<Api>,
-    rights: &ViewRights,
+    subject: access::Subject,
     render: impl FnOnce(&[Container<'_>], &mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> HttpResponse {
-    let snapshot = match api.snapshot().await {
-        Ok(snapshot) => rights.containers(snapshot),
-        Err(error) => return error.into(),
+    let snapshot = match (ViewRights::new(&api.policy, subject), api.snapshot().await) {
+        (Ok(rights), Ok(snapshot)) => rights.containers(snapshot),
+        (Err(error), _) | (_, Err(error)) => return error.into(),
     };
     let usage = api.statistics.measure(&snapshot).await;
     let now = api.node.clock().now();

@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use access::launch::user_of;
 use containerizer::host::sandbox_mounts;
 use containerizer::launch::logger::layout::DIRECTORY;
+use containerizer::reading;
 use files::Files;
-use protocol::{ContainerId, ExecutorId, FrameworkId};
+use protocol::{ContainerId, ExecutorId, FrameworkId, Owner};
+use serde::{Deserialize, Serialize};
 
 use crate::core::{Agent, ContainerSpec};
 
@@ -25,8 +28,41 @@ pub(crate) struct Sandboxes {
     runs: Mutex<Runs>,
 }
 
+/// The owner of a run of an executor, and so of its sandbox and its containers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RunOwner {
+    pub(super) owner: Owner,
+    /// The account that the executor or its framework names.
+    pub(super) user: String,
+}
+
+impl RunOwner {
+    /// Reads the owner of a sandbox whose run the agent no longer lists. May block.
+    pub(super) fn recorded_in(sandbox: &Path) -> Option<Self> {
+        serde_json::from_slice(&reading::recorded_owner(sandbox)?).ok()
+    }
+
+    fn record_in(&self, sandbox: &Path) {
+        let json = serde_json::to_vec(self).expect("an owner must have a JSON form");
+        // A sandbox without a record belongs to the team `default` anyway.
+        if let Err(error) = reading::record_owner(sandbox, &json)
+            && !self.owner.team.is_default()
+        {
+            tracing::warn!(
+                sandbox = %sandbox.display(),
+                %error,
+                "cannot record the owner of a sandbox; only administrators can read it once the agent forgets the task"
+            );
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Runs {
+    /// The owners of the runs that the machine lists.
+    owners: BTreeMap<ContainerId, RunOwner>,
+    /// Executors whose newest run is not among `owners` yet.
+    unassigned: Vec<(FrameworkId, ExecutorId)>,
     /// The newest run of each executor, kept as long as the agent has any run of the executor.
     latest: BTreeMap<(FrameworkId, ExecutorId), ContainerId>,
     /// Runs whose sandbox may not exist yet: its directory, and the three paths under which it will be served.
@@ -64,6 +100,29 @@ impl Sandboxes {
                 self.add(framework_id, executor_id, &executor.container_id, &executor.sandbox);
             }
         }
+        self.assign_owners(agent);
+    }
+
+    /// Looks up the owners of the runs that were added since the last call.
+    pub(crate) fn assign_owners(&self, agent: &Agent) {
+        let mut runs = self.lock();
+        for (framework_id, executor_id) in std::mem::take(&mut runs.unassigned) {
+            let Some(framework) = agent.frameworks().get(&framework_id) else { continue };
+            let Some(executor) = framework.executors.get(&executor_id) else { continue };
+            let owner = Owner::of(&executor.info.labels, &framework.info);
+            let user = user_of(executor.info.command.user.as_deref(), &framework.info.user).to_owned();
+            runs.owners.insert(executor.container_id.clone(), RunOwner { owner, user });
+        }
+    }
+
+    /// Returns the owner of the run that a container belongs to.
+    pub(super) fn owner(&self, container_id: &ContainerId) -> Option<RunOwner> {
+        self.lock().owners.get(&container_id.root()).cloned()
+    }
+
+    /// Returns the owner of an executor's sandbox, given its real path.
+    pub(super) fn owner_of_sandbox(&self, sandbox: &Path) -> Option<RunOwner> {
+        self.lock().owners.get(&run_of(sandbox)).cloned()
     }
 
     fn add(
@@ -75,6 +134,7 @@ impl Sandboxes {
     ) {
         let paths = self.virtual_paths(framework_id, executor_id, sandbox);
         let mut runs = self.lock();
+        runs.unassigned.push((framework_id.clone(), executor_id.clone()));
         runs.latest.insert((framework_id.clone(), executor_id.clone()), container_id.clone());
         runs.launching.insert(container_id.clone(), (self.canonical_work_dir.join(sandbox), paths));
     }
@@ -92,6 +152,10 @@ impl Sandboxes {
         let Some((directory, paths)) = self.lock().launching.remove(container_id) else { return };
         if !exists && !directory.is_dir() {
             return tracing::debug!(%container_id, "the container has no sandbox to serve");
+        }
+        if let Some(owner) = self.owner(container_id) {
+            let sandbox = directory.clone();
+            drop(tokio::task::spawn_blocking(move || owner.record_in(&sandbox)));
         }
         for path in paths {
             if let Err(error) = self.files.attach_known(&path, directory.clone()) {
@@ -111,6 +175,7 @@ impl Sandboxes {
     ) {
         let [directory, latest, short] = self.virtual_paths(framework_id, executor_id, sandbox);
         self.files.detach(&directory);
+        self.lock().owners.remove(&run_of(sandbox));
         if last_run {
             self.files.detach(&latest);
             self.files.detach(&short);
@@ -133,6 +198,11 @@ impl Sandboxes {
     fn lock(&self) -> MutexGuard<'_, Runs> {
         libactor::sync::lock(&self.runs)
     }
+}
+
+/// Returns the container after which a sandbox is named.
+fn run_of(sandbox: &Path) -> ContainerId {
+    sandbox.file_name().and_then(|name| name.to_str()).unwrap_or_default().into()
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use protocol::{FrameworkInfo, Reason, TaskState};
 
 use crate::test_cluster::{TIMEOUT, TestCluster, next};
 
-async fn send(
+pub(crate) async fn send(
     cluster: &TestCluster,
     identity: &Identity,
     method: Method,
@@ -29,11 +29,11 @@ async fn send(
     cluster.agent_node.serve_http(request).await.status_and_text()
 }
 
-fn login(level: &str, principal: &str) -> Identity {
+pub(crate) fn login(level: &str, principal: &str) -> Identity {
     Identity::verified(level, Some(principal.to_owned()))
 }
 
-async fn within_time(test: impl Future<Output = ()>) {
+pub(crate) async fn within_time(test: impl Future<Output = ()>) {
     tokio::task::LocalSet::new()
         .run_until(tokio::time::timeout(TIMEOUT, test))
         .await

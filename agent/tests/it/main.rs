@@ -17,5 +17,6 @@ mod isolation;
 mod operator_api;
 mod ordinary_users;
 mod oversubscription;
+mod teams;
 mod test_cluster;
 mod volumes;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::AccessPolicy;
 use actix::Actor;
 use agent::checkpoint::{NullStore, OpenCheckpoint};
 use agent::containerizer::plan::{DeviceIo, Pids, Throttling};
@@ -122,6 +123,8 @@ pub(crate) struct TestCluster {
     pub(crate) executor_inbox: mpsc::Receiver<(Pid, ExecutorEvent)>,
     pub(crate) containerizer_calls: mpsc::Receiver<ContainerizerCall>,
     pub(crate) containers: mpsc::Sender<ContainerEvent>,
+    /// The policy of the cluster. At first, it is that of Mesos without ACLs.
+    pub(crate) policy: watch::Sender<Option<AccessPolicy>>,
     pub(crate) work_dir: tempfile::TempDir,
 }
 
@@ -167,10 +170,12 @@ impl TestCluster {
         let mut config = AgentConfig::new(agent_node.pid("slave(1)"), info, "0.1.0");
         config.boot_id = "boot-2".to_owned();
         config.acls = Arc::new(acls.parse().unwrap());
+        let policy = watch::Sender::new(Some(AccessPolicy::mesos(Default::default())));
         let agent = shell::start(
             &agent_node,
             AgentOptions {
                 config,
+                policy: policy.subscribe(),
                 seed: 1,
                 containerizer: FakeContainerizer { calls, events: containers.clone(), recover_containers },
                 events,
@@ -195,6 +200,7 @@ impl TestCluster {
             executor_inbox,
             containerizer_calls,
             containers,
+            policy,
             work_dir,
         }
     }

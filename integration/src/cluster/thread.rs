@@ -286,7 +286,9 @@ impl ClusterThread {
         );
         let masters = self.masters.iter().map(|member| Address::from(member.address)).collect();
         let master = agent::shell::detect(&node, masters).map_err(failed)?;
+        let access = agent::access::follow(&node, master.clone()).map_err(failed)?;
         let start = agent::shell::AgentOptions {
+            policy: agent::access::policy(access, master.clone()),
             config: AgentConfig::new(node.pid("slave(1)"), info, protocol::wire::API_VERSION),
             seed: self.seed(),
             containerizer,

@@ -90,7 +90,7 @@ impl ApiEndpoint {
 }
 
 /// All endpoints of the master. Each handler is also listed in [`MasterApi`].
-pub(super) static ENDPOINTS: [ApiEndpoint; 19] = [
+pub(super) static ENDPOINTS: [ApiEndpoint; 20] = [
     ApiEndpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks))
         .formerly("/tasks/find"),
     ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
@@ -114,6 +114,7 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 19] = [
     })
     .formerly("/agents/usage")
     .requiring(|| Requirement::endpoint("/monitor/statistics")),
+    ApiEndpoint::new(api::tickets::CREATE, "a login for one agent", || post(inspection::create_ticket)),
     ApiEndpoint::new(api::sandboxes::CONTAINERS, "relays calls on containers", || {
         post(container_relay::relay_call)
     })
@@ -159,6 +160,7 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 19] = [
     inspection::browse_directory,
     inspection::download_file,
     inspection::agent_usage,
+    inspection::create_ticket,
     container_relay::relay_call,
     tokens::list_tokens,
     tokens::create_token,

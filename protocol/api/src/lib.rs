@@ -10,6 +10,7 @@
 //! | [`sandboxes`] | files, output and resource usage of tasks, read through the master |
 //! | [`explain`] | why a framework gets no offers |
 //! | [`tokens`], [`secrets`], [`permissions`] | access to the cluster |
+//! | [`tickets`] | logins at agents |
 //! | [`images`] | images that an agent has stored |
 //! | [`masters`] | the members of the cluster |
 //! | [`mesos`] | Mesos's objects: agents, frameworks and roles |
@@ -35,6 +36,7 @@ pub mod sandboxes;
 pub mod secrets;
 pub mod tasks;
 pub mod text;
+pub mod tickets;
 pub mod tokens;
 
 pub use error::{ApiError, ErrorCode};

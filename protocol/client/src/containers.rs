@@ -4,10 +4,11 @@ use std::io::Read;
 use std::time::Duration;
 
 use api::sandboxes::{self, AgentQuery};
-use protocol::AgentId;
+use api::tickets::{TicketRequest, TicketScope};
 use protocol::wire::negotiate::RECORDIO;
 use protocol::wire::v1::agent::{Call, call};
 use protocol::wire::{self, Format};
+use protocol::{AgentId, ContainerId};
 use ureq::http::header;
 use ureq::typestate::WithBody;
 use ureq::{AsSendBody, Body, RequestBuilder, SendBody};
@@ -15,6 +16,7 @@ use ureq::{AsSendBody, Body, RequestBuilder, SendBody};
 use crate::http::{MAX_PART_BYTES, OpenResponse, ServerConnection, describe};
 use crate::login::Server;
 use crate::mesos::API_V1;
+use crate::tickets::TicketCache;
 use crate::{Client, ClientError, Request, Response};
 
 const PROTOBUF: &str = Format::Protobuf.content_type();
@@ -27,20 +29,31 @@ pub struct ContainerEndpoint {
     connection: ServerConnection,
     /// The path with its parameters.
     target: String,
+    client: Client,
+    /// The ticket that the calls need. Absent if they go through the master.
+    wanted: Option<TicketRequest>,
+    tickets: TicketCache,
 }
 
 impl ContainerEndpoint {
-    /// Connects to the agent at `host:port`.
+    /// Connects to the agent at `host:port`, for sessions in one container.
     ///
     /// # Errors
     /// The agent cannot be reached, or does not accept the login. [`Client::log_in_at`] may help then.
-    pub fn direct(client: &Client, address: &str) -> Result<Self, ClientError> {
-        let endpoint = Self::new(client, address, Server::Agent, API_V1.to_owned())?;
+    pub fn direct(
+        client: &Client,
+        address: &str,
+        agent_id: &AgentId,
+        container_id: &ContainerId,
+    ) -> Result<Self, ClientError> {
+        let mut endpoint = Self::new(client, address, Server::Agent, API_V1.to_owned())?;
+        let scope = TicketScope::Container(container_id.clone());
+        endpoint.wanted = Some(TicketRequest { agent_id: agent_id.clone(), scope });
         let health = Call { r#type: Some(call::Type::GetHealth.into()), ..Call::default() };
         let probe = Request::post_message(API_V1, &health)
             .with_timeout(PROBE_TIMEOUT)
             .with_max_response_bytes(MAX_PART_BYTES);
-        endpoint.connection.exchange(&probe).map_err(|error| error.at(address))?.accepted()?;
+        endpoint.logged_in()?.exchange(&probe).map_err(|error| error.at(address))?.accepted()?;
         Ok(endpoint)
     }
 
@@ -57,7 +70,14 @@ impl ContainerEndpoint {
     fn new(client: &Client, address: &str, server: Server, target: String) -> Result<Self, ClientError> {
         let connection =
             ServerConnection::new(address, server, client.login()).map_err(|error| error.at(address))?;
-        Ok(Self { connection, target })
+        Ok(Self { connection, target, client: client.clone(), wanted: None, tickets: TicketCache::default() })
+    }
+
+    fn logged_in(&self) -> Result<ServerConnection, ClientError> {
+        match &self.wanted {
+            Some(wanted) => self.tickets.log_in(&self.client, self.connection.clone(), wanted),
+            None => Ok(self.connection.clone()),
+        }
     }
 
     /// Makes a call, and returns the body of its response, which may be a stream.
@@ -65,7 +85,7 @@ impl ContainerEndpoint {
     /// # Errors
     /// The call is rejected, or the connection fails.
     pub fn call(&self, call: &Call) -> Result<impl Read + Send + use<>, ClientError> {
-        let response = self.request().content_type(PROTOBUF).send(wire::encode(Format::Protobuf, call));
+        let response = self.request()?.content_type(PROTOBUF).send(wire::encode(Format::Protobuf, call));
         self.accepted(response).map(Body::into_reader)
     }
 
@@ -87,14 +107,14 @@ impl ContainerEndpoint {
     }
 
     fn send_records(&self, records: impl AsSendBody) -> Result<(), ClientError> {
-        let request = self.request().content_type(RECORDIO).header("message-content-type", PROTOBUF);
+        let request = self.request()?.content_type(RECORDIO).header("message-content-type", PROTOBUF);
         // A server that responds before the end of the body closes the connection, so it must not be reused.
         self.accepted(request.header(header::CONNECTION, "close").send(records)).map(drop)
     }
 
     /// Starts a request without a timeout, because a session lasts as long as its user wants.
-    fn request(&self) -> RequestBuilder<WithBody> {
-        self.connection.post(&self.target, None).header(header::ACCEPT, PROTOBUF)
+    fn request(&self) -> Result<RequestBuilder<WithBody>, ClientError> {
+        Ok(self.logged_in()?.post(&self.target, None).header(header::ACCEPT, PROTOBUF))
     }
 
     fn accepted(&self, response: Result<OpenResponse, ureq::Error>) -> Result<Body, ClientError> {

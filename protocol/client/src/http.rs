@@ -185,14 +185,17 @@ impl std::fmt::Debug for ServerConnection {
 
 impl ServerConnection {
     /// Prepares connections to the server at `host:port`. They use TLS if the login has a token or a
-    /// certificate.
+    /// certificate. Only masters receive the token: an agent could use it everywhere.
     pub(crate) fn new(address: &str, server: Server, login: &Login) -> Result<Self, ConnectionError> {
         let Some(tls) = login.tls_for(address)? else { return Ok(Self::without_login(address)) };
         Ok(Self {
             agent: HttpOptions { tls: Some(tls), ..options() }.agent_for_address(address),
             origin: format!("https://{}", server.name_in_certificates()),
             address: address.to_owned(),
-            authorization: login.token().map(|token| format!("Bearer {token}")),
+            authorization: login
+                .token()
+                .filter(|_| server == Server::Master)
+                .map(|token| format!("Bearer {token}")),
         })
     }
 
@@ -204,6 +207,11 @@ impl ServerConnection {
             address: address.to_owned(),
             authorization: None,
         }
+    }
+
+    /// Returns the same connections, with a ticket as their login.
+    pub(crate) fn with_ticket(self, ticket: &str) -> Self {
+        Self { authorization: Some(format!("{}{ticket}", access::login::ticket::SCHEME)), ..self }
     }
 
     /// Starts a `POST` request whose body is not known in advance.

@@ -11,7 +11,7 @@
 //! | [`membership`] | adding, replacing and removing masters |
 //! | `agents`, `containers` | calls to agents: images, and sessions in containers |
 //! | `sandbox`, `mesos_output` | files and output of tasks |
-//! | `http`, `login` | connections, with a token or a certificate |
+//! | `http`, `login`, `tickets` | connections, with a token, a certificate, or a ticket for an agent |
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -45,6 +45,7 @@ mod mesos;
 mod mesos_output;
 mod sandbox;
 mod status;
+mod tickets;
 
 pub use containers::ContainerEndpoint;
 pub use contexts::{Cluster, ContextError, Selection};

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use api::sandboxes::{self, FileEntry, SandboxQuery};
 use api::tasks::FoundTask;
+use api::tickets::{TicketRequest, TicketScope};
 use api::{ApiError, ErrorCode};
 use bytes::Bytes;
 use protocol::output::{OutputPart, OutputRequest};
@@ -15,6 +16,7 @@ use ureq::http::StatusCode;
 
 use crate::http::{MAX_PART_BYTES, OpenResponse, ServerConnection, describe};
 use crate::login::Server;
+use crate::tickets::TicketCache;
 use crate::{Client, ClientError, Request, Response, mesos_output};
 
 /// Time for an agent to answer.
@@ -92,12 +94,18 @@ pub struct SandboxClient {
     connections: BTreeMap<String, ServerConnection>,
     /// Whether an agent has served a file, or has failed to, by its address.
     agents: BTreeMap<String, bool>,
+    tickets: TicketCache,
 }
 
 impl SandboxClient {
     /// Creates a client that uses the masters and the login of another one.
     pub fn new(client: Client) -> Self {
-        Self { client, connections: BTreeMap::new(), agents: BTreeMap::new() }
+        Self {
+            client,
+            connections: BTreeMap::new(),
+            agents: BTreeMap::new(),
+            tickets: TicketCache::default(),
+        }
     }
 
     /// Reads the next part of a task's output.
@@ -109,18 +117,18 @@ impl SandboxClient {
         sandbox: &TaskSandbox,
         request: &OutputRequest,
     ) -> Result<OutputPart, ClientError> {
-        if let Some(agent) = self.direct(sandbox) {
-            match self.read_from_agent(agent, &sandbox.path, request) {
+        if let Some(agent) = self.connect_directly(sandbox) {
+            match read_from_agent(&agent, &sandbox.path, request) {
                 Ok(part) => {
-                    self.agents.insert(agent.to_owned(), true);
+                    self.agents.insert(agent.address, true);
                     return Ok(part);
                 }
                 // The master finds more sandboxes. Behind a tunnel or NAT, the address may also belong to
                 // another agent.
                 Err(error) if error.is_not_found() => {}
                 Err(error) => {
-                    tracing::debug!(agent, %error, "reading through the master");
-                    self.agents.insert(agent.to_owned(), false);
+                    tracing::debug!(agent = agent.address, %error, "reading through the master");
+                    self.agents.insert(agent.address, false);
                 }
             }
         }
@@ -147,15 +155,15 @@ impl SandboxClient {
         size: u64,
     ) -> Result<impl Read + use<>, ClientError> {
         let timeout = MASTER_TIMEOUT + Duration::from_secs(size / MIN_DOWNLOAD_RATE);
-        if let Some(agent) = self.direct(sandbox) {
+        if let Some(agent) = self.connect_directly(sandbox) {
             let file = [("path", format!("{}/{path}", sandbox.path))];
             let page = Request::get("/files/download").with_query(&file).with_timeout(timeout);
-            if let Ok(opened) = self.open(agent, Server::Agent, &page)
-                && opened.response.status() == StatusCode::OK
+            if let Ok(response) = agent.open(&page)
+                && response.status() == StatusCode::OK
             {
-                return Ok(opened.response.into_body().into_reader());
+                return Ok(response.into_body().into_reader());
             }
-            self.agents.insert(agent.to_owned(), false);
+            self.agents.insert(agent.address, false);
         }
         let page = sandbox.request(sandboxes::DOWNLOAD, path).with_timeout(timeout);
         Ok(self.open_at_master(sandbox, path, &page)?.response.into_body().into_reader())
@@ -166,6 +174,22 @@ impl SandboxClient {
     fn direct<'a>(&self, sandbox: &'a TaskSandbox) -> Option<&'a str> {
         let others_work = || self.agents.is_empty() || self.agents.values().any(|works| *works);
         sandbox.agent.as_deref().filter(|agent| self.agents.get(*agent).copied().unwrap_or_else(others_work))
+    }
+
+    /// Returns the connections to the agent of a sandbox, with a ticket for that sandbox.
+    fn connect_directly(&mut self, sandbox: &TaskSandbox) -> Option<ServerConnection> {
+        let address = self.direct(sandbox)?;
+        let scope = TicketScope::Sandbox(sandbox.path.clone());
+        let wanted = TicketRequest { agent_id: sandbox.agent_id.clone(), scope };
+        let agent = self.connection(address, Server::Agent);
+        match agent.and_then(|agent| self.tickets.log_in(&self.client.without_retries(), agent, &wanted)) {
+            Ok(agent) => Some(agent),
+            Err(error) => {
+                tracing::debug!(agent = address, %error, "reading through the master");
+                self.agents.insert(address.to_owned(), false);
+                None
+            }
+        }
     }
 
     fn connection(&mut self, address: &str, server: Server) -> Result<ServerConnection, ClientError> {
@@ -181,23 +205,6 @@ impl SandboxClient {
     fn open(&mut self, address: &str, server: Server, page: &Request) -> Result<OpenPage, ClientError> {
         let response = self.connection(address, server)?.open(page).map_err(|error| error.at(address))?;
         Ok(OpenPage { address: address.to_owned(), response })
-    }
-
-    fn read_from_agent(
-        &mut self,
-        agent: &str,
-        sandbox: &str,
-        request: &OutputRequest,
-    ) -> Result<OutputPart, ClientError> {
-        let agent = self.connection(agent, Server::Agent)?;
-        let page =
-            Request::get("/files/output").with_query(&[("path", sandbox)]).with_query(&request.to_query());
-        let response = ask_agent(&agent, page)?;
-        if response.status == StatusCode::NOT_FOUND {
-            // The agent may lack this endpoint, and still serve plain files.
-            return mesos_output::read(&agent, sandbox, request);
-        }
-        decode(response.accepted()?)
     }
 
     /// Returns the leader's successful response for a path in a sandbox.
@@ -244,6 +251,20 @@ impl OpenPage {
         Response::read(self.response, MAX_DOCUMENT_BYTES)
             .map_err(|error| describe(error, MASTER_TIMEOUT).at(&self.address))
     }
+}
+
+fn read_from_agent(
+    agent: &ServerConnection,
+    sandbox: &str,
+    request: &OutputRequest,
+) -> Result<OutputPart, ClientError> {
+    let page = Request::get("/files/output").with_query(&[("path", sandbox)]).with_query(&request.to_query());
+    let response = ask_agent(agent, page)?;
+    if response.status == StatusCode::NOT_FOUND {
+        // The agent may lack this endpoint, and still serve plain files.
+        return mesos_output::read(agent, sandbox, request);
+    }
+    decode(response.accepted()?)
 }
 
 /// Requests a part of a file from an agent, and returns the response with any status.

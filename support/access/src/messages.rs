@@ -36,6 +36,7 @@ const SENDERS: &[(&str, Senders)] = &[
     ("meseta.agent.Event", Senders::Role(MASTER)),
     ("meseta.agent.Call", Senders::Role(AGENT)),
     ("meseta.agent.Inspect", Senders::Role(MASTER)),
+    ("meseta.agent.IssueTicket", Senders::Role(MASTER)),
     ("meseta.scheduler.Event", Senders::Role(MASTER)),
     ("meseta.scheduler.Call", Senders::Schedulers),
     ("meseta.store.Request", Senders::Schedulers),

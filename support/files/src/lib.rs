@@ -14,8 +14,8 @@
 //! | a symbolic link that stays beneath the root, also by its absolute path | its target |
 //!
 //! A user who can write beneath a root decides what others read there, but cannot expose any other file: see
-//! [`linux::task_dir`]. The one exception is a hard link to a file that this user cannot read, which
-//! Linux prevents (`fs.protected_hardlinks`).
+//! [`linux::task_dir`]. The one exception is a file that this user has linked or moved there without
+//! being able to read it. [`ReadRights`] reject such a file.
 //!
 //! A name that is not valid UTF-8 is shown with its invalid bytes as `%XX`, and can be requested like that.
 //!
@@ -37,7 +37,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
-use linux::task_dir::{Resolver, TaskDir};
+use linux::task_dir::{Resolver, TaskDir, TaskFile};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -55,6 +55,17 @@ use roots::{ResolvedPath, Roots};
 pub struct Files {
     shared: Arc<Shared>,
     redirect: Option<Redirect>,
+    rights: Option<Arc<dyn ReadRights>>,
+}
+
+/// The rights of one client, which are fewer than those of this process.
+pub trait ReadRights: std::fmt::Debug + Send + Sync {
+    /// Locates a file below the attached directory `root`, whose real path is `root_path`. `path` is relative,
+    /// and had no symbolic links a moment ago. May block.
+    ///
+    /// # Errors
+    /// `EACCES` if the client may not read the file.
+    fn locate(&self, root_path: &Path, root: &TaskFile, path: &Path) -> io::Result<TaskFile>;
 }
 
 /// Takes an attached real path and a requested path below it. Returns the path below it that is served instead, or the reason
@@ -94,13 +105,27 @@ impl Files {
             threads: Arc::new(Semaphore::new(THREADS)),
             downloads: Arc::new(Semaphore::new(DOWNLOADS)),
         };
-        Self { shared: Arc::new(shared), redirect: None }
+        Self { shared: Arc::new(shared), redirect: None, rights: None }
     }
 
     /// Passes the path of each request to a function first. Its result cannot lead outside of the attached directory.
     #[must_use]
     pub fn with_redirects(self, redirect: Redirect) -> Self {
         Self { redirect: Some(redirect), ..self }
+    }
+
+    /// Returns the same set for a client with these rights.
+    #[must_use]
+    pub fn with_rights(self, rights: impl ReadRights + 'static) -> Self {
+        Self { rights: Some(Arc::new(rights)), ..self }
+    }
+
+    /// Returns the real path of the attachment that contains a virtual path.
+    ///
+    /// # Errors
+    /// The path is invalid, or nothing is attached there.
+    pub fn root_of(&self, path: &str) -> Result<Arc<Path>, FilesError> {
+        Ok(self.find(path)?.root)
     }
 
     /// Attaches a file or directory and replaces what was attached at the virtual path. Symbolic links in the
@@ -196,7 +221,8 @@ impl Files {
     }
 
     fn find(&self, path: &str) -> Result<ResolvedPath, FilesError> {
-        read(&self.shared.roots).find(path)
+        let found = read(&self.shared.roots).find(path)?;
+        Ok(ResolvedPath { rights: self.rights.clone(), ..found })
     }
 
     /// Redirects a path, and works with it on a blocking thread.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use linux::task_dir::{Resolver, TaskFile};
 
 use super::limits::{ATTACHMENTS, PATH_BYTES};
-use super::{AttachError, FilesError};
+use super::{AttachError, FilesError, ReadRights};
 use libactor::http::unescape_invalid;
 
 /// The real paths, without symbolic links, by virtual path.
@@ -25,6 +26,8 @@ pub(super) struct ResolvedPath {
     pub(super) root: Arc<Path>,
     /// Path below the root; empty for the root itself.
     pub(super) rest: String,
+    /// Absent: the client has the rights of this process.
+    pub(super) rights: Option<Arc<dyn ReadRights>>,
 }
 
 impl ResolvedPath {
@@ -34,9 +37,19 @@ impl ResolvedPath {
         TaskFile::locate_with(&self.root, resolver)
     }
 
+    /// Locates the file with the rights of the client.
+    pub(super) fn locate_in(&self, root: &TaskFile) -> io::Result<TaskFile> {
+        let file = self.resolve(root)?;
+        let Some(rights) = &self.rights else { return Ok(file) };
+        // The rights depend on the directories that really contain the file, and not on those of a link to it.
+        let real = std::fs::read_link(format!("/proc/self/fd/{}", file.as_fd().as_raw_fd()))?;
+        let below = real.strip_prefix(&self.root).map_err(|_| nix::errno::Errno::EXDEV)?;
+        rights.locate(&self.root, root, below)
+    }
+
     /// Locates the file. If there is none with this name, `%XX` in it may stand for bytes that are not valid
     /// UTF-8.
-    pub(super) fn locate_in(&self, root: &TaskFile) -> io::Result<TaskFile> {
+    fn resolve(&self, root: &TaskFile) -> io::Result<TaskFile> {
         match root.resolve_beneath(Path::new(&self.rest), &self.root) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && self.rest.contains('%') => {
                 let decoded = unescape_invalid(&self.rest);
@@ -69,7 +82,7 @@ impl Roots {
         loop {
             if let Some(root) = self.0.get(&path[..end]) {
                 let rest = path[end..].trim_start_matches('/').to_owned();
-                return Ok(ResolvedPath { root: root.clone(), rest, path });
+                return Ok(ResolvedPath { root: root.clone(), rest, path, rights: None });
             }
             end = path[..end].rfind('/').filter(|end| *end > 0).ok_or(FilesError::NotFound)?;
         }

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use access::launch::authorize_task;
-use access::{Level, Subject};
+use access::{AccessPolicy, Level, Subject};
 use libactor::Time;
 use protocol::messages::AgentCall;
 use protocol::validate;
 use protocol::{
-    Capability, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Reason, Resources, Source,
+    Capability, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Reason, Resources, Source,
     StatusUpdate, Task, TaskId, TaskInfo, TaskState, TaskStatus, UnixTime, Uuid,
 };
 
@@ -154,21 +154,23 @@ impl Agent {
         }
     }
 
-    /// Checks the tasks with the ACLs of this agent, for the principal of their framework. The master has checked its own.
+    /// Checks the tasks with the ACLs of this agent, for their submitters. The master has applied the policy of the cluster.
     fn authorize_tasks(&self, framework: &FrameworkInfo, work: &TaskOrGroup) -> Result<(), TaskRejection> {
         if self.config.acls.is_open() {
             return Ok(());
         }
-        let subject = Subject { level: Some(Level::Framework), principal: framework.principal.clone() };
-        let mut tasks = work.tasks().iter();
-        let checked = tasks.try_for_each(|task| {
-            authorize_task(
-                &access::AccessPolicy::mesos((*self.config.acls).clone()),
-                &subject,
-                framework,
-                None,
-                task,
-            )
+        let policy =
+            AccessPolicy { local_acls: self.config.acls.clone(), ..AccessPolicy::mesos(Default::default()) };
+        // Masters of Apache Mesos accept any labels.
+        let trusts_labels = self.master().is_some_and(|master| !master.is_libprocess());
+        let checked = work.tasks().iter().try_for_each(|task| {
+            let owner = Owner::of(&task.labels, framework);
+            let principal = if trusts_labels { &owner.submitter } else { &framework.principal };
+            let subject = Subject { level: Some(Level::Framework), principal: principal.clone() };
+            // The master has decided that the framework may act for this owner.
+            let of_owner =
+                FrameworkInfo { labels: owner.labels(), principal: owner.submitter, ..framework.clone() };
+            authorize_task(&policy, &subject, &of_owner, None, task)
         });
         let reason = match work {
             TaskOrGroup::Task(_) => Reason::TaskUnauthorized,

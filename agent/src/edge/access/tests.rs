@@ -58,7 +58,10 @@ fn snapshot() -> Arc<Snapshot> {
 }
 
 fn rights(json: &str) -> ViewRights {
-    ViewRights::new(&AccessPolicy::mesos(json.parse().unwrap()), Subject::new("viewer", Some("alice")))
+    ViewRights {
+        policy: AccessPolicy::mesos(json.parse().unwrap()),
+        subject: Subject::new("viewer", Some("alice")),
+    }
 }
 
 #[test]
@@ -78,21 +81,4 @@ fn snapshots_contain_nothing_that_a_subject_may_not_see() {
     }
     assert!(!visible.contains("hidden"), "{visible}");
     assert!(!rights.flags());
-}
-
-#[test]
-fn owner_of_a_sandbox_follows_from_its_path() {
-    let snapshot = snapshot();
-    let users = |path: &str| users_of_sandbox(&snapshot, Path::new("/work/dir"), &parts(path));
-    let runs = "frameworks/shown/executors/shown-executor/runs";
-    for path in [
-        format!("/work/dir/slaves/S0/{runs}/shown-container/a/b"),
-        format!("/work//dir/./slaves/S0/{runs}/latest"),
-        format!("/{runs}/latest/stdout"),
-    ] {
-        assert_eq!(users(&path), ["shown-user"], "{path}");
-    }
-    for unknown in ["/", "/work/dir", &format!("/{runs}/other/stdout"), "/etc/passwd"] {
-        assert!(users(unknown).is_empty(), "{unknown}");
-    }
 }

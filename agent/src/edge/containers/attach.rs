@@ -2,13 +2,15 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative};
-use files::Files;
+use containerizer::{ContainerApi, ContainerCallError, InputAttachment, OutputChunk, Relative, reading};
+use files::{Files, ReadRights};
 use libactor::http::{HttpBody, HttpRequest, HttpResponse, RequestStream, StatusCode};
+use linux::task_dir::TaskFile;
 use protocol::ContainerId;
 use protocol::wire::negotiate::{BodyFormat, RECORDIO};
 use protocol::wire::v1::agent::Call;
@@ -139,7 +141,7 @@ pub(super) async fn output(
     if let Some(output) = containers.attach_output(container.clone()).await? {
         return Ok(stream_output(output, accept));
     }
-    let files = sandboxes::files(None);
+    let files = sandboxes::files(None).with_rights(OutputRights);
     let failed = |error: &dyn std::error::Error| ContainerCallError::Failed(error.to_string());
     let sandbox = container.sandbox_without_links().map_err(|error| failed(&error))?;
     files.attach_known("/sandbox", sandbox).map_err(|error| failed(&error))?;
@@ -152,6 +154,18 @@ pub(super) async fn output(
         );
     }
     Ok(stream_output(output, accept))
+}
+
+/// Reads output with the rights of the container's user, whatever file the container has put in its place.
+#[derive(Debug)]
+struct OutputRights;
+
+impl ReadRights for OutputRights {
+    fn locate(&self, _: &Path, root: &TaskFile, path: &Path) -> io::Result<TaskFile> {
+        // A link could lead into a nested sandbox, which has another user.
+        let is_own = path.iter().count() == 1;
+        reading::locate(root, path, |_| is_own)
+    }
 }
 
 /// A position in `stdout` or `stderr` of a sandbox.

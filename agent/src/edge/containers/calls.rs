@@ -12,7 +12,7 @@ use crate::edge::error_response::ErrorResponse;
 /// A valid call on one container.
 pub(in crate::edge) struct ContainerCall {
     pub(super) kind: Type,
-    pub(super) id: ContainerId,
+    pub(in crate::edge) id: ContainerId,
     pub(super) verb: Verb,
 }
 

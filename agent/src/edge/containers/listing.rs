@@ -24,10 +24,12 @@ pub(in crate::edge) async fn further_containers(
         } else {
             ActionKind::ViewStandaloneContainer
         };
+        let run = api.sandboxes.owner(&container.id).filter(|_| origin.executor.is_some());
+        let team = run.map(|run| run.owner.team).unwrap_or_default();
         origin.kind != ContainerKind::Executor
             && (call.show_nested() || origin.kind == ContainerKind::Standalone)
             && (call.show_standalone() || origin.executor.is_some())
-            && rights.allows(action, user_of(origin.user.as_deref(), ""))
+            && rights.allows(action, user_of(origin.user.as_deref(), ""), &team)
     };
     let mut shown = api.containers.as_ref().map(|containers| containers.list()).unwrap_or_default();
     shown.retain(|container| is_shown(container));

@@ -26,6 +26,7 @@ use protocol::wire::{self, convert, v1};
 use super::api::Api;
 use super::error_response::ErrorResponse;
 use calls::Verb;
+use rights::ContainerRights;
 
 pub(super) use attach::CallStream;
 pub(super) use calls::ContainerCall;
@@ -39,7 +40,24 @@ pub(super) async fn respond(
     accept: BodyFormat,
     input: Option<CallStream>,
 ) -> Result<HttpResponse, ErrorResponse> {
-    let is_elevated = rights::check(api, client, &call).await?;
+    let ContainerRights { permit, is_elevated } = rights::check(api, client, &call).await?;
+    let lasts = matches!(call.verb, Verb::Wait | Verb::AttachInput);
+    let executed = execute(api, call, is_elevated, accept, input);
+    let Some(permit) = permit else { return executed.await };
+    let response = tokio::select! {
+        response = executed => response?,
+        rejection = permit.withdrawn(), if lasts => return Err(rejection),
+    };
+    Ok(permit.guard(response))
+}
+
+async fn execute(
+    api: &Api,
+    call: ContainerCall,
+    is_elevated: bool,
+    accept: BodyFormat,
+    input: Option<CallStream>,
+) -> Result<HttpResponse, ErrorResponse> {
     let ContainerCall { kind, id, verb } = call;
     let containers = api.containers.as_ref().ok_or_else(|| ContainerCallError::NotFound(id.clone()));
     match verb {

@@ -2,22 +2,28 @@
 //!
 //! | client | containers | new containers |
 //! |---|---|---|
-//! | operator | all that the ACLs allow | all that the ACLs allow |
-//! | framework | those of frameworks with its principal, if the ACLs allow | as an executor, if the ACLs allow |
-//! | executor | those within its own | only with users and privileges that the master has accepted for its tasks |
+//! | administrator | all | all |
+//! | member | those of its teams; commands and input need the right to their accounts | as an executor |
+//! | executor | those within its own | those that the master has accepted for its tasks, and unprivileged ones that its owner may run |
+//!
+//! Without teams, operators have the rights of administrators, and other clients reach the tasks that they have submitted.
+//! ACLs restrict all clients except administrators and executors.
+
+use std::collections::BTreeSet;
 
 use access::launch::{authorize_container, requests_privileges, user_of};
 use access::messages::{EXECUTOR, MASTER};
-use access::{Action, ActionKind, Level, Subject, decide};
+use access::{ActionKind, Level, Subject};
 use containerizer::{ContainerCallError, ContainerKind, ContainerOrigin, ContainerRequest};
-use libactor::http::{HttpRequest, StatusCode};
+use libactor::http::HttpRequest;
 use protocol::wire::v1;
-use protocol::{Carried, CarriedSecrets, ContainerId, Task};
+use protocol::{Carried, CarriedSecrets, ContainerId, Owner, Task};
 
 use super::calls::{ContainerCall, Verb};
-use crate::edge::access::subject;
 use crate::edge::api::Api;
 use crate::edge::error_response::ErrorResponse;
+use crate::edge::policy::RequestPermit;
+use crate::edge::sandboxes::RunOwner;
 
 /// The sender of a call.
 pub(in crate::edge) enum ContainerClient {
@@ -29,31 +35,34 @@ pub(in crate::edge) enum ContainerClient {
 }
 
 impl ContainerClient {
-    pub(in crate::edge) fn of(request: &HttpRequest) -> Self {
+    /// Returns the sender of a request if it is an executor, or the client of a master.
+    pub(in crate::edge) fn indirect(request: &HttpRequest) -> Option<Self> {
         let identity = &request.identity;
         let may_relay = matches!(identity.role(), MASTER | libactor::Identity::TRUSTED_ROLE);
         if let Some(header) = request.headers.get(Subject::RELAY_HEADER).filter(|_| may_relay) {
-            return Self::Relayed(
-                Subject::from_header(header.as_bytes()).unwrap_or_else(|| Subject::new("", None)),
-            );
+            let subject = Subject::from_header(header.as_bytes()).unwrap_or_else(|| Subject::new("", None));
+            return Some(Self::Relayed(subject));
         }
-        match identity.principal().and_then(|run| run.rsplit_once('/')) {
-            Some((_, container)) if identity.role() == EXECUTOR => Self::Executor(container.into()),
-            _ => Self::Direct(subject(request)),
-        }
+        let (_, container) =
+            identity.principal().filter(|_| identity.role() == EXECUTOR)?.rsplit_once('/')?;
+        Some(Self::Executor(container.into()))
     }
 }
 
-fn forbidden(reason: impl std::fmt::Display) -> ErrorResponse {
-    ErrorResponse::new(StatusCode::FORBIDDEN, format!("403 Forbidden. {reason}"))
+/// The result of checking a permitted call.
+pub(super) struct ContainerRights {
+    /// Absent for executors, whose rights last as long as they run.
+    pub(super) permit: Option<RequestPermit>,
+    /// Whether the call launches a container that the executor could not have launched.
+    pub(super) is_elevated: bool,
 }
 
-/// Checks that a client may make a call. Returns whether it launches a container that the framework could not have launched.
+/// Checks that a client may make a call.
 pub(super) async fn check(
     api: &Api,
     client: &ContainerClient,
     call: &ContainerCall,
-) -> Result<bool, ErrorResponse> {
+) -> Result<ContainerRights, ErrorResponse> {
     let request = if let Verb::Launch(request) = &call.verb { Some(request) } else { None };
     // The container itself, or the closest one above it that exists.
     let first = if request.is_some() { call.id.parent() } else { Some(call.id.clone()) };
@@ -61,64 +70,80 @@ pub(super) async fn check(
         .filter_map(|id| Some(api.containers.as_ref()?.find(&id)));
     let known = found.find(|found| !matches!(found, Err(ContainerCallError::NotFound(_)))).transpose()?;
     let origin = known.as_ref().map(|known| &known.origin);
-    match client {
-        ContainerClient::Executor(own) if call.id != *own && call.id.root() == *own => {}
+    let run = api.sandboxes.owner(&call.id).filter(|_| origin.is_none_or(|origin| origin.executor.is_some()));
+    let owner = run.as_ref().map(|run| &run.owner);
+    let permit = match client {
+        ContainerClient::Executor(own) if call.id != *own && call.id.root() == *own => None,
         ContainerClient::Executor(_) => {
-            return Err(forbidden("An executor can only access the containers within its own"));
+            return Err(ErrorResponse::forbidden(
+                "An executor can only access the containers within its own",
+            ));
         }
         ContainerClient::Direct(subject) | ContainerClient::Relayed(subject) => {
-            check_acls(api, subject, call, origin)?;
-            if subject.level >= Some(Level::Operator) {
-                let Some((request, parent)) = request.zip(origin) else { return Ok(false) };
-                return Ok(check_declared(api, request, parent).await.is_err());
+            let permit = Some(check_policy(api, subject, call, origin, run.as_ref())?);
+            let has_teams = api.policy.current(subject)?.separates_teams();
+            let only_manages = matches!(call.verb, Verb::Wait | Verb::Kill(_) | Verb::Remove);
+            let privileged = if has_teams && !only_manages { Level::Admin } else { Level::Operator };
+            if subject.level >= Some(privileged) {
+                let is_elevated = match request.zip(origin) {
+                    Some((request, parent)) => check_gains(api, request, parent, owner).await.is_err(),
+                    None => false,
+                };
+                return Ok(ContainerRights { permit, is_elevated });
             }
-            let snapshot = api.snapshot().await?;
-            let framework = origin.and_then(|origin| snapshot.frameworks.get(&origin.executor.as_ref()?.0));
-            if subject.principal.is_none()
-                || framework.is_none_or(|owner| owner.info.principal != subject.principal)
-            {
-                return Err(forbidden(format_args!("The container belongs to no framework of {subject}")));
+            let is_submitter = owner.is_some_and(|owner| owner.submitter == subject.principal);
+            if subject.principal.is_none() || !(has_teams || is_submitter) {
+                return Err(ErrorResponse::forbidden(format_args!(
+                    "The container belongs to no framework of {subject}"
+                )));
             }
+            permit
         }
+    };
+    if origin.is_some_and(|origin| origin.is_elevated) {
+        return Err(ErrorResponse::forbidden(
+            "An operator has given the container more rights than its task has",
+        ));
     }
-    match (request, origin) {
-        (_, Some(origin)) if origin.is_elevated => {
-            Err(forbidden("An operator has given the container more rights than its task has"))
-        }
-        (None, _) => Ok(false),
-        (Some(request), Some(parent)) => check_declared(api, request, parent).await.map(|()| false),
-        (Some(_), None) => Err(ContainerCallError::NotFound(call.id.root()).into()),
+    if let Some(request) = request {
+        let parent = origin.ok_or_else(|| ContainerCallError::NotFound(call.id.root()))?;
+        check_gains(api, request, parent, owner).await?;
     }
+    Ok(ContainerRights { permit, is_elevated: false })
 }
 
-fn check_acls(
+/// Checks a call with the teams and ACLs.
+fn check_policy(
     api: &Api,
     subject: &Subject,
     call: &ContainerCall,
     origin: Option<&ContainerOrigin>,
-) -> Result<(), ErrorResponse> {
-    let require =
-        |kind, object| match decide(&api.policy.current(), subject, &Action { kind, object, team: None }) {
-            decision if decision.allowed => Ok(()),
-            decision => Err(ErrorResponse::new(StatusCode::FORBIDDEN, decision.rejection(subject))),
-        };
-    let owner = origin.map(|origin| user_of(origin.user.as_deref(), ""));
+    run: Option<&RunOwner>,
+) -> Result<RequestPermit, ErrorResponse> {
+    let policy = api.policy.current(subject)?;
+    let team = run.map(|run| run.owner.team.clone()).unwrap_or_default();
+    let mut permit = api.policy.permit(subject, team.clone());
+    // With `--no-switch_user`, containers have no account of their own.
+    let named = run.map(|run| run.user.as_str()).filter(|_| policy.separates_teams());
+    let account = origin.map(|origin| user_of(origin.user.as_deref().or(named), "")).or(named);
     let is_standalone = origin.map_or(call.id.parent().is_none(), |origin| origin.executor.is_none());
     let kind = match (&call.verb, is_standalone) {
         (Verb::Launch(request), _) => {
-            let user = user_of(request.command.user.as_deref().filter(|_| api.switches_user).or(owner), "");
-            let allowed = request.info.iter().try_for_each(|info| {
-                authorize_container(&api.policy.current(), subject, &Default::default(), user, info)
-            });
-            allowed.map_err(forbidden)?;
+            let user = user_of(request.command.user.as_deref().filter(|_| api.switches_user).or(account), "");
+            if let Some(info) = &request.info {
+                authorize_container(&policy, subject, &team, user, info).map_err(ErrorResponse::forbidden)?;
+            }
             let (as_user, under_parent) = match request.kind {
                 ContainerKind::Session => {
                     (ActionKind::LaunchSessionAsUser, ActionKind::LaunchSessionUnderParent)
                 }
-                _ if is_standalone => return require(ActionKind::LaunchStandaloneContainer, Some(user)),
+                _ if is_standalone => {
+                    permit.require(ActionKind::LaunchStandaloneContainer, Some(user))?;
+                    return Ok(permit);
+                }
                 _ => (ActionKind::LaunchNestedContainerAsUser, ActionKind::LaunchNestedContainerUnderParent),
             };
-            require(as_user, Some(user))?;
+            permit.require(as_user, Some(user))?;
             under_parent
         }
         (Verb::Wait, true) => ActionKind::WaitStandaloneContainer,
@@ -130,14 +155,35 @@ fn check_acls(
         (Verb::AttachInput, _) => ActionKind::AttachContainerInput,
         (Verb::AttachOutput, _) => ActionKind::AttachContainerOutput,
     };
-    require(kind, owner)
+    permit.require(kind, account)?;
+    let is_personal = match call.verb {
+        Verb::Launch(_) | Verb::AttachInput => true,
+        // A session shows whatever its user types or reads.
+        Verb::AttachOutput => origin.is_some_and(|origin| origin.kind == ContainerKind::Session),
+        Verb::Wait | Verb::Kill(_) | Verb::Remove => false,
+    };
+    if is_personal && !subject.is_admin() {
+        for account in accounts_of_family(api, &call.id.root()) {
+            permit.require(ActionKind::ActAsUser, Some(&account))?;
+        }
+    }
+    Ok(permit)
 }
 
-/// Checks that a new container gains nothing that its framework was not granted for a task of the same executor.
-async fn check_declared(
+/// Returns the accounts of an executor and of its nested containers. Whoever controls the executor can use them all.
+fn accounts_of_family(api: &Api, root: &ContainerId) -> BTreeSet<String> {
+    let all = api.containers.iter().flat_map(|containers| containers.list());
+    let family = all.filter(|one| one.id.root() == *root && !one.origin.is_elevated);
+    family.filter_map(|one| one.origin.user.clone()).collect()
+}
+
+/// Checks that a new container gains nothing beyond the rights of its owner. The master has already checked what a
+/// task of the same executor declares.
+async fn check_gains(
     api: &Api,
     request: &ContainerRequest,
     parent: &ContainerOrigin,
+    owner: Option<&Owner>,
 ) -> Result<(), ErrorResponse> {
     let parent_user = user_of(parent.user.as_deref(), "");
     // Root can become any user by itself.
@@ -146,26 +192,47 @@ async fn check_declared(
         .user
         .as_deref()
         .filter(|user| api.switches_user && ![*user, "root"].contains(&parent_user));
-    let privileged = request.info.as_ref().filter(|info| requests_privileges(info));
-    if user.is_none() && privileged.is_none() {
+    let mut rejection = ErrorResponse::forbidden(
+        "Only administrators can request a user or privileges that no task of the executor has",
+    );
+    let mut restricted = request.info.as_ref().filter(|info| requests_privileges(info));
+    // A session runs in its parent as it is.
+    if restricted.is_none()
+        && request.kind != ContainerKind::Session
+        && let Some((info, owner)) = request.info.as_ref().zip(owner)
+        && let Err(error) = check_owner(api, owner, parent_user, info)
+    {
+        restricted = Some(info);
+        rejection = error;
+    }
+    if user.is_none() && restricted.is_none() {
         return Ok(());
     }
     // Records of tasks have no values of secrets.
     let (without_secrets, _) =
-        CarriedSecrets::split(v1::TaskInfo { container: privileged.cloned(), ..Default::default() });
-    let privileged = without_secrets.and_then(|fields| fields.read().container);
+        CarriedSecrets::split(v1::TaskInfo { container: restricted.cloned(), ..Default::default() });
+    let restricted = without_secrets.and_then(|fields| fields.read().container);
     let declares = |task: &Task| {
         user.is_none_or(|user| task.user.as_deref() == Some(user))
-            && (privileged.is_none()
-                || task.details.as_ref().map(Carried::read).and_then(|task| task.container) == privileged)
+            && (restricted.is_none()
+                || task.details.as_ref().map(Carried::read).and_then(|task| task.container) == restricted)
     };
     let snapshot = api.snapshot().await?;
     let is_declared = parent.executor.as_ref().is_some_and(|(framework_id, executor_id)| {
-        let mut tasks =
-            snapshot.frameworks.get(framework_id).into_iter().flat_map(|framework| framework.tasks.values());
+        let Some(framework) = snapshot.frameworks.get(framework_id) else { return false };
+        // A task that has ended may be one that this agent has rejected, or one of an earlier owner of the ID.
+        let mut tasks = framework.tasks.values().filter(|task| !task.state.is_terminal());
         tasks.any(|task| task.executor_id == *executor_id && declares(task))
     });
-    is_declared.then_some(()).ok_or_else(|| {
-        forbidden("Only operators can request a user or privileges that no task of the executor has")
-    })
+    is_declared.then_some(()).ok_or(rejection)
+}
+
+/// Checks that the owner of an executor could run a task in such a container, for example with this image.
+fn check_owner(api: &Api, owner: &Owner, user: &str, info: &v1::ContainerInfo) -> Result<(), ErrorResponse> {
+    if owner.team.is_default() {
+        return Ok(());
+    }
+    let subject = Subject { level: Some(Level::Framework), principal: owner.submitter.clone() };
+    authorize_container(&api.policy.current(&subject)?, &subject, &owner.team, user, info)
+        .map_err(ErrorResponse::forbidden)
 }

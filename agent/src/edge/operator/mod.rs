@@ -9,6 +9,7 @@ mod validate;
 
 use std::sync::Arc;
 
+use access::Subject;
 use libactor::http::{HttpRequest, HttpResponse, StatusCode};
 use protocol::wire::common;
 use protocol::wire::convert;
@@ -22,6 +23,8 @@ use super::access::ViewRights;
 use super::api::{Api, page};
 use super::containers::{self, CallStream, ContainerCall, ContainerClient, listing};
 use super::error_response::ErrorResponse;
+use super::file_rights::ClientFiles;
+use super::tickets::RequestSender;
 
 /// Handles a request.
 pub(crate) async fn handle(api: Arc<Api>, request: HttpRequest) -> HttpResponse {
@@ -40,8 +43,11 @@ async fn respond(api: &Arc<Api>, request: &HttpRequest) -> Result<HttpResponse, 
         ErrorResponse::bad_request(format_args!("Failed to validate agent::Call: {reason}"))
     })?;
     validate::streaming(kind, content, accept)?;
-    let client = ContainerClient::of(request);
-    if let Some(call) = ContainerCall::take(&mut call)? {
+    let on_container = ContainerCall::take(&mut call)?;
+    let sender = RequestSender::of(&api.policy, request);
+    sender.check_call(kind, on_container.as_ref().map(|call| &call.id))?;
+    let client = ContainerClient::indirect(request).unwrap_or(ContainerClient::Direct(sender.subject));
+    if let Some(call) = on_container {
         request.call.get_or_init(|| kind.as_str_name());
         return containers::respond(api, &client, call, accept, further).await;
     }
@@ -49,8 +55,8 @@ async fn respond(api: &Arc<Api>, request: &HttpRequest) -> Result<HttpResponse, 
         let text = "403 Forbidden. Executors and clients of a master can only make calls on containers";
         return Err(ErrorResponse::new(StatusCode::FORBIDDEN, text));
     };
-    rights::check(api, &subject, &call).await?;
-    dispatch(api, ViewRights::new(&api.policy.current(), subject), kind, call, accept.format()).await
+    rights::check(api, &subject, &call)?;
+    dispatch(api, &subject, kind, call, accept.format()).await
 }
 
 /// Decodes the call of a request. In a stream of records, that is the first one, and the others are returned too.
@@ -74,11 +80,12 @@ async fn decode_call(
 
 async fn dispatch(
     api: &Arc<Api>,
-    rights: ViewRights,
+    subject: &Subject,
     kind: Type,
     call: Call,
     format: Format,
 ) -> Result<HttpResponse, ErrorResponse> {
+    let rights = ViewRights::new(&api.policy, subject.clone())?;
     let respond = |response: Response| Ok(ok(format, wire::encode(format, &response)));
     match kind {
         Type::Unknown => Err(ErrorResponse::not_implemented()),
@@ -111,8 +118,8 @@ async fn dispatch(
         }),
         Type::SetLoggingLevel => set_logging_level(api, call.set_logging_level),
         Type::PruneImages => super::images::prune(api, call.prune_images).await,
-        Type::ListFiles => respond(list_files(api, call.list_files).await?),
-        Type::ReadFile => respond(read_file(api, call.read_file).await?),
+        Type::ListFiles => respond(list_files(api, subject, call.list_files).await?),
+        Type::ReadFile => respond(read_file(api, subject, call.read_file).await?),
         Type::GetContainers => {
             get_containers(api, &rights, call.get_containers.unwrap_or_default(), format).await
         }
@@ -186,9 +193,13 @@ fn set_logging_level(api: &Api, call: Option<call::SetLoggingLevel>) -> Result<H
     Ok(HttpResponse::empty(StatusCode::OK))
 }
 
-async fn list_files(api: &Api, call: Option<call::ListFiles>) -> Result<Response, ErrorResponse> {
+async fn list_files(
+    api: &Api,
+    subject: &Subject,
+    call: Option<call::ListFiles>,
+) -> Result<Response, ErrorResponse> {
     let path = call.map(|call| call.path).unwrap_or_default();
-    let infos = api.files.browse(&path).await?;
+    let infos = ClientFiles::at(api, subject, &path)?.files.browse(&path).await?;
     let info = |info: files::FileInfo| v1::FileInfo {
         path: info.path,
         nlink: i32::try_from(info.nlink).ok(),
@@ -205,11 +216,16 @@ async fn list_files(api: &Api, call: Option<call::ListFiles>) -> Result<Response
     })
 }
 
-async fn read_file(api: &Api, call: Option<call::ReadFile>) -> Result<Response, ErrorResponse> {
+async fn read_file(
+    api: &Api,
+    subject: &Subject,
+    call: Option<call::ReadFile>,
+) -> Result<Response, ErrorResponse> {
     let Some(call::ReadFile { path, offset, length }) = call else {
         return Err(ErrorResponse::unavailable());
     };
-    let content = super::output::read_file(&api.files, &path, Some(offset), length).await?;
+    let files = ClientFiles::at(api, subject, &path)?.files;
+    let content = super::output::read_file(&files, &path, Some(offset), length).await?;
     // The response has no field for another offset, so the client would take the bytes for those that it has requested.
     if content.offset != offset {
         let missing = content.offset - offset;

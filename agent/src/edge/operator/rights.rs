@@ -4,7 +4,7 @@ use access::{ActionKind, Requirement, Subject};
 use protocol::wire::v1::agent::Call;
 use protocol::wire::v1::agent::call::Type;
 
-use crate::edge::access::{check as check_requirement, check_file};
+use crate::edge::access::check as check_requirement;
 use crate::edge::api::Api;
 use crate::edge::error_response::ErrorResponse;
 
@@ -12,7 +12,7 @@ use crate::edge::error_response::ErrorResponse;
 ///
 /// # Errors
 /// 403 with the reason.
-pub(super) async fn check(api: &Api, subject: &Subject, call: &Call) -> Result<(), ErrorResponse> {
+pub(super) fn check(api: &Api, subject: &Subject, call: &Call) -> Result<(), ErrorResponse> {
     let kind = match call.r#type() {
         // All clients with a login may read these.
         Type::Unknown | Type::GetHealth | Type::GetVersion | Type::GetLoggingLevel => return Ok(()),
@@ -24,20 +24,10 @@ pub(super) async fn check(api: &Api, subject: &Subject, call: &Call) -> Result<(
         | Type::GetTasks
         | Type::GetAgent
         | Type::GetContainers => return Ok(()),
-        Type::ListFiles => {
-            let path = call.list_files.as_ref().map(|call| call.path.as_str()).unwrap_or_default();
-            return check_file(api, subject, path).await;
-        }
-        Type::ReadFile => {
-            let path = call.read_file.as_ref().map(|call| call.path.as_str()).unwrap_or_default();
-            return check_file(api, subject, path).await;
-        }
+        // Decided by the path.
+        Type::ListFiles | Type::ReadFile => return Ok(()),
         Type::GetMetrics => {
-            return check_requirement(
-                &api.policy.current(),
-                subject,
-                Requirement::endpoint("/metrics/snapshot"),
-            );
+            return check_requirement(&api.policy, subject, Requirement::endpoint("/metrics/snapshot"));
         }
         Type::GetFlags => ActionKind::ViewFlags,
         Type::SetLoggingLevel => ActionKind::SetLogLevel,
@@ -60,5 +50,5 @@ pub(super) async fn check(api: &Api, subject: &Subject, call: &Call) -> Result<(
         Type::MarkResourceProviderGone => ActionKind::MarkResourceProviderGone,
         Type::PruneImages => ActionKind::PruneImages,
     };
-    check_requirement(&api.policy.current(), subject, Requirement::all(kind))
+    check_requirement(&api.policy, subject, Requirement::all(kind))
 }

@@ -1,6 +1,6 @@
 //! Relays calls on containers to an agent, for clients that reach only the master.
 //!
-//! The master does not read the calls. It names the client to the agent, which decides with its own ACLs.
+//! The master does not read the calls. It names the client to the agent, which applies the policy of the cluster.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use ::access::messages::AGENT;
 use api::sandboxes::{AgentQuery, CONTAINERS};
 use api::{ApiError, ErrorCode};
 use axum::extract::State;
-use libactor::http::{HeaderMap, RelayTarget, relay};
+use libactor::http::{HeaderMap, HttpResponse, RelayTarget, StatusCode, relay};
+use protocol::wire::Format;
 use protocol::wire::negotiate::RECORDIO;
 use router::{Failure, Original, Query, Raw};
 
@@ -56,5 +57,40 @@ pub(crate) async fn relay_call(
     let response = relay(&api.node, target, Arc::unwrap_or_clone(request)).await.map_err(|error| {
         ApiError::new(ErrorCode::BadGateway, format!("No response from the agent at {address}: {error}"))
     })?;
-    Ok(Raw(response))
+    Ok(Raw(sanitize(response)?))
+}
+
+/// Removes everything from the response of an agent that clients must only accept from a master: redirects, requests
+/// to log in, cookies, and pages that a browser would run.
+fn sanitize(mut response: HttpResponse) -> Result<HttpResponse, ApiError> {
+    if response.status.is_redirection() || response.status == StatusCode::UNAUTHORIZED {
+        let reason = format!("The agent has responded with {}", response.status);
+        return Err(ApiError::new(ErrorCode::BadGateway, reason));
+    }
+    let harmless = response
+        .headers
+        .iter()
+        .filter(|(name, _)| ["message-content-type", "retry-after"].contains(&name.as_str()));
+    response.headers = harmless.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let formats = [RECORDIO, Format::Json.content_type(), Format::Protobuf.content_type()];
+    if !formats.contains(&response.content_type.as_str()) {
+        response.content_type = "text/plain; charset=utf-8".to_owned();
+    }
+    Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agent_cannot_redirect_clients_or_serve_pages_through_the_master() {
+        let redirect =
+            HttpResponse::empty(StatusCode::TEMPORARY_REDIRECT).with_header("location", api::tokens::ROTATE);
+        assert_eq!(sanitize(redirect).unwrap_err().code, ErrorCode::BadGateway);
+        let page =
+            HttpResponse::new(StatusCode::OK, "text/html", "<script>").with_header("set-cookie", "a=b");
+        let page = sanitize(page).unwrap();
+        assert!(page.headers.is_empty() && page.content_type.starts_with("text/plain"));
+    }
 }

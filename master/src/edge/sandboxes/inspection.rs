@@ -1,26 +1,27 @@
 //! Sandbox files and resource usage for clients that cannot reach the agents. Not in Mesos.
 //!
-//! The master reads them over its own connection to the agent, one part at a time. Both apply their ACLs to
-//! the client.
+//! The master reads them over its own connection to the agent, one part at a time. Both apply the policy to
+//! the client. A client that does reach an agent requests a ticket for it here.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::access::launch::user_of;
-use ::access::{Action, ActionKind, Level, Requirement, Subject, decide};
+use ::access::{AccessPolicy, Action, ActionKind, Level, Requirement, Subject, decide};
 use api::sandboxes::{
     AgentQuery, BROWSE, DOWNLOAD, ExecutorUsage, FileEntry, FileRange, OUTPUT, READ, SandboxQuery, USAGE,
 };
+use api::tickets::{IssuedTicket, TicketRequest, TicketScope};
 use api::{ApiError, ErrorCode};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use libactor::http::{HttpResponse, StatusCode};
-use libactor::{Node, Pid, message};
+use libactor::{Identity, Node, Pid, VerifiedIdentity, message};
 use protocol::messages::{Inspection, InspectionResult, InspectionTarget, SandboxLocation, inspector_name};
 use protocol::output::OutputRequest;
-use protocol::{AgentId, Task};
-use router::{Failure, Original, Query, Raw};
-use tokio::sync::{Semaphore, mpsc};
+use protocol::{AgentId, Owner, Task};
+use router::{Failure, Json, Original, Query, Raw};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use super::found_tasks::{container_id, task_directory};
 use crate::edge::Api;
@@ -30,6 +31,8 @@ use crate::edge::subject::subject;
 
 /// Time for an agent to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum size of the request for a ticket, in bytes: enough for the longest path.
+const MAX_TICKET_REQUEST_BYTES: usize = 8 << 10;
 const BYTES: &str = "application/octet-stream";
 const JSON: &str = "application/json";
 
@@ -38,6 +41,35 @@ static PENDING: Semaphore = Semaphore::const_new(512);
 
 #[message(reply = InspectionResult, name = "meseta.agent.Inspect")]
 struct Inspect(Inspection);
+
+#[message(reply = Option<IssuedTicket>, name = "meseta.agent.IssueTicket")]
+struct IssueTicket(VerifiedIdentity, TicketScope);
+
+/// Creates a ticket: a login for one purpose at one agent, which expires after five minutes.
+///
+/// The ticket grants nothing that its holder may not do. No master and no other agent accepts it.
+#[utoipa::path(post, path = api::tickets::CREATE, tag = "sandboxes", request_body = TicketRequest, responses(
+    (status = OK, description = "The ticket", body = IssuedTicket),
+))]
+pub(crate) async fn create_ticket(
+    reader: SandboxReader,
+    Original(original): Original,
+    Json(request): Json<TicketRequest>,
+) -> Result<Json<IssuedTicket>, Failure> {
+    if original.body.len() > MAX_TICKET_REQUEST_BYTES {
+        let reason = format!("The body is longer than {MAX_TICKET_REQUEST_BYTES} bytes");
+        return Err(ApiError::new(ErrorCode::TooLarge, reason).into());
+    }
+    let holder = match &original.identity {
+        Identity::Verified(verified) => VerifiedIdentity::clone(verified),
+        other => VerifiedIdentity { role: other.role().to_owned(), principal: None, node: None, login: None },
+    };
+    let agent = reader.agent(&request.agent_id)?;
+    let _permit = reserve_request()?;
+    let issued = agent.node.ask(&agent.inspector, IssueTicket(holder, request.scope), TIMEOUT).await;
+    let open = || ApiError::invalid("The agent is local or insecure, and issues no tickets");
+    Ok(Json(issued.map_err(no_answer)?.ok_or_else(open)?))
+}
 
 /// Reads the next part of both output streams of a task.
 ///
@@ -188,14 +220,18 @@ impl SandboxReader {
             return Ok(None);
         };
         let user = view.task.user.as_deref();
+        let owner = Owner::of(&view.task.labels, &framework.info);
+        // A task that a framework runs for another owner is treated as if that owner had its own framework.
+        let of_framework = user.filter(|_| owner != Owner::of_framework(&framework.info));
         let decision = |kind, user| {
             decide(
                 &self.api.policy.current(),
                 &self.subject,
-                &Action::on(kind, user_of(user, &framework.info.user)),
+                &Action::on(kind, user_of(user, &framework.info.user)).in_team(&owner.team),
             )
         };
-        if !decision(ActionKind::ViewFramework, None).allowed || !decision(ActionKind::ViewTask, user).allowed
+        if !decision(ActionKind::ViewFramework, of_framework).allowed
+            || !decision(ActionKind::ViewTask, user).allowed
         {
             return Ok(None);
         }
@@ -204,15 +240,16 @@ impl SandboxReader {
     }
 
     /// Locates a file of a task that this master no longer lists, and whose executor had the same ID. Its
-    /// user is unknown too, so the client needs the permissions for all users.
+    /// user is unknown too, so the ACLs must permit all users. The agent has recorded its team, and decides about that.
     async fn locate_forgotten(
         &self,
         query: &SandboxQuery,
         agent_id: &AgentId,
         path: &str,
     ) -> Result<SandboxLocation, ApiError> {
+        let acls = AccessPolicy::mesos(self.api.policy.current().rules.acls.clone());
         for kind in [ActionKind::ViewFramework, ActionKind::ViewTask, ActionKind::AccessSandbox] {
-            Requirement::all(kind).check(&self.api.policy.current(), &self.subject).map_err(forbidden)?;
+            Requirement::all(kind).check(&acls, &self.subject).map_err(forbidden)?;
         }
         let task_id = query.task_id.as_str();
         let in_pod = SandboxLocation {
@@ -236,6 +273,15 @@ fn forbidden(reason: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorCode::Forbidden, reason)
 }
 
+fn reserve_request() -> Result<SemaphorePermit<'static>, ApiError> {
+    let busy = |_| ApiError::new(ErrorCode::Unavailable, "Too many reads are in progress; try again later");
+    PENDING.try_acquire().map_err(busy)
+}
+
+fn no_answer(error: impl std::fmt::Display) -> ApiError {
+    ApiError::new(ErrorCode::BadGateway, format!("The agent does not answer: {error}"))
+}
+
 fn location_in(task: &Task, path: &str) -> SandboxLocation {
     let container = container_id(task);
     let run = std::iter::successors(container.as_ref(), |container| container.parent.as_deref()).last();
@@ -257,14 +303,10 @@ struct AgentReader {
 
 impl AgentReader {
     async fn read(&self, target: InspectionTarget) -> Result<InspectionResult, ApiError> {
-        let busy =
-            |_| ApiError::new(ErrorCode::Unavailable, "Too many reads are in progress; try again later");
-        let _permit = PENDING.try_acquire().map_err(busy)?;
+        let _permit = reserve_request()?;
         let role = self.subject.level.map_or("", Level::name).to_owned();
         let inspection = Inspection { role, principal: self.subject.principal.clone(), target };
-        let result = self.node.ask(&self.inspector, Inspect(inspection), TIMEOUT).await.map_err(|error| {
-            ApiError::new(ErrorCode::BadGateway, format!("The agent does not answer: {error}"))
-        })?;
+        let result = self.node.ask(&self.inspector, Inspect(inspection), TIMEOUT).await.map_err(no_answer)?;
         let code = match StatusCode::from_u16(result.status) {
             Ok(StatusCode::OK) => return Ok(result),
             Ok(status) if status.is_client_error() => ErrorCode::of_status(result.status),

@@ -40,16 +40,16 @@ pub struct ImageArgs {
 
 /// The result of asking one agent for its images.
 type AgentAnswer = Result<Vec<ImageDescription>, ClientError>;
-/// A request for the images of the agent at an address.
-type ImageRequest = fn(&Client, &str) -> AgentAnswer;
+/// A request for the images of an agent.
+type ImageRequest = fn(&Client, &AgentSummary) -> AgentAnswer;
 
 impl ImageVerb {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::List(arguments) => arguments.show(Client::images),
-            Self::Prune(arguments) => arguments.show(|client, address| {
-                client.prune_images(address)?;
-                client.images(address)
+            Self::Prune(arguments) => arguments.show(|client, agent| {
+                client.prune_images(agent)?;
+                client.images(agent)
             }),
         }
     }
@@ -104,7 +104,7 @@ fn select_agents(client: &Client, names: &[String]) -> anyhow::Result<Vec<AgentS
 fn ask_all(client: &Client, agents: &[AgentSummary], request: ImageRequest) -> Vec<AgentAnswer> {
     let mut all = Vec::new();
     for batch in agents.chunks(PARALLEL_REQUESTS) {
-        let ask = || in_parallel(batch, |agent| request(client, agent.address()));
+        let ask = || in_parallel(batch, |agent| request(client, agent));
         let mut answers = ask();
         // The master of this host serves root without a login, but the agents of other hosts do not.
         let closed =

@@ -97,9 +97,10 @@ impl ContainerArgs {
         let not_running = || {
             not_found(format!("task {} is not running: its state is {}", task.id, short_state(task.state)))
         };
-        let id = task.container_id.as_ref().filter(|_| is_active(task.state)).ok_or_else(not_running)?.into();
+        let running = task.container_id.as_ref().filter(|_| is_active(task.state));
+        let id: v1::ContainerId = running.ok_or_else(not_running)?.into();
         let address = task.agent_address.as_ref().ok_or_else(not_running)?;
-        let direct = || ContainerEndpoint::direct(&client, address);
+        let direct = || ContainerEndpoint::direct(&client, address, &task.agent_id, &id.clone().into());
         let through_master = || ContainerEndpoint::through_master(&client, &task.agent_id);
         let endpoint = match self.via {
             Some(Via::Master) => through_master()?,

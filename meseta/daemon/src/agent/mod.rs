@@ -18,6 +18,7 @@ mod security;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use agent::checkpoint::OpenCheckpoint;
 use agent::containerizer::isolation::gpu::GpuSettings;
@@ -182,9 +183,10 @@ async fn serve(
     let info = ProcessInfo::new(values, flags.log.served_file("agent"));
     let masters =
         libprocess::detect::start(&node, masters, flags.security.accepts_mesos(flags.logins.insecure))?;
-    security::keep_certificate(&node, policy, work_dir, masters.native)?;
+    let access = security::keep_certificate(&node, policy, work_dir, masters.native)?;
+    let cluster = FollowedCluster { master: masters.any, access };
     let containers = PreparedContainerizer::new(containers)?;
-    let handle = start(&node, config, containers, checkpoint, masters.any, info, program)?;
+    let handle = start(&node, config, containers, checkpoint, cluster, info, program)?;
     node.readiness().set_starting(false);
     oversubscription.start(&handle, node.clock());
     // Raised after the launcher has started: containers get the limit with which the agent was started.
@@ -238,6 +240,14 @@ impl PreparedContainerizer {
     }
 }
 
+/// The state of the cluster that an agent follows.
+pub struct FollowedCluster {
+    /// The leading master, of Meseta or of Apache Mesos.
+    pub master: watch::Receiver<Option<Leader>>,
+    /// The tokens and the policy that masters of Meseta publish.
+    pub access: watch::Receiver<Arc<access::AccessState>>,
+}
+
 /// Starts an agent that runs executors as processes.
 ///
 /// # Errors
@@ -247,7 +257,7 @@ pub fn start(
     config: AgentConfig,
     containers: PreparedContainerizer,
     checkpoint: OpenCheckpoint,
-    master: watch::Receiver<Option<Leader>>,
+    cluster: FollowedCluster,
     process: ProcessInfo,
     program: &Program,
 ) -> Result<AgentHandle> {
@@ -261,7 +271,8 @@ pub fn start(
         containerizer,
         events,
         checkpoint,
-        master,
+        policy: agent::access::policy(cluster.access, cluster.master.clone()),
+        master: cluster.master,
         work_dir,
         sandbox_gc,
         flags,

@@ -97,7 +97,7 @@ impl AgentSecurityFlags {
 }
 
 /// Uses the certificate that the agent got before, and renews it in time. Follows the tokens and revoked
-/// nodes of the cluster.
+/// nodes of the cluster, and returns them with its policy.
 ///
 /// # Errors
 /// The certificate cannot be read.
@@ -106,7 +106,7 @@ pub fn keep_certificate(
     policy: Option<Arc<DaemonPolicy>>,
     work_dir: &Path,
     mut master: watch::Receiver<Option<Leader>>,
-) -> Result<()> {
+) -> Result<watch::Receiver<Arc<access::AccessState>>> {
     // An expired certificate explains why the agent cannot log in, and is valid again if a wrong clock is
     // corrected.
     if let Some(certificate) = read_certificate(&security_directory(work_dir)?)? {
@@ -115,7 +115,7 @@ pub fn keep_certificate(
     let state = agent::access::follow(node, master.clone())?;
     if let Some(policy) = policy {
         let mut first = state.clone();
-        access::follow::follow(node, policy.accounts.clone(), state, async move {
+        access::follow::follow(node, policy.accounts.clone(), state.clone(), async move {
             // An error means that the agent is ending.
             let _ = first.changed().await;
         });
@@ -138,7 +138,7 @@ pub fn keep_certificate(
             }
         }
     });
-    Ok(())
+    Ok(state)
 }
 
 /// Returns the secret that signs the tokens of executors. It survives restarts, because executors do.

@@ -20,7 +20,7 @@ use protocol::{AgentInfo, Attributes, Resource, Resources, Role, Scalar};
 use tokio::task::JoinHandle;
 
 use super::flags::LocalFlags;
-use crate::agent::{ACTOR, PreparedContainerizer};
+use crate::agent::{ACTOR, FollowedCluster, PreparedContainerizer};
 use crate::master::{start_in_memory, start_parameters, web};
 use crate::node::listen::ListenConfig;
 use crate::node::report::{ProcessInfo, adjust_log_over_http};
@@ -73,9 +73,11 @@ impl NewAgent {
         };
         let config = AgentConfig::new(node.pid(ACTOR), info, protocol::wire::API_VERSION);
         let leader = agent::shell::detect(&node, vec![master.into()])?;
+        let access = agent::access::follow(&node, leader.clone())?;
+        let cluster = FollowedCluster { master: leader, access };
         let containers = self.containers.await??;
         let handle =
-            crate::agent::start(&node, config, containers, NullStore::open(), leader, process, program)?;
+            crate::agent::start(&node, config, containers, NullStore::open(), cluster, process, program)?;
         Ok(LocalAgent { node, handle })
     }
 }

@@ -119,6 +119,9 @@ impl DaemonPolicy {
         if let Some(identity) = login.strip_prefix("Bearer ").and_then(|token| self.executor(token)) {
             return Ok(identity);
         }
+        if login.starts_with(access::login::ticket::SCHEME) {
+            return self.ticket_holder(login);
+        }
         if BrowserSessions::is_used_by(login) {
             let reason = "The session or link has expired, or the link was used before: log in again.\n";
             let identity = self.sessions.log_in(login, self.clock.now());
@@ -180,6 +183,16 @@ impl DaemonPolicy {
         };
         HttpResponse::text(status, format!("{status}. {reason}: {advice}.\n"))
             .with_header("www-authenticate", &format!("Basic realm=\"mesos-{component}-{realm}\""))
+    }
+
+    #[allow(clippy::result_large_err, reason = "a response is returned once per rejected request")]
+    fn ticket_holder(&self, login: &str) -> Result<Identity, HttpResponse> {
+        let reason = "The ticket has expired, or is for another node: request a new one from the master.\n";
+        let log_in = |key| access::login::ticket::log_in(key, login, self.clock.now());
+        self.executors
+            .as_ref()
+            .and_then(log_in)
+            .ok_or_else(|| HttpResponse::text(StatusCode::UNAUTHORIZED, reason))
     }
 
     fn executor(&self, token: &str) -> Option<Identity> {

@@ -25,6 +25,7 @@ mod password;
 mod sealing;
 #[cfg(test)]
 mod tests;
+pub mod ticket;
 
 pub use accounts::{Accounts, PasswordAccount, TokenAccount};
 pub use cram::CramKey;

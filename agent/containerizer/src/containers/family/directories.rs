@@ -157,6 +157,16 @@ pub fn is_guarded(sandbox: &FileStatus) -> bool {
     sandbox.uid == 0 && sandbox.mode & STICKY != 0
 }
 
+/// Returns the ID of the user to whom a sandbox was given. That of a guarded one is unknown on a file system
+/// without ACLs.
+pub(super) fn user_of(sandbox: &TaskDir) -> io::Result<Option<u32>> {
+    let status = sandbox.status()?;
+    if !is_guarded(&status) {
+        return Ok(Some(status.uid));
+    }
+    Ok(named_users(sandbox).into_iter().find(|(_, permissions)| *permissions == ALL).map(|(user, _)| user))
+}
+
 /// Returns the users in the ACL of a directory, with their permissions.
 fn named_users(directory: &TaskDir) -> BTreeMap<u32, u16> {
     let encoded = directory.attribute(ACL_ATTRIBUTE).unwrap_or_default();

@@ -16,6 +16,7 @@
 //! | `heritage`, `inherit` | the properties that containers pass on to those in them |
 //! | `session` | the user, privileges and variables of sessions |
 //! | `directories` | sandboxes within sandboxes |
+//! | `reading` | the rights with which clients read them |
 //! | `retention` | garbage collection of those sandboxes |
 //! | `lifecycle`, `recovery` | the steps that are added to the start, end and recovery of containers |
 //! | `console`, `streams` | input and output of sessions and terminals |
@@ -28,6 +29,7 @@ pub(super) mod heritage;
 pub(crate) mod inherit;
 pub(super) mod lifecycle;
 pub(crate) mod origin;
+pub mod reading;
 pub(crate) mod recovery;
 pub(crate) mod relative;
 pub(super) mod retention;

@@ -5,7 +5,7 @@
 
 use std::fs::{File, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::rc::Rc;
 
 use files::ReadFile;
@@ -268,6 +268,19 @@ fn if_present(opened: io::Result<File>) -> io::Result<Option<File>> {
     }
 }
 
+/// Opens a file with output. A private file of another user counts as missing, because the task may have linked or
+/// moved it here without being able to read it.
+fn open_output(directory: &TaskDir, name: &str) -> io::Result<Option<File>> {
+    let Some(file) = if_present(directory.read_file(name))? else { return Ok(None) };
+    let about = file.metadata()?;
+    if about.mode() & 0o004 != 0 {
+        return Ok(Some(file));
+    }
+    let parent = directory.status()?;
+    let is_of_only_writer = about.uid() == parent.uid && parent.mode & 0o022 == 0;
+    Ok(is_of_only_writer.then_some(file))
+}
+
 /// Finds the bytes of one stream by their offsets.
 struct StreamReader {
     stream: Stream,
@@ -402,14 +415,14 @@ struct Segment {
 impl Segment {
     fn open(directory: &TaskDir, stream: Stream, start: u64) -> io::Result<Option<Self>> {
         // In this order, because the logger removes the index last.
-        let index = if_present(directory.read_file(index_name(stream, start)))?;
-        let data = if_present(directory.read_file(segment_name(stream, start)))?;
+        let index = open_output(directory, &index_name(stream, start))?;
+        let data = open_output(directory, &segment_name(stream, start))?;
         data.map(|data| Self::new(start, data, index)).transpose()
     }
 
     /// Opens the file of a stream in the sandbox.
     fn unindexed(sandbox: &TaskDir, stream: Stream) -> io::Result<Option<Self>> {
-        let data = if_present(sandbox.read_file(stream.name()))?;
+        let data = open_output(sandbox, stream.name())?;
         data.map(|data| Self::new(0, data, None)).transpose()
     }
 
