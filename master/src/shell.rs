@@ -9,6 +9,7 @@ use libactor::sync::lock;
 use libactor::{Identity, Me, Pid, SpawnError, Time};
 use protocol::messages::{AgentCall, Event, SchedulerCall};
 use protocol::{Reason, TaskState};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::core::{Change, Input, Master, MasterConfig, Output};
@@ -23,7 +24,7 @@ use crate::edge::undelivered::Substitute;
 use crate::edge::web::sampling;
 use crate::edge::web::timeline::Timeline;
 use crate::edge::{Api, MasterContext, guarded_allocator, routes};
-use registry::{AgentNode, Operation, State};
+use registry::{AgentHosts, AgentNode, Operation, State};
 
 /// Capacity of the master's mailbox; senders that can wait do so beyond it. Not in Mesos: enough for some seconds of
 /// work.
@@ -81,6 +82,7 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
     machine.recover(now, state);
     *lock(&api.live.timeline) = Timeline::new(&machine, now);
     let edge = MasterEdge {
+        hosts: site.hosts.subscribe(),
         wire,
         give_up,
         registry,
@@ -113,7 +115,18 @@ async fn follow_directory(api: Arc<Api>, shell: ShellHandle<Input>) {
     }
 }
 
+/// Reports each change of the hosts to the machine.
+async fn follow_hosts(mut hosts: watch::Receiver<Arc<AgentHosts>>, shell: ShellHandle<Input>) {
+    while hosts.changed().await.is_ok() {
+        let current = hosts.borrow_and_update().clone();
+        if shell.feed(Input::Hosts(current)).await.is_err() {
+            return;
+        }
+    }
+}
+
 struct MasterEdge {
+    hosts: watch::Receiver<Arc<AgentHosts>>,
     wire: Arc<MasterWire>,
     give_up: EndProcess,
     registry: Box<dyn Registry>,
@@ -163,6 +176,7 @@ impl Edge<Master> for MasterEdge {
         tokio::spawn(sampling::sample(self.api.clone()));
         self.shell = Some(shell.clone());
         self.watchers.push(tokio::spawn(follow_directory(self.api.clone(), shell.clone())));
+        self.watchers.push(tokio::spawn(follow_hosts(self.hosts.clone(), shell.clone())));
         let clock = shell.me().node().clock().clone();
         let shell = shell.clone();
         let report = async move |hosts| shell.feed(Input::Whitelist { hosts }).await.is_ok();

@@ -41,6 +41,13 @@ pub struct JoinRequest {
     public_key: Vec<u8>,
 }
 
+impl JoinRequest {
+    /// Returns the fingerprint of the key for which the node requests a certificate.
+    pub fn key(&self) -> KeyFingerprint {
+        fingerprint_of(&self.public_key)
+    }
+}
+
 /// Decision about a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admitted {
@@ -163,6 +170,8 @@ impl Office {
         // A node that joins with another login gets another name, or revoking that login would have no effect.
         let renewed = client.certificate.clone().zip(certificate);
         let renewed = renewed.filter(|(own, _)| request.token.is_none() && own.role == request.role);
+        // Others recognize a node by its key, so a node with another key must be admitted like a new one.
+        let renewed = renewed.filter(|(own, _)| own.key == request.key());
         let admitted = match &renewed {
             Some((renewed, _)) => Admitted::Yes {
                 role: renewed.role.clone(),

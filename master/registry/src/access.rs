@@ -7,7 +7,7 @@ use access::{AccessState, AccessToken, PolicyChange, PolicyRejection};
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
-use super::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, State};
+use super::{HostChange, MAX_ASSIGNED_ATTRIBUTES, MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, State};
 
 /// Maximum number of tokens. Expired ones make room for new ones. Not in Mesos: every agent receives the list.
 pub const MAX_TOKENS: usize = 1000;
@@ -49,6 +49,8 @@ pub enum AccessChange {
     RemoveSecret {
         name: String,
     },
+    /// Changes the attributes that hosts of agents may have.
+    Hosts(HostChange),
     /// Changes teams, users or rules.
     Policy(Box<PolicyChange>),
 }
@@ -68,6 +70,13 @@ pub enum AccessRejection {
     UsedToken,
     #[error("there are already {MAX_REVOKED_NODES} revoked nodes with valid certificates")]
     TooManyRevokedNodes,
+    #[error("at most {MAX_ASSIGNED_ATTRIBUTES} different attributes can be assigned: reuse earlier values")]
+    TooManyAttributes,
+    #[error(
+        "a token gives attributes only to new hosts: join with a token without attributes, and let an administrator \
+         run 'meseta agents assign'"
+    )]
+    KnownHost,
     #[error("there are already {MAX_SECRETS} secrets: remove some of them first")]
     TooManySecrets,
     #[error("all secrets together may have {MAX_SECRETS_BYTES} bytes: remove some of them first")]
@@ -90,6 +99,7 @@ impl State {
             AccessChange::RevokeNode { name, at, until } => {
                 revoke_node(Arc::make_mut(access), name, *at, *until)
             }
+            AccessChange::Hosts(change) => self.change_hosts(change),
             AccessChange::RotateJoinTokens => {
                 let access = Arc::make_mut(access);
                 access.join_generation = access.join_generation.saturating_add(1);

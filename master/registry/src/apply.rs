@@ -106,6 +106,9 @@ impl State {
     fn admit(&mut self, agent: &Arc<AgentInfo>, node: Option<AgentNode>) {
         let Some(id) = &agent.id else { return };
         let info = agent.clone();
+        if let Some(node) = node {
+            self.pin_host(node.key.into(), agent);
+        }
         let node = AgentNode::update(self.node(id).copied(), node);
         match (self.unreachable.remove(id), self.admitted.get_mut(id)) {
             (None, Some(admitted)) => (admitted.info, admitted.node) = (info, node),

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | admitted, unreachable and gone agents, operator settings | a new leader must recognize agents, and reject those marked gone |
 //! | keys of the agents' certificates | another host must not register under the ID of an agent |
+//! | pinned descriptions and assigned attributes of hosts | a host must not attract tasks by renaming itself |
 //! | frameworks and their disconnection times | a framework keeps its ID, and its failover timeout continues |
 //! | weights, quotas, the maintenance schedule | operators set them |
 //! | tokens and revoked nodes | logins and revocations outlive every master |
@@ -20,6 +21,7 @@ mod apply;
 pub mod codec;
 pub mod disk;
 mod dump;
+mod hosts;
 pub mod limits;
 mod maintenance;
 mod member;
@@ -42,6 +44,9 @@ pub use agent_node::AgentNode;
 pub use apply::{Outcome, Previous};
 pub use dump::json;
 pub use dump::{drain_info, machine_id, schedule};
+pub use hosts::{
+    AgentHosts, AssignedAttributes, DescriptionRejection, HostChange, HostKey, MAX_ASSIGNED_ATTRIBUTES,
+};
 pub use maintenance::{MachineId, Maintenance, MaintenanceWindow};
 pub use member::{ClusterId, DiskId, LeaderInfo, Member, MemberId};
 pub use operation::Operation;
@@ -84,6 +89,8 @@ pub struct State {
     pub access: Arc<AccessState>,
     /// Shared for the same reason. Only masters have them.
     pub secrets: Arc<Secrets>,
+    /// Shared for the same reason.
+    pub hosts: Arc<AgentHosts>,
     /// Keys of frameworks by owner.
     pub store: BTreeMap<String, Arc<Keyspace>>,
 }

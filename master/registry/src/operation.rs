@@ -137,7 +137,7 @@ impl Operation {
     /// understands that version.
     pub fn version(&self) -> u32 {
         match self {
-            Self::ChangeAccess(AccessChange::Policy(_)) => 4,
+            Self::ChangeAccess(AccessChange::Policy(_) | AccessChange::Hosts(_)) => 4,
             Self::ChangeAccess(_) => 2,
             Self::WriteStore(_) => 3,
             _ => 1,

@@ -52,6 +52,8 @@ pub enum Input {
     MaintenanceStatus { request_id: RequestId },
     /// The whitelist has changed: only the agents of these hosts are offered.
     Whitelist { hosts: BTreeSet<String> },
+    /// The registry has pinned a host, or committed a change of assigned attributes.
+    Hosts(std::sync::Arc<registry::AgentHosts>),
     /// The registry has committed a change of teams or users.
     Directory(std::sync::Arc<access::Directory>),
     /// Changes nothing. The edge reads the master's state after every input, and needs one now.

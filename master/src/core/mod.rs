@@ -106,6 +106,8 @@ pub struct Master {
     registry: Arc<registry::State>,
     /// The rules of this master, with the latest teams and users.
     policy: AccessPolicy,
+    /// Newer than the table in `registry`, which lacks the changes of administrators.
+    hosts: Arc<registry::AgentHosts>,
     next_ticket: Ticket,
     requests: PendingRequests,
     agents: Agents,
@@ -179,6 +181,7 @@ impl Master {
             info,
             started_at: now,
             registry: Arc::default(),
+            hosts: Arc::default(),
             policy: AccessPolicy { rules: config.rules.clone(), ..AccessPolicy::default() },
             next_ticket: Ticket::default(),
             requests: PendingRequests::default(),
@@ -207,6 +210,7 @@ impl Master {
     pub fn recover(&mut self, now: Time, registry: Arc<registry::State>) {
         self.policy.directory = registry.access.policy.directory.clone();
         self.agents.recover(&registry);
+        self.hosts = registry.hosts.clone();
         if !registry.admitted.is_empty() {
             self.timers.set(Timer::Recovery, now + self.config.agent_reregister_timeout);
         }
@@ -267,6 +271,7 @@ impl Machine for Master {
             Input::MaintenanceStatus { request_id } => {
                 turn.respond(request_id, Response::Maintenance(self.maintenance_status()))
             }
+            Input::Hosts(hosts) => self.update_hosts(turn, hosts),
             Input::Whitelist { hosts } => self.update_whitelist(turn, hosts),
             Input::Directory(directory) => self.policy.directory = directory,
             Input::Inspect => {}

@@ -90,6 +90,8 @@ static LARGE_BODIES: Readers = Readers::new(2);
 pub(crate) struct MasterContext {
     pub(crate) node: Node,
     pub(crate) process_info: Arc<ProcessInfo>,
+    /// The hosts of agents, as the replica of this master has them.
+    pub(crate) hosts: watch::Sender<Arc<registry::AgentHosts>>,
     /// The known leader.
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) files: Files,
@@ -122,6 +124,7 @@ impl MasterContext {
         let authority = Arc::default();
         Self {
             node: node.clone(),
+            hosts: watch::Sender::default(),
             process_info,
             leader,
             files,
@@ -160,6 +163,7 @@ impl Api {
     /// Creates the state of a leading actor or of a standby.
     pub(crate) fn new(site: &MasterContext, leads: bool, max_subscribers: usize) -> Arc<Self> {
         let MasterContext {
+            hosts: _,
             node,
             process_info,
             leader,

@@ -13,7 +13,7 @@ use libactor::http::{HttpRequest, HttpResponse};
 use utoipa::OpenApi;
 
 use super::Api;
-use super::admin::{can_i, secrets, tokens};
+use super::admin::{can_i, hosts, secrets, tokens};
 use super::operator::over_get;
 use super::sandboxes::{container_relay, inspection, tasks};
 use super::scheduler::explain;
@@ -90,7 +90,7 @@ impl ApiEndpoint {
 }
 
 /// All endpoints of the master. Each handler is also listed in [`MasterApi`].
-pub(super) static ENDPOINTS: [ApiEndpoint; 20] = [
+pub(super) static ENDPOINTS: [ApiEndpoint; 22] = [
     ApiEndpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks))
         .formerly("/tasks/find"),
     ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
@@ -120,6 +120,10 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 20] = [
     })
     .formerly("/agents/containers")
     .requiring(|| Requirement::Level(Level::Framework)),
+    ApiEndpoint::new(api::hosts::ASSIGN, "assigns attributes to an agent", || post(hosts::assign_attributes))
+        .of_registry(tokens::MAX_BODY_BYTES),
+    ApiEndpoint::new(api::hosts::UNPIN, "lets an agent change its description", || post(hosts::unpin_host))
+        .of_registry(tokens::MAX_BODY_BYTES),
     ApiEndpoint::new(api::tokens::LIST, "tokens and revoked nodes", || get(tokens::list_tokens))
         .formerly("/tokens")
         .of_registry(tokens::MAX_BODY_BYTES),
@@ -162,6 +166,8 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 20] = [
     inspection::agent_usage,
     inspection::create_ticket,
     container_relay::relay_call,
+    hosts::assign_attributes,
+    hosts::unpin_host,
     tokens::list_tokens,
     tokens::create_token,
     tokens::revoke_token,

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use access::{ACCESS, AccessPolicy, AccessState, SharedPolicy, WatchAccess};
+use libactor::SpawnError;
 use libactor::publish::spawn_publisher;
-use libactor::{Node, SpawnError};
 use tokio::sync::watch;
 
+use crate::edge::MasterContext;
 use crate::edge::store::Revisions;
-use registry::{Secrets, State};
+use registry::{AgentHosts, Secrets, State};
 
 /// The published state. The actor [`ACCESS`] sends it to agents.
 pub(super) struct AccessPublisher {
@@ -17,6 +18,7 @@ pub(super) struct AccessPublisher {
     secrets: watch::Sender<Arc<Secrets>>,
     revisions: watch::Sender<Revisions>,
     policy: SharedPolicy,
+    hosts: watch::Sender<Arc<AgentHosts>>,
 }
 
 impl AccessPublisher {
@@ -25,22 +27,27 @@ impl AccessPublisher {
     /// # Errors
     /// The node is shutting down.
     pub(super) fn start(
-        node: &Node,
+        site: &MasterContext,
         state: &State,
         secrets: watch::Sender<Arc<Secrets>>,
         revisions: watch::Sender<Revisions>,
-        policy: SharedPolicy,
     ) -> Result<(Self, watch::Receiver<Arc<AccessState>>), SpawnError> {
         let (own, published) = watch::channel(state.access.clone());
         let (agents, sent) = watch::channel(Arc::new(state.access.for_agents()));
-        spawn_publisher::<WatchAccess, AccessState>(node, ACCESS, sent)?;
-        Ok((Self { own, agents, secrets, revisions, policy }, published))
+        spawn_publisher::<WatchAccess, AccessState>(&site.node, ACCESS, sent)?;
+        Ok((
+            Self { own, agents, secrets, revisions, policy: site.policy.clone(), hosts: site.hosts.clone() },
+            published,
+        ))
     }
 
     /// Publishes what has changed since the last call.
     pub(super) fn publish(&self, state: &State) {
         if !Arc::ptr_eq(&state.secrets, &self.secrets.borrow()) {
             self.secrets.send_replace(state.secrets.clone());
+        }
+        if !Arc::ptr_eq(&state.hosts, &self.hosts.borrow()) {
+            self.hosts.send_replace(state.hosts.clone());
         }
         // Owners are never removed, so the revisions alone show a change.
         let current = state.store.values().map(|keys| keys.revision);

@@ -100,14 +100,9 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     store::start(&site, revisions, store_quota)?;
     let authority = site.authority.clone();
     let store = RegistryMetrics::new(node.metrics());
+    let (access, access_state) =
+        AccessPublisher::start(&site, &recovered.snapshot.state, publish_secrets, publish_revisions)?;
     let master_actor = MasterActor::new(site, config, max_event_subscribers, seed, store, lead, end.clone())?;
-    let (access, access_state) = AccessPublisher::start(
-        node,
-        &recovered.snapshot.state,
-        publish_secrets,
-        publish_revisions,
-        policy.clone(),
-    )?;
     let edge = GroupEdge {
         problem: add_readiness_check(node),
         master_actor,

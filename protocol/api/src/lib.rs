@@ -10,7 +10,7 @@
 //! | [`sandboxes`] | files, output and resource usage of tasks, read through the master |
 //! | [`explain`] | why a framework gets no offers |
 //! | [`tokens`], [`secrets`], [`permissions`] | access to the cluster |
-//! | [`tickets`] | logins at agents |
+//! | [`tickets`], [`hosts`] | logins at agents, and the attributes that agents may have |
 //! | [`images`] | images that an agent has stored |
 //! | [`masters`] | the members of the cluster |
 //! | [`mesos`] | Mesos's objects: agents, frameworks and roles |
@@ -26,6 +26,7 @@
 
 mod error;
 pub mod explain;
+pub mod hosts;
 pub mod images;
 pub mod job_file;
 pub mod jobs;

@@ -38,6 +38,9 @@ pub struct TokenDescription {
     pub expires: Option<f64>,
     /// Number of nodes that can still join with the token. Absent: unlimited.
     pub remaining_uses: Option<u32>,
+    /// Attributes of the agents that join with the token, such as `zone:finance`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attributes: Option<String>,
 }
 
 /// Requests a new token.
@@ -52,6 +55,9 @@ pub struct CreateToken {
     pub lifetime_secs: Option<u64>,
     /// Number of nodes that can join with the token. Absent: unlimited.
     pub uses: Option<u32>,
+    /// Attributes of the agents that join with the token, such as `zone:finance`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attributes: Option<String>,
 }
 
 /// A new token. No other response contains its secret.

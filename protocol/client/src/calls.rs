@@ -4,12 +4,13 @@
 
 use api::Empty;
 use api::explain::{self, ExplainQuery, OfferExplanations};
+use api::hosts::{self, AssignAttributes, UnpinHost};
 use api::permissions::{self, LoginLink, PermissionAnswer, PermissionQuestion};
 use api::sandboxes::{self, AgentQuery, ExecutorUsage};
 use api::secrets::{self, SecretList, SecretName, SetSecret};
 use api::tasks::{self, KillTaskRequest, TaskList, TaskQuery};
 use api::tokens::{self, CreateToken, CreatedToken, RevokeNode, RevokedNode, TokenList, TokenReference};
-use protocol::AgentId;
+use protocol::{AgentId, Attributes};
 
 use crate::{Client, ClientError, Request};
 
@@ -100,6 +101,25 @@ impl Client {
     /// The client is no administrator, or the name is invalid.
     pub fn revoke_node(&self, name: &str) -> Result<RevokedNode, ClientError> {
         self.post(tokens::REVOKE_NODE, &RevokeNode { name: name.to_owned() })
+    }
+
+    /// Replaces the attributes that are assigned to the host of an agent.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn assign_attributes(&self, agent: &str, attributes: &Attributes) -> Result<Empty, ClientError> {
+        self.post(
+            hosts::ASSIGN,
+            &AssignAttributes { agent: agent.to_owned(), attributes: attributes.to_string() },
+        )
+    }
+
+    /// Lets the host of an agent register once with another description.
+    ///
+    /// # Errors
+    /// See [`Client::send`].
+    pub fn unpin_host(&self, agent: &str) -> Result<Empty, ClientError> {
+        self.post(hosts::UNPIN, &UnpinHost { agent: agent.to_owned() })
     }
 
     /// Lists the secrets, without their values.

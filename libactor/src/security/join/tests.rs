@@ -19,6 +19,8 @@ impl Admission for Door {
 struct Cluster {
     office: Office,
     own: NodeCertificate,
+    /// The key of the joining node.
+    key: NodeKey,
 }
 
 impl Cluster {
@@ -29,6 +31,7 @@ impl Cluster {
         Self {
             office: Office { authority: Arc::new(authority), admission: Arc::new(Door), lifetime: DAY },
             own,
+            key: NodeKey::generate().unwrap(),
         }
     }
 
@@ -44,7 +47,7 @@ impl Cluster {
             role: role.to_owned(),
             token: login.map(Into::into),
             names: names.iter().copied().map(Into::into).collect(),
-            public_key: NodeKey::generate().unwrap().public(),
+            public_key: self.key.public(),
         };
         let client = RemoteClient {
             address: "203.0.113.9:40000".parse().unwrap(),
@@ -106,4 +109,13 @@ async fn certificates_contain_no_names_of_the_authority() {
         assert!(names_host(&certificate, name) && names_host(&renewed, name), "{name}");
     }
     assert!(names_host(&person, own[0]) && !names_host(&person, own[1]));
+}
+
+#[tokio::test]
+async fn certificate_is_not_renewed_for_another_key() {
+    let mut cluster = Cluster::new();
+    let (certificate, first) = cluster.join("agent", None, &[], None).await;
+    cluster.key = NodeKey::generate().unwrap();
+    let (_, second) = cluster.join("agent", None, &[], Some(&certificate)).await;
+    assert_ne!(second.node, first.node, "the admission decides, as for a new node");
 }

@@ -19,6 +19,7 @@ pub(super) fn change_to_stored(change: &AccessChange) -> Stored {
         AccessChange::RevokeNode { name, at, until } => {
             Stored::RevokeNode(stored::RevokeNode { name: name.clone(), at: at.0, until: until.0 })
         }
+        AccessChange::Hosts(change) => Stored::ChangeHosts(to_json(change)),
         AccessChange::RotateJoinTokens => Stored::RotateJoinTokens(stored::RotateJoinTokens {}),
         AccessChange::SetSecret { name, value, principals, at } => {
             Stored::SetSecret(secrets::set_to_stored(name, value, principals.as_ref(), *at))
@@ -29,7 +30,7 @@ pub(super) fn change_to_stored(change: &AccessChange) -> Stored {
 }
 
 /// Encodes a part of the policy. Unlike protobuf, its decoder rejects unknown fields, any of which could be a restriction.
-fn to_json(value: &impl serde::Serialize) -> String {
+pub(super) fn to_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("all keys of a policy must be strings")
 }
 

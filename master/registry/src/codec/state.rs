@@ -24,6 +24,10 @@ fn version_of(state: &State) -> u32 {
     if state.access.policy != AccessPolicy::default() {
         return 4;
     }
+    // Older masters may skip the pins, which are restored when the agents register again.
+    if state.hosts.assigned != Arc::default() {
+        return 4;
+    }
     if !state.store.is_empty() {
         return 3;
     }
@@ -78,6 +82,7 @@ pub(super) fn to_stored(state: &State) -> stored::State {
         machines_down: machines_to_stored(&state.maintenance.down),
         secrets: secrets::secrets_to_stored(&state.secrets),
         keyspaces: state.store.iter().map(store::keyspace_to_stored).collect(),
+        hosts: (state.hosts != Arc::default()).then(|| access::to_json(&state.hosts)),
         ..stored::State::default()
     };
     access::add_to_stored(&state.access, &mut stored);
@@ -103,6 +108,7 @@ pub(super) fn from_stored(mut stored: stored::State) -> Decoded<State> {
         admitted: stored.admitted.into_iter().map(admitted).collect::<Decoded<_>>()?,
         unreachable: stored.unreachable.into_iter().map(unreachable).collect::<Decoded<_>>()?,
         gone: gone.collect(),
+        hosts: stored.hosts.as_deref().map(access::from_json).transpose()?.unwrap_or_default(),
         frameworks: frameworks.collect::<Decoded<_>>()?,
         removed_frameworks: removed.map(|mark| (mark.framework_id.into(), UnixTime(mark.at))).collect(),
         weights: weights(stored.weights),

@@ -8,9 +8,11 @@
 //! | `history` | terminated tasks that a returning agent reports |
 //! | `health`, `unreachable`, `removal` | pings, timeouts, and how agents leave |
 //! | `settings`, `drain`, `maintenance` | agents that operators deactivate, drain, mark gone, or take down |
+//! | `attributes` | descriptions that agents may not choose freely |
 //! | `domains`, `whitelist` | agents that are rejected or not offered because of where they run |
 //! | `resources`, `registry_gc`, `validate` | changed resources, old registry records, checks of messages |
 
+mod attributes;
 mod calls;
 mod domains;
 mod drain;

@@ -33,7 +33,7 @@ impl Master {
         if let Err(reason) = validate::agent(&info) {
             return self.reject_agent(turn, from, reason.0);
         }
-        if self.reject_domain(turn, &from, &info) {
+        if self.reject_domain(turn, &from, &info) || !self.accept_description(turn, &from, node, &mut info) {
             return;
         }
         if self.is_down(&info, &from) {

@@ -31,7 +31,7 @@ pub(super) struct Reregistration {
 
 impl Master {
     /// Handles the return of an agent. The agent repeats its call until it is answered.
-    pub(super) fn reregister_agent(&mut self, turn: &mut Turn<'_>, agent: Reregistration) {
+    pub(super) fn reregister_agent(&mut self, turn: &mut Turn<'_>, mut agent: Reregistration) {
         self.counters.count("messages_reregister_slave");
         let Some(id) = agent.info.id.clone() else {
             let reason = "an agent without an id can't register again".to_owned();
@@ -46,7 +46,9 @@ impl Master {
         if let Err(reason) = self.validate_return(&id, &agent) {
             return self.reject_agent(turn, agent.pid, reason.0);
         }
-        if self.reject_domain(turn, &agent.pid, &agent.info) {
+        if self.reject_domain(turn, &agent.pid, &agent.info)
+            || !self.accept_description(turn, &agent.pid, agent.node, &mut agent.info)
+        {
             return;
         }
         if let Some(other) = self.agents.sender(&agent.pid).map(|other| other.id.clone())
@@ -84,9 +86,11 @@ impl Master {
         admitted.filter(|admitted| ***admitted == *info).cloned()
     }
 
-    /// Reports whether the registry has what an agent has proven about its node.
+    /// Reports whether the registry has what an agent has proven about its node, and has pinned its host.
     fn knows_node(&self, id: &AgentId, node: Option<AgentNode>) -> bool {
-        node.is_none_or(|node| self.registry.node(id) == Some(&node))
+        node.is_none_or(|node| {
+            self.registry.node(id) == Some(&node) && self.hosts.is_pinned(&node.key.into())
+        })
     }
 
     /// Checks whether an agent may return.

@@ -12,7 +12,7 @@ use protocol::{AgentId, AgentInfo, ExecutorId, FrameworkInfo, Task, TaskState, U
 
 use crate::core::{Input, Master, MasterConfig, Output};
 use allocator::{AllocatorConfig, Hierarchical};
-use registry::{AgentNode, Operation};
+use registry::{AccessChange, AgentNode, HostChange, HostKey, Operation};
 
 const NOW: Time = Time::from_nanos(1_000_000_000);
 
@@ -218,4 +218,72 @@ fn reconciliation_does_not_run_ahead_of_status_updates() {
         _ => None,
     };
     assert_eq!(out.iter().find_map(reported), Some(TaskState::Staging));
+}
+
+fn host_key(key: u8) -> HostKey {
+    KeyFingerprint::from_bytes([key; 32]).into()
+}
+
+fn with_attributes(attributes: &str) -> AgentInfo {
+    AgentInfo { attributes: attributes.parse().unwrap(), ..info(None) }
+}
+
+/// Registers a new agent from the host with this key. Returns its attributes, or the reason of its rejection.
+fn host_registers(master: &mut Master, key: u8, agent: AgentInfo) -> String {
+    let pid: Pid = format!("slave(1)@10.0.0.{key}:5051").parse().unwrap();
+    node_calls(master, key, &pid, AgentCall::Unregister);
+    let out = node_calls(master, key, &pid, AgentCall::Register { agent, version: "1".to_owned() });
+    feed(master, Input::Hosts(master.registry.hosts.clone()));
+    let result = out.iter().find_map(|output| match output {
+        Output::ToAgent { event: AgentEvent::Rejected { message }, .. } => Some(message.clone()),
+        Output::ToAgent { event: AgentEvent::Registered { agent_id, .. }, .. } => {
+            Some(master.agents()[agent_id].info.attributes.to_string())
+        }
+        _ => None,
+    });
+    result.unwrap()
+}
+
+/// Commits a change, and returns the attributes of all agents.
+fn change_hosts(master: &mut Master, change: HostChange) -> Vec<String> {
+    Arc::make_mut(&mut master.registry).apply(&Operation::ChangeAccess(AccessChange::Hosts(change)));
+    let restored = registry::codec::decode_state(&registry::codec::encode_state(&master.registry)).unwrap();
+    for input in applied(&feed(master, Input::Hosts(restored.hosts))) {
+        feed(master, input);
+    }
+    master.agents().values().map(|agent| agent.info.attributes.to_string()).collect()
+}
+
+#[test]
+fn host_cannot_change_its_description_by_registering_as_a_new_agent() {
+    let master = &mut master();
+    let first = "zone:students;level:1.5;slots:[1-3]";
+    assert_eq!(host_registers(master, 1, with_attributes(first)), first);
+    let renamed = AgentInfo { hostname: "vault".to_owned(), ..with_attributes(first) };
+    for changed in [with_attributes("zone:finance"), with_attributes(""), renamed] {
+        let message = host_registers(master, 1, changed);
+        assert!(message.contains("'meseta agents unpin 0101010101010101'"), "{message}");
+    }
+    change_hosts(master, HostChange::Unpin { host: host_key(2) });
+    let with_new_gpu = "level:1.5;slots:[1-3];zone:students;gpu_model:A100";
+    assert_eq!(host_registers(master, 1, with_attributes(with_new_gpu)), with_new_gpu);
+    change_hosts(master, HostChange::Unpin { host: host_key(1) });
+    assert_eq!(host_registers(master, 1, with_attributes("zone:lab")), "zone:lab");
+    master.policy = access::AccessPolicy::mesos(Default::default());
+    assert_eq!(host_registers(master, 1, with_attributes("zone:any")), "zone:any");
+}
+
+#[test]
+fn assigned_attribute_is_taken_from_hosts_that_have_only_declared_it() {
+    let master = &mut master();
+    for (key, attributes) in [(1, "rack:r1"), (2, "zone:finance"), (3, "zone:students")] {
+        host_registers(master, key, with_attributes(attributes));
+    }
+    let assign = |text: &str| HostChange::Assign { host: host_key(1), attributes: text.parse().unwrap() };
+    assert_eq!(change_hosts(master, assign("zone:finance")), ["rack:r1;zone:finance", "", "zone:students"]);
+    assert_eq!(change_hosts(master, assign("")), ["rack:r1", "", "zone:students"]);
+    assert_eq!(host_registers(master, 2, with_attributes("zone:finance")), "");
+    assert_eq!(host_registers(master, 3, with_attributes("zone:finance")), "zone:students");
+    let message = host_registers(master, 4, with_attributes("zone:other"));
+    assert!(message.contains("'meseta agents assign AGENT --attributes=zone:VALUE'"), "{message}");
 }

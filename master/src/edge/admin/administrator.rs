@@ -87,6 +87,7 @@ fn describe(change: &AccessChange) -> String {
         AccessChange::RevokeToken { id } => format!("token revoked id={id}"),
         AccessChange::UseToken { id, .. } => format!("token used id={id}"),
         AccessChange::RevokeNode { name, .. } => format!("node revoked name={name}"),
+        AccessChange::Hosts(change) => format!("hosts changed change={change:?}"),
         AccessChange::RotateJoinTokens => "join tokens rotated".to_owned(),
         AccessChange::SetSecret { name, .. } => format!("secret set name={name}"),
         AccessChange::RemoveSecret { name } => format!("secret removed name={name}"),

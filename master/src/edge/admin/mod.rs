@@ -5,6 +5,7 @@
 //! | [`tokens`], [`secrets`] | tokens, revoked nodes, and secrets for tasks |
 //! | [`administrator`] | the check of their clients, and their requests to the replica |
 //! | [`secret_values`] | the encryption of secrets |
+//! | [`hosts`] | the attributes that agents may have |
 //! | [`can_i`] | explains permissions |
 //! | [`masters`] | endpoints of the replica: members and registry |
 //! | [`changes`], [`weights`], [`quotas`], [`maintenance`] | Mesos's older endpoints that change something |
@@ -13,6 +14,7 @@
 mod administrator;
 pub(super) mod can_i;
 pub(super) mod changes;
+pub(super) mod hosts;
 pub(super) mod maintenance;
 pub(crate) mod maintenance_status;
 pub(crate) mod masters;

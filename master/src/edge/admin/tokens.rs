@@ -11,8 +11,8 @@ use api::tokens::{
 };
 use api::{ApiError, Empty, ErrorCode};
 use libactor::login::Token;
-use protocol::UnixTime;
-use registry::AccessChange;
+use protocol::{Attributes, UnixTime};
+use registry::{AccessChange, HostChange};
 use router::{Failure, Json};
 
 use super::administrator::{Administrator, check_name};
@@ -30,7 +30,12 @@ pub(crate) async fn list_tokens(admin: Administrator) -> Result<Json<TokenList>,
     let registry = admin.registry().await?;
     let revoked = registry.access.revoked_nodes.iter();
     Ok(Json(TokenList {
-        tokens: registry.access.tokens.iter().map(|(id, token)| describe(id, token)).collect(),
+        tokens: registry
+            .access
+            .tokens
+            .iter()
+            .map(|(id, token)| describe(id, token, registry.hosts.assigned.tokens.get(id)))
+            .collect(),
         revoked_nodes: revoked
             .map(|(name, until)| RevokedNode { name: name.clone(), until: until.as_secs_f64() })
             .collect(),
@@ -46,6 +51,7 @@ pub(crate) async fn create_token(
     Json(request): Json<CreateToken>,
 ) -> Result<Json<CreatedToken>, Failure> {
     let principal = validate(&request)?;
+    let attributes = request.attributes.as_deref().map(str::parse).transpose().map_err(ApiError::invalid)?;
     let no_randomness =
         || ApiError::new(ErrorCode::Internal, "the operating system provides no random numbers");
     let mut generated = Token::generate().ok_or_else(no_randomness)?;
@@ -61,8 +67,12 @@ pub(crate) async fn create_token(
         expires: request.lifetime_secs.map(|seconds| after(now, Duration::from_secs(seconds))),
         remaining_uses: request.uses,
     };
-    let description = describe(generated.id(), &token);
+    let description = describe(generated.id(), &token, attributes.as_ref());
     admin.commit(AccessChange::CreateToken { id: generated.id().to_owned(), token }).await?;
+    if let Some(attributes) = attributes {
+        let change = HostChange::AssignToToken { token: generated.id().to_owned(), attributes };
+        admin.commit(AccessChange::Hosts(change)).await?;
+    }
     Ok(Json(CreatedToken { description, token: generated.to_string() }))
 }
 
@@ -118,6 +128,11 @@ fn validate(request: &CreateToken) -> Result<String, ApiError> {
         let reason = "'uses' limits how many nodes can join: only the roles agent and master have it";
         return Err(ApiError::invalid(reason));
     }
+    if request.attributes.is_some() && role != ::access::messages::AGENT {
+        return Err(ApiError::invalid(
+            "'attributes' describe the hosts that join: only the role agent has them",
+        ));
+    }
     match &request.principal {
         Some(principal) => check_name("principal", principal).map(|()| principal.clone()),
         None if admits_nodes => Ok(role.clone()),
@@ -131,7 +146,7 @@ fn after(now: UnixTime, duration: Duration) -> UnixTime {
     UnixTime(now.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
 }
 
-fn describe(id: &str, token: &AccessToken) -> TokenDescription {
+fn describe(id: &str, token: &AccessToken, attributes: Option<&Attributes>) -> TokenDescription {
     TokenDescription {
         id: id.to_owned(),
         principal: token.principal.clone(),
@@ -139,5 +154,6 @@ fn describe(id: &str, token: &AccessToken) -> TokenDescription {
         created: token.created.as_secs_f64(),
         expires: token.expires.map(UnixTime::as_secs_f64),
         remaining_uses: token.remaining_uses,
+        attributes: attributes.map(Attributes::to_string),
     }
 }

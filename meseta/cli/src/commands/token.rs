@@ -52,6 +52,9 @@ pub struct CreateTokenArgs {
     /// Number of nodes that can join with the token [default: any]
     #[arg(long, value_name = "N")]
     uses: Option<u32>,
+    /// Attributes of the agents that join with the token, such as zone:finance
+    #[arg(long, value_name = "NAME:VALUE;...")]
+    attributes: Option<String>,
     /// Format; json and yaml have all fields, the others only the token
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", help_heading = "Output")]
     output: Format,
@@ -103,6 +106,7 @@ impl CreateTokenArgs {
             role: self.role.clone(),
             lifetime_secs: self.expires.map(|lifetime| lifetime.as_secs()),
             uses: self.uses,
+            attributes: self.attributes.clone(),
         }
     }
 
@@ -123,7 +127,8 @@ impl CreateTokenArgs {
 
 /// Formats the tokens. `now` is in seconds since 1970.
 fn listing(list: &TokenList, now: f64) -> Listing {
-    let mut listing = Listing::new(&["ID", "PRINCIPAL", "ROLE", "EXPIRES", "USES LEFT"], &["CREATED"]);
+    let mut listing =
+        Listing::new(&["ID", "PRINCIPAL", "ROLE", "EXPIRES", "USES LEFT"], &["CREATED", "ATTRIBUTES"]);
     for token in &list.tokens {
         let cells = [
             token.id.clone(),
@@ -132,6 +137,7 @@ fn listing(list: &TokenList, now: f64) -> Listing {
             token.expires.map_or("never".to_owned(), |expires| expiry(expires - now)),
             optional(token.remaining_uses),
             date(Some(token.created)),
+            optional(token.attributes.as_ref()),
         ];
         listing.push(cells, token);
     }
@@ -162,8 +168,13 @@ mod tests {
     #[test]
     fn arguments_are_parsed() {
         assert!(matches!(verb("token"), TokenVerb::List(_)));
-        let expected =
-            CreateToken { principal: None, role: "agent".into(), lifetime_secs: Some(120), uses: Some(3) };
+        let expected = CreateToken {
+            principal: None,
+            role: "agent".into(),
+            lifetime_secs: Some(120),
+            uses: Some(3),
+            attributes: None,
+        };
         let create = verb("token create --role=agent --expires=2mins --uses=3");
         assert!(matches!(create, TokenVerb::Create(arguments) if arguments.request() == expected));
         let token = Token::generate().unwrap();
@@ -192,6 +203,7 @@ mod tests {
             created: 1.0,
             expires,
             remaining_uses,
+            attributes: None,
         };
         let tokens = vec![
             token("aaaaaaaa", "admin", None, None),

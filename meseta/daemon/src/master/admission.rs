@@ -16,8 +16,8 @@ use libactor::security::join::{Admission, Admitted, JoinRequest, NameCheck, Name
 use libactor::security::{Authority, RemoteClient};
 use master::GroupHandle;
 use protocol::UnixTime;
-use registry::AccessChange;
 use registry::replication::{MembersRequest, ReplicaResponse};
+use registry::{AccessChange, HostChange, HostKey};
 use tokio::time::timeout;
 
 use super::names::{self, MasterHosts};
@@ -98,7 +98,7 @@ impl TokenAdmission {
                     .to_owned(),
             ),
             Some(known) if known.admits_nodes() && known.role == request.role => {
-                self.use_token(token.id(), known, now).await
+                self.use_token(token.id(), known, request.key().into(), now).await
             }
             Some(known) if !known.admits_nodes() && request.role == CLIENT => {
                 admit(&known.role, Some(&known.principal), Some(token.id()))
@@ -129,13 +129,17 @@ impl TokenAdmission {
         }
     }
 
-    /// Counts a use of a token. Only the leading master can do that.
-    async fn use_token(&self, id: &str, token: &AccessToken, at: UnixTime) -> Admitted {
+    /// Counts a use of a token, and gives its attributes to the joining host. Only the leading master can do that.
+    async fn use_token(&self, id: &str, token: &AccessToken, host: HostKey, at: UnixTime) -> Admitted {
         let Some(master) = self.master.get() else {
             return Admitted::Later("the master is starting; try again".to_owned());
         };
         let change = AccessChange::UseToken { id: id.to_owned(), at };
-        match master.request(MembersRequest::ChangeAccess(change)).await {
+        let mut response = master.request(MembersRequest::ChangeAccess(change)).await;
+        if matches!(response, ReplicaResponse::Done) {
+            response = assign_attributes(master, id, host).await;
+        }
+        match response {
             ReplicaResponse::Done => admit(&token.role, None, None),
             ReplicaResponse::NotLeading { leader: Some(leader) } => {
                 Admitted::Elsewhere(leader.address().to_string())
@@ -147,6 +151,16 @@ impl TokenAdmission {
             other => Admitted::No(format!("unexpected response: {other:?}")),
         }
     }
+}
+
+async fn assign_attributes(master: &GroupHandle, token: &str, host: HostKey) -> ReplicaResponse {
+    match master.request(MembersRequest::Registry).await {
+        ReplicaResponse::Registry(registry) if registry.hosts.assigned.tokens.contains_key(token) => {}
+        ReplicaResponse::Registry(_) => return ReplicaResponse::Done,
+        other => return other,
+    }
+    let change = AccessChange::Hosts(HostChange::Join { host, token: token.to_owned() });
+    master.request(MembersRequest::ChangeAccess(change)).await
 }
 
 fn admit(role: &str, principal: Option<&str>, login: Option<&str>) -> Admitted {

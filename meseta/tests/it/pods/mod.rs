@@ -8,6 +8,7 @@ mod paths;
 mod permissions;
 mod recovery;
 mod sessions;
+mod teams;
 mod volumes;
 
 use std::fs;
@@ -23,7 +24,7 @@ use protocol::wire::v1::agent::process_io::data;
 use protocol::wire::{self, Format, process_io, recordio};
 use serde_json::{Value, json};
 
-use crate::support::{Meseta, TIMEOUT, start_agent_with, start_master};
+use crate::support::{Meseta, TIMEOUT, start_agent_with, start_master_with};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_meseta");
 /// The fields of a container that prints a line and continues.
@@ -63,9 +64,13 @@ struct PodCluster {
 
 impl PodCluster {
     fn start(flags: &[&'static str]) -> Self {
+        Self::with_master_flags(&[], flags)
+    }
+
+    fn with_master_flags(master_flags: &[&str], flags: &[&'static str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        let (_master, address) = start_master(directory.path());
+        let (_master, address) = start_master_with(directory.path(), master_flags);
         let usual = [
             "--resources=cpus:64;mem:65536;disk:65536",
             "--executor_reregistration_timeout=15secs",

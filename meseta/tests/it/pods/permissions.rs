@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn only_operators_and_the_owner_of_a_task_can_enter_it() {
-    let mut cluster = PodCluster::start(&[]);
+    let mut cluster = PodCluster::with_master_flags(&["--permissions=mesos"], &[]);
     let logins = [("alice", "framework"), ("bob", "framework"), ("carol", "viewer"), ("dave", "operator")];
     let tokens = logins.map(|(name, role)| {
         cluster

@@ -34,7 +34,7 @@ pub struct Operation {
     /// A program that does not understand this version cannot apply the operation.
     #[prost(uint32, required, tag = "1")]
     pub version: u32,
-    #[prost(oneof = "operation::Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35")]
+    #[prost(oneof = "operation::Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36")]
     pub operation: ::core::option::Option<operation::Operation>,
 }
 /// Nested message and enum types in `Operation`.
@@ -111,6 +111,9 @@ pub mod operation {
         /// Since version 4. A `PolicyChange` in JSON.
         #[prost(string, tag = "35")]
         ChangePolicy(::prost::alloc::string::String),
+        /// Since version 4. A `HostChange` in JSON.
+        #[prost(string, tag = "36")]
+        ChangeHosts(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -319,6 +322,9 @@ pub struct State {
     /// Since version 4. An `AccessPolicy` in JSON; absent for the default.
     #[prost(string, optional, tag = "20")]
     pub policy: ::core::option::Option<::prost::alloc::string::String>,
+    /// `AgentHosts` in JSON; absent if there are none.
+    #[prost(string, optional, tag = "21")]
+    pub hosts: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Keyspace {

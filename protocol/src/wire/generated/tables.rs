@@ -718,7 +718,7 @@ static MESETA__REGISTRY__OFFERFILTER__ALTERNATIVE: Message = Message { name: "Al
     field!("amounts", 1, Repeated, Kind::Message(&MESETA__REGISTRY__RESOURCE), None, false),
 ] };
 impl WireMessage for super::registry::offer_filter::Alternative { const NAME: &'static str = "meseta.registry.OfferFilter.Alternative"; const TABLE: &'static Message = &MESETA__REGISTRY__OFFERFILTER__ALTERNATIVE; }
-static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size: size_of::<super::registry::Operation>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34], fields: &[
+static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size: size_of::<super::registry::Operation>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35], fields: &[
     field!("version", 1, Required, Kind::Uint32, None, false),
     field!("admit_agent", 2, Optional, Kind::Message(&MESETA__REGISTRY__AGENTINFO), None, false),
     field!("update_agent", 3, Optional, Kind::Message(&MESETA__REGISTRY__AGENTINFO), None, false),
@@ -754,6 +754,7 @@ static MESETA__REGISTRY__OPERATION: Message = Message { name: "Operation", size:
     field!("remove_secret", 33, Optional, Kind::Message(&MESETA__REGISTRY__SECRETREF), None, false),
     field!("write_store", 34, Optional, Kind::Message(&MESETA__REGISTRY__STOREWRITE), None, false),
     field!("change_policy", 35, Optional, Kind::String, None, false),
+    field!("change_hosts", 36, Optional, Kind::String, None, false),
 ] };
 impl WireMessage for super::registry::Operation { const NAME: &'static str = "meseta.registry.Operation"; const TABLE: &'static Message = &MESETA__REGISTRY__OPERATION; }
 static MESETA__REGISTRY__OPERATORSETTINGS: Message = Message { name: "OperatorSettings", size: size_of::<super::registry::OperatorSettings>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[
@@ -865,7 +866,7 @@ static MESETA__REGISTRY__SETSECRET: Message = Message { name: "SetSecret", size:
     field!("at", 4, Required, Kind::Uint64, None, false),
 ] };
 impl WireMessage for super::registry::SetSecret { const NAME: &'static str = "meseta.registry.SetSecret"; const TABLE: &'static Message = &MESETA__REGISTRY__SETSECRET; }
-static MESETA__REGISTRY__STATE: Message = Message { name: "State", size: size_of::<super::registry::State>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19], fields: &[
+static MESETA__REGISTRY__STATE: Message = Message { name: "State", size: size_of::<super::registry::State>(), has_maps: false, required: 1, by_number: &[255, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20], fields: &[
     field!("version", 1, Required, Kind::Uint32, None, false),
     field!("leader", 2, Optional, Kind::Message(&MESETA__REGISTRY__LEADERINFO), None, false),
     field!("cluster", 3, Optional, Kind::Bytes, None, false),
@@ -886,6 +887,7 @@ static MESETA__REGISTRY__STATE: Message = Message { name: "State", size: size_of
     field!("secrets", 18, Repeated, Kind::Message(&MESETA__REGISTRY__SECRET), None, false),
     field!("keyspaces", 19, Repeated, Kind::Message(&MESETA__REGISTRY__KEYSPACE), None, false),
     field!("policy", 20, Optional, Kind::String, None, false),
+    field!("hosts", 21, Optional, Kind::String, None, false),
 ] };
 impl WireMessage for super::registry::State { const NAME: &'static str = "meseta.registry.State"; const TABLE: &'static Message = &MESETA__REGISTRY__STATE; }
 static MESETA__REGISTRY__STATEHEAD: Message = Message { name: "StateHead", size: size_of::<super::registry::StateHead>(), has_maps: false, required: 1, by_number: &[255, 0, 1], fields: &[

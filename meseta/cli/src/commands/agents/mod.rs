@@ -1,4 +1,5 @@
-//! `meseta agents`: lists the agents of a cluster; drains, deactivates, reactivates or removes them.
+//! `meseta agents`: lists the agents of a cluster; drains, deactivates, reactivates or removes them, and
+//! assigns their attributes.
 
 mod change;
 mod inventory;
@@ -7,11 +8,11 @@ mod table;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use client::Client;
-use protocol::AgentId;
 use protocol::notation::Span;
+use protocol::{AgentId, Attributes};
 
 use self::change::AgentChange;
 pub use self::inventory::{Inventory, InventoryScope, KnownAgent};
@@ -41,6 +42,16 @@ pub enum AgentsVerb {
     Reactivate(AgentTargets),
     /// Give up agents whose hosts are lost; their tasks are lost too
     Gone(AgentTargets),
+    /// Give agents attributes that no agent can declare by itself from then on
+    Assign {
+        /// All assigned attributes, such as 'zone:finance;rack:r1'; an empty value removes them
+        #[arg(long, value_name = "NAME:VALUE;...")]
+        attributes: Attributes,
+        #[command(flatten)]
+        targets: AgentTargets,
+    },
+    /// Let agents start once with another host name, domain or attributes
+    Unpin(AgentTargets),
 }
 
 /// The agents that a verb changes.
@@ -84,6 +95,8 @@ impl AgentsVerb {
             Self::Deactivate(targets) => targets.change(AgentChange::Deactivate, None),
             Self::Reactivate(targets) => targets.change(AgentChange::Reactivate, None),
             Self::Gone(targets) => targets.change(AgentChange::Gone, None),
+            Self::Assign { attributes, targets } => targets.assign(&attributes),
+            Self::Unpin(targets) => targets.unpin(),
         }
     }
 }
@@ -105,6 +118,24 @@ impl DrainArgs {
 }
 
 impl AgentTargets {
+    fn assign(&self, attributes: &Attributes) -> anyhow::Result<ExitCode> {
+        let client = self.connection.connect()?;
+        for agent in &self.agents {
+            client.assign_attributes(agent, attributes).context("cannot assign the attributes")?;
+            print(&format!("agent {agent} has the assigned attributes '{attributes}'\n"));
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn unpin(&self) -> anyhow::Result<ExitCode> {
+        let client = self.connection.connect()?;
+        for agent in &self.agents {
+            client.unpin_host(agent).context("cannot unpin the agent")?;
+            print(&format!("agent {agent} may change its description at its next registration\n"));
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
     /// Changes one agent after the other. A rejected change does not stop the others. With `drain_timeout`, it
     /// then waits until each changed agent is drained.
     fn change(&self, change: AgentChange, drain_timeout: Option<Duration>) -> anyhow::Result<ExitCode> {

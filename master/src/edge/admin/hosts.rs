@@ -1,0 +1,53 @@
+//! The attributes that the hosts of agents may have. Only administrators may use these endpoints. Not in Mesos.
+
+use api::hosts::{ASSIGN, AssignAttributes, UNPIN, UnpinHost};
+use api::{ApiError, Empty, ErrorCode};
+use registry::{AccessChange, HostChange, HostKey};
+use router::{Failure, Json};
+
+use super::administrator::Administrator;
+
+/// Replaces the attributes that are assigned to the host of an agent.
+///
+/// From then on, no agent can declare attributes with these names by itself.
+#[utoipa::path(post, path = ASSIGN, tag = "access", request_body = AssignAttributes, responses(
+    (status = OK, description = "The attributes are assigned", body = Empty),
+))]
+pub(crate) async fn assign_attributes(
+    admin: Administrator,
+    Json(request): Json<AssignAttributes>,
+) -> Result<Json<Empty>, Failure> {
+    let attributes = request.attributes.parse().map_err(ApiError::invalid)?;
+    let host = find_host(&admin, &request.agent).await?;
+    admin.commit(AccessChange::Hosts(HostChange::Assign { host, attributes })).await?;
+    Ok(Json(Empty {}))
+}
+
+/// Lets the host of an agent register once with another host name, domain or attributes.
+#[utoipa::path(post, path = UNPIN, tag = "access", request_body = UnpinHost, responses(
+    (status = OK, description = "The next description of the host is accepted", body = Empty),
+))]
+pub(crate) async fn unpin_host(
+    admin: Administrator,
+    Json(request): Json<UnpinHost>,
+) -> Result<Json<Empty>, Failure> {
+    let host = find_host(&admin, &request.agent).await?;
+    admin.commit(AccessChange::Hosts(HostChange::Unpin { host })).await?;
+    Ok(Json(Empty {}))
+}
+
+async fn find_host(admin: &Administrator, name: &str) -> Result<HostKey, Failure> {
+    let mut hosts = admin.registry().await?.hosts_named(name);
+    let Some(host) = hosts.pop_first() else {
+        let reason =
+            format!("no agent with a certificate is named '{name}'; 'meseta agents' lists all agents");
+        return Err(ApiError::new(ErrorCode::NotFound, reason).into());
+    };
+    if !hosts.is_empty() {
+        return Err(ApiError::invalid(format!(
+            "several hosts are named '{name}'; give the whole ID of the agent"
+        ))
+        .into());
+    }
+    Ok(host)
+}
