@@ -108,8 +108,10 @@ pub(crate) fn start(begin: MachineStart<'_>) -> Result<RunningMachine, SpawnErro
 async fn follow_directory(api: Arc<Api>, shell: ShellHandle<Input>) {
     let mut policy = api.policy.subscribe();
     loop {
-        let directory = policy.borrow_and_update().directory.clone();
-        if shell.feed(Input::Directory(directory)).await.is_err() || policy.changed().await.is_err() {
+        let current = policy.borrow_and_update().clone();
+        api.hub.review(&current);
+        lock(&api.live.timeline).invalidate_results();
+        if shell.feed(Input::Directory(current.directory)).await.is_err() || policy.changed().await.is_err() {
             return;
         }
     }

@@ -1,6 +1,7 @@
 //! The key-value store that masters replicate for frameworks. Not in Mesos, whose frameworks used ZooKeeper.
 //!
-//! Each principal has keys of its own; all administrators share theirs. Every transaction increments the *revision* of its
+//! Each principal has keys of its own; all administrators share theirs, and keys below `@TEAM/` belong to that team.
+//! Every transaction increments the *revision* of its
 //! principal's keys. The *version* of a key is the revision of its last change, or 0 if the key does not exist.
 
 use std::time::Duration;
@@ -149,7 +150,9 @@ pub enum StoreError {
     #[error("{0}")]
     Invalid(String),
     /// The client has no keys of its own.
-    #[error("the store needs a login with a principal, and at least the role framework")]
+    #[error(
+        "the store needs a login with a principal, and at least the role framework; keys below @TEAM/ need the right to deploy in that team"
+    )]
     Forbidden,
     /// No leading master has answered. A transaction may have been committed.
     #[error("the store is not available: {0}")]

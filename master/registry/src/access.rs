@@ -7,7 +7,7 @@ use access::{AccessState, AccessToken, PolicyChange, PolicyRejection};
 use protocol::UnixTime;
 use serde::{Deserialize, Serialize};
 
-use super::{HostChange, MAX_ASSIGNED_ATTRIBUTES, MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, State};
+use super::{HostChange, MAX_ASSIGNED_ATTRIBUTES, SealedValue, State};
 
 /// Maximum number of tokens. Expired ones make room for new ones. Not in Mesos: every agent receives the list.
 pub const MAX_TOKENS: usize = 1000;
@@ -77,9 +77,11 @@ pub enum AccessRejection {
          run 'meseta agents assign'"
     )]
     KnownHost,
-    #[error("there are already {MAX_SECRETS} secrets: remove some of them first")]
+    #[error(
+        "the team has reached its limit of secrets: remove some, or ask an administrator to raise --max_secrets"
+    )]
     TooManySecrets,
-    #[error("all secrets together may have {MAX_SECRETS_BYTES} bytes: remove some of them first")]
+    #[error("the secrets are too large together: remove some of them first")]
     TooLargeSecrets,
     #[error("there is no such secret: 'meseta secret list' shows all")]
     UnknownSecret,

@@ -51,7 +51,7 @@ pub use maintenance::{MachineId, Maintenance, MaintenanceWindow};
 pub use member::{ClusterId, DiskId, LeaderInfo, Member, MemberId};
 pub use operation::Operation;
 pub use protocol::{Amounts, Quota};
-pub use secrets::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, Secret, Secrets};
+pub use secrets::{MAX_SECRETS, MAX_SECRETS_BYTES, SealedValue, Secret, SecretId, Secrets};
 pub use store::{ADMINISTRATORS, Keyspace, StoreWrite};
 
 /// Newest version of operations and states that this program understands.

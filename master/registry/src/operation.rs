@@ -138,6 +138,8 @@ impl Operation {
     pub fn version(&self) -> u32 {
         match self {
             Self::ChangeAccess(AccessChange::Policy(_) | AccessChange::Hosts(_)) => 4,
+            // Older masters would apply other limits to the secret of a team.
+            Self::ChangeAccess(AccessChange::SetSecret { name, .. }) if name.contains(':') => 4,
             Self::ChangeAccess(_) => 2,
             Self::WriteStore(_) => 3,
             _ => 1,

@@ -4,26 +4,87 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use protocol::UnixTime;
+use protocol::{Owner, TeamName, UnixTime};
 use serde::{Deserialize, Serialize};
 
 use super::{AccessRejection, State};
 
-/// Maximum number of secrets. Not in Mesos.
+/// Maximum number of secrets of the team `default`. Other teams have limits of their own.
 pub const MAX_SECRETS: usize = 1000;
-/// Maximum size of all encrypted secrets together, in bytes. Not in Mesos: they are a part of each snapshot.
+/// Maximum size of the encrypted secrets of the team `default`, in bytes. They are a part of each snapshot.
 pub const MAX_SECRETS_BYTES: usize = 16 << 20;
+/// Size that another team's secrets may have for each one that its limit permits, in bytes.
+const AVERAGE_SECRET_BYTES: u64 = 8 << 10;
+/// Size that the secrets of every team may have, in bytes: enough for the largest value.
+const MIN_TEAM_BYTES: u64 = 128 << 10;
+/// Maximum size of the secrets of all teams together, in bytes. It does not restrict the team `default`.
+const MAX_TOTAL_BYTES: usize = 256 << 20;
 
-/// Secrets by name.
+/// Secrets by their [`SecretId::key`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Secrets(pub BTreeMap<String, Secret>);
+
+/// The name of a secret with its team.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecretId {
+    pub team: TeamName,
+    /// The name by which the team's tasks refer to the secret.
+    name: String,
+}
+
+impl SecretId {
+    /// Returns `None` for a name with a colon, which could be mistaken for the key of another team.
+    pub fn new(team: TeamName, name: &str) -> Option<Self> {
+        (!name.contains(':')).then(|| Self { team, name: name.to_owned() })
+    }
+
+    /// Returns the name within the team.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the stored form: `TEAM:NAME`, and for the team `default` only the name, as before there were teams.
+    pub fn key(&self) -> String {
+        if self.team.is_default() { self.name.clone() } else { format!("{}:{}", self.team, self.name) }
+    }
+
+    fn from_key(key: &str) -> Self {
+        match key.split_once(':') {
+            Some((team, name)) => Self { team: team.parse().unwrap_or_default(), name: name.to_owned() },
+            None => Self { team: TeamName::default(), name: key.to_owned() },
+        }
+    }
+}
+
+/// Formats the name as commands accept it.
+impl fmt::Display for SecretId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.name, self.team)
+    }
+}
+
+impl Secrets {
+    /// Returns the secrets of all teams.
+    pub fn iter(&self) -> impl Iterator<Item = (SecretId, &Secret)> {
+        self.0.iter().map(|(key, secret)| (SecretId::from_key(key), secret))
+    }
+
+    /// Returns the key and the secret that a task gets for a name: that of its team, or else one that the
+    /// administrators share with its submitter.
+    pub fn find(&self, owner: &Owner, name: &str) -> Option<(&String, &Secret)> {
+        let own_key = SecretId::new(owner.team.clone(), name)?.key();
+        let own = self.0.get_key_value(&own_key).filter(|_| !owner.team.is_default());
+        own.or_else(|| {
+            self.0.get_key_value(name).filter(|(_, secret)| secret.is_for(owner.submitter.as_deref()))
+        })
+    }
+}
 
 /// A stored secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Secret {
     pub value: SealedValue,
-    /// Principals of the frameworks that may use the secret. Frameworks without a principal belong to administrators, and may
-    /// use all secrets.
+    /// Principals that may use a secret of the team `default`, besides the administrators.
     pub principals: BTreeSet<String>,
     /// Number of times that the secret was set.
     pub version: u64,
@@ -59,12 +120,22 @@ impl State {
         at: UnixTime,
     ) -> Result<(), AccessRejection> {
         let previous = self.secrets.0.get(name);
-        if previous.is_none() && self.secrets.0.len() >= MAX_SECRETS {
+        let team = SecretId::from_key(name).team;
+        let mut max_count = MAX_SECRETS as u64;
+        let mut max_bytes = MAX_SECRETS_BYTES as u64;
+        if !team.is_default() {
+            max_count = self.access.policy.directory.team(&team).limits.secrets;
+            max_bytes = max_count.saturating_mul(AVERAGE_SECRET_BYTES).max(MIN_TEAM_BYTES);
+        }
+        let own = self.secrets.iter().filter(|(id, _)| id.team == team);
+        let sizes: Vec<usize> = own.map(|(_, secret)| secret.value.0.len()).collect();
+        if previous.is_none() && sizes.len() as u64 >= max_count {
             return Err(AccessRejection::TooManySecrets);
         }
-        let others = self.secrets.0.iter().filter(|(other, _)| *other != name);
-        let bytes = others.map(|(_, secret)| secret.value.0.len()).sum::<usize>() + value.0.len();
-        if bytes > MAX_SECRETS_BYTES {
+        let growth = value.0.len().saturating_sub(previous.map_or(0, |secret| secret.value.0.len()));
+        let total: usize = self.secrets.0.values().map(|secret| secret.value.0.len()).sum();
+        let is_cluster_full = !team.is_default() && total + growth > MAX_TOTAL_BYTES;
+        if growth > 0 && (is_cluster_full || (sizes.iter().sum::<usize>() + growth) as u64 > max_bytes) {
             return Err(AccessRejection::TooLargeSecrets);
         }
         let kept = previous.map(|secret| &secret.principals);
@@ -87,6 +158,26 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn teams_have_their_own_names_and_limits() {
+        let mut state = State::default();
+        let mut set = |key: &str| state.set_secret(key, &SealedValue(vec![7]), None, UnixTime(1));
+        for number in 0..access::TeamLimits::default().secrets {
+            set(&format!("bob:{number}")).unwrap();
+        }
+        assert_eq!(set("bob:db"), Err(AccessRejection::TooManySecrets));
+        set("alice:db").unwrap();
+        set("db").unwrap();
+        let found = |team: &str, submitter: &str, name: &str| {
+            let owner = Owner { team: team.parse().unwrap(), submitter: Some(submitter.to_owned()) };
+            state.secrets.find(&owner, name).map(|(key, _)| key.as_str())
+        };
+        assert_eq!(found("alice", "alice", "db"), Some("alice:db"));
+        assert_eq!(found("bob", "bob", "db"), None);
+        assert_eq!(found("bob", "bob", "alice:db"), None);
+        assert_eq!(found("default", "bob", "db"), None);
+    }
 
     #[test]
     fn new_value_keeps_the_principals_and_limits_apply() {

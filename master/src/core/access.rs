@@ -5,10 +5,12 @@
 //! it names. So does an administrator, who could create a token for any principal.
 
 use access::change::prohibition;
+use access::launch::{acting_subject, authorize_task};
 use access::{Action, ActionKind, Level, Requirement, Subject, decide};
 use protocol::validate::Invalid;
-use protocol::{FrameworkId, FrameworkInfo, Role};
+use protocol::{ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Role, TaskId, TaskInfo};
 
+use super::frameworks::Framework;
 use super::{Master, OperatorRequest, RejectionKind, Response};
 
 /// Reason for an agent that may not register.
@@ -33,19 +35,63 @@ impl Master {
             info.principal.clone_from(&subject.principal);
         }
         let claimed = Subject { level: subject.level, principal: info.principal.clone() };
-        let denied = |role: &Role| {
-            let action = Action::on(ActionKind::RegisterFramework, role.as_str());
-            !decide(&self.policy, &claimed, &action).allowed
-        };
-        if info.roles.iter().any(denied) {
-            let id = info.id.as_ref().map_or("", FrameworkId::as_str);
-            let roles: Vec<&str> = info.roles.iter().map(Role::as_str).collect();
-            return Err(Invalid(format!(
-                "Not authorized to register framework {id} with roles {{ {} }}",
-                roles.join(", ")
-            )));
+        self.authorize_roles(&claimed, info)?;
+        let team = Owner::of_framework(info).team;
+        info.roles.iter().try_for_each(|role| self.check_charged_role(&team, role))
+    }
+
+    /// Checks that a subject may subscribe a framework for its team and roles. A framework that acts for others also
+    /// gets the offers of their roles.
+    pub(super) fn authorize_roles(&self, subject: &Subject, info: &FrameworkInfo) -> Result<(), Invalid> {
+        let team = Owner::of_framework(info).team;
+        let mut decisions = info.roles.iter().map(|role| {
+            decide(
+                &self.policy,
+                subject,
+                &Action::on(ActionKind::RegisterFramework, role.as_str()).in_team(&team),
+            )
+        });
+        let Some(denial) = decisions.find(|decision| !decision.allowed) else { return Ok(()) };
+        let id = info.id.as_ref().map_or("", FrameworkId::as_str);
+        let roles: Vec<&str> = info.roles.iter().map(Role::as_str).collect();
+        let mut sentence =
+            format!("Not authorized to register framework {id} with roles {{ {} }}", roles.join(", "));
+        if self.policy.separates_teams() {
+            sentence.push_str(&format!(" in the team '{team}' (the label meseta.team selects another one)"));
         }
-        Ok(())
+        Err(Invalid(denial.explained(sentence)))
+    }
+
+    /// Checks that a scheduler may launch a task with the resources of a role. `executor` is that of a task group.
+    ///
+    /// # Errors
+    /// The reason for the framework.
+    pub(super) fn authorize_launch(
+        &self,
+        scheduler: &Subject,
+        framework: &FrameworkInfo,
+        role: &Role,
+        executor: Option<&ExecutorInfo>,
+        task: &TaskInfo,
+    ) -> Result<(), Invalid> {
+        authorize_task(&self.policy, scheduler, framework, executor, task)?;
+        let owner = Owner::of(&task.labels, framework);
+        let subject = acting_subject(&self.policy, scheduler, framework, &owner)?;
+        if subject.is_admin() {
+            return Ok(());
+        }
+        // An offer also has the volumes of the roles above its own, which are not the team's.
+        let of_executor =
+            executor.or(task.executor.as_ref()).into_iter().flat_map(|one| one.resources.iter());
+        let volumes = task.resources.iter().chain(of_executor).filter(|one| one.volume().is_some());
+        for used in volumes.map(|volume| volume.role_name()).chain([role.as_str()]) {
+            let decision =
+                decide(&self.policy, &subject, &Action::on(ActionKind::UseRole, used).in_team(&owner.team));
+            if !decision.allowed {
+                return Err(Invalid(decision.explained(format!("Not authorized to use the role '{used}'"))));
+            }
+        }
+        self.check_charged_role(&owner.team, role)
     }
 
     /// Checks that a subject may act for a subscribed framework. From then on, it has the principal of the framework.
@@ -71,7 +117,9 @@ impl Master {
         if subject.principal.is_none() {
             subject.principal.clone_from(owner);
         }
-        Ok(())
+        let team = Owner::of_framework(&framework.info).team;
+        let decision = decide(&self.policy, subject, &Action::all(ActionKind::Deploy).in_team(&team));
+        if decision.allowed { Ok(()) } else { Err((RejectionKind::Forbidden, decision.rejection(subject))) }
     }
 
     /// Checks that a subject may make a change.
@@ -92,10 +140,18 @@ impl Master {
             }
         };
         match request {
-            OperatorRequest::Teardown { framework_id } | OperatorRequest::KillTask { framework_id, .. } => {
+            OperatorRequest::Teardown { framework_id } => {
                 let framework = self.frameworks.get(framework_id);
-                let object = framework.and_then(|framework| framework.info.principal.as_deref());
-                check(Action { kind: ActionKind::TeardownFramework, object, team: None })
+                let owner = framework.map(|one| Owner::of_framework(&one.info)).unwrap_or_default();
+                check(stopping(&owner))?;
+                if framework.is_some_and(runs_tasks_of_others) {
+                    check(Action::all(ActionKind::ActForOthers).in_team(&owner.team))?;
+                }
+                Ok(())
+            }
+            OperatorRequest::KillTask { framework_id, task_id, .. } => {
+                let framework = self.frameworks.get(framework_id);
+                check(stopping(&framework.map(|one| owner_of_task(one, task_id)).unwrap_or_default()))
             }
             OperatorRequest::MarkAgentGone { .. } => check(Action::all(ActionKind::MarkAgentGone)),
             OperatorRequest::DrainAgent { drain, .. } => {
@@ -145,4 +201,26 @@ impl Master {
             }
         }
     }
+}
+
+/// Returns the action that stops a framework or a task of an owner.
+fn stopping(owner: &Owner) -> Action<'_> {
+    Action {
+        kind: ActionKind::TeardownFramework,
+        object: owner.submitter.as_deref(),
+        team: Some(&owner.team),
+    }
+}
+
+/// Returns the owner of a task, or that of the framework if it has no such task.
+fn owner_of_task(framework: &Framework, id: &TaskId) -> Owner {
+    let record = framework.tasks.get(id).or_else(|| framework.unreachable.get(id));
+    let task = record.map(|record| &record.task).or_else(|| framework.completed.get(id));
+    Owner::of(task.map_or(&[], |task| &task.labels), &framework.info)
+}
+
+/// Reports whether the removal of a framework would end tasks of other owners, as that of the built-in scheduler does.
+fn runs_tasks_of_others(framework: &Framework) -> bool {
+    let own = Owner::of_framework(&framework.info);
+    framework.tasks.values().any(|record| Owner::of(&record.task.labels, &framework.info) != own)
 }

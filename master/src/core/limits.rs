@@ -59,6 +59,12 @@ pub const MAX_AGENTS: usize = 102_400;
 pub const MAX_TASKS_PER_FRAMEWORK: usize = 1_000_000;
 /// Operations on the resources of an agent that are pending or unacknowledged. Not in Mesos.
 pub const MAX_OPERATIONS_PER_AGENT: usize = 1_000;
+/// Pending or unacknowledged operations of one team's frameworks on an agent. Not in Mesos.
+pub const MAX_TEAM_OPERATIONS_PER_AGENT: usize = MAX_OPERATIONS_PER_AGENT / 10;
+/// Size of the description of one team's reservations and volumes on an agent, in bytes. Not in Mesos.
+pub const MAX_TEAM_RESERVATION_BYTES: usize = protocol::limits::MAX_CHANGED_RESOURCES_BYTES / 10;
+/// Time after which a released reservation no longer counts towards the limit of its team. Not in Mesos.
+pub const RESERVATION_COUNT_INTERVAL: Duration = Duration::from_secs(1);
 /// Subscriptions and updates of one framework that wait for the registry. Not in Mesos.
 pub const MAX_PENDING_SUBSCRIPTIONS: usize = 16;
 /// Roles and members of gangs in the calls that wait for an update of their framework. Not in Mesos.

@@ -70,6 +70,7 @@ mod output;
 mod quotas;
 mod requests;
 pub mod tasks;
+mod teams;
 mod turn;
 mod view;
 
@@ -90,6 +91,7 @@ use frameworks::table::Frameworks;
 use gangs::Gangs;
 use offers::{InverseOffers, Offers};
 use requests::PendingRequests;
+use teams::ReservationCounts;
 use turn::Turn;
 
 pub use config::{Bounds, MasterConfig};
@@ -118,6 +120,7 @@ pub struct Master {
     /// Recent resources of agents and tasks.
     interner: Interner,
     sampler: Sampler,
+    reservation_counts: ReservationCounts,
     allocator: Box<dyn Allocator>,
     timers: Timers<Timer>,
     counters: Counters,
@@ -191,6 +194,7 @@ impl Master {
             inverse_offers: InverseOffers::default(),
             gangs: Gangs::default(),
             interner: Interner::default(),
+            reservation_counts: ReservationCounts::default(),
             sampler: Sampler::default(),
             allocator,
             timers,
@@ -273,7 +277,7 @@ impl Machine for Master {
             }
             Input::Hosts(hosts) => self.update_hosts(turn, hosts),
             Input::Whitelist { hosts } => self.update_whitelist(turn, hosts),
-            Input::Directory(directory) => self.policy.directory = directory,
+            Input::Directory(directory) => self.update_directory(turn, directory),
             Input::Inspect => {}
         }
         self.finish_drains(turn);

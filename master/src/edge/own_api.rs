@@ -13,7 +13,7 @@ use libactor::http::{HttpRequest, HttpResponse};
 use utoipa::OpenApi;
 
 use super::Api;
-use super::admin::{can_i, hosts, secrets, tokens};
+use super::admin::{can_i, hosts, secrets, teams, tokens};
 use super::operator::over_get;
 use super::sandboxes::{container_relay, inspection, tasks};
 use super::scheduler::explain;
@@ -63,6 +63,10 @@ impl ApiEndpoint {
         Self { requirement, ..self }
     }
 
+    const fn with_body_limit(self, max_body_bytes: usize) -> Self {
+        Self { max_body_bytes: Some(max_body_bytes), ..self }
+    }
+
     /// Lets the replica of any master serve the endpoint, for administrators. The replica redirects changes.
     const fn of_registry(self, max_body_bytes: usize) -> Self {
         Self {
@@ -90,7 +94,7 @@ impl ApiEndpoint {
 }
 
 /// All endpoints of the master. Each handler is also listed in [`MasterApi`].
-pub(super) static ENDPOINTS: [ApiEndpoint; 22] = [
+pub(super) static ENDPOINTS: [ApiEndpoint; 30] = [
     ApiEndpoint::new(api::tasks::FIND, "tasks with their agents and frameworks", || get(tasks::find_tasks))
         .formerly("/tasks/find"),
     ApiEndpoint::new(api::tasks::KILL, "kills a task", || post(tasks::kill_task)).formerly("/tasks/kill"),
@@ -141,15 +145,37 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 22] = [
     })
     .formerly("/nodes/revoke")
     .of_registry(tokens::MAX_BODY_BYTES),
+    ApiEndpoint::new(api::teams::LIST, "teams and their settings", || get(teams::list_teams)),
+    ApiEndpoint::new(api::teams::CREATE, "creates a team", || post(teams::create_team))
+        .with_body_limit(teams::MAX_BODY_BYTES)
+        .requiring(|| Requirement::Level(Level::Admin)),
+    ApiEndpoint::new(api::teams::UPDATE, "changes a team", || post(teams::update_team))
+        .with_body_limit(teams::MAX_BODY_BYTES)
+        .requiring(|| Requirement::Level(Level::Framework)),
+    ApiEndpoint::new(api::teams::REMOVE, "removes a team", || post(teams::remove_team))
+        .with_body_limit(teams::MAX_BODY_BYTES)
+        .requiring(|| Requirement::Level(Level::Admin)),
+    ApiEndpoint::new(api::teams::USERS, "users and their teams", || get(teams::list_users)),
+    ApiEndpoint::new(api::teams::ADD_USER, "adds or changes a user", || post(teams::add_user))
+        .with_body_limit(teams::MAX_BODY_BYTES)
+        .requiring(|| Requirement::Level(Level::Admin)),
+    ApiEndpoint::new(api::teams::REMOVE_USER, "removes a user", || post(teams::remove_user))
+        .with_body_limit(teams::MAX_BODY_BYTES)
+        .requiring(|| Requirement::Level(Level::Admin)),
+    ApiEndpoint::new(api::teams::POLICY, "rules, teams and users together", || get(teams::read_policy))
+        .requiring(|| Requirement::Level(Level::Admin)),
     ApiEndpoint::new(api::secrets::LIST, "secrets without their values", || get(secrets::list_secrets))
         .formerly("/secrets")
-        .of_registry(secrets::MAX_BODY_BYTES),
+        .of_registry(secrets::MAX_BODY_BYTES)
+        .requiring(|| Requirement::Level(Level::Framework)),
     ApiEndpoint::new(api::secrets::SET, "stores a secret", || post(secrets::set_secret))
         .formerly("/secrets/set")
-        .of_registry(secrets::MAX_BODY_BYTES),
+        .of_registry(secrets::MAX_BODY_BYTES)
+        .requiring(|| Requirement::Level(Level::Framework)),
     ApiEndpoint::new(api::secrets::REMOVE, "removes a secret", || post(secrets::remove_secret))
         .formerly("/secrets/remove")
-        .of_registry(secrets::MAX_BODY_BYTES),
+        .of_registry(secrets::MAX_BODY_BYTES)
+        .requiring(|| Requirement::Level(Level::Framework)),
 ];
 
 #[derive(OpenApi)]
@@ -173,6 +199,14 @@ pub(super) static ENDPOINTS: [ApiEndpoint; 22] = [
     tokens::revoke_token,
     tokens::rotate_join_tokens,
     tokens::revoke_node,
+    teams::list_teams,
+    teams::create_team,
+    teams::update_team,
+    teams::remove_team,
+    teams::list_users,
+    teams::add_user,
+    teams::remove_user,
+    teams::read_policy,
     secrets::list_secrets,
     secrets::set_secret,
     secrets::remove_secret,

@@ -45,6 +45,8 @@ pub struct Snapshot {
     pub(super) hides_flags: bool,
     /// Roles that the reader may not see.
     pub(super) hidden_roles: Arc<BTreeSet<Role>>,
+    /// All frameworks, if some are hidden from the reader. Only sums of their resources may be shown.
+    pub(super) unfiltered_frameworks: Option<SharedMap<FrameworkId, Arc<FrameworkView>>>,
     /// Computed on demand.
     pub(super) usages: Arc<OnceLock<AgentUsages>>,
 }

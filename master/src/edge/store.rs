@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use access::{Level, Subject};
+use access::{Action, ActionKind, Level, SharedPolicy, Subject, decide};
 use libactor::http::{HttpRequest, HttpResponse, Method, StatusCode};
 use libactor::{Clock, Context, Identity, Install, RequestOf, SpawnError};
+use protocol::TeamName;
 use protocol::store::{
     MAX_KEY_BYTES, STORE, StoreError, StorePage, StoreRequest, StoreResult, Transaction, WATCH_TIMEOUT,
 };
@@ -25,6 +26,9 @@ const ADMINISTRATORS_QUOTA: u64 = 512 << 20;
 /// Maximum number of waiting watches.
 const MAX_WATCHES: usize = 512;
 
+/// Start of the owner of a shared team's keys. It separates them from those of a principal.
+const TEAM_OWNER: char = ':';
+
 /// The revision of each owner's keys, as this master has applied them.
 pub(crate) type Revisions = BTreeMap<String, u64>;
 
@@ -33,6 +37,7 @@ struct StoreServer {
     leader: watch::Receiver<Leader>,
     revisions: watch::Receiver<Revisions>,
     clock: Clock,
+    policy: SharedPolicy,
     /// Maximum size of a principal's keys, in bytes.
     quota: u64,
     watches: Semaphore,
@@ -58,6 +63,7 @@ pub(crate) fn start(
         leader,
         revisions,
         clock,
+        policy: site.policy.clone(),
         quota,
         watches: Semaphore::new(MAX_WATCHES),
     });
@@ -85,16 +91,30 @@ pub(crate) fn start(
 }
 
 impl StoreServer {
+    /// Returns the owner of the keys in a request, if the subject may use them.
+    fn owner(&self, subject: &Subject, request: &StoreRequest) -> Result<String, StoreError> {
+        let policy = self.policy.current();
+        if policy.separates_teams()
+            && let Some(team) = named_team(request)?
+        {
+            let may_deploy =
+                decide(&policy, subject, &Action::all(ActionKind::Deploy).in_team(&team)).allowed;
+            let is_shared = policy.directory.teams.contains_key(&team);
+            return (may_deploy && is_shared)
+                .then(|| format!("{TEAM_OWNER}{team}"))
+                .ok_or(StoreError::Forbidden);
+        }
+        if subject.is_admin() {
+            return Ok(ADMINISTRATORS.to_owned());
+        }
+        let principal =
+            subject.principal.clone().filter(|name| name != ADMINISTRATORS && !name.starts_with(TEAM_OWNER));
+        principal.filter(|_| subject.level >= Some(Level::Framework)).ok_or(StoreError::Forbidden)
+    }
+
     async fn serve(&self, identity: &Identity, request: StoreRequest) -> StoreResult {
-        let (owner, quota) = match Subject::new(identity.role(), identity.principal()) {
-            Subject { level: Some(Level::Admin), .. } => (ADMINISTRATORS.to_owned(), ADMINISTRATORS_QUOTA),
-            Subject { level, principal: Some(name) }
-                if level >= Some(Level::Framework) && name != ADMINISTRATORS =>
-            {
-                (name, self.quota)
-            }
-            _ => return Err(StoreError::Forbidden),
-        };
+        let owner = self.owner(&Subject::new(identity.role(), identity.principal()), &request)?;
+        let quota = if owner == ADMINISTRATORS { ADMINISTRATORS_QUOTA } else { self.quota };
         let revision = match request {
             StoreRequest::Get(key) => return Ok(self.read(&owner).await?.get(&key)),
             StoreRequest::List { prefix, after } => {
@@ -215,6 +235,23 @@ impl StoreServer {
         });
         Ok(HttpResponse::json(&KeyListBody { revision, keys: keys.collect(), more }))
     }
+}
+
+/// Returns the shared team whose keys a request uses. They start with `@TEAM/`.
+fn named_team(request: &StoreRequest) -> Result<Option<TeamName>, StoreError> {
+    let keys: Vec<&String> = match request {
+        StoreRequest::Get(key) => vec![key],
+        StoreRequest::List { prefix, .. } | StoreRequest::Watch { prefix, .. } => vec![prefix],
+        StoreRequest::Write(Transaction { expected, writes }) => {
+            expected.iter().map(|(key, _)| key).chain(writes.iter().map(|(key, _)| key)).collect()
+        }
+    };
+    let mut teams = keys.iter().map(|key| key.strip_prefix('@')?.split('/').next());
+    let first = teams.next().flatten();
+    if teams.any(|team| team != first) {
+        return Err(StoreError::Invalid("all keys of a transaction must belong to one team".to_owned()));
+    }
+    first.map(str::parse::<TeamName>).transpose().map_err(|invalid| StoreError::Invalid(invalid.0))
 }
 
 /// The response to a change.

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use access::launch::user_of;
-use access::{AccessPolicy, Action, ActionKind, Level, Subject, decide};
-use protocol::{AgentInfo, FrameworkInfo, Resources, Role, Task, TaskId};
+use access::{AccessPolicy, Action, ActionKind, Level, Subject, Visibility, decide};
+use protocol::{AgentInfo, FrameworkInfo, Resources, Role, TaskId};
 
 use super::mirror::SharedMap;
-use super::snapshot::{AgentView, ExecutorView, FrameworkView, Snapshot, TaskView};
+use super::snapshot::{AgentView, FrameworkView, Snapshot, TaskView};
 use super::usage::AgentUsages;
 use super::v0;
 use crate::core::{Change, Master};
@@ -24,60 +23,52 @@ const KINDS: [ActionKind; 5] = [
 
 /// View permissions of a subject that may not see everything.
 #[derive(Clone, Debug)]
-pub(crate) struct ViewRights {
-    policy: AccessPolicy,
-    subject: Subject,
-}
+pub(crate) struct ViewRights(Visibility);
 
 impl ViewRights {
-    /// Returns the permissions of a subject, or `None` if it may see everything.
+    /// Returns the permissions of a subject, or `None` if it may see everything, whatever teams it is in.
     pub(crate) fn of(policy: &AccessPolicy, subject: &Subject) -> Option<Self> {
-        let is_restricted =
-            subject.level != Some(Level::Admin) && KINDS.into_iter().any(|kind| policy.restrict(kind));
-        is_restricted.then(|| Self { policy: policy.clone(), subject: subject.clone() })
+        let has_acls = KINDS.into_iter().any(|kind| policy.has_acls_for(kind));
+        let depends_on_teams = policy.separates_teams() && subject.level < Some(Level::Operator);
+        let is_restricted = !subject.is_admin() && (has_acls || depends_on_teams);
+        is_restricted.then(|| Self(Visibility::new(policy, subject)))
     }
 
     /// Returns the subject, which determines everything else.
     pub(crate) fn subject(&self) -> &Subject {
-        &self.subject
+        self.0.subject()
+    }
+
+    /// Reports whether the subject has joined or left a team.
+    pub(crate) fn is_outdated(&self, policy: &AccessPolicy) -> bool {
+        self.0.is_outdated(policy)
     }
 
     fn allows(&self, kind: ActionKind, object: Option<&str>) -> bool {
-        decide(&self.policy, &self.subject, &Action { kind, object, team: None }).allowed
+        decide(self.0.policy(), self.subject(), &Action { kind, object, team: None }).allowed
     }
 
     pub(crate) fn role(&self, role: &Role) -> bool {
         self.allows(ActionKind::ViewRole, Some(role.as_str()))
     }
 
-    fn framework(&self, info: &FrameworkInfo) -> bool {
-        self.allows(ActionKind::ViewFramework, Some(user_of(None, &info.user)))
-    }
-
-    fn task(&self, info: &FrameworkInfo, task: &Task) -> bool {
-        self.allows(ActionKind::ViewTask, Some(user_of(task.user.as_deref(), &info.user)))
-    }
-
-    fn executor(&self, info: &FrameworkInfo, view: &ExecutorView) -> bool {
-        let user = user_of(view.info.command.user.as_deref(), &info.user);
-        self.allows(ActionKind::ViewExecutor, Some(user))
-    }
-
     /// Returns the part of a snapshot that the subject may see.
     pub(crate) fn filter(&self, all: &Snapshot) -> Snapshot {
-        let hidden_roles: BTreeSet<Role> = if self.policy.restrict(ActionKind::ViewRole) {
+        let hidden_roles: BTreeSet<Role> = if self.0.policy().restrict(ActionKind::ViewRole) {
             v0::roles::roles(all).into_keys().filter(|role| !self.role(role)).collect()
         } else {
             BTreeSet::new()
         };
-        let frameworks = all.frameworks.iter().filter(|(_, view)| self.framework(&view.info));
-        let completed = all.completed_frameworks.iter().filter(|view| self.framework(&view.info));
+        let frameworks =
+            all.frameworks.iter().filter_map(|(id, view)| Some((id.clone(), self.part_of(view)?)));
+        let completed = all.completed_frameworks.iter().filter_map(|view| self.part_of(view));
         let weights = all.weights.iter().filter(|(role, _)| !hidden_roles.contains(*role));
         let quotas = all.quotas.iter().filter(|(role, _)| !hidden_roles.contains(*role));
         let mut visible = Snapshot {
             quotas: Arc::new(quotas.map(|(role, quota)| (role.clone(), quota.clone())).collect()),
-            frameworks: frameworks.map(|(id, view)| (id.clone(), Arc::new(self.part_of(view)))).collect(),
-            completed_frameworks: Arc::new(completed.map(|view| Arc::new(self.part_of(view))).collect()),
+            frameworks: frameworks.collect(),
+            unfiltered_frameworks: Some(all.frameworks.clone()),
+            completed_frameworks: Arc::new(completed.collect()),
             weights: Arc::new(weights.map(|(role, weight)| (role.clone(), *weight)).collect()),
             hides_flags: !self.allows(ActionKind::ViewFlags, None),
             usages: Arc::default(),
@@ -97,23 +88,28 @@ impl ViewRights {
         visible
     }
 
-    fn part_of(&self, framework: &FrameworkView) -> FrameworkView {
+    /// Returns a framework with its visible tasks and executors, unless nothing of it is visible.
+    fn part_of(&self, framework: &FrameworkView) -> Option<Arc<FrameworkView>> {
         let info = &framework.info;
         let tasks = |all: &SharedMap<TaskId, TaskView>| {
-            let visible = all.iter().filter(|(_, view)| self.task(info, &view.task));
+            let visible = all.iter().filter(|(_, view)| self.0.task(info, &view.task));
             visible.map(|(id, view)| (id.clone(), view.clone())).collect()
         };
         let executors = framework.executors.iter().filter_map(|(agent_id, all)| {
-            let visible: Vec<_> = all.iter().filter(|view| self.executor(info, view)).cloned().collect();
+            let visible: Vec<_> =
+                all.iter().filter(|view| self.0.executor(info, &view.info)).cloned().collect();
             (!visible.is_empty()).then(|| (agent_id.clone(), Arc::new(visible)))
         });
-        FrameworkView {
+        let part = FrameworkView {
             tasks: tasks(&framework.tasks),
             unreachable_tasks: tasks(&framework.unreachable_tasks),
             completed_tasks: tasks(&framework.completed_tasks),
             executors: executors.collect(),
             ..framework.clone()
-        }
+        };
+        let tables = [&part.tasks, &part.unreachable_tasks, &part.completed_tasks];
+        let has_tasks = tables.iter().any(|tasks| tasks.values().next().is_some());
+        (has_tasks || self.0.framework(info)).then(|| Arc::new(part))
     }
 
     /// Returns whether the subject may see the event for a change.
@@ -126,12 +122,12 @@ impl ViewRights {
         };
         match change {
             Change::TaskAdded(task) | Change::TaskUpdated { task, .. } => {
-                with_info(&task.framework_id, &|info| self.framework(info) && self.task(info, task))
+                with_info(&task.framework_id, &|info| self.0.task(info, task))
             }
             Change::FrameworkAdded(id) | Change::FrameworkUpdated(id) => {
-                with_info(id, &|info| self.framework(info))
+                with_info(id, &|info| self.0.framework(info))
             }
-            Change::FrameworkRemoved(info) => self.framework(info),
+            Change::FrameworkRemoved(info) => self.0.framework(info),
             _ => true,
         }
     }

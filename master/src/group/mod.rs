@@ -47,6 +47,7 @@ use crate::edge::leader::Leader;
 use crate::edge::process_info::ProcessInfo;
 use crate::edge::scheduler::hooks::Hooks;
 use crate::edge::store::{self, Revisions};
+use ::registry::MemberId;
 use ::registry::replication::{self, Input, Leadership, Parcel, Replica, ReplicaProblem};
 use access::AccessPublisher;
 use edge::GroupEdge;
@@ -122,19 +123,7 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     };
     let id = recovered.identity.id;
     let machine = Replica::new(replica, recovered, seed, clock.now());
-    let spawned = shell::spawn(node, replication::NAME, machine, edge, |install| {
-        install.clock(clock);
-        install.mailbox(MAILBOX);
-        install.message::<Parcel>();
-        install.message::<Watch>();
-        masters::install(install, &requests);
-    });
-    let spawned = spawned.and_then(|_| member::report_id(node, id));
-    if let Err(error) = spawned.and_then(|_| masters::serve_as_registrar(node, &requests)) {
-        node.stop(replication::NAME);
-        node.stop(NAME);
-        return Err(error);
-    }
+    spawn_replica(node, id, machine, edge, clock)?;
     let handle = GroupHandle {
         node: node.clone(),
         standing: stands,
@@ -148,6 +137,31 @@ pub fn start_with_clock(node: &Node, start: Start, clock: Clock) -> Result<Group
     };
     tokio::task::spawn_local(handle.clone().store_rules());
     Ok(handle)
+}
+
+/// Starts the actors of the replica. If one of them cannot start, stops the master.
+fn spawn_replica(
+    node: &Node,
+    id: MemberId,
+    machine: Replica,
+    edge: GroupEdge,
+    clock: Clock,
+) -> Result<(), SpawnError> {
+    let requests = edge.requests.clone();
+    let spawned = shell::spawn(node, replication::NAME, machine, edge, |install| {
+        install.clock(clock);
+        install.mailbox(MAILBOX);
+        install.message::<Parcel>();
+        install.message::<Watch>();
+        masters::install(install, &requests);
+    });
+    let spawned = spawned.and_then(|_| member::report_id(node, id));
+    if let Err(error) = spawned.and_then(|_| masters::serve_as_registrar(node, &requests)) {
+        node.stop(replication::NAME);
+        node.stop(NAME);
+        return Err(error);
+    }
+    Ok(())
 }
 
 /// Makes the readiness of a node depend on the problem of its replica, which the result publishes.

@@ -11,6 +11,7 @@
 //! | [`explain`] | why a framework gets no offers |
 //! | [`tokens`], [`secrets`], [`permissions`] | access to the cluster |
 //! | [`tickets`], [`hosts`] | logins at agents, and the attributes that agents may have |
+//! | [`teams`] | teams and users |
 //! | [`images`] | images that an agent has stored |
 //! | [`masters`] | the members of the cluster |
 //! | [`mesos`] | Mesos's objects: agents, frameworks and roles |
@@ -36,6 +37,7 @@ pub mod permissions;
 pub mod sandboxes;
 pub mod secrets;
 pub mod tasks;
+pub mod teams;
 pub mod text;
 pub mod tickets;
 pub mod tokens;

@@ -16,6 +16,8 @@ pub struct PermissionQuestion {
     pub action: String,
     /// The user, role or other object of the action. Absent: all objects.
     pub object: Option<String>,
+    /// The team that owns the object. Absent: the personal team of the principal.
+    pub team: Option<String>,
     /// The principal to ask about. Only operators and administrators may name one.
     pub principal: Option<String>,
     /// The role of this principal: `admin`, `operator`, `framework` (the default) or `viewer`.

@@ -1,4 +1,4 @@
-//! Secrets for tasks. Only administrators may use these endpoints, and none of them returns a value.
+//! Secrets for tasks. Members manage the secrets of their teams, and no endpoint returns a value.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,10 @@ pub const SET: &str = "/meseta/v1/secrets/set";
 /// `POST` of a [`SecretName`] removes this secret, and returns the same body.
 pub const REMOVE: &str = "/meseta/v1/secrets/remove";
 
-/// All secrets, without their values.
+/// The secrets of the client's teams, without their values.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SecretList {
-    /// The secrets, sorted by name.
+    /// The secrets, without their values.
     pub secrets: Vec<SecretDescription>,
 }
 
@@ -24,7 +24,9 @@ pub struct SecretList {
 pub struct SecretDescription {
     /// The name by which tasks refer to the secret.
     pub name: String,
-    /// The principals of the frameworks that may use the secret, besides administrators.
+    /// The team that owns the secret.
+    pub team: String,
+    /// Principals outside of the team that may use the secret.
     pub principals: BTreeSet<String>,
     /// Increases with each new value.
     pub version: u64,
@@ -38,11 +40,14 @@ pub struct SecretDescription {
 pub struct SetSecret {
     /// The name by which tasks refer to the secret.
     pub name: String,
+    /// The team that owns the secret. Absent: the personal team of the client, or `default` for an administrator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
     /// The value, if it is text.
     pub value: Option<String>,
     /// The value in base64 with padding, for bytes that are no text.
     pub value_base64: Option<String>,
-    /// The principals of the frameworks that may use the secret. Absent: those of the previous value.
+    /// Principals that may use a secret of the team `default`. Absent: those of the previous value.
     pub principals: Option<BTreeSet<String>>,
 }
 
@@ -58,4 +63,7 @@ impl std::fmt::Debug for SetSecret {
 pub struct SecretName {
     /// The name by which tasks refer to the secret.
     pub name: String,
+    /// The team that owns the secret. Absent: the personal team of the client, or `default` for an administrator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
 }

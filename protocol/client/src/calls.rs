@@ -125,7 +125,7 @@ impl Client {
     /// Lists the secrets, without their values.
     ///
     /// # Errors
-    /// The client is no administrator.
+    /// See [`Client::send`].
     pub fn secrets(&self) -> Result<SecretList, ClientError> {
         self.get(secrets::LIST)
     }
@@ -133,7 +133,7 @@ impl Client {
     /// Stores a secret, or replaces its value.
     ///
     /// # Errors
-    /// The client is no administrator, or the request is invalid.
+    /// The client may not deploy in the team, or the request is invalid.
     pub fn set_secret(&self, request: &SetSecret) -> Result<(), ClientError> {
         self.send(&Request::post(secrets::SET, request)).map(drop)
     }
@@ -141,8 +141,8 @@ impl Client {
     /// Removes the secret with this name.
     ///
     /// # Errors
-    /// The client is no administrator, or there is no such secret.
-    pub fn remove_secret(&self, name: &str) -> Result<(), ClientError> {
-        self.send(&Request::post(secrets::REMOVE, &SecretName { name: name.to_owned() })).map(drop)
+    /// The client may not deploy in the team, or there is no such secret.
+    pub fn remove_secret(&self, secret: &SecretName) -> Result<(), ClientError> {
+        self.send(&Request::post(secrets::REMOVE, secret)).map(drop)
     }
 }

@@ -45,6 +45,7 @@ mod mesos;
 mod mesos_output;
 mod sandbox;
 mod status;
+mod teams;
 mod tickets;
 
 pub use containers::ContainerEndpoint;

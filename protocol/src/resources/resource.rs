@@ -66,6 +66,11 @@ pub enum ReservationKind {
 }
 
 impl Resource {
+    /// Reports whether the resource is a persistent volume or has a dynamic reservation.
+    pub fn is_made_by_operation(&self) -> bool {
+        self.volume().is_some() || self.reservations.iter().any(|one| one.kind == ReservationKind::Dynamic)
+    }
+
     /// Creates an unreserved scalar resource.
     pub fn scalar(name: impl Into<Arc<str>>, amount: Scalar) -> Self {
         Self::new(name, Value::Scalar(amount))

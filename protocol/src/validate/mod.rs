@@ -16,7 +16,7 @@ use std::time::Duration;
 
 pub use image::{command_in_image, user_in_image};
 pub use pod::{api_container, api_container_id, group, group_member};
-pub(crate) use size::resources_size;
+pub use size::resources_size;
 pub use size::task_record_size;
 
 use crate::AgentInfo;

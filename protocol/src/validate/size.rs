@@ -94,7 +94,7 @@ pub fn task_record_size(task: &Task) -> usize {
 }
 
 /// Estimates the size of resources, in bytes.
-pub(crate) fn resources_size(resources: &Resources) -> usize {
+pub fn resources_size(resources: &Resources) -> usize {
     let value = |value: &Value| match value {
         Value::Scalar(_) => 0,
         Value::Ranges(ranges) => ranges.len() * size_of::<(u64, u64)>(),

@@ -253,6 +253,11 @@ impl ActionKind {
         self.rule().scope
     }
 
+    /// Reports whether only the grants of a team decide, so that the sender's right to deploy is a separate question.
+    pub fn is_requested_by_tasks(self) -> bool {
+        matches!(self.scope(), Scope::Request(_))
+    }
+
     /// Reports whether teams restrict actions of this kind.
     pub fn depends_on_teams(self) -> bool {
         self.scope() != Scope::Cluster

@@ -1,33 +1,33 @@
 //! Permissions for changes of resources.
 
 use super::{AccessPolicy, Action, ActionKind, Decision, Subject, decide};
-use protocol::{Resource, ResourceChange};
+use protocol::{Resource, ResourceChange, Role};
 
 /// Returns the decision that prohibits a change, if there is one. Reservations and volumes are created for a role, and removed
-/// from the principal that has created them. Source: Mesos.
+/// from the principal that has created them. Source: Mesos. They belong to the team that has the role.
 pub fn prohibition(policy: &AccessPolicy, subject: &Subject, change: &ResourceChange) -> Option<Decision> {
-    let reserver = |one: &Resource| one.reservations.last().and_then(|innermost| innermost.principal.clone());
-    let creator = |one: &Resource| one.volume().and_then(|volume| volume.principal.clone());
-    let role = |one: &Resource| Some(one.role_name().to_owned());
-    let mut objects: Vec<Option<String>> = match change {
-        ResourceChange::Reserve { resources } => resources.iter().map(role).collect(),
-        ResourceChange::Unreserve { resources } => resources.iter().map(reserver).collect(),
-        ResourceChange::Create { volumes } => volumes.iter().map(role).collect(),
-        ResourceChange::Destroy { volumes } => volumes.iter().map(creator).collect(),
-        ResourceChange::Grow { volume, .. } | ResourceChange::Shrink { volume, .. } => vec![role(volume)],
+    let (kind, resources): (_, Vec<&Resource>) = match change {
+        ResourceChange::Reserve { resources } => (ActionKind::ReserveResources, resources.iter().collect()),
+        ResourceChange::Unreserve { resources } => {
+            (ActionKind::UnreserveResources, resources.iter().collect())
+        }
+        ResourceChange::Create { volumes } => (ActionKind::CreateVolume, volumes.iter().collect()),
+        ResourceChange::Destroy { volumes } => (ActionKind::DestroyVolume, volumes.iter().collect()),
+        ResourceChange::Grow { volume, .. } | ResourceChange::Shrink { volume, .. } => {
+            (ActionKind::ResizeVolume, vec![volume])
+        }
     };
-    if objects.is_empty() {
-        objects.push(None);
-    }
-    let kind = match change {
-        ResourceChange::Reserve { .. } => ActionKind::ReserveResources,
-        ResourceChange::Unreserve { .. } => ActionKind::UnreserveResources,
-        ResourceChange::Create { .. } => ActionKind::CreateVolume,
-        ResourceChange::Destroy { .. } => ActionKind::DestroyVolume,
-        ResourceChange::Grow { .. } | ResourceChange::Shrink { .. } => ActionKind::ResizeVolume,
+    let decide_about = |resource: &&Resource| {
+        let object = match kind {
+            ActionKind::UnreserveResources => {
+                resource.reservations.last().and_then(|last| last.principal.as_deref())
+            }
+            ActionKind::DestroyVolume => resource.volume().and_then(|volume| volume.principal.as_deref()),
+            _ => Some(resource.role_name()),
+        };
+        let team = policy.directory.team_of_role(&Role::from(resource.role_name()));
+        decide(policy, subject, &Action { kind, object, team: Some(&team) })
     };
-    let decisions = objects
-        .iter()
-        .map(|object| decide(policy, subject, &Action { kind, object: object.as_deref(), team: None }));
-    decisions.into_iter().find(|decision| !decision.allowed)
+    let about_all = resources.is_empty().then(|| decide(policy, subject, &Action::all(kind)));
+    resources.iter().map(decide_about).chain(about_all).find(|decision| !decision.allowed)
 }

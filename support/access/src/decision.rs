@@ -108,7 +108,7 @@ fn check_team(directory: &Directory, subject: &Subject, action: &Action<'_>) -> 
     let require_grant = |grant| {
         // A submitter who has left the team no longer lends it an account.
         let member = principal.filter(|_| right >= Some(Right::Deploy));
-        let team = action.team.filter(|team| !team.is_reserved());
+        let team = action.team.filter(|team| !team.is_reserved() && !directory.is_dissolved(team));
         let is_granted = team.is_some_and(|team| has_grant(directory, team, member, grant, action.object));
         if is_granted { Ok(()) } else { Err(Reason::Grant(grant)) }
     };
@@ -149,7 +149,9 @@ fn has_grant(
         }
         (Grant::Role, Some(role)) => {
             let role = Role::from(role);
-            role.is_default() || directory.team_of_role(&role) == *name
+            let owner = directory.team_of_role(&role);
+            let is_delegated = team.privileges.contains(&Privilege::ActForOthers) && !owner.is_default();
+            role.is_default() || owner == *name || is_delegated
         }
         (Grant::Capability, Some(capability)) => team.capabilities.contains(capability),
         (Grant::HostPath, Some(path)) => team.host_paths.iter().any(|parent| is_below(parent, path)),

@@ -1,9 +1,9 @@
 //! The teams and users of a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::user::AGENT_USER;
-use protocol::{Ranges, Role, TeamName};
+use protocol::{Ranges, Resource, Role, TeamName};
 use serde::{Deserialize, Serialize};
 
 use crate::team::{Privilege, Right, Team, User};
@@ -21,6 +21,8 @@ pub struct Directory {
     pub users: BTreeMap<String, User>,
     /// Settings of the personal teams that have none of their own.
     pub personal_defaults: Team,
+    /// Names of former shared teams. A principal of such a name must not inherit their history and sandboxes.
+    pub removed_teams: BTreeSet<TeamName>,
 }
 
 impl Directory {
@@ -35,9 +37,14 @@ impl Directory {
         self.users.get(principal).is_some_and(|user| user.is_removed)
     }
 
+    /// Reports whether a shared team was removed, or the user of a personal team has left.
+    pub fn is_dissolved(&self, team: &TeamName) -> bool {
+        self.removed_teams.contains(team) || self.is_removed(team.as_str())
+    }
+
     /// Returns the right of a principal in a team, as a member or through a group.
     pub fn right(&self, principal: &str, name: &TeamName) -> Option<Right> {
-        if self.is_removed(principal) {
+        if self.is_removed(principal) || self.removed_teams.contains(name) {
             return None;
         }
         let Some(team) = self.teams.get(name) else {
@@ -90,6 +97,11 @@ impl Directory {
         }
         let owner = self.teams.iter().find(|(_, team)| team.roles.iter().any(|own| role.is_in(own)));
         owner.map(|(name, _)| name.clone()).unwrap_or_default()
+    }
+
+    /// Reports whether a resource is a volume or a dynamic reservation of a team.
+    pub fn has_reserved(&self, team: &TeamName, resource: &Resource) -> bool {
+        resource.is_made_by_operation() && self.team_of_role(&Role::from(resource.role_name())) == *team
     }
 
     /// Reports whether a team may claim a host name at load balancers, unless a service has it already.

@@ -62,7 +62,10 @@ pub fn acting_subject(
     owner: &Owner,
 ) -> Result<Subject, Invalid> {
     let own = Owner::of_framework(framework);
-    let kind = if *owner == own { ActionKind::Deploy } else { ActionKind::ActForOthers };
+    // Without teams, nothing checks the label, so it must not reach the secrets that a team has from earlier times.
+    let personal = framework.principal.as_deref().map(TeamName::personal).unwrap_or_default();
+    let is_checked = policy.separates_teams() || own.team == personal;
+    let kind = if *owner == own && is_checked { ActionKind::Deploy } else { ActionKind::ActForOthers };
     let decision = decide(policy, scheduler, &Action::all(kind).in_team(&own.team));
     if !decision.allowed {
         let sentence = format!("Not authorized to launch tasks for this owner in the team '{}'", owner.team);

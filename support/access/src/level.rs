@@ -1,5 +1,6 @@
 //! Access levels of tokens and logins.
 
+use protocol::TeamName;
 use protocol::validate::Invalid;
 
 use std::fmt;
@@ -68,6 +69,12 @@ impl Subject {
     pub fn new(role: &str, principal: Option<&str>) -> Self {
         let level = Level::ALL.into_iter().find(|level| level.name() == role);
         Self { level, principal: principal.map(Into::into) }
+    }
+
+    /// Returns the team of what the subject creates without naming one: its personal team, or `default` for an
+    /// administrator.
+    pub fn own_team(&self) -> TeamName {
+        self.principal.as_deref().filter(|_| !self.is_admin()).map(TeamName::personal).unwrap_or_default()
     }
 
     /// Reports whether the subject is an administrator, whom neither teams nor ACLs restrict.

@@ -14,6 +14,7 @@
 //! | [`decision`] | the decision, with its reason |
 //! | [`endpoint`] | requirements of HTTP endpoints |
 //! | [`launch`] | actions that a task requests by its description |
+//! | `view` | the objects that a subject may see |
 //! | [`change`] | changes of reservations and volumes |
 //! | [`login`] | accounts, passwords, tokens of executors, and the encryption of secrets |
 //! | [`messages`] | roles that may send the messages between nodes |
@@ -46,6 +47,7 @@ pub mod team;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod view;
 
 pub use acls::Acls;
 pub use action::{Action, ActionKind};
@@ -59,3 +61,4 @@ pub use policy::{AccessPolicy, PermissionModel, Rules, SharedPolicy};
 pub use policy_change::{PolicyChange, PolicyRejection};
 pub use team::{Privilege, Right, Team, TeamLimits, User};
 pub use tokens::{ACCESS, AccessState, AccessToken, NODE_ROLES, TokenHash, WatchAccess};
+pub use view::Visibility;

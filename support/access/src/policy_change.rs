@@ -94,6 +94,7 @@ impl AccessPolicy {
             }
             PolicyChange::RemoveTeam { name } => {
                 directory.teams.remove(name).ok_or(PolicyRejection::UnknownTeam)?;
+                directory.removed_teams.insert(name.clone());
             }
             PolicyChange::AddUser { name, account, teams } => {
                 directory.add_user(name, account.as_deref(), teams)?;
@@ -117,6 +118,7 @@ impl Directory {
         if name.is_reserved() || self.teams.contains_key(name) || self.users.contains_key(name.as_str()) {
             return Err(PolicyRejection::NameTaken);
         }
+        self.removed_teams.remove(name);
         self.install_shared_team(name, team)
     }
 
@@ -181,7 +183,8 @@ impl Directory {
     /// Returns the record of a user. A new one has the account that the principal had without a record.
     fn ensure_user(&mut self, name: &str) -> Result<&mut User, PolicyRejection> {
         let personal = TeamName::personal(name);
-        if name.len() > MAX_USER_BYTES || personal.as_str() != name || self.teams.contains_key(&personal) {
+        let is_team = self.teams.contains_key(&personal) || self.removed_teams.contains(&personal);
+        if name.len() > MAX_USER_BYTES || personal.as_str() != name || is_team {
             return Err(PolicyRejection::InvalidUserName);
         }
         let account = self.account(name).map(str::to_owned);

@@ -34,8 +34,12 @@ pub(super) fn to_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("all keys of a policy must be strings")
 }
 
-pub(super) fn from_json<T: serde::de::DeserializeOwned>(json: &str) -> Decoded<T> {
+fn from_json<T: serde::de::DeserializeOwned>(json: &str) -> Decoded<T> {
     serde_json::from_str(json).map_err(|error| format!("the policy is invalid: {error}"))
+}
+
+pub(super) fn changed_policy(json: &str) -> Decoded<AccessChange> {
+    from_json(json).map(AccessChange::Policy)
 }
 
 pub(super) fn created(stored: stored::Token) -> Decoded<AccessChange> {

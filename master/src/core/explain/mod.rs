@@ -10,8 +10,7 @@ mod sentences;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use access::launch::user_of;
-use access::{Action, ActionKind, Subject, decide};
+use access::{Subject, Visibility};
 use libactor::Time;
 use protocol::{AgentId, FrameworkId, Resources, Role, TaskId};
 
@@ -88,7 +87,8 @@ impl Master {
         question: &Question,
     ) -> Result<Vec<Explanation>, (RejectionKind, String)> {
         let about = question.about.as_str();
-        let visible = self.frameworks().values().filter(|framework| self.may_view(subject, framework));
+        let visibility = Visibility::new(&self.policy, subject);
+        let visible = self.frameworks().values().filter(|framework| visibility.framework(&framework.info));
         let visible: Vec<&Framework> = visible.collect();
         let is_named = |framework: &Framework| framework.id.as_str() == about || framework.info.name == about;
         let is_framework = visible.iter().any(|framework| is_named(framework));
@@ -120,8 +120,10 @@ impl Master {
         }
         if clients.is_empty() {
             let task_id = TaskId::from(about);
-            let tasks =
-                visible.iter().filter_map(|framework| self.explain_task(subject, framework, &task_id));
+            let tasks = self
+                .frameworks()
+                .values()
+                .filter_map(|framework| self.explain_task(&visibility, framework, &task_id));
             explanations.extend(tasks.take(MAX_EXPLANATIONS));
         }
         if explanations.is_empty() {
@@ -132,8 +134,7 @@ impl Master {
     }
 
     fn may_view(&self, subject: &Subject, framework: &Framework) -> bool {
-        let user = user_of(None, &framework.info.user);
-        decide(&self.policy, subject, &Action::on(ActionKind::ViewFramework, user)).allowed
+        Visibility::new(&self.policy, subject).framework(&framework.info)
     }
 
     fn causes(&self, subject: &Subject, query: &OfferQuery<'_>) -> Vec<Cause> {
@@ -183,14 +184,13 @@ impl Master {
     /// Explains the state of a task that is active, unreachable or completed.
     fn explain_task(
         &self,
-        subject: &Subject,
+        visibility: &Visibility,
         framework: &Framework,
         task_id: &TaskId,
     ) -> Option<Explanation> {
         let record = framework.tasks.get(task_id).or_else(|| framework.unreachable.get(task_id));
         let task = record.map(|record| &record.task).or_else(|| framework.completed.get(task_id))?;
-        let action = Action::on(ActionKind::ViewTask, user_of(task.user.as_deref(), &framework.info.user));
-        if !decide(&self.policy, subject, &action).allowed {
+        if !visibility.task(&framework.info, task) {
             return None;
         }
         let reason = match record {

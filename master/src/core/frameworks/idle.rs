@@ -1,6 +1,9 @@
 //! Limit on disconnected frameworks without tasks. Any client can leave some behind, with a failover timeout of its choice.
 
-use protocol::FrameworkId;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use protocol::{FrameworkId, Owner, TeamName};
 
 use super::Framework;
 use crate::core::Master;
@@ -12,7 +15,7 @@ const UNCOUNTED_PART: usize = 4;
 
 impl Master {
     /// Handles a framework that has disconnected. If the descriptions of the idle ones are too large together, removes those
-    /// that have been disconnected for the longest time.
+    /// of the team with the most bytes first, and among them those that have been disconnected for the longest time.
     pub(super) fn limit_idle_frameworks(&mut self, turn: &mut Turn<'_>, id: &FrameworkId) {
         let bytes = self.frameworks.get(id).map_or(0, |framework| framework.text_bytes());
         self.frameworks.uncounted_bytes += bytes;
@@ -27,10 +30,16 @@ impl Master {
                 && !self.frameworks.contains_pending(&framework.id)
         };
         let idle = self.frameworks.all().values().filter(is_idle);
+        let team = |framework: &Framework| Owner::of_framework(&framework.info).team;
+        let mut team_bytes: BTreeMap<TeamName, usize> = BTreeMap::new();
+        for framework in idle.clone() {
+            *team_bytes.entry(team(framework)).or_default() += framework.text_bytes();
+        }
         let mut idle: Vec<_> = idle
             .map(|framework| {
                 let since = framework.disconnected_at.unwrap_or(self.started_at);
-                (since, framework.id.clone(), framework.text_bytes())
+                let rank = (Reverse(team_bytes[&team(framework)]), since);
+                (rank, framework.id.clone(), framework.text_bytes())
             })
             .collect();
         idle.sort_unstable();

@@ -31,7 +31,6 @@ impl FrameworkOptions {
         config: &MasterConfig,
     ) -> Result<Self, Invalid> {
         validate::suppressed(info, &suppressed)?;
-        validate::listed_roles(info, &config.roles)?;
         let scheduling = SchedulingLabels::parse(info)?;
         let most = config.max_framework_priority;
         if scheduling.priority > most {

@@ -48,7 +48,12 @@ impl Master {
         if let Err(reason) = self.authorize_subscription(&turn.subject, &mut info) {
             return self.reject_subscription(turn, from, reason.0);
         }
-        let id = id.unwrap_or_else(|| self.frameworks.assign_id(&self.info.id));
+        if id.as_ref().is_none_or(|id| !self.frameworks.contains(id))
+            && let Err(reason) = self.check_framework_count(&turn.subject, &info)
+        {
+            return self.reject_subscription(turn, from, reason.0);
+        }
+        let id = id.unwrap_or_else(|| self.frameworks.assign_id(&self.registry, &self.info.id));
         info.id = Some(id.clone());
         if let Err(reason) = self.keep_immutable_fields(&id, &mut info) {
             return self.reject_subscription(turn, from, reason.0);
@@ -72,6 +77,7 @@ impl Master {
         suppressed: BTreeSet<Role>,
         constraints: OfferConstraints,
     ) -> Result<FrameworkOptions, Invalid> {
+        validate::listed_roles(info, &self.config.roles, &self.policy)?;
         FrameworkOptions::new(info, suppressed, constraints, &self.config)
     }
 
@@ -114,6 +120,7 @@ impl Master {
         if current.principal != info.principal {
             return Err(Invalid(validate::PRINCIPAL.to_owned()));
         }
+        validate::same_team(current, info)?;
         if pending.is_some() || framework.is_some_and(|framework| framework.recorded != Recorded::Nothing) {
             info.user.clone_from(&current.user);
             info.checkpoint = current.checkpoint;
@@ -138,7 +145,13 @@ impl Master {
     }
 
     /// Tells a scheduler why it is not, or no longer, subscribed as a framework.
-    pub(super) fn reject_scheduler(&mut self, turn: &mut Turn<'_>, id: &FrameworkId, to: &Pid, reason: &str) {
+    pub(in crate::core) fn reject_scheduler(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: &FrameworkId,
+        to: &Pid,
+        reason: &str,
+    ) {
         let event = Event::Error(reason.to_owned());
         if let Some(framework) = self.frameworks.get_mut(id) {
             framework.counters.event(&event);

@@ -24,7 +24,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use libactor::Pid;
-use protocol::{AgentId, FrameworkId, MasterId};
+use protocol::{AgentId, FrameworkId, FrameworkInfo, MasterId};
 
 use super::Framework;
 use super::pending::PendingSubscription;
@@ -135,10 +135,22 @@ impl Frameworks {
         self.known.len() + self.pending.len() >= max && self.known.len() + new() >= max
     }
 
-    pub(super) fn assign_id(&mut self, master: &MasterId) -> FrameworkId {
-        let number = self.next_number;
-        self.next_number += 1;
-        FrameworkId::from(format!("{master}-{number:04}"))
+    /// Returns the descriptions of all frameworks, pending ones included.
+    pub(in crate::core) fn descriptions(&self) -> impl Iterator<Item = &FrameworkInfo> {
+        let new = self.pending.iter().filter(|(id, _)| !self.known.contains_key(*id));
+        self.known.values().map(|framework| &framework.info).chain(new.map(|(_, pending)| &*pending.info))
+    }
+
+    /// Returns an ID that no framework has had. A scheduler may have chosen the next ones for itself.
+    pub(super) fn assign_id(&mut self, registry: &State, master: &MasterId) -> FrameworkId {
+        loop {
+            let id = FrameworkId::from(format!("{master}-{:04}", self.next_number));
+            let is_free = !self.contains(&id) && !self.is_removed(registry, master, &id);
+            self.next_number += 1;
+            if is_free {
+                return id;
+            }
+        }
     }
 
     /// (new) → SUBSCRIBED, DISCONNECTED

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use access::AccessPolicy;
 use protocol::validate::Invalid;
-use protocol::{FrameworkId, FrameworkInfo, Role};
+use protocol::{FrameworkId, FrameworkInfo, Owner, Role};
 
 /// The framework has described itself with another principal. Source: Mesos.
 pub(super) const PRINCIPAL: &str = "Changing framework's principal is not allowed.";
@@ -31,11 +32,20 @@ pub(super) fn suppressed(info: &FrameworkInfo, suppressed: &BTreeSet<Role>) -> R
     )))
 }
 
-/// Checks that the master lists each role of a framework, if it lists any. Source of the sentence: Mesos.
-pub(super) fn listed_roles(info: &FrameworkInfo, listed: &BTreeSet<Role>) -> Result<(), Invalid> {
-    let unknown = info.roles.difference(listed).filter(|role| !role.is_default());
+/// Checks that the master lists each role of a framework, if it lists any. The roles of teams count as listed.
+/// Source of the sentence: Mesos.
+pub(super) fn listed_roles(
+    info: &FrameworkInfo,
+    listed: &BTreeSet<Role>,
+    policy: &AccessPolicy,
+) -> Result<(), Invalid> {
+    if listed.is_empty() {
+        return Ok(());
+    }
+    let has_team = |role| policy.separates_teams() && !policy.directory.team_of_role(role).is_default();
+    let unknown = info.roles.difference(listed).filter(|role| !role.is_default() && !has_team(*role));
     let unknown: Vec<&str> = unknown.map(Role::as_str).collect();
-    if listed.is_empty() || unknown.is_empty() {
+    if unknown.is_empty() {
         return Ok(());
     }
     Err(Invalid(format!("Roles {{ {} }} are not present in the master's --roles", unknown.join(", "))))
@@ -51,6 +61,7 @@ pub(super) fn update(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), Inv
     if old.principal != new.principal {
         return Err(Invalid(PRINCIPAL.to_owned()));
     }
+    same_team(old, new)?;
     if old.user != new.user {
         return unsupported("user", &old.user, &new.user);
     }
@@ -58,4 +69,13 @@ pub(super) fn update(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), Inv
         return unsupported("checkpoint", &old.checkpoint, &new.checkpoint);
     }
     Ok(())
+}
+
+/// Checks that a framework stays in its team. Otherwise it would take the team's tasks and sandboxes along.
+pub(super) fn same_team(old: &FrameworkInfo, new: &FrameworkInfo) -> Result<(), Invalid> {
+    let team = Owner::of_framework(old).team;
+    if team == Owner::of_framework(new).team {
+        return Ok(());
+    }
+    Err(Invalid(format!("The framework belongs to the team '{team}', and cannot move to another one")))
 }

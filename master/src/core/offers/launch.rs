@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use access::launch::authorize_task;
 use protocol::messages::AgentEvent;
 use protocol::{ExecutorInfo, FrameworkId, Reason, Resources, Task, TaskInfo, TaskState};
 
@@ -34,9 +33,8 @@ impl Master {
         context: LaunchContext<'_>,
         task: &TaskInfo,
     ) -> Result<TaskResources, (Reason, String)> {
-        let policy = &self.policy;
         let framework = &context.framework.info;
-        authorize_task(policy, &turn.subject, framework, None, task)
+        self.authorize_launch(&turn.subject, framework, context.role, None, task)
             .map_err(|invalid| (Reason::TaskUnauthorized, invalid.0))
             .and_then(|()| validate::task(context, task).map_err(|invalid| (Reason::TaskInvalid, invalid.0)))
     }
@@ -49,11 +47,12 @@ impl Master {
         executor: &ExecutorInfo,
         tasks: &[TaskInfo],
     ) -> Result<GroupResources, (Reason, String)> {
-        let policy = &self.policy;
         let framework = &context.framework.info;
         tasks
             .iter()
-            .try_for_each(|task| authorize_task(policy, &turn.subject, framework, Some(executor), task))
+            .try_for_each(|task| {
+                self.authorize_launch(&turn.subject, framework, context.role, Some(executor), task)
+            })
             .map_err(|invalid| (Reason::TaskGroupUnauthorized, invalid.0))
             .and_then(|()| {
                 let valid = validate::group(context, executor, tasks);

@@ -92,13 +92,14 @@ impl Master {
         }
         change.validate(principal.as_deref(), Some(role))?;
         let change = with_recorded_creators(change, resources);
-        if prohibition(&self.policy, &turn.subject, &change).is_some() {
+        if let Some(denial) = prohibition(&self.policy, &turn.subject, &change) {
             let what = described(change.kind());
             let principal = principal.unwrap_or_default();
-            return Err(Invalid(format!("Not authorized to {what} as '{principal}'")));
+            return Err(Invalid(denial.explained(format!("Not authorized to {what} as '{principal}'"))));
         }
         let result = change.apply(resources)?;
         self.validate_shared(framework_id, agent_id, &change)?;
+        self.charge_change(turn, agent_id, role, &change)?;
         let operation = AgentOperation {
             uuid: self.next_uuid(),
             framework_id: Some(framework_id.clone()),

@@ -1,13 +1,15 @@
-//! Requests by which administrators read and change tokens, revoked nodes and secrets.
+//! Requests that read and change tokens, revoked nodes, teams and secrets.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
+use access::{Action, ActionKind, Subject, decide};
 use api::{ApiError, ErrorCode};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use libactor::Identity;
 use libactor::http::HttpRequest;
-use protocol::UnixTime;
+use protocol::{TeamName, UnixTime};
 use registry::replication::{MembersRequest, ReplicaResponse};
 use registry::{AccessChange, State};
 use router::{Failure, Original};
@@ -15,28 +17,64 @@ use router::{Failure, Original};
 use super::masters::ask_replica;
 use crate::edge::Api;
 use crate::edge::responses::unavailable;
+use crate::edge::subject::subject;
 
 /// Maximum length of a principal, or of the name of a node or secret, in bytes.
 const MAX_NAME_BYTES: usize = 256;
 
-/// A request of an administrator. As the first argument of a handler, it rejects all other clients before
-/// their bodies are parsed.
-pub(crate) struct Administrator {
+/// A request that reads or changes the registry. Its handler checks the permissions.
+pub(crate) struct RegistryClient {
     pub(super) api: Arc<Api>,
     request: Arc<HttpRequest>,
+}
+
+/// A request of an administrator. As the first argument of a handler, it rejects all other clients before
+/// their bodies are parsed.
+pub(crate) struct Administrator(RegistryClient);
+
+impl FromRequestParts<Arc<Api>> for RegistryClient {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Self, Failure> {
+        let Original(request) = Original::from_request_parts(parts, api).await?;
+        Ok(Self { api: api.clone(), request })
+    }
 }
 
 impl FromRequestParts<Arc<Api>> for Administrator {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Self, Failure> {
-        let Original(request) = Original::from_request_parts(parts, api).await?;
-        only_admin(&request.identity)?;
-        Ok(Self { api: api.clone(), request })
+        let client = RegistryClient::from_request_parts(parts, api).await?;
+        only_admin(&client.request.identity)?;
+        Ok(Self(client))
     }
 }
 
-impl Administrator {
+impl Deref for Administrator {
+    type Target = RegistryClient;
+
+    fn deref(&self) -> &RegistryClient {
+        &self.0
+    }
+}
+
+impl RegistryClient {
+    pub(super) fn subject(&self) -> Subject {
+        subject(&self.request)
+    }
+
+    /// Checks that the client may perform an action in a team.
+    pub(super) fn require(&self, kind: ActionKind, team: &TeamName) -> Result<(), ApiError> {
+        let subject = self.subject();
+        let decision = decide(&self.api.policy.current(), &subject, &Action::all(kind).in_team(team));
+        if decision.allowed {
+            Ok(())
+        } else {
+            Err(ApiError::new(ErrorCode::Forbidden, decision.rejection(&subject)))
+        }
+    }
+
     pub(super) fn now(&self) -> UnixTime {
         UnixTime(self.api.node.clock().now().as_nanos())
     }
@@ -91,7 +129,7 @@ fn describe(change: &AccessChange) -> String {
         AccessChange::RotateJoinTokens => "join tokens rotated".to_owned(),
         AccessChange::SetSecret { name, .. } => format!("secret set name={name}"),
         AccessChange::RemoveSecret { name } => format!("secret removed name={name}"),
-        AccessChange::Policy(_) => "policy changed".to_owned(),
+        AccessChange::Policy(change) => format!("policy changed change={change:?}"),
     }
 }
 

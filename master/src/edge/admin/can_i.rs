@@ -25,11 +25,16 @@ pub(crate) async fn can_i(
         ApiError::invalid(format!("{reason}: expected one of {}", names.join(", ")))
     })?;
     let about = subject_of(&question, subject(&request))?;
-    let decision = decide(
-        &api.policy.current(),
-        &about,
-        &Action { kind, object: question.object.as_deref(), team: None },
-    );
+    let team =
+        question.team.as_deref().map_or(Ok(about.own_team()), str::parse).map_err(ApiError::invalid)?;
+    let policy = api.policy.current();
+    let mut decision =
+        decide(&policy, &about, &Action { kind, object: question.object.as_deref(), team: Some(&team) });
+    // The grants of a team are of use only to those who may deploy in it.
+    let membership = decide(&policy, &about, &Action::all(ActionKind::Deploy).in_team(&team));
+    if kind.is_requested_by_tasks() && policy.separates_teams() && !membership.allowed {
+        decision = membership;
+    }
     Ok(Json(PermissionAnswer { allowed: decision.allowed, explanation: decision.to_string() }))
 }
 

@@ -3,6 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`tokens`], [`secrets`] | tokens, revoked nodes, and secrets for tasks |
+//! | [`teams`], [`team_settings`] | teams and users |
 //! | [`administrator`] | the check of their clients, and their requests to the replica |
 //! | [`secret_values`] | the encryption of secrets |
 //! | [`hosts`] | the attributes that agents may have |
@@ -21,6 +22,8 @@ pub(crate) mod masters;
 pub(super) mod quotas;
 pub(crate) mod secret_values;
 pub(super) mod secrets;
+mod team_settings;
+pub(super) mod teams;
 pub(super) mod tokens;
 pub(super) mod weights;
 pub(crate) mod whitelist;

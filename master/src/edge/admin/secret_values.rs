@@ -8,6 +8,7 @@ use bytes::Bytes;
 use protocol::limits::MAX_GROUP_BYTES;
 use protocol::messages::AgentEvent;
 use protocol::validate::Invalid;
+use protocol::{Owner, TeamName};
 use tokio::sync::watch;
 
 use registry::{SealedValue, Secrets};
@@ -37,10 +38,10 @@ pub(crate) enum RevealError {
     #[error("There is no secret '{}': an administrator can set it", .0.escape_debug())]
     Missing(String),
     #[error(
-        "There is no secret '{}' for the principal '{principal}': an administrator can set it",
+        "There is no secret '{}' for the principal '{principal}' in the team '{team}': set it with 'meseta secret set'",
         name.escape_debug()
     )]
-    MissingFor { name: String, principal: String },
+    MissingFor { name: String, principal: String, team: TeamName },
     #[error("The secret '{}' cannot be decrypted: an administrator must set it again", .0.escape_debug())]
     Undecryptable(String),
     #[error("The secrets of the task have more than {MAX_REVEALED_BYTES} bytes together")]
@@ -93,10 +94,11 @@ impl SecretValues {
             }
             _ => return Ok(()),
         };
-        let principal = framework.principal.as_deref();
+        // The machine has checked that the tasks of a group and their executor have one owner.
+        let owner = Owner::of(tasks.first().map_or(&[], |task| &task.labels), framework);
         let mut bytes = 0;
         let mut reveal_within_limit = |name: &str| {
-            let value = self.reveal(name, principal)?;
+            let value = self.reveal(name, &owner)?;
             bytes += value.len();
             if bytes > MAX_REVEALED_BYTES { Err(RevealError::TooLarge) } else { Ok(value) }
         };
@@ -110,17 +112,19 @@ impl SecretValues {
             .map_err(|invalid| RevealError::Task(invalid.0))
     }
 
-    fn reveal(&self, name: &str, principal: Option<&str>) -> Result<Bytes, RevealError> {
+    fn reveal(&self, name: &str, owner: &Owner) -> Result<Bytes, RevealError> {
         let key = self.key.get().ok_or_else(|| RevealError::OpenCluster(name.to_owned()))?;
         let stored = self.stored.borrow();
-        let Some(secret) = stored.0.get(name).filter(|secret| secret.is_for(principal)) else {
+        let Some((stored_name, secret)) = stored.find(owner, name) else {
             let name = name.to_owned();
-            return Err(match principal {
-                Some(principal) => RevealError::MissingFor { name, principal: principal.to_owned() },
+            return Err(match &owner.submitter {
+                Some(principal) => {
+                    RevealError::MissingFor { name, principal: principal.clone(), team: owner.team.clone() }
+                }
                 None => RevealError::Missing(name),
             });
         };
-        let value = key.open(name, &secret.value.0);
+        let value = key.open(stored_name, &secret.value.0);
         value.map(Bytes::from).ok_or_else(|| RevealError::Undecryptable(name.to_owned()))
     }
 }

@@ -1,16 +1,18 @@
-//! Secrets for tasks. Only administrators may use these endpoints. Not in Mesos.
+//! Secrets for tasks. Members manage those of their teams. Not in Mesos.
 //!
 //! Neither a response nor an error contains a value.
 
 use std::collections::BTreeSet;
 
-use api::ApiError;
+use access::ActionKind;
 use api::secrets::{LIST, REMOVE, SET, SecretDescription, SecretList, SecretName, SetSecret};
+use api::{ApiError, ErrorCode};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use registry::AccessChange;
+use protocol::TeamName;
+use registry::{AccessChange, SecretId};
 use router::{Failure, Json};
 
-use super::administrator::{Administrator, check_name};
+use super::administrator::{RegistryClient, check_name};
 
 /// Maximum length of a value, in bytes. Not in Mesos: Linux allows 128 KiB for a variable.
 const MAX_VALUE_BYTES: usize = 64 << 10;
@@ -19,14 +21,17 @@ pub(crate) const MAX_BODY_BYTES: usize = 512 << 10;
 /// Maximum number of principals of a secret. Not in Mesos.
 const MAX_PRINCIPALS: usize = 100;
 
-/// Lists the secrets, without their values.
+/// Lists the secrets that the client may manage, without their values.
 #[utoipa::path(get, path = LIST, tag = "secrets", responses(
     (status = OK, description = "Names, principals and versions", body = SecretList),
 ))]
-pub(crate) async fn list_secrets(admin: Administrator) -> Result<Json<SecretList>, Failure> {
-    let registry = admin.registry().await?;
-    let secrets = registry.secrets.0.iter().map(|(name, secret)| SecretDescription {
-        name: name.clone(),
+pub(crate) async fn list_secrets(client: RegistryClient) -> Result<Json<SecretList>, Failure> {
+    let registry = client.registry().await?;
+    let own =
+        registry.secrets.iter().filter(|(id, _)| client.require(ActionKind::ManageSecrets, &id.team).is_ok());
+    let secrets = own.map(|(id, secret)| SecretDescription {
+        name: id.name().to_owned(),
+        team: id.team.to_string(),
         principals: secret.principals.clone(),
         version: secret.version,
         changed: secret.changed.as_secs_f64(),
@@ -39,18 +44,26 @@ pub(crate) async fn list_secrets(admin: Administrator) -> Result<Json<SecretList
     (status = OK, description = "The secret is stored", body = SecretName),
 ))]
 pub(crate) async fn set_secret(
-    admin: Administrator,
+    client: RegistryClient,
     Json(request): Json<SetSecret>,
 ) -> Result<Json<SecretName>, Failure> {
-    check_name("name", &request.name)?;
+    let id = authorize(&client, &request.name, request.team.as_deref())?;
+    if client.subject().is_admin() {
+        check_team_exists(&client, &id.team).await?;
+    }
     let value = value_of(&request)?;
     if let Some(principals) = &request.principals {
+        if !id.team.is_default() {
+            let reason =
+                "all tasks of a team can use its secrets; 'principals' is only for the team 'default'";
+            return Err(ApiError::invalid(reason).into());
+        }
         check_principals(principals)?;
     }
-    let SetSecret { name, principals, .. } = request;
-    let value = admin.api.secrets.seal(&name, &value).map_err(ApiError::invalid)?;
-    admin.commit(AccessChange::SetSecret { name: name.clone(), value, principals, at: admin.now() }).await?;
-    Ok(Json(SecretName { name }))
+    let SetSecret { name, team, principals, .. } = request;
+    let value = client.api.secrets.seal(&id.key(), &value).map_err(ApiError::invalid)?;
+    client.commit(AccessChange::SetSecret { name: id.key(), value, principals, at: client.now() }).await?;
+    Ok(Json(SecretName { name, team }))
 }
 
 /// Removes a secret. Running tasks keep their values.
@@ -59,11 +72,32 @@ pub(crate) async fn set_secret(
     (status = CONFLICT, description = "There is no such secret", body = ApiError),
 ))]
 pub(crate) async fn remove_secret(
-    admin: Administrator,
+    client: RegistryClient,
     Json(secret): Json<SecretName>,
 ) -> Result<Json<SecretName>, Failure> {
-    admin.commit(AccessChange::RemoveSecret { name: secret.name.clone() }).await?;
+    let id = authorize(&client, &secret.name, secret.team.as_deref())?;
+    client.commit(AccessChange::RemoveSecret { name: id.key() }).await?;
     Ok(Json(secret))
+}
+
+/// Returns the secret that a request names, if the client may manage it.
+fn authorize(client: &RegistryClient, name: &str, team: Option<&str>) -> Result<SecretId, ApiError> {
+    let team = team.map_or(Ok(client.subject().own_team()), str::parse).map_err(ApiError::invalid)?;
+    client.require(ActionKind::ManageSecrets, &team)?;
+    check_name("name", name)?;
+    Ok(SecretId::new(team, name).expect("a valid name must have no colon"))
+}
+
+/// Rejects a misspelled team, whose secret would belong to whoever gets that name later.
+async fn check_team_exists(client: &RegistryClient, team: &TeamName) -> Result<(), Failure> {
+    if team.is_default() {
+        return Ok(());
+    }
+    let directory = client.registry().await?.access.policy.directory.clone();
+    if directory.teams.contains_key(team) || directory.users.contains_key(team.as_str()) {
+        return Ok(());
+    }
+    Err(ApiError::new(ErrorCode::NotFound, access::PolicyRejection::UnknownTeam).into())
 }
 
 fn value_of(request: &SetSecret) -> Result<Vec<u8>, ApiError> {

@@ -14,6 +14,7 @@ mod subscriber;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use access::AccessPolicy;
 use libactor::http::{self, HttpBody, StreamLimits};
 use libactor::{Clock, Gauge, Node};
 use protocol::wire::Format;
@@ -81,6 +82,21 @@ impl EventHub {
         // A full mailbox means that a turn is in progress; the subscriber joins at its end.
         let _ = self.feeder.try_feed(Input::Inspect);
         Some(body)
+    }
+
+    /// Ends the streams of those who have joined or left a team. Their next subscription starts with the right state.
+    pub(crate) fn review(&self, policy: &AccessPolicy) {
+        let is_current = |subscriber: &Arc<Subscriber>| {
+            let is_outdated = subscriber.rights().is_some_and(|rights| rights.is_outdated(policy));
+            if is_outdated {
+                subscriber.finish();
+            }
+            !is_outdated
+        };
+        let mut state = self.lock();
+        state.subscribers.retain(is_current);
+        state.joining.retain(is_current);
+        self.gauge.set(state.subscribers.len() as f64);
     }
 
     /// Sends changes to the subscribers.

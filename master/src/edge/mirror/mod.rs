@@ -61,6 +61,7 @@ impl Mirror {
             quotas: Arc::new(master.quotas().clone()),
             maintenance: Arc::new(master.maintenance().clone()),
             hides_flags: false,
+            unfiltered_frameworks: None,
             hidden_roles: Arc::default(),
             usages: Arc::default(),
         };

@@ -100,7 +100,9 @@ async fn answer(api: &Arc<Api>, subject: Subject, call: Call, format: Format) ->
         Type::GetExecutors => page(Read::Executors),
         Type::GetTasks => page(Read::Tasks),
         Type::GetRoles => page(Read::Roles),
-        Type::Subscribe => match api.hub.join(format, view) {
+        Type::Subscribe => match api.hub.join(format, view.clone()) {
+            // The hub has reviewed its subscribers before this one joined.
+            Some(_) if view.is_some_and(|view| view.is_outdated(&api.policy.current())) => unavailable(),
             Some(body) => HttpResponse::of(StatusCode::OK, format.content_type(), body),
             None => unavailable(),
         },

@@ -37,14 +37,15 @@ pub(crate) fn roles(snapshot: &Snapshot) -> BTreeMap<Role, RoleView> {
     for role in snapshot.weights.keys().chain(snapshot.quotas.keys()) {
         roles.entry(role.clone()).or_default();
     }
-    for framework in snapshot.frameworks.values() {
+    for framework in snapshot.unfiltered_frameworks.as_ref().unwrap_or(&snapshot.frameworks).values() {
+        let visible_id = snapshot.frameworks.get(&framework.id).map(|visible| &visible.id);
         for role in &framework.info.roles {
-            roles.entry(role.clone()).or_default().frameworks.insert(framework.id.clone());
+            roles.entry(role.clone()).or_default().frameworks.extend(visible_id.cloned());
         }
         for (role, used) in framework.used_by_role() {
             let view = roles.entry(role).or_default();
             view.used += &used;
-            view.frameworks.insert(framework.id.clone());
+            view.frameworks.extend(visible_id.cloned());
         }
         for (role, offered) in framework.offered_by_role() {
             roles.entry(role).or_default().offered += &offered;

@@ -46,7 +46,8 @@ struct FileSize {
 pub(super) struct ResultSource {
     query: WebQuery,
     request: HttpRequest,
-    rights: Option<ViewRights>,
+    /// Whether the reader may not see everything.
+    is_restricted: bool,
     pub(super) interval: Duration,
 }
 
@@ -81,12 +82,13 @@ impl ResultSource {
             body: bytes::Bytes::new(),
             ..request.clone()
         };
-        Ok(Self { query, request, rights: ViewRights::of(&api.policy.current(), &subject), interval })
+        let is_restricted = ViewRights::of(&api.policy.current(), &subject).is_some();
+        Ok(Self { query, request, is_restricted, interval })
     }
 
     /// Returns the reader, unless all readers get the same result.
     pub(super) fn audience(&self) -> Option<Subject> {
-        (self.rights.is_some() || self.query.view == ViewName::Endpoint).then(|| subject(&self.request))
+        (self.is_restricted || self.query.view == ViewName::Endpoint).then(|| subject(&self.request))
     }
 
     /// Reports whether the time for a result is that of the network, and no work of this master.
@@ -106,7 +108,7 @@ impl ResultSource {
         match query.view {
             ViewName::State(view) => {
                 let snapshot = api.view.snapshot().await?;
-                let rights = self.rights.clone();
+                let rights = ViewRights::of(&api.policy.current(), &subject(&self.request));
                 let timeline = lock(&api.live.timeline).clone();
                 on_other_thread(move || views::result(view, &query, snapshot, &timeline, rights.as_ref()))
                     .await

@@ -94,6 +94,11 @@ impl Timeline {
         }
     }
 
+    /// Makes all live pages compute their results again, because the rights of their readers may have changed.
+    pub(crate) fn invalidate_results(&mut self) {
+        self.version += 1;
+    }
+
     pub(super) fn events(&self) -> impl Iterator<Item = &TimelineEvent> {
         self.others.events.values().chain(self.of_tasks.events.values()).map(|event| &**event)
     }

@@ -17,6 +17,9 @@ pub enum AuthVerb {
         action: String,
         /// The object of the action, such as the user root [default: all objects]
         object: Option<String>,
+        /// Team that owns the object [default: the personal team]
+        #[arg(long, env = "MESETA_TEAM")]
+        team: Option<String>,
         /// Principal to ask about [default: your own login]
         #[arg(long = "as", value_name = "PRINCIPAL")]
         principal: Option<String>,
@@ -30,8 +33,9 @@ pub enum AuthVerb {
 
 impl AuthVerb {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let Self::CanI { action, object, principal, role, connection } = self;
-        let answer = connection.connect()?.can_i(&PermissionQuestion { action, object, principal, role })?;
+        let Self::CanI { action, object, team, principal, role, connection } = self;
+        let answer =
+            connection.connect()?.can_i(&PermissionQuestion { action, object, team, principal, role })?;
         print(&format!(
             "{}: {}\n",
             if answer.allowed { "yes" } else { "no" },

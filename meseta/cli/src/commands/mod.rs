@@ -14,10 +14,12 @@ mod quota;
 mod resolve;
 mod role;
 mod secret;
+mod team;
 mod token;
 mod top;
 mod tui;
 mod ui;
+mod user;
 
 use std::process::ExitCode;
 
@@ -74,6 +76,12 @@ pub enum UserCommand {
     /// Store clusters with their logins, and switch between them
     #[command(subcommand)]
     Context(context::ContextVerb),
+    /// Create teams, and set their members, grants and limits
+    #[command(subcommand)]
+    Team(team::TeamVerb),
+    /// List, add or remove the people and programs that use the cluster
+    #[command(subcommand)]
+    User(user::UserVerb),
     /// List, create or revoke the tokens of people, frameworks and nodes
     #[command(subcommand)]
     Token(token::TokenVerb),
@@ -123,6 +131,8 @@ impl UserCommand {
             Self::Offer(verb) => verb.run(),
             Self::Maintenance(verb) => verb.run(),
             Self::Context(verb) => verb.run(),
+            Self::Team(verb) => verb.run(),
+            Self::User(verb) => verb.run(),
             Self::Token(verb) => verb.run(),
             Self::Secret(verb) => verb.run(),
             Self::Node(verb) => verb.run(),

@@ -54,9 +54,9 @@ pub struct SetQuotaArgs {
 
 /// Amounts of resources by name. They may be zero.
 #[derive(Clone, Debug, Default)]
-struct QuotaAmounts(BTreeMap<String, Scalar>);
+pub(super) struct QuotaAmounts(pub(super) BTreeMap<String, Scalar>);
 
-fn parse_amounts(text: &str) -> anyhow::Result<QuotaAmounts> {
+pub(super) fn parse_amounts(text: &str) -> anyhow::Result<QuotaAmounts> {
     let (resources, names) = Resources::parse_with_names(text)?;
     if let Some(other) = resources.iter().find(|resource| !matches!(resource.value, Value::Scalar(_))) {
         bail!("'{}' has no amount", other.name);

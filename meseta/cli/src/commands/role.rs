@@ -36,7 +36,7 @@ pub enum RoleVerb {
     },
 }
 
-fn parse_weight(text: &str) -> anyhow::Result<f64> {
+pub(super) fn parse_weight(text: &str) -> anyhow::Result<f64> {
     let weight = text.parse::<f64>().ok().filter(|weight| weight.is_finite() && *weight > 0.0);
     weight.context("expected a weight above zero, such as 2 or 0.5")
 }

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
-use api::secrets::SetSecret;
+use api::secrets::{SecretName, SetSecret};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Subcommand;
 use client::Client;
@@ -27,7 +27,10 @@ pub enum SecretVerb {
     Set {
         /// The name by which tasks refer to the secret
         name: String,
-        /// Principals of the frameworks that may use the secret [default: as before, or only administrators]
+        /// Team that owns the secret, unless its name is NAME@TEAM [default: your personal team]
+        #[arg(long, env = "MESETA_TEAM")]
+        team: Option<String>,
+        /// Users with whom an administrator shares a secret that belongs to no team [default: as before]
         #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
         principals: Option<Vec<String>>,
         #[command(flatten)]
@@ -38,6 +41,9 @@ pub enum SecretVerb {
         /// The names of the secrets
         #[arg(required = true, value_name = "SECRET")]
         names: Vec<String>,
+        /// Team that owns the secret, unless its name is NAME@TEAM [default: your personal team]
+        #[arg(long, env = "MESETA_TEAM")]
+        team: Option<String>,
         #[command(flatten)]
         connection: ConnectionArgs,
     },
@@ -47,16 +53,17 @@ impl SecretVerb {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::List(view) => return view.show(listing),
-            Self::Set { name, principals, connection } => {
+            Self::Set { name, team, principals, connection } => {
                 let client = connection.connect()?;
-                let request = request(name.clone(), read_value()?, principals);
+                let request = request(qualified(&name, team), read_value()?, principals);
                 client.set_secret(&request).with_context(|| format!("cannot set secret {name}"))?;
                 print(&format!("secret {name} is set\n"));
             }
-            Self::Rm { names, connection } => {
+            Self::Rm { names, team, connection } => {
                 let client = connection.connect()?;
                 for name in names {
-                    client.remove_secret(&name).with_context(|| format!("cannot remove secret {name}"))?;
+                    let secret = qualified(&name, team.clone());
+                    client.remove_secret(&secret).with_context(|| format!("cannot remove secret {name}"))?;
                     print(&format!("secret {name} is removed\n"));
                 }
             }
@@ -65,11 +72,23 @@ impl SecretVerb {
     }
 }
 
-fn request(name: String, value: Vec<u8>, principals: Option<Vec<String>>) -> SetSecret {
+/// Splits `NAME@TEAM`. A name without a team belongs to that of the flag.
+fn qualified(argument: &str, flag: Option<String>) -> SecretName {
+    match argument.split_once('@') {
+        Some((name, team)) => SecretName { name: name.to_owned(), team: Some(team.to_owned()) },
+        None => SecretName { name: argument.to_owned(), team: flag },
+    }
+}
+
+fn request(
+    SecretName { name, team }: SecretName,
+    value: Vec<u8>,
+    principals: Option<Vec<String>>,
+) -> SetSecret {
     // `--principals=` leaves the secret to the administrators.
     let principals = principals.map(|names| names.into_iter().filter(|name| !name.is_empty()));
     let mut request =
-        SetSecret { name, principals: principals.map(BTreeSet::from_iter), ..SetSecret::default() };
+        SetSecret { name, team, principals: principals.map(BTreeSet::from_iter), ..SetSecret::default() };
     match String::from_utf8(value) {
         Ok(text) => request.value = Some(text),
         Err(binary) => request.value_base64 = Some(BASE64_STANDARD.encode(binary.as_bytes())),
@@ -105,7 +124,11 @@ fn listing(client: &Client) -> anyhow::Result<Listing> {
     let mut listing = Listing::new(&["NAME", "VERSION", "PRINCIPALS"], &[]).within(&list, "secrets");
     for secret in &list.secrets {
         let principals: Vec<&str> = secret.principals.iter().map(String::as_str).collect();
-        listing.push([secret.name.clone(), secret.version.to_string(), principals.join(",")], secret);
+        let name = match secret.team.as_str() {
+            "default" => secret.name.clone(),
+            team => format!("{}@{team}", secret.name),
+        };
+        listing.push([name, secret.version.to_string(), principals.join(",")], secret);
     }
     Ok(listing)
 }
@@ -120,7 +143,7 @@ mod tests {
     fn arguments_are_parsed() {
         let principals = |line| match parse(line).unwrap() {
             UserCommand::Secret(SecretVerb::Set { name, principals, .. }) => {
-                request(name, Vec::new(), principals).principals.map(Vec::from_iter)
+                request(qualified(&name, None), Vec::new(), principals).principals.map(Vec::from_iter)
             }
             other => panic!("{other:?}"),
         };

@@ -68,11 +68,13 @@ pub const SECTIONS: &[Section] = &[
     ] },
     Section { title: "Log in and protect", entries: &[
         entry("context", ["context add prod master1.example.com --token=-", "context use prod"]),
+        entry("team", ["team create ml --members=alice:manage,bob", "team add ml --host_paths=/data"]),
+        entry("user", ["user add carol --teams=ml:view", "user rm bob"]),
         entry("token", [
             "token create --principal=alice --role=operator --expires=30d",
             "token revoke k3j9x2ab",
         ]),
-        entry("secret", ["secret set db-password --principals=web < password.txt", "secret list -o name"]),
+        entry("secret", ["secret set db-password --team=web < password.txt", "secret list -o name"]),
         entry("node", ["node revoke node7", "node revoke node7 node8 --context=prod"]),
         entry("auth", ["auth can-i drain_agents", "auth can-i run_tasks root --as=alice"]),
     ] },

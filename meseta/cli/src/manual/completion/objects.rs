@@ -12,6 +12,7 @@ const LISTS: &[(&str, &str)] = &[
     ("IMAGE", "image"),
     ("HOST", "maintenance"),
     ("SECRET", "secret"),
+    ("TEAM", "team"),
     ("TOKEN", "token"),
     ("CONTEXT", "context"),
 ];

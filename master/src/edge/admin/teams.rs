@@ -1,0 +1,239 @@
+//! Endpoints for teams and users. Not in Mesos.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use access::launch::user_of;
+use access::{AccessPolicy, ActionKind, Directory, PolicyChange, PolicyRejection, Team};
+use api::teams::{
+    ADD_USER, AddUser, CREATE, ChangeTeam, LIST, POLICY, REMOVE, REMOVE_USER, RemovedUser, TeamDescription,
+    TeamList, TeamOrUser, UPDATE, USERS, UserDescription, UserList,
+};
+use api::{ApiError, ErrorCode};
+use protocol::{Owner, Role, TeamName};
+use registry::AccessChange;
+use router::{Failure, Json};
+
+use super::administrator::{Administrator, RegistryClient};
+use super::team_settings::{changed, describe, rights_as_text};
+use crate::edge::responses::unavailable;
+use crate::edge::sandboxes::found_tasks::job;
+use crate::edge::snapshot::Snapshot;
+
+/// Maximum size of a request body, in bytes: enough for a team with the most members.
+pub(crate) const MAX_BODY_BYTES: usize = 256 << 10;
+
+/// Lists the client's teams. Operators and administrators see all.
+#[utoipa::path(get, path = LIST, tag = "teams", responses(
+    (status = OK, description = "The teams with their settings", body = TeamList),
+))]
+pub(crate) async fn list_teams(client: RegistryClient) -> Result<Json<TeamList>, Failure> {
+    let directory = client.api.policy.current().directory;
+    let names: BTreeSet<TeamName> = match restricted_principal(&client) {
+        Some(principal) => directory.teams_of(&principal).into_keys().collect(),
+        None => {
+            let users = directory.users.iter().filter(|(_, user)| !user.is_removed);
+            let personal = users.map(|(name, _)| TeamName::personal(name));
+            directory.teams.keys().cloned().chain(personal).chain([TeamName::users()]).collect()
+        }
+    };
+    Ok(Json(TeamList { teams: names.iter().map(|name| describe(&directory, name)).collect() }))
+}
+
+/// Returns the client's principal, unless the client may see all teams.
+fn restricted_principal(client: &RegistryClient) -> Option<String> {
+    let sees_all = client.require(ActionKind::ViewTeam, &TeamName::default()).is_ok();
+    client.subject().principal.filter(|_| !sees_all)
+}
+
+/// Creates a shared team. Unless the request names roles, the team gets the role of its own name.
+#[utoipa::path(post, path = CREATE, tag = "teams", request_body = ChangeTeam, responses(
+    (status = OK, description = "The new team", body = TeamDescription),
+    (status = CONFLICT, description = "The name, a role, a host name or a port is in use", body = ApiError),
+))]
+pub(crate) async fn create_team(
+    admin: Administrator,
+    Json(request): Json<ChangeTeam>,
+) -> Result<Json<TeamDescription>, Failure> {
+    require_teams(&admin)?;
+    let name: TeamName = request.name.parse().map_err(ApiError::invalid)?;
+    let mut team = changed(Team::default(), &request).map_err(ApiError::invalid)?;
+    if team.roles.is_empty() {
+        team.roles.push(Role::from(name.as_str()));
+    }
+    let policy = commit(&admin, PolicyChange::CreateTeam { name: name.clone(), team }).await?;
+    Ok(Json(describe(&policy.directory, &name)))
+}
+
+/// Changes a team. Its managers may change the members; everything else needs an administrator.
+#[utoipa::path(post, path = UPDATE, tag = "teams", request_body = ChangeTeam, responses(
+    (status = OK, description = "The team after the change", body = TeamDescription),
+    (status = CONFLICT, description = "The change contradicts the other teams and users", body = ApiError),
+))]
+pub(crate) async fn update_team(
+    client: RegistryClient,
+    Json(request): Json<ChangeTeam>,
+) -> Result<Json<TeamDescription>, Failure> {
+    require_teams(&client)?;
+    let name: TeamName = request.name.parse().map_err(ApiError::invalid)?;
+    let directory = client.api.policy.current().directory;
+    client.require(ActionKind::ManageMembers, &name)?;
+    let expected = directory.team(&name).clone();
+    let team = changed(expected.clone(), &request).map_err(ApiError::invalid)?;
+    if let Err(denial) = client.require(ActionKind::ManageTeams, &name) {
+        // Even an empty change would detach a personal team from the later defaults.
+        let with_members = Team { members: team.members.clone(), ..expected.clone() };
+        if team != with_members || !directory.teams.contains_key(&name) {
+            let reason = "only administrators may change more than the members of a shared team";
+            return Err(ApiError::new(denial.code, reason).into());
+        }
+        if let Some(new) = team.members.keys().find(|member| !directory.users.contains_key(*member)) {
+            let reason = format!("there is no user '{new}'; an administrator can run 'meseta user add'");
+            return Err(ApiError::new(ErrorCode::NotFound, reason).into());
+        }
+    }
+    let policy = commit(&client, PolicyChange::UpdateTeam { name: name.clone(), expected, team }).await?;
+    Ok(Json(describe(&policy.directory, &name)))
+}
+
+/// Removes a shared team that has no tasks, frameworks, reservations and secrets.
+#[utoipa::path(post, path = REMOVE, tag = "teams", request_body = TeamOrUser, responses(
+    (status = OK, description = "The team is removed", body = TeamOrUser),
+    (status = CONFLICT, description = "There is no such team, or it still owns something", body = ApiError),
+))]
+pub(crate) async fn remove_team(
+    admin: Administrator,
+    Json(request): Json<TeamOrUser>,
+) -> Result<Json<TeamOrUser>, Failure> {
+    let name: TeamName = request.name.parse().map_err(ApiError::invalid)?;
+    let registry = admin.registry().await?;
+    let directory = &registry.access.policy.directory;
+    if !directory.teams.contains_key(&name) {
+        return Err(ApiError::new(ErrorCode::Conflict, PolicyRejection::UnknownTeam).into());
+    }
+    let snapshot = admin.api.view.snapshot().await.ok_or_else(unavailable)?;
+    let secret = registry.secrets.iter().find(|(id, _)| id.team == name);
+    let secret = secret.map(|(id, _)| format!("the secret '{id}'"));
+    if let Some(object) = owned_object(&snapshot, directory, &name).or(secret) {
+        let reason = format!("the team still has {object}; remove its jobs, volumes and secrets first");
+        return Err(ApiError::new(ErrorCode::Conflict, reason).into());
+    }
+    commit(&admin, PolicyChange::RemoveTeam { name }).await?;
+    Ok(Json(request))
+}
+
+/// Describes a framework, a task or a reservation of a team, if it has one.
+fn owned_object(snapshot: &Snapshot, directory: &Directory, team: &TeamName) -> Option<String> {
+    for framework in snapshot.frameworks.values() {
+        if Owner::of_framework(&framework.info).team == *team {
+            return Some(format!("the framework {}", framework.id));
+        }
+        let mut tasks = framework.tasks.values().filter(|view| view.holds()).map(|view| &view.task);
+        if let Some(task) = tasks.find(|task| Owner::of(&task.labels, &framework.info).team == *team) {
+            return Some(format!("the task {}", task.task_id));
+        }
+    }
+    let mut agents = snapshot.agents.values().map(|agent| &agent.info);
+    let agent = agents.find(|agent| agent.resources.iter().any(|one| directory.has_reserved(team, one)))?;
+    Some(format!("a volume or reservation on the agent {}", agent.hostname))
+}
+
+/// Describes the client's own user. Operators and administrators see all.
+#[utoipa::path(get, path = USERS, tag = "teams", responses(
+    (status = OK, description = "The users with their teams", body = UserList),
+))]
+pub(crate) async fn list_users(client: RegistryClient) -> Result<Json<UserList>, Failure> {
+    let directory = client.api.policy.current().directory;
+    let names = match restricted_principal(&client) {
+        Some(principal) => vec![principal],
+        None => directory.users.keys().cloned().collect(),
+    };
+    // Each user is compared with each team.
+    let describe_all = move || names.iter().map(|name| describe_user(&directory, name)).collect();
+    let users = tokio::task::spawn_blocking(describe_all).await.map_err(|_| unavailable())?;
+    Ok(Json(UserList { users }))
+}
+
+fn describe_user(directory: &Directory, name: &str) -> UserDescription {
+    let mut teams = directory.teams_of(name);
+    teams.retain(|team, _| directory.teams.contains_key(team));
+    UserDescription {
+        name: name.to_owned(),
+        account: directory.account(name).map(str::to_owned),
+        teams: rights_as_text(&teams),
+        is_removed: directory.is_removed(name),
+    }
+}
+
+/// Creates a user, changes one, or brings a removed one back.
+#[utoipa::path(post, path = ADD_USER, tag = "teams", request_body = AddUser, responses(
+    (status = OK, description = "The user after the change", body = UserDescription),
+))]
+pub(crate) async fn add_user(
+    admin: Administrator,
+    Json(request): Json<AddUser>,
+) -> Result<Json<UserDescription>, Failure> {
+    let mut teams = BTreeMap::new();
+    for (team, right) in &request.teams {
+        teams.insert(team.parse().map_err(ApiError::invalid)?, right.parse().map_err(ApiError::invalid)?);
+    }
+    let change = PolicyChange::AddUser { name: request.name.clone(), account: request.account, teams };
+    let policy = commit(&admin, change).await?;
+    Ok(Json(describe_user(&policy.directory, &request.name)))
+}
+
+/// Ends the logins, the memberships and the personal jobs of a user.
+#[utoipa::path(post, path = REMOVE_USER, tag = "teams", request_body = TeamOrUser, responses(
+    (status = OK, description = "The user is removed", body = RemovedUser),
+    (status = NOT_FOUND, description = "No user and no token has this name", body = ApiError),
+))]
+pub(crate) async fn remove_user(
+    admin: Administrator,
+    Json(TeamOrUser { name }): Json<TeamOrUser>,
+) -> Result<Json<RemovedUser>, Failure> {
+    let access = admin.registry().await?.access.clone();
+    let directory = &access.policy.directory;
+    if !directory.users.contains_key(&name) && access.tokens.values().all(|token| token.principal != name) {
+        return Err(ApiError::new(
+            ErrorCode::NotFound,
+            "there is no such user: 'meseta user list' shows all",
+        )
+        .into());
+    }
+    let snapshot = admin.api.view.snapshot().await.ok_or_else(unavailable)?;
+    commit(&admin, PolicyChange::RemoveUser { name: name.clone() }).await?;
+    let mut still_running = BTreeSet::new();
+    for framework in snapshot.frameworks.values() {
+        for task in framework.tasks.values().filter(|view| view.holds()).map(|view| &view.task) {
+            let user = user_of(task.user.as_deref(), &framework.info.user);
+            let owner = Owner::of(&task.labels, &framework.info);
+            let needs_own_account =
+                directory.teams.get(&owner.team).is_some_and(|team| !team.accounts.contains(user));
+            if owner.submitter.as_ref() == Some(&name) && needs_own_account {
+                still_running.insert(job(task).unwrap_or(task.task_id.as_str()).to_owned());
+            }
+        }
+    }
+    Ok(Json(RemovedUser { name, still_running }))
+}
+
+/// Returns the whole policy, for a scheduler that runs apart. The format may change in any version.
+#[utoipa::path(get, path = POLICY, tag = "teams", responses(
+    (status = OK, description = "The rules, teams and users", body = Object),
+))]
+pub(crate) async fn read_policy(admin: Administrator) -> Json<AccessPolicy> {
+    Json(admin.api.policy.current())
+}
+
+fn require_teams(client: &RegistryClient) -> Result<(), ApiError> {
+    if client.api.policy.current().separates_teams() {
+        return Ok(());
+    }
+    let reason = "teams have no effect while the masters have --permissions=mesos; remove that flag first";
+    Err(ApiError::new(ErrorCode::Conflict, reason))
+}
+
+/// Commits a change, and returns the policy of the registry after it.
+async fn commit(client: &RegistryClient, change: PolicyChange) -> Result<AccessPolicy, Failure> {
+    client.commit(AccessChange::Policy(Box::new(change))).await?;
+    Ok(client.registry().await?.access.policy.clone())
+}
