@@ -331,7 +331,8 @@ impl<C: Containerizer> Edge<Agent> for AgentEdge<C> {
                     me.unlink(&pid);
                 }
             },
-            Output::LaunchContainer(spec) => {
+            Output::LaunchContainer(mut spec) => {
+                spec.team = self.api.policy.isolated_as(spec.team);
                 crash_points::reached("launch-requested");
                 self.sandboxes.launch(&spec);
                 self.sandbox_gc.run_started(&spec.container_id, &spec.sandbox);

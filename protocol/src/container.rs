@@ -14,6 +14,9 @@ pub const NO_NETWORK: &str = "none";
 pub const BRIDGE_NETWORK: &str = "bridge";
 /// Environment variable by which an agent recognizes the processes of its containers: `OWNER/CONTAINER_ID`.
 pub const MARK_VARIABLE: &str = "MESETA_CONTAINER_MARK";
+/// Environment variable of a command that names its user inside its image. The user of the command is then only its
+/// account on the host.
+pub const IMAGE_USER_VARIABLE: &str = "MESETA_IMAGE_USER";
 
 /// Account on the host of a task whose user exists only in its image.
 pub const UNPRIVILEGED_ACCOUNT: &str = "nobody";

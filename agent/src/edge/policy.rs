@@ -37,6 +37,16 @@ impl AgentPolicy {
         Ok(AccessPolicy { local_acls: self.local_acls.clone(), ..cluster })
     }
 
+    /// Returns the policy of the cluster. Until that is known, teams are separated and have no grants.
+    pub(super) fn latest(&self) -> AccessPolicy {
+        self.cluster.borrow().clone().unwrap_or_default()
+    }
+
+    /// Returns the team as which a container of this team is isolated. In Mesos's model, all share one.
+    pub(crate) fn isolated_as(&self, team: TeamName) -> TeamName {
+        if self.latest().separates_teams() { team } else { TeamName::default() }
+    }
+
     /// Starts to collect the permissions of a request on objects of a team.
     pub(super) fn permit(&self, subject: &Subject, team: TeamName) -> RequestPermit {
         RequestPermit { policy: self.clone(), subject: subject.clone(), team, actions: Vec::new() }

@@ -215,6 +215,7 @@ mod tests {
         ContainerSpec {
             container_id: run.into(),
             framework_id: "F".into(),
+            team: Default::default(),
             executor: ExecutorInfo::new("e", CommandInfo::shell("")),
             command_executor: false,
             sandbox: PathBuf::from("executors/e/runs").join(run),

@@ -63,6 +63,7 @@ fn execute(containerizer: &mut ProcessContainerizer, line: &str) {
         ("launch", Some(id), Some(script)) => containerizer.launch(ContainerSpec {
             container_id: id.into(),
             framework_id: "F".into(),
+            team: Default::default(),
             environment: vec![("MESOS_CONTAINER_ID".into(), id.into())],
             executor: ExecutorInfo::new("e", CommandInfo::shell(script)),
             command_executor: false,
@@ -227,7 +228,7 @@ fn read_line(pipe: &Path) -> String {
 const COMBINATIONS: [(&str, &str); 4] = [
     ("linux", "posix/cpu,posix/mem"),
     ("posix", "posix/cpu,posix/mem"),
-    ("linux", "auto"),
+    ("linux", "auto,-namespaces/pid"),
     ("linux", "auto,namespaces/pid,namespaces/ipc"),
 ];
 

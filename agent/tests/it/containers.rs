@@ -57,6 +57,8 @@ impl TestContainerizer {
         config.launcher = vec![LAUNCHER.into()];
         config.kind = kind;
         config.cgroups_root = "meseta-test".into();
+        // A PID namespace would end the processes that these tests expect the launcher to find.
+        config.isolation = "auto,-namespaces/pid".into();
         set(&mut config);
         let (containerizer, events) = spawn_containerizer(config).unwrap();
         Self { directory, containerizer, events }
@@ -113,6 +115,7 @@ pub(crate) fn spec(id: &str, command: CommandInfo) -> ContainerSpec {
     ContainerSpec {
         container_id: ContainerId::from(id),
         framework_id: "F".into(),
+        team: Default::default(),
         environment: vec![("MESOS_CONTAINER_ID".into(), id.into()), ("COLOUR".into(), "red".into())],
         executor: ExecutorInfo::new("e", command),
         command_executor: false,

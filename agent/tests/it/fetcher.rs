@@ -297,7 +297,14 @@ async fn files_that_exceed_the_cache_are_fetched_directly() {
 
 /// Returns a request as the agent's own user, without a disk limit.
 fn request(uris: Vec<Uri>, sandbox: PathBuf) -> FetchRequest {
-    FetchRequest { framework_id: FrameworkId::from("F"), uris, sandbox, user: None, disk_limit: None }
+    FetchRequest {
+        framework_id: FrameworkId::from("F"),
+        team: Default::default(),
+        uris,
+        sandbox,
+        user: None,
+        disk_limit: None,
+    }
 }
 
 #[libactor::test]

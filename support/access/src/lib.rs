@@ -29,6 +29,7 @@ pub mod action;
 mod advice;
 pub mod audit;
 pub mod change;
+mod container_rights;
 pub mod credentials;
 pub mod decision;
 mod directory;

@@ -38,6 +38,8 @@ pub struct ProcessConfig {
     /// Whether the agent is a short-lived one whose work directory has a path that was never used. It does not search the
     /// processes of the host for orphans.
     pub is_temporary: bool,
+    /// `--switch_user`: whether containers get the users that their tasks name.
+    pub switches_user: bool,
     pub settings: IsolationSettings,
     pub provisioner: ProvisionerSettings,
     pub fetcher: FetcherSettings,
@@ -63,6 +65,7 @@ impl ProcessConfig {
             isolation: "auto".to_owned(),
             previous_isolation: None,
             is_temporary: false,
+            switches_user: true,
             settings: IsolationSettings::default(),
             provisioner: ProvisionerSettings::default(),
             fetcher: FetcherSettings::default(),

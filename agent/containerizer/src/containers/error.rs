@@ -16,6 +16,10 @@ use crate::provisioner::error::ProvisionError;
 /// Reason why a container does not start.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartError {
+    #[error(
+        "this agent has --no-switch_user, and would run the task of a team as root; remove that flag, or give the masters --permissions=mesos"
+    )]
+    TeamAsRoot,
     #[error(transparent)]
     Sandbox(#[from] SandboxError),
     #[error("cannot create the container's cgroup: {0}")]

@@ -125,6 +125,7 @@ pub(super) async fn fetch(
     let disk_limit = enforced.then(|| disk::limit(&spec.resources)).flatten();
     let request = FetchRequest {
         framework_id: spec.framework_id.clone(),
+        team: spec.team.clone(),
         uris: uris.clone(),
         sandbox,
         user: spec.user.clone(),

@@ -6,9 +6,8 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
-/// Access mode of a sandbox: its user and that user's group can read it, users of other tasks cannot. Source:
-/// Mesos.
-const SANDBOX_MODE: u32 = 0o750;
+/// Access mode of a sandbox. Mesos lets the group read it, but on many hosts all people have the same group.
+const SANDBOX_MODE: u32 = 0o700;
 /// Access mode of the directories above sandboxes. Source: Mesos, with the usual umask.
 const PARENT_MODE: u32 = 0o755;
 
@@ -54,7 +53,7 @@ pub(crate) fn create(work_dir: &Path, relative: &Path) -> Result<PathBuf, Sandbo
     Ok(path)
 }
 
-/// Lets only the agent reach the sandbox of a run on the host. Its files get IDs that all images share, and a task can take
+/// Lets only the agent reach the sandbox of a run on the host. Its files get IDs that all images of the team share, and a task can take
 /// those on through a set-user-ID program or a volume. The container itself has a mount of its sandbox.
 pub(crate) fn close(sandbox: &Path) -> io::Result<()> {
     sandbox.parent().map_or(Ok(()), |runs| fs::set_permissions(runs, fs::Permissions::from_mode(0o700)))
@@ -100,7 +99,7 @@ mod tests {
     fn other_users_cannot_access_a_sandbox() {
         let directory = tempfile::tempdir().unwrap();
         let path = create(directory.path(), Path::new("executors/e/runs/one")).unwrap();
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o750);
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
     }
 
     #[test]

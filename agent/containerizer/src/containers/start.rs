@@ -71,6 +71,9 @@ async fn try_start(
     control: &Control,
     process: &mut Option<MainProcess>,
 ) -> Result<Option<StdStream>, StartError> {
+    if !inner.config.switches_user && !spec.team.is_default() && os::is_root() {
+        return Err(StartError::TeamAsRoot);
+    }
     if full_disk::is_low(&inner.config.work_dir) {
         let inner = inner.clone();
         // Many launches may wait here, so they must not occupy the threads that fork containers.

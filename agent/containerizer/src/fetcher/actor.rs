@@ -100,7 +100,7 @@ impl FetcherActor {
 
     fn start_fetch(&mut self, request: FetchRequest, mut responder: Responder<Result<(), FetchError>>) {
         let fetch = Fetch {
-            slots: self.slots.of_framework(&request.framework_id),
+            slots: self.slots.of_client(&request.team, &request.framework_id),
             request,
             settings: self.settings.clone(),
             address: self.address.clone(),

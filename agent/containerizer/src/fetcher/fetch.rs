@@ -14,7 +14,7 @@ use super::message::{
     CacheAnswer, CacheKey, CachedFile, Download, DownloadOutcome, FetchError, FetchRequest, FetcherMessage,
 };
 use super::settings::FetcherSettings;
-use super::slots::FrameworkSlots;
+use super::slots::ClientSlots;
 use super::uri::FetchItem;
 use crate::host::actor::{ActorStopped, Address};
 use crate::host::disk_space::OtherCache;
@@ -24,7 +24,7 @@ use crate::host::threads::on_thread;
 pub(super) struct Fetch {
     pub(super) request: FetchRequest,
     pub(super) settings: Arc<FetcherSettings>,
-    pub(super) slots: FrameworkSlots,
+    pub(super) slots: ClientSlots,
     pub(super) address: Address<FetcherMessage>,
     /// Frees space that other parts of the agent use as a cache.
     pub(super) other_cache: Option<OtherCache>,
@@ -80,6 +80,7 @@ impl Fetch {
     /// room for it.
     async fn cached(&self, item: &FetchItem) -> Result<Option<CachedFile>, JobError> {
         let key = CacheKey {
+            team: self.request.team.clone(),
             user: self.request.user.clone(),
             source: item.source.clone(),
             sha256: item.sha256.clone(),

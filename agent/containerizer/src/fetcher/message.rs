@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
-use protocol::{FrameworkId, Uri};
+use protocol::{FrameworkId, TeamName, Uri};
 
 use super::uri::{Source, redact};
 use crate::host::actor::{DropNotice, Responder};
@@ -28,8 +28,9 @@ impl FetchError {
 /// Request to fetch the URIs of one container.
 #[derive(Clone, Debug)]
 pub struct FetchRequest {
-    /// The number of concurrent fetches is limited for each framework.
     pub framework_id: FrameworkId,
+    /// Each team has its own files in the cache, and its own limit of concurrent fetches.
+    pub team: TeamName,
     /// Fetched one after another.
     pub uris: Vec<Uri>,
     /// Absolute path of the sandbox, which exists.
@@ -72,9 +73,10 @@ pub(crate) enum FetcherMessage {
     EvictUnused(Responder<Vec<UnlistedFile>>),
 }
 
-/// Identifies a file of the cache. Each user has files of its own, because it may be unable to read the source.
+/// Identifies a file of the cache. Each team and user has files of its own, because it may be unable to read the source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CacheKey {
+    pub(super) team: TeamName,
     pub(super) user: Option<String>,
     pub(super) source: Source,
     pub(super) sha256: Option<String>,

@@ -8,7 +8,11 @@ use std::path::Path;
 use linux::task_dir::TaskDir;
 use nix::unistd::{self, Gid, Uid, User};
 
+use super::namespace::ID_COUNT;
 use crate::plan::UserIds;
+
+/// Start of the names that [`Account::unnamed`] returns. No valid user of a command contains it.
+const UNNAMED_PREFIX: &str = "::";
 
 /// Why the agent cannot run something as a user.
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +35,18 @@ pub struct Account {
 }
 
 impl Account {
+    /// Returns the name under which [`Self::find`] finds an ID that has no entry on this host.
+    pub(crate) fn unnamed(id: u32) -> String {
+        format!("{UNNAMED_PREFIX}{id}")
+    }
+
     /// Looks up a user by name. Returns `None` if this process already runs as that user.
     pub fn find(name: &str) -> Result<Option<Self>, AccountError> {
+        if let Some(id) = name.strip_prefix(UNNAMED_PREFIX).and_then(|id| id.parse().ok())
+            && id >= ID_COUNT
+        {
+            return Ok(Some(Self::from_numbers(&UserIds { uid: id, gid: id, groups: vec![id] }, 0)));
+        }
         let owned_name = || name.to_owned();
         let user = User::from_name(name)
             .map_err(|error| AccountError::Lookup { user: owned_name(), source: error.into() })?

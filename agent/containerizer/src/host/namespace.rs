@@ -2,12 +2,15 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns};
 
 use super::{os, syscalls};
+use crate::plan::UserNamespace;
 
 /// Number of user and group IDs that an image can use.
 pub(crate) const ID_COUNT: u32 = 65_536;
@@ -57,12 +60,43 @@ pub(crate) fn create_user_namespace(users: &str, groups: &str) -> io::Result<Fil
         drop(writer);
         syscalls::exit(reader.read(&mut [0]).is_err().into());
     };
-    let namespace = fs::write(format!("/proc/{pid}/uid_map"), users)
-        .and_then(|()| fs::write(format!("/proc/{pid}/gid_map"), groups))
-        .and_then(|()| File::open(format!("/proc/{pid}/ns/user")));
+    let namespace = directory_in_proc(pid).and_then(|process| {
+        fs::write(format!("{process}/uid_map"), users)?;
+        fs::write(format!("{process}/gid_map"), groups)?;
+        File::open(format!("{process}/ns/user"))
+    });
     os::kill(pid);
     os::reap_exiting(pid);
     namespace
+}
+
+/// Returns the directory of a child in `/proc`, which may show the IDs of an outer PID namespace.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+fn directory_in_proc(child: i32) -> io::Result<String> {
+    let process = syscalls::open_process(child)?;
+    let details = fs::read_to_string(format!("/proc/self/fdinfo/{}", process.as_raw_fd()))?;
+    let pid = details.lines().find_map(|line| line.strip_prefix("Pid:")).ok_or(io::ErrorKind::NotFound)?;
+    Ok(format!("/proc/{}", pid.trim()))
+}
+
+impl UserNamespace {
+    /// Opens or creates the namespace. This process must have the mounts of the host.
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+    pub(crate) fn open(&self) -> io::Result<File> {
+        match self {
+            Self::Existing(path) => File::open(path),
+            Self::New { first_id } => {
+                let map = format!("0 {first_id} {ID_COUNT}");
+                create_user_namespace(&map, &map)
+            }
+        }
+    }
+}
+
+/// Returns whether a namespace belongs to a user namespace. Only the administrators of that one can change it.
+pub(crate) fn belongs_to(namespace: &File, users: &File) -> io::Result<bool> {
+    let owner = File::from(syscalls::owner_of_namespace(namespace.as_fd())?);
+    Ok(owner.metadata()?.ino() == users.metadata()?.ino())
 }
 
 pub(crate) fn in_namespace(network: &File, work: impl FnOnce() -> io::Result<()> + Send) -> io::Result<()> {

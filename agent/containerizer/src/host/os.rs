@@ -81,17 +81,6 @@ pub(crate) fn reap_exiting(pid: i32) {
     while waitpid(Pid::from_raw(pid), None) == Err(nix::Error::EINTR) {}
 }
 
-/// Waits until any child exits and reaps it. Returns its pid and its exit code, which is 128 + N after signal N.
-pub(crate) fn reap_next() -> io::Result<(i32, i32)> {
-    loop {
-        match waitpid(None, None)? {
-            WaitStatus::Exited(pid, code) => return Ok((pid.as_raw(), code)),
-            WaitStatus::Signaled(pid, signal, _) => return Ok((pid.as_raw(), 128 + signal as i32)),
-            _ => {}
-        }
-    }
-}
-
 /// Reaps a child if it has exited, and returns its status.
 pub(crate) fn reap_status(pid: i32) -> io::Result<ChildStatus> {
     match waitpid(Pid::from_raw(pid), Some(WaitPidFlag::WNOHANG)) {

@@ -1,17 +1,20 @@
 //! Stacks layers with overlayfs.
 
 use std::ffi::{CStr, CString};
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use linux::task_dir::TaskDir;
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::unistd::fchdir;
 
 use super::files;
-use super::syscalls::{MOUNT_NODEV, NewFileSystem};
+use super::namespace::{ID_COUNT, create_user_namespace};
+use super::os::kernel_version;
+use super::syscalls::{self, MOUNT_NODEV, NewFileSystem};
 use crate::plan::Overlay;
 
 /// Options of all overlays. Without `volatile`, the end of each container would sync the whole disk.
@@ -54,6 +57,10 @@ impl Overlay {
     pub(crate) fn mount(&self) -> io::Result<()> {
         let [upper, work] = self.create_directories()?.map(|path| TaskDir::open(&path));
         let directories = [upper?, work?];
+        let mapped = self.map_store()?;
+        if let Some(mapped) = &mapped {
+            syscalls::attach_mount(mapped.as_fd(), files::locate(&self.store)?.as_fd())?;
+        }
         // The options must fit into one page, and paths in them must not contain commas or colons.
         std::env::set_current_dir(&self.store)?;
         let [upper, work] =
@@ -65,12 +72,33 @@ impl Overlay {
             options.extend(value.into_iter().flat_map(|value| ["=".into(), value.to_string_lossy()]));
         }
         mount(Some("overlay"), &self.directory, Some("overlay"), MsFlags::MS_NODEV, Some(options.as_str()))
-            .map_err(|error| self.mount_error(&error.into()))
+            .map_err(|error| self.mount_error(&error.into()))?;
+        if mapped.is_some() {
+            // The overlay has its own copy of the mount. A further overlay could not map this one again.
+            umount2(&self.store, MntFlags::MNT_DETACH)?;
+        }
+        Ok(())
     }
 
-    /// Returns whether the kernel supports [`Self::mount_detached`]: older ones accept no more than a few layers that way.
-    pub(crate) fn can_be_detached() -> bool {
-        crate::host::os::kernel_version() >= vec![6, 8]
+    /// Returns a detached mount of the store in which the layers have the container's IDs, unless they are stored so.
+    fn map_store(&self) -> io::Result<Option<OwnedFd>> {
+        let Some(stored) = self.stored_first_id else { return Ok(None) };
+        // The store itself belongs to root.
+        let map = format!("0 0 1\n{stored} {} {ID_COUNT}", self.first_id);
+        mapped_copy(&self.store, &create_user_namespace(&map, &map)?).map(Some)
+    }
+
+    /// Returns whether layers in a store, which need not exist yet, can have mapped owners. `namespace` has any map.
+    #[expect(clippy::disallowed_methods, reason = "only checks that a path exists, and opens nothing")]
+    pub(crate) fn can_map_layers(store: &Path, namespace: &File) -> bool {
+        let existing = store.ancestors().find(|path| path.exists()).unwrap_or(store);
+        kernel_version() >= vec![5, 19] && mapped_copy(existing, namespace).is_ok()
+    }
+
+    /// Returns whether the kernel supports [`Self::mount_detached`]: older ones accept no more than a few layers that way,
+    /// and none in a detached mount.
+    pub(crate) fn can_be_detached(&self) -> bool {
+        kernel_version() >= if self.stored_first_id.is_some() { vec![6, 15] } else { vec![6, 8] }
     }
 
     /// Creates the directories and returns a mount of the overlay that is attached nowhere. The caller loses its working directory.
@@ -85,7 +113,11 @@ impl Overlay {
                 std::env::set_current_dir(path)?;
                 overlay.set(name, Some(c"."))?;
             }
-            std::env::set_current_dir(&self.store)?;
+            let mapped = self.map_store()?;
+            match &mapped {
+                Some(mapped) => fchdir(mapped)?,
+                None => std::env::set_current_dir(&self.store)?,
+            }
             for layer in self.layers.iter().rev() {
                 overlay.set(c"lowerdir+", Some(&CString::new(layer.as_str())?))?;
             }
@@ -100,4 +132,10 @@ impl Overlay {
             self.directory.display()
         ))
     }
+}
+
+fn mapped_copy(directory: &Path, namespace: &File) -> io::Result<OwnedFd> {
+    let copy = syscalls::clone_single_mount(files::locate(directory)?.as_fd())?;
+    syscalls::map_mount(copy.as_fd(), namespace.as_fd())?;
+    Ok(copy)
 }

@@ -145,6 +145,12 @@ pub(crate) fn open_process(pid: i32) -> io::Result<OwnedFd> {
     descriptor(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, libc::PIDFD_NONBLOCK) })
 }
 
+/// Opens the user namespace to which another namespace belongs.
+pub(crate) fn owner_of_namespace(namespace: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+    // SAFETY: this request takes no argument.
+    descriptor(unsafe { libc::ioctl(namespace.as_raw_fd(), libc::NS_GET_USERNS) }.into())
+}
+
 /// Sends a signal to a process, if it has not exited.
 pub(crate) fn signal_process(process: BorrowedFd<'_>, signal: nix::sys::signal::Signal) {
     let null = std::ptr::null::<libc::siginfo_t>();
@@ -167,6 +173,14 @@ pub(crate) fn reap_any() -> Option<(i32, i32)> {
     // SAFETY: `status` outlives the call.
     let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
     (pid > 0).then_some((pid, status))
+}
+
+/// Works like [`reap_any`], but waits until a child exits.
+pub(crate) fn reap_next() -> io::Result<(i32, i32)> {
+    let mut status = 0;
+    // SAFETY: `status` outlives the call.
+    let pid = checked(unsafe { libc::waitpid(-1, &raw mut status, 0) }.into())?;
+    Ok((pid as i32, status))
 }
 
 /// Unlocks and opens the device that belongs to the master of a pseudo-terminal.

@@ -8,14 +8,16 @@
 //!
 //! Source: Mesos `getPersistentVolumePath`. As there, a slash in the role becomes a space, which no role contains.
 
+use std::ffi::CStr;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use linux::task_dir::{Create, TaskDir};
+use linux::task_dir::{Create, FileStatus, TaskDir};
 use protocol::resources::{DiskSource, PersistentVolume, Resource, Resources};
 
 use super::account::Account;
 use super::context::{During, StepError};
+use super::namespace::ID_COUNT;
 
 /// Access mode of a volume: its user and that user's group can read it, users of other tasks cannot. Mesos lets everybody
 /// read it.
@@ -24,6 +26,12 @@ const VOLUME_MODE: u32 = 0o750;
 const VOLUMES: &str = "volumes/roles";
 /// Erased volumes below a disk's root, until their files are deleted.
 const ERASED: &str = "volumes/erased";
+/// Extended attribute of a volume with the ID of the account that has used it last.
+const ACCOUNT_ATTRIBUTE: &CStr = c"trusted.meseta.account";
+/// Extended attribute of a volume with the group of that account.
+const GROUP_ATTRIBUTE: &CStr = c"trusted.meseta.group";
+/// Extended attribute of a volume with the first ID of the images that have used it last.
+const RANGE_ATTRIBUTE: &CStr = c"trusted.meseta.first_id";
 
 /// The directory of a persistent volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +65,7 @@ impl VolumeDirectory {
         if self.is_whole_disk() { self.root.clone() } else { self.root.join(&self.below) }
     }
 
-    fn is_whole_disk(&self) -> bool {
+    pub(crate) fn is_whole_disk(&self) -> bool {
         self.below.as_os_str().is_empty()
     }
 
@@ -76,10 +84,57 @@ impl VolumeDirectory {
         Ok(())
     }
 
-    /// Lets only the agent reach the volumes of this role on the host. An image may give them IDs that all images share.
+    /// Lets only the agent reach the volumes of this role on the host. Tasks choose their modes and owners.
     pub(crate) fn close_parent(&self) -> io::Result<()> {
         let Some(parent) = self.below.parent() else { return Ok(()) };
         self.open_root()?.directory(parent)?.set_mode(0o700)
+    }
+
+    /// Lets only its owner enter a volume whose parent is open. Members of other teams may have the same group.
+    pub(crate) fn close(&self) -> Result<(), VolumeError> {
+        self.change(|directory| directory.set_mode(directory.status()?.mode & !0o077))
+    }
+
+    /// Gives a user the files of the account that has used the volume before, unless that was root. May take long.
+    pub(crate) fn pass_on_to(&self, user: &Account) -> Result<(), VolumeError> {
+        let user = user.numbers();
+        self.change(|directory| {
+            let previous = recorded_id(directory, ACCOUNT_ATTRIBUTE);
+            if previous == Some(user.uid) {
+                return Ok(());
+            }
+            let FileStatus { uid: owner, gid, .. } = directory.status()?;
+            let group = recorded_id(directory, GROUP_ATTRIBUTE).unwrap_or(gid);
+            // An owner that the host does not know is a user of an image.
+            let is_account = nix::unistd::User::from_uid(owner.into())?.is_some();
+            if let Some(previous) = previous.or(is_account.then_some(owner))
+                && ![0, user.uid].contains(&previous)
+            {
+                let replace = |id, old, new| if id == old { new } else { id };
+                directory.map_owners(&|uid, gid| {
+                    (replace(uid, previous, user.uid), replace(gid, group, user.gid))
+                })?;
+            }
+            record_id(directory, GROUP_ATTRIBUTE, user.gid)?;
+            record_id(directory, ACCOUNT_ATTRIBUTE, user.uid)
+        })
+    }
+
+    /// Moves the files of the users of images into the range of IDs that starts at `first_id`. Without a record, they are
+    /// in the range at `base`. May take long.
+    pub(crate) fn move_to_range(&self, base: u32, first_id: u32) -> Result<(), VolumeError> {
+        self.change(|directory| {
+            let previous = recorded_id(directory, RANGE_ATTRIBUTE).unwrap_or(base);
+            if previous == first_id {
+                return Ok(());
+            }
+            let moved = |id: u32| match id.checked_sub(previous) {
+                Some(offset @ ..ID_COUNT) => first_id + offset,
+                _ => id,
+            };
+            directory.map_owners(&|uid, gid| (moved(uid), moved(gid)))?;
+            record_id(directory, RANGE_ATTRIBUTE, first_id)
+        })
     }
 
     /// Makes the name of the volume and those of the directories above it durable.
@@ -99,20 +154,38 @@ impl VolumeDirectory {
         has_image: bool,
         user: Option<&Account>,
     ) -> Result<(), VolumeError> {
-        let prepare = || {
-            let directory = self.open_root()?.directory(&self.below)?;
+        self.change(|directory| {
             let owner = directory.status()?.uid;
             if owner != 0 && (shared || (has_image && nix::unistd::User::from_uid(owner.into())?.is_none())) {
                 return Ok(());
             }
-            user.map_or(Ok(()), |user| user.take_over(&directory))
-        };
+            user.map_or(Ok(()), |user| user.take_over(directory))
+        })
+    }
+
+    /// Opens the volume for a change. Errors name its directory.
+    fn change(&self, change: impl FnOnce(&TaskDir) -> io::Result<()>) -> Result<(), VolumeError> {
         let path = self.path();
-        let prepared: io::Result<()> = prepare();
-        match prepared {
+        match self.open_root().and_then(|root| change(&root.directory(&self.below)?)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(VolumeError::Missing(path)),
-            prepared => Ok(prepared.during(path.display())?),
+            changed => Ok(changed.during(path.display())?),
         }
+    }
+}
+
+fn recorded_id(volume: &TaskDir, attribute: &CStr) -> Option<u32> {
+    String::from_utf8(volume.attribute(attribute)?).ok()?.parse().ok()
+}
+
+fn record_id(volume: &TaskDir, attribute: &CStr, id: u32) -> io::Result<()> {
+    match volume.set_attribute(attribute, id.to_string().as_bytes()) {
+        // Each launch then checks the owners again.
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied) =>
+        {
+            Ok(())
+        }
+        set => set,
     }
 }
 

@@ -47,9 +47,11 @@ impl FilesystemIsolator {
         }
     }
 
-    /// Rejects a link in a path of the host, if requested. A task could lead it out of the paths that the ACLs allow.
-    fn check_links(&self, mount: Mount) -> Result<Mount, VolumeSetupError> {
-        let rejects_links = self.settings.rejects_links && mount.checks_access;
+    /// Rejects a link in a path of the host, because a task could lead it out of the granted paths. The team `default`
+    /// may use all paths, unless an ACL restricts them.
+    fn check_links(&self, mount: Mount, container: &NewContainer<'_>) -> Result<Mount, VolumeSetupError> {
+        let rejects_links =
+            (self.settings.rejects_links || !container.spec.team.is_default()) && mount.checks_access;
         match mount.source.as_ref().filter(|source| rejects_links && TaskFile::locate(source).is_err()) {
             Some(source) => Err(VolumeSetupError::LinkInHostPath { path: source.clone() }),
             None => Ok(Mount { rejects_links, ..mount }),
@@ -68,7 +70,7 @@ impl Isolator for FilesystemIsolator {
             private_tmp(container.sandbox, plan).map_err(failed)?;
         }
         for volume in &container.info().volumes {
-            let mount = volume_mount(volume, container).and_then(|mount| self.check_links(mount));
+            let mount = volume_mount(volume, container).and_then(|mount| self.check_links(mount, container));
             let mount = mount.map_err(|reason| {
                 IsolationError(format!(
                     "invalid volume '{}' of the container: {reason}",
@@ -154,9 +156,12 @@ fn persistent_volume_mount(
     let target = mount_point(&volume.container_path, container)?;
     let source = directory.path();
     let user = container.user()?;
-    directory.prepare_for(volume.shared, container.has_image(), user.as_ref())?;
-    if container.has_image() {
+    container.prepare_volume(volume, directory, user.as_ref())?;
+    if container.has_image() || !container.spec.team.is_default() {
         directory.close_parent()?;
+    }
+    if directory.is_whole_disk() && !container.spec.team.is_default() && !volume.shared {
+        directory.close()?;
     }
     // Another task of the role may have left programs of root in it.
     let options = if user.is_some() { "nosuid,nodev" } else { "" };

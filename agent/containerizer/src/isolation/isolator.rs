@@ -14,7 +14,7 @@ use super::error::IsolationError;
 use super::settings::IsolationSettings;
 use crate::host::account::{Account, AccountError};
 use crate::host::context::During;
-use crate::host::volumes;
+use crate::host::volumes::{self, VolumeDirectory, VolumeError};
 use crate::plan::{ContainerSpec, LaunchPlan, Limitation, Usage};
 
 /// A container that is about to start.
@@ -59,6 +59,23 @@ impl NewContainer<'_> {
         let path = Path::new(&volume.container_path);
         let is_taken = || volumes::volume_paths(&self.spec.executor.resources).any(|own| own == path);
         self.holds_for_task(volume) && (path.is_absolute() || is_taken())
+    }
+
+    /// Gives a persistent volume to the user of this container. In a team, the user also gets the files of the previous one.
+    pub(super) fn prepare_volume(
+        &self,
+        volume: &protocol::resources::PersistentVolume,
+        directory: &VolumeDirectory,
+        user: Option<&Account>,
+    ) -> Result<(), VolumeError> {
+        if let Some(user) = user
+            && !self.spec.team.is_default()
+            && !volume.shared
+            && !self.holds_for_task(volume)
+        {
+            directory.pass_on_to(user)?;
+        }
+        directory.prepare_for(volume.shared, self.has_image(), user)
     }
 
     /// Whether the container runs as another user than the agent. Such a user must not gain privileges by what the

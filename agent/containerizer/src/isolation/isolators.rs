@@ -65,7 +65,7 @@ const KINDS: &[IsolatorKind] = &[
         cpus.or(flags.pin.then_some("--cgroups_cpuset_pin"))
     }),
     kind(NAME, &["gpu"], always, gpu::isolator::create),
-    kind("namespaces/pid", &[], never, PidNamespace::create),
+    kind("namespaces/pid", &[], always, PidNamespace::create),
     kind("namespaces/ipc", &[], always, IpcNamespace::create),
     kind("filesystem/linux", &[], always, FilesystemIsolator::create),
     // After `filesystem/linux`, which mounts volumes instead.
@@ -153,18 +153,20 @@ pub type States = BTreeMap<String, Value>;
 
 impl Isolators {
     /// Creates the isolators of a comma-separated list. `auto`, alone or in the list, adds those that this
-    /// host supports.
+    /// host supports, except those that the list has as `-NAME`.
     ///
     /// # Errors
     /// A name is unknown, or this host does not support an isolator that was requested by name.
     pub fn from_names(names: &str, context: &IsolatorContext) -> Result<Self, IsolationFlagError> {
         let mut names: Vec<&str> = names.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        let excluded: Vec<&str> =
+            names.extract_if(.., |name| name.starts_with('-')).map(|name| &name[1..]).collect();
         // Source: Mesos, whose default list relies on this.
         if !names.iter().any(|name| *name == "auto" || name.starts_with("filesystem/")) {
             names.push("filesystem/posix");
         }
         let is_unknown = |name: &str| name != "auto" && !KINDS.iter().any(|kind| kind.is_named(name));
-        if let Some(name) = names.iter().find(|name| is_unknown(name)) {
+        if let Some(name) = names.iter().chain(&excluded).find(|name| is_unknown(name)) {
             let supported: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();
             let name = (*name).to_owned();
             let supported = supported.join(", ");
@@ -175,7 +177,8 @@ impl Isolators {
             let in_all = names.contains(&ALL_CGROUPS) && kind.aliases.contains(&ALL_CGROUPS);
             let named = names.iter().any(|name| *name != ALL_CGROUPS && kind.is_named(name));
             let flag = (kind.required_by)(&context.settings.cgroups);
-            let automatic = flag.is_some() || (kind.automatic)(context);
+            let is_excluded = excluded.iter().any(|name| kind.is_named(name));
+            let automatic = flag.is_some() || (!is_excluded && (kind.automatic)(context));
             if !(named || in_all || (names.contains(&"auto") && automatic)) {
                 continue;
             }

@@ -76,7 +76,10 @@ fn link(
         return Err(VolumeSetupError::NestedLink);
     }
     let user = container.user()?;
-    directory.prepare_for(volume.shared, false, user.as_ref())?;
+    container.prepare_volume(volume, directory, user.as_ref())?;
+    if !container.spec.team.is_default() && !volume.shared {
+        directory.close()?;
+    }
     if user.is_some() {
         directory.open_parents()?;
     }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::error::{IsolationError, UnsupportedError};
 use super::isolator::{Isolator, IsolatorContext, NewContainer, RecoveredContainer};
 use crate::host::context::During;
-use crate::host::os;
+use crate::host::{namespace, os};
 use crate::plan::{LaunchPlan, Mount};
 
 pub use super::settings::NamespaceSettings;
@@ -33,9 +33,11 @@ impl PidNamespace {
     /// Creates the isolator.
     ///
     /// # Errors
-    /// The agent is not root.
+    /// The agent is not root, or may not create namespaces.
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
-        only_root(Self(context.settings.namespaces))
+        let isolator = only_root(Self(context.settings.namespaces))?;
+        probe(CloneFlags::CLONE_NEWPID, "proc", "/proc").during("cannot give containers their own /proc")?;
+        Ok(isolator)
     }
 }
 
@@ -79,21 +81,19 @@ impl IpcNamespace {
     /// The agent is not root, or may not create namespaces, for example because it runs in a container itself.
     pub fn create(context: &IsolatorContext) -> Result<Arc<dyn Isolator>, UnsupportedError> {
         let isolator = only_root(Self(context.settings.namespaces))?;
-        // The namespaces end with the thread that creates them.
-        let thread = std::thread::Builder::new().name("ipc-probe".to_owned()).spawn(try_private_memory);
-        let tried =
-            thread.and_then(|thread| thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into())));
-        tried.during(format_args!("cannot give containers their own {SHARED_MEMORY}"))?;
+        probe(CloneFlags::CLONE_NEWIPC, "tmpfs", SHARED_MEMORY)
+            .during(format_args!("cannot give containers their own {SHARED_MEMORY}"))?;
         Ok(isolator)
     }
 }
 
-/// Creates the namespaces and the mount of a container for the calling thread.
-fn try_private_memory() -> io::Result<()> {
-    let nothing = None::<&str>;
-    unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC)?;
-    mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)?;
-    Ok(mount(Some("shm"), SHARED_MEMORY, Some("tmpfs"), MsFlags::empty(), nothing)?)
+/// Creates a namespace and mounts its file system, on a thread with which both end.
+fn probe(flag: CloneFlags, file_system: &str, target: &str) -> io::Result<()> {
+    namespace::on_own_thread(|| {
+        namespace::unshare_mounts()?;
+        unshare(flag)?;
+        Ok(mount(Some(file_system), target, Some(file_system), MsFlags::empty(), None::<&str>)?)
+    })
 }
 
 impl Isolator for IpcNamespace {

@@ -36,6 +36,7 @@ pub(super) fn spec(container: &str, resources: &str) -> ContainerSpec {
     ContainerSpec {
         container_id: container.into(),
         framework_id: "f".into(),
+        team: Default::default(),
         executor: ExecutorInfo::new("e", CommandInfo::shell("")),
         command_executor: true,
         sandbox: "sandbox".into(),

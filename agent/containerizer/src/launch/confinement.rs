@@ -8,7 +8,7 @@ use protocol::wire::v1::capability_info::Capability;
 
 use super::seccomp;
 use crate::host::context::{During, StepError};
-use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile};
+use crate::plan::{ENUM_OFFSET, LaunchPlan, SeccompProfile, UserNamespace};
 
 /// Joins the network of the container, and sets its host name.
 #[expect(clippy::disallowed_methods, reason = "only the agent writes to this directory")]
@@ -45,7 +45,7 @@ impl OpenConfinement {
                 seccomp::compile(&json, &has).during(LOADING)
             }
         });
-        let user_namespace = plan.confinement.user_namespace.as_ref().map(File::open).transpose();
+        let user_namespace = plan.confinement.user_namespace.as_ref().map(UserNamespace::open).transpose();
         Ok(Self {
             user_namespace: user_namespace.during("cannot open the user namespace")?,
             filter: filter.transpose()?,

@@ -10,7 +10,6 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
-use std::process::ExitCode;
 
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sched::{CloneFlags, setns};
@@ -53,8 +52,8 @@ impl Init {
         Ok(executor)
     }
 
-    /// Reaps all processes that exit until the executor does, and ends the others. Returns the executor's exit status.
-    pub(super) fn run(self, executor: i32, agent_mounts: &File) -> ExitCode {
+    /// Reaps all processes that exit until the executor does, and ends the others. Returns the executor's wait status.
+    pub(super) fn run(self, executor: i32, agent_mounts: &File) -> i32 {
         // The framework chooses the mounts of the container: its /proc may show other processes, or invented ones.
         let sees_host = match self {
             Self::Namespace => false,
@@ -65,18 +64,18 @@ impl Init {
         if sees_host {
             kill_remaining();
         }
-        ExitCode::from(status)
+        status
     }
 }
 
-fn reap_until_exit(executor: i32) -> u8 {
+fn reap_until_exit(executor: i32) -> i32 {
     loop {
-        match os::reap_next() {
-            Ok((pid, status)) if pid == executor => return status as u8,
+        match syscalls::reap_next() {
+            Ok((pid, status)) if pid == executor => return status,
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             // Unreachable: no other process reaps the executor, so there is a child to wait for.
-            Err(_) => return 1,
+            Err(_) => return 1 << 8,
         }
     }
 }

@@ -56,10 +56,11 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::process::ExitCode;
 
+use crate::host::process_tree::identity;
 use crate::host::syscalls;
 use child::NextStep;
 use error::LaunchError;
-use monitor::{FailureFlag, Surroundings};
+use monitor::{OutcomeReport, Surroundings};
 use output::PipeEnds;
 use server::{ProcessKind, Served};
 
@@ -96,26 +97,28 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
         ProcessKind::Session => None,
         ProcessKind::Main | ProcessKind::Monitor => match PipeEnds::receive(&stream) {
             Ok(pipes) => Some(pipes),
-            Err(error) => return fail(stream, &FailureFlag::default(), LaunchError::Streams(error)),
+            Err(error) => return fail(stream, &OutcomeReport::default(), LaunchError::Streams(error)),
         },
     };
-    let (mut stream, surroundings, failure) = if kind == ProcessKind::Main {
-        (stream, Ok(Surroundings::with_pipes(pipes)), FailureFlag::default())
+    let (mut stream, surroundings, outcome) = if kind == ProcessKind::Main {
+        (stream, Ok(Surroundings::with_pipes(pipes)), OutcomeReport::default())
     } else {
         monitor::fork(stream, pipes)
     };
     let mut container = match child::prepare(&mut stream, null, surroundings) {
         Ok(container) => container,
-        Err(error) => return fail(stream, &failure, error),
+        Err(error) => return fail(stream, &outcome, error),
     };
     if let Some(init) = container.init() {
         match init.fork() {
             Ok(Some(executor)) => {
-                drop((stream, container, failure));
-                return init.run(executor, &mounts);
+                drop((stream, container));
+                let status = init.run(executor, &mounts);
+                outcome.set_status(status);
+                return ExitCode::from(identity::exit_status(status) as u8);
             }
             Ok(None) => {}
-            Err(error) => return fail(stream, &failure, LaunchError::Fork(error)),
+            Err(error) => return fail(stream, &outcome, LaunchError::Fork(error)),
         }
     }
     // The executor must not find the mounts of the agent.
@@ -123,7 +126,7 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
     let agent_directory = container.agent_directory.take();
     let error = match container.finish(&mut stream) {
         Ok(NextStep::CommandExecutor { environment, pipe, listener }) => {
-            drop(failure);
+            drop(outcome);
             let pipe = pipe.then_some(stream);
             let status =
                 command_executor(CommandExecutorArgs { environment, pipe, listener, agent_directory });
@@ -134,12 +137,12 @@ pub fn launch_main(command_executor: impl FnOnce(CommandExecutorArgs) -> u8) -> 
         Ok(NextStep::Execute { command, environment }) => child::execute(command, environment),
         Err(error) => error,
     };
-    fail(stream, &failure, error)
+    fail(stream, &outcome, error)
 }
 
 /// Reports to the agent why the executor does not start.
-fn fail(mut stream: UnixStream, failure: &FailureFlag, error: LaunchError) -> ExitCode {
-    failure.set();
+fn fail(mut stream: UnixStream, outcome: &OutcomeReport, error: LaunchError) -> ExitCode {
+    outcome.set_failed();
     // Fails only if the agent has exited.
     let _ = write!(stream, "{error}");
     ExitCode::FAILURE

@@ -11,18 +11,20 @@
 //! The agent sends a [`MonitorSpec`] as JSON, with the three standard streams of a session. The reply is the ID of the
 //! first process, or a negative error number, in four bytes.
 
+use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{readlink, readlinkat};
+use nix::fcntl::{OFlag, openat};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::stat::Mode;
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
@@ -32,7 +34,7 @@ use super::output::PipeEnds;
 use super::switchboard::Switchboard;
 use crate::host::process_tree::identity;
 use crate::host::terminal::{self, TerminalSize};
-use crate::host::{files, os, syscalls};
+use crate::host::{files, namespace, os, syscalls};
 
 /// Stored instead of an exit status if the launch has failed, also because the agent has exited.
 pub(crate) const NEVER_STARTED: &str = "never-started";
@@ -79,20 +81,38 @@ impl Surroundings {
     }
 
     /// Joins the mounts of the parent container. Returns the directory of its process in `/proc`.
-    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
     pub(super) fn enter_mounts(&self) -> io::Result<OwnedFd> {
         let parent = OwnedFd::from(files::locate(Path::new(&format!("/proc/{}", self.parent_pid)))?);
-        let host_users = readlink("/proc/self/ns/user").ok();
-        self.join(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)?;
-        // In a user namespace of its own, the parent may have replaced the files that `su` trusts.
-        if readlinkat(&parent, "ns/user").ok() != host_users {
-            nix::sys::prctl::set_no_new_privs()?;
-        }
+        self.join_mounts()?;
+        self.join(CloneFlags::CLONE_NEWCGROUP)?;
         Ok(parent)
     }
 
+    /// Joins the mount namespace of the parent container.
+    ///
+    /// # Errors
+    /// The parent has moved into a namespace in which it can mount. This process must then exit.
+    #[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+    pub(super) fn join_mounts(&self) -> io::Result<()> {
+        let own = files::locate(Path::new("/proc/self/ns"))?;
+        let open = |name| openat(&own, name, OFlag::O_CLOEXEC, Mode::empty()).map(File::from);
+        self.join(CloneFlags::CLONE_NEWNS)?;
+        let users = match open("user") {
+            // This kernel has no user namespaces.
+            Err(nix::Error::ENOENT) => return Ok(()),
+            users => users?,
+        };
+        // Checked afterwards, because the parent can change its namespace at any moment.
+        if !os::is_root() || namespace::belongs_to(&open("mnt")?, &users)? {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "the parent container has moved into mounts of its own; create those in a child process instead",
+        ))
+    }
+
     /// Joins namespaces of the parent container, if there is one.
-    pub(super) fn join(&self, namespaces: CloneFlags) -> io::Result<()> {
+    fn join(&self, namespaces: CloneFlags) -> io::Result<()> {
         match self.parent.as_ref().map(|parent| setns(parent, namespaces)) {
             // Such an agent cannot have created any.
             Some(Err(nix::Error::EPERM)) if syscalls::permitted_capabilities()? & 1 << SYS_ADMIN == 0 => {
@@ -111,24 +131,42 @@ struct Monitor {
     /// The same for other containers that stop with the agent, until it has exited.
     awaited_agent: Option<OwnedFd>,
     signals: SignalFd,
-    failure: FailureFlag,
+    outcome: OutcomeReport,
     switchboard: Option<Switchboard>,
     /// Standard streams of the container, unless it writes to its logger.
     streams: Vec<OwnedFd>,
 }
 
-/// Reports a failed launch to the monitor, because the agent may have exited before it reads the reason. Closed on `exec`.
+/// Reports to the monitor what the exit status of the first process cannot express. Closed on `exec`.
 #[derive(Default)]
-pub(super) struct FailureFlag(Option<EventFd>);
+pub(super) struct OutcomeReport(Option<EventFd>);
 
-impl FailureFlag {
-    pub(super) fn set(&self) {
-        // Fails only if the counter overflows.
-        let _ = self.0.as_ref().map(|counter| counter.write(1));
+impl OutcomeReport {
+    /// Bit of the counter for a failed launch.
+    const FAILED: u64 = 1 << 32;
+
+    /// Reports a failed launch, because the agent may have exited before it reads the reason.
+    pub(super) fn set_failed(&self) {
+        self.add(Self::FAILED);
     }
 
-    fn is_set(&self) -> bool {
-        self.0.as_ref().is_some_and(|counter| counter.read().is_ok())
+    /// Reports the wait status of the command. An init process cannot end itself by the same signal.
+    pub(super) fn set_status(&self, status: i32) {
+        self.add(status.cast_unsigned().into());
+    }
+
+    fn add(&self, value: u64) {
+        // Fails only if the counter overflows.
+        let _ = self.0.as_ref().map(|counter| counter.write(value));
+    }
+
+    /// Returns the text to store for a container whose first process has this wait status.
+    fn describe(&self, status: i32) -> String {
+        match self.0.as_ref().and_then(|counter| counter.read().ok()) {
+            Some(Self::FAILED..) => NEVER_STARTED.to_owned(),
+            Some(of_command) => of_command.to_string(),
+            None => status.to_string(),
+        }
     }
 }
 
@@ -136,14 +174,14 @@ impl FailureFlag {
 pub(super) fn fork(
     mut stream: UnixStream,
     pipes: Option<PipeEnds>,
-) -> (UnixStream, io::Result<Surroundings>, FailureFlag) {
+) -> (UnixStream, io::Result<Surroundings>, OutcomeReport) {
     let forked = Monitor::prepare(&stream, pipes)
         .and_then(|monitor| Ok((syscalls::clone_process(monitor.spec.flags, None)?, monitor)));
     // Without an agent that reads the reply, the first process exits.
     match forked {
         Ok((None, mut monitor)) => {
-            let failure = std::mem::take(&mut monitor.failure);
-            (stream, monitor.leave(), failure)
+            let outcome = std::mem::take(&mut monitor.outcome);
+            (stream, monitor.leave(), outcome)
         }
         Ok((Some(first), monitor)) => {
             let _ = stream.write_all(&first.to_le_bytes());
@@ -194,8 +232,9 @@ impl Monitor {
         if spec.flags & syscalls::CLONE_NEWPID == 0 {
             surroundings.join(CloneFlags::CLONE_NEWPID)?;
         }
-        let failure = FailureFlag(Some(EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?));
-        Ok(Self { spec, surroundings, agent, awaited_agent, signals, failure, switchboard, streams })
+        let outcome =
+            OutcomeReport(Some(EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?));
+        Ok(Self { spec, surroundings, agent, awaited_agent, signals, outcome, switchboard, streams })
     }
 
     /// Undoes in the first process what only the monitor needs.
@@ -221,7 +260,7 @@ impl Monitor {
         if let Some(switchboard) = &mut self.switchboard {
             switchboard.drain();
         }
-        let text = if self.failure.is_set() { NEVER_STARTED.to_owned() } else { status.to_string() };
+        let text = self.outcome.describe(status);
         // If the disk is full, a running agent still gets the exit status.
         let _ = symlink(text, &self.spec.status_link);
         syscalls::exit(identity::exit_status(status) as u8)

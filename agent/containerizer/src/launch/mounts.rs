@@ -55,8 +55,8 @@ pub(super) fn mount_all(
     let nothing = None::<&str>;
     mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)
         .map_err(|error| MountError::Own(error.into()))?;
-    // An image gets its /proc later. Until then, only mapped owners need one that shows the children of this process.
-    if plan.namespaces.pid && (plan.root.is_none() || plan.mounts.iter().any(|one| one.maps_owners)) {
+    // An image gets its /proc later.
+    if plan.namespaces.pid && plan.root.is_none() {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         mount(Some("proc"), "/proc", Some("proc"), flags, nothing)
             .map_err(|error| MountError::Proc(error.into()))?;
@@ -132,8 +132,8 @@ fn clone_from_parent(
     let (Some(path), Some(sandbox)) = (&request.source, &request.parent_sandbox) else { return Ok(None) };
     let copy = || {
         let own = File::open("/proc/self/ns/mnt")?;
-        surroundings.join(CloneFlags::CLONE_NEWNS)?;
-        // The parent can mount any directory of the host here, within a user namespace of its own.
+        surroundings.join_mounts()?;
+        // The parent controls the links on the way, so the path is resolved with the rights of the user.
         let path_fd = as_user(user, || match path.strip_prefix(sandbox) {
             // The path may be new in a volume of the parent.
             Ok(below) => TaskDir::open_trusted(sandbox)?.resolve(below, Create::Directories),

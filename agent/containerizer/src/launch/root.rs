@@ -145,18 +145,7 @@ fn map_owners(
     let namespace = if request.checks_access && owners.task.is_none() {
         namespace.try_clone()?
     } else {
-        let map = |on_disk: u32, own: u32| {
-            let ranges = [
-                (on_disk, own, 1),
-                // The kernel denies all writes to files of unmapped owners, even if their mode allows them.
-                (0, 0, on_disk.min(first_id)),
-                (on_disk + 1, on_disk + 1, first_id.saturating_sub(on_disk + 1)),
-                (first_id, first_id, own - first_id),
-                (own + 1, own + 1, first_id + ID_COUNT - own - 1),
-            ];
-            let ranges = ranges.iter().filter(|(.., count)| *count > 0);
-            ranges.fold(String::new(), |text, (from, to, count)| text + &format!("{from} {to} {count}\n"))
-        };
+        let map = |on_disk, own| owner_map(on_disk, own, first_id);
         let task = owners.task.map_or((0.into(), 0.into()), Account::ids);
         let own = owners.container.ids();
         create_user_namespace(&map(task.0.as_raw(), own.0.as_raw()), &map(task.1.as_raw(), own.1.as_raw()))?
@@ -166,6 +155,20 @@ fn map_owners(
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         mapped => mapped,
     }
+}
+
+/// Returns a map that shows the files of `on_disk` as those of `own`, and changes no other ID up to the end of the
+/// container's range: the kernel denies all writes to files of unmapped owners, even if their mode allows them.
+fn owner_map(on_disk: u32, own: u32, first_id: u32) -> String {
+    let low = on_disk.min(own);
+    let high = on_disk.max(own);
+    let mut map = format!("{on_disk} {own} 1\n");
+    for range in [0..low, low + 1..high, high.saturating_add(1)..first_id + ID_COUNT] {
+        if !range.is_empty() {
+            map += &format!("{0} {0} {1}\n", range.start, range.len());
+        }
+    }
+    map
 }
 
 /// Returns a detached mount of the container's terminal, if it has one. It belongs to the host, and needs a name in the image.

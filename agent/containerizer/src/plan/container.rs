@@ -4,7 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 
 use protocol::wire::v1::{ContainerInfo, NetworkInfo};
-use protocol::{Carried, ContainerId, ExecutorInfo, FrameworkId, Reason, ResourceLimits, Resources};
+use protocol::{
+    Carried, ContainerId, ExecutorInfo, FrameworkId, Reason, ResourceLimits, Resources, TeamName,
+};
 
 /// Everything needed to start an executor.
 #[derive(Clone, PartialEq, Eq)]
@@ -12,6 +14,8 @@ pub struct ContainerSpec {
     /// Id of this run.
     pub container_id: ContainerId,
     pub framework_id: FrameworkId,
+    /// The team whose IDs, bridge and cached files the container uses.
+    pub team: TeamName,
     /// A custom executor's command is started. For a command task, the built-in command executor is started instead.
     pub executor: ExecutorInfo,
     pub command_executor: bool,

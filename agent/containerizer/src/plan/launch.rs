@@ -178,11 +178,21 @@ pub struct DeviceFile {
     pub minor: u32,
 }
 
+/// The user namespace of a container with an image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum UserNamespace {
+    /// The namespace of a session's parent.
+    Existing(PathBuf),
+    /// A namespace of its own, whose user 0 has this ID on the host.
+    New { first_id: u32 },
+}
+
 /// Restrictions that every process of a container must take on with its credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Confinement {
     /// User namespace to join. All other namespaces belong to that of the host.
-    pub user_namespace: Option<PathBuf>,
+    pub user_namespace: Option<UserNamespace>,
     /// User in the image, which replaces that of the host.
     pub user: Option<UserIds>,
     /// Filter of system calls. Implies [`LaunchPlan::no_new_privileges`].
@@ -284,6 +294,9 @@ pub struct Overlay {
     pub changes: Option<PathBuf>,
     /// ID on the host of the image's user 0.
     pub first_id: u32,
+    /// ID of that user in the stored layers, if their owners must be mapped.
+    #[serde(default)]
+    pub stored_first_id: Option<u32>,
 }
 
 /// Offset of the enum's numbers from those of the kernel. Source: Mesos.

@@ -18,6 +18,6 @@ pub(crate) use launch::{
 };
 pub use launch::{
     Capabilities, Confinement, DeviceFile, DeviceRule, LaunchPlan, Mount, Namespaces, Overlay,
-    RootFilesystem, SeccompProfile, SecretContent, UserIds,
+    RootFilesystem, SeccompProfile, SecretContent, UserIds, UserNamespace,
 };
 pub use usage::{DeviceIo, GpuUsage, Pids, Pressure, Stall, Throttling, Usage};

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use protocol::container::{UNPRIVILEGED_ACCOUNT, image_name};
+use libactor::sync::lock;
+use protocol::container::{IMAGE_USER_VARIABLE, UNPRIVILEGED_ACCOUNT, image_name};
 use protocol::wire::v1::container_info::Type;
 use protocol::wire::v1::volume::source;
 use protocol::wire::v1::{ContainerInfo, Volume};
@@ -14,11 +15,12 @@ use super::error::ProvisionError;
 use super::image::manifest::RuntimeDefaults;
 use super::image::store::catalog::ImageLease;
 use super::network::request::is_requested;
-use super::state::Provisioner;
+use super::state::{IdMapping, Provisioner};
 use crate::host::account::{Account, AccountError};
+use crate::host::namespace::NOBODY;
 use crate::host::{files, os};
 use crate::isolation::filesystem::resolve;
-use crate::plan::{ContainerSpec, LaunchPlan, SeccompProfile};
+use crate::plan::{ContainerSpec, LaunchPlan, SeccompProfile, UserNamespace};
 
 /// The provisioner's part of a container that is being launched.
 pub(crate) struct Provision {
@@ -31,6 +33,8 @@ pub(crate) struct Provision {
     pub(super) volumes: Vec<Volume>,
     /// ID on the host of the user 0 of its images.
     pub(super) first_id: u32,
+    /// ID of that user in the stored layers.
+    pub(super) stored_first_id: u32,
     pub(super) defaults: RuntimeDefaults,
     /// Steps to add to those of the isolators.
     pub(super) plan: LaunchPlan,
@@ -55,11 +59,15 @@ impl Provisioner {
         spec.container.is_none() && !self.settings().docker_only && !self.settings().seccomp_for_all
     }
 
-    /// Returns whether [`Self::admit`] may look up a user, read a file or create the user namespace for a container.
+    /// Returns whether [`Self::admit`] may look up a user, access a file or create a user namespace for a container.
     pub(crate) fn admission_may_block(&self, spec: &ContainerSpec) -> bool {
         let settings = self.settings();
-        let needs_namespace = settings.user_namespaces != Some(false) && self.user_namespace.get().is_none();
-        spec.user.is_some() || needs_namespace || settings.seccomp_dir.is_some() || self.daemon.is_some()
+        let needs_namespace = settings.user_namespaces != Some(false) && self.id_mapping.get().is_none();
+        spec.user.is_some()
+            || !spec.team.is_default()
+            || needs_namespace
+            || settings.seccomp_dir.is_some()
+            || self.daemon.is_some()
     }
 
     /// Checks a container, and leaves in `spec` what the fetcher and the isolators provide.
@@ -112,6 +120,7 @@ impl Provisioner {
             docker,
             volumes,
             first_id: 0,
+            stored_first_id: 0,
             defaults,
             plan,
             images: Vec::new(),
@@ -133,15 +142,29 @@ impl Provisioner {
             return Err(ProvisionError::SharedPidNamespace);
         }
         provision.plan.namespaces.pid = !shares_processes;
-        if provision.docker.is_none()
-            && let Some(namespace) = self.user_namespace()?
-        {
-            provision.plan.confinement.user_namespace = Some(namespace);
-            provision.first_id = self.settings().first_id;
-            // A user that only the image knows has no rights on the host.
-            if let Some(Err(AccountError::Unknown { .. })) = spec.user.as_deref().map(Account::find) {
-                spec.user = Some(UNPRIVILEGED_ACCOUNT.to_owned());
+        let mapping = if provision.docker.is_none() { self.id_mapping()? } else { IdMapping::Off };
+        let command = &mut spec.executor.command;
+        if let Some((_, user)) = command.environment.0.iter().rfind(|(name, _)| name == IMAGE_USER_VARIABLE) {
+            if mapping == IdMapping::Off {
+                return Err(ProvisionError::ImageUserWithoutNamespace);
             }
+            command.user = Some(user.clone());
+        }
+        if mapping == IdMapping::Off {
+            return Ok(());
+        }
+        let first_id = lock(&self.id_ranges).first_id(&spec.team)?;
+        provision.plan.confinement.user_namespace = Some(UserNamespace::New { first_id });
+        provision.first_id = first_id;
+        provision.stored_first_id =
+            if mapping == IdMapping::SharedLayers { self.settings().first_id } else { first_id };
+        // A user that only the image knows has no rights on the host.
+        if let Some(Err(AccountError::Unknown { .. })) = spec.user.as_deref().map(Account::find) {
+            spec.user = Some(if spec.team.is_default() {
+                UNPRIVILEGED_ACCOUNT.to_owned()
+            } else {
+                Account::unnamed(first_id + NOBODY)
+            });
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The errors of the provisioner.
 
 use super::docker::error::DockerError;
+use super::id_ranges::IdRangeError;
 use super::image::login::LoginsError;
 use super::image::users::ImageUserError;
 use super::network::error::NetworkError;
@@ -31,6 +32,10 @@ pub(crate) enum ProvisionError {
     BlockVolume,
     #[error("without a user namespace, only tasks of root can have the Docker parameter 'user'; remove it")]
     UserParameter,
+    #[error(
+        "a user of the image needs a user namespace, which this container does not get: run it as an account of your team"
+    )]
+    ImageUserWithoutNamespace,
     /// Neither the command nor the image names a program.
     #[error("{0}")]
     NoProgram(String),
@@ -38,6 +43,8 @@ pub(crate) enum ProvisionError {
     Account(#[from] AccountError),
     #[error(transparent)]
     Docker(#[from] DockerError),
+    #[error(transparent)]
+    IdRange(#[from] IdRangeError),
     #[error(transparent)]
     ImageUser(#[from] ImageUserError),
     #[error(transparent)]

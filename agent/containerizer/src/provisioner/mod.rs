@@ -15,6 +15,7 @@ pub(crate) mod admit;
 pub mod docker;
 pub(crate) mod error;
 mod finish;
+mod id_ranges;
 pub mod image;
 pub mod network;
 mod plugins;

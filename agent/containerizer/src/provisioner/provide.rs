@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::ContainerId;
 use protocol::container::{ResolvedImage, has_movable_tag, image_name};
 use protocol::wire::v1::Volume;
 use protocol::wire::v1::volume::{Mode, source};
+use protocol::{ContainerId, TeamName};
 use tokio::sync::watch;
 
 use super::admit::{Provision, host_user};
-use super::docker::daemon::{DockerDaemon, container_name};
+use super::docker::daemon::{DockerDaemon, PullPolicy, container_name};
 use super::error::ProvisionError;
 use super::image::digest::Digest;
 use super::image::manifest::RuntimeDefaults;
@@ -22,8 +22,8 @@ use super::network::container::ContainerNetwork;
 use super::network::request::is_requested;
 use super::state::{DOCKER_FILE, HOST_ID_FILE, Holdings, Provisioner};
 use crate::host::context::During;
-use crate::host::files;
 use crate::host::threads::on_thread;
+use crate::host::{files, volumes};
 use crate::isolation::filesystem::mount_point;
 use crate::isolation::isolator::NewContainer;
 use crate::plan::layout::{NAME_FILES, directories};
@@ -71,9 +71,16 @@ impl Provisioner {
             let logins = self.settings().images.logins.with(login.as_ref().map(String::as_bytes))?;
             let name = docker.image.clone();
             let report = reporter(&name);
+            let policy = if docker.force_pull_image() {
+                PullPolicy::Always
+            } else if spec.team.is_default() {
+                PullPolicy::IfMissing
+            } else {
+                PullPolicy::UnlessLocal
+            };
             let pull = move || {
                 daemon
-                    .pull(&docker.image, docker.force_pull_image(), &logins, report)
+                    .pull(&docker.image, policy, &logins, report)
                     .during(format_args!("Docker cannot pull the image '{}'", docker.image))
             };
             let image = on_thread(pull).await?;
@@ -96,7 +103,7 @@ impl Provisioner {
                 report(pull.describe());
                 resolve(name, pull.digest());
             };
-            let lease = self.store.get(&image, provision.first_id, follow).await;
+            let lease = self.store.get(&image, provision.stored_first_id, follow).await;
             let lease = lease.during(format_args!("cannot pull the image '{name}'"))?;
             resolve(name, lease.image.digest.clone());
             provision.images.push(lease);
@@ -153,12 +160,24 @@ impl Provisioner {
             self.add_volume(provision, spec, &volume, image)
                 .during(format_args!("cannot provide the volume '{}'", volume.container_path))?;
         }
+        if provision.first_id != 0 {
+            for (volume, directory) in
+                volumes::all(&self.config.work_dir, &spec.resources).filter(|(volume, _)| !volume.shared)
+            {
+                directory.move_to_range(self.settings().first_id, provision.first_id).during(
+                    format_args!("cannot change the owners in the persistent volume '{}'", volume.id),
+                )?;
+            }
+        }
         let home = images.next().map(|image| self.add_root(provision, spec, image)).transpose()?;
         if image_name(&provision.info).is_some() {
             self.set_environment(spec, &provision.defaults, home);
         }
         if docker.is_none() {
-            return self.add_network(provision, &host_id, &directory);
+            return self.add_network(provision, &spec.team, &host_id, &directory);
+        }
+        if let Some(container) = provision.docker.as_mut().filter(|_| !spec.team.is_default()) {
+            container.separate_network(&provision.info)?;
         }
         spec.environment.push(("MESOS_CONTAINER_NAME".into(), container_name(&host_id)));
         Ok(())
@@ -171,6 +190,7 @@ impl Provisioner {
             directory,
             changes: None,
             first_id: provision.first_id,
+            stored_first_id: Some(provision.stored_first_id).filter(|id| *id != provision.first_id),
         }
     }
 
@@ -229,8 +249,10 @@ impl Provisioner {
         spec: &ContainerSpec,
         image: &ImageLease,
     ) -> Result<String, ProvisionError> {
-        let lease =
-            self.top_layers.current(&self.store, provision.first_id).during("cannot create the top layer")?;
+        let lease = self
+            .top_layers
+            .current(&self.store, provision.stored_first_id)
+            .during("cannot create the top layer")?;
         let top = lease.image.layers[0].clone();
         self.containers().entry(spec.container_id.clone()).or_default().images.push(lease);
         let [directory, changes] = directories(&self.config.work_dir, &spec.container_id);
@@ -246,12 +268,13 @@ impl Provisioner {
             named.or(provision.docker_type.then_some("/")).map_or_else(|| sandbox.clone(), absolute);
         let volumes = defaults.volumes.iter().flatten().map(|(path, _)| path.as_str());
         let writable = volumes.chain(mesos.read_only().then_some("/tmp")).map(absolute).collect();
+        let empty_mounts = overlay.can_be_detached().then(|| self.empty_mounts()).flatten();
         provision.plan.root = Some(RootFilesystem {
             overlay,
             read_only: mesos.read_only(),
             writable,
             working_dir,
-            empty_mounts: self.empty_mounts(),
+            empty_mounts,
         });
         provision.plan.confinement.user = Some(user);
         provision.defaults = defaults;
@@ -280,6 +303,7 @@ impl Provisioner {
     fn add_network(
         &self,
         provision: &mut Provision,
+        team: &TeamName,
         host_id: &ContainerId,
         directory: &Path,
     ) -> Result<(), ProvisionError> {
@@ -288,7 +312,7 @@ impl Provisioner {
         plan.hostname.clone_from(&info.hostname);
         if is_requested(info) {
             let hostname = plan.hostname.get_or_insert_with(|| format!("{:.63}", container_id.as_str()));
-            own.create(&self.settings().networks, &info.network_infos, hostname)?;
+            own.create(&self.settings().networks, team, &info.network_infos, hostname)?;
             plan.network = Some(own.namespace());
             let networks = own.status()?;
             let address =

@@ -30,7 +30,7 @@ pub struct ProvisionerSettings {
     pub sandbox_directory: PathBuf,
     /// `--user_namespaces`. Absent to use them if the kernel has them.
     pub user_namespaces: Option<bool>,
-    /// `--user_namespace_first_id`: ID on the host of the user 0 of images.
+    /// `--user_namespace_first_id`: ID on the host of the user 0 of stored layers, and of the team `default`.
     pub first_id: u32,
     /// `--seccomp_config_dir`: contains the profiles.
     pub seccomp_dir: Option<PathBuf>,

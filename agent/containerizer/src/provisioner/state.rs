@@ -15,6 +15,7 @@ use protocol::{ContainerId, Resources};
 
 use super::docker;
 use super::docker::daemon::{DockerDaemon, first_process};
+use super::id_ranges::IdRanges;
 use super::image::store::catalog::{ImageLease, StoredImage};
 use super::image::store::handle::ImageStore;
 use super::image::top_layer::TopLayers;
@@ -22,13 +23,13 @@ use super::plugins::VolumePlugins;
 use super::settings::{ProvisionerConfig, ProvisionerSettings};
 use crate::host::context::{During, StepError};
 use crate::host::files::{self, with_executor_socket};
-use crate::host::namespace::{ID_COUNT, create_empty_mounts, create_user_namespace};
+use crate::host::namespace::create_empty_mounts;
 use crate::host::owner::Owner;
 use crate::host::threads::on_thread;
 use crate::host::usage;
 use crate::launch::seccomp;
 use crate::plan::layout::directories;
-use crate::plan::{ContainerSpec, Overlay, Usage};
+use crate::plan::{ContainerSpec, Overlay, Usage, UserNamespace};
 
 /// File with the images of a container that an older agent has launched. Newer ones list them in the container's record.
 pub(super) const IMAGES_FILE: &str = "images.json";
@@ -52,15 +53,27 @@ pub(super) struct Holdings {
     pub(super) docker: Option<DockerDaemon>,
 }
 
+/// The way in which the users of images get IDs of the host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IdMapping {
+    /// Images have no user namespaces.
+    Off,
+    /// The kernel or the file system cannot map the owners of layers, so each team has its own copies.
+    CopiedLayers,
+    /// All teams share the layers, through ID-mapped mounts.
+    SharedLayers,
+}
+
 pub(crate) struct Provisioner {
     pub(super) config: ProvisionerConfig,
     pub(super) owner: Owner,
     pub(crate) store: ImageStore,
     pub(super) daemon: Option<DockerDaemon>,
     pub(super) plugins: VolumePlugins,
-    /// The user namespace of all images, once one has needed it. `None` if images have none.
-    pub(super) user_namespace: OnceLock<Option<File>>,
-    /// A mount namespace without the mounts of the host, once an image has needed it. `None` if the kernel is too old for it.
+    /// Known once an image has needed it.
+    pub(super) id_mapping: OnceLock<IdMapping>,
+    pub(super) id_ranges: Mutex<IdRanges>,
+    /// A mount namespace without the mounts of the host, once an image has needed it. `None` if it cannot be created.
     pub(super) empty_mounts: OnceLock<Option<File>>,
     pub(super) top_layers: TopLayers,
     pub(super) containers: Mutex<BTreeMap<ContainerId, Holdings>>,
@@ -80,6 +93,12 @@ fn path_for_launcher(file: &File) -> PathBuf {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }
 
+/// Returns whether the operator has turned user namespaces off. The kernel reports the same error if they are used up.
+#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+fn allows_no_user_namespaces() -> bool {
+    std::fs::read_to_string("/proc/sys/user/max_user_namespaces").is_ok_and(|limit| limit.trim() == "0")
+}
+
 impl Provisioner {
     #[expect(clippy::disallowed_methods, reason = "these paths belong to the host's administrator")]
     pub(crate) fn new(
@@ -92,7 +111,8 @@ impl Provisioner {
             store,
             daemon: settings.docker.as_ref().map(|docker| DockerDaemon::new(docker, owner)),
             plugins: VolumePlugins::new(settings.csi_config_dir.clone(), work_dir),
-            user_namespace: OnceLock::new(),
+            id_mapping: OnceLock::new(),
+            id_ranges: Mutex::new(IdRanges::new(work_dir, settings.first_id)),
             empty_mounts: OnceLock::new(),
             top_layers: TopLayers::new("/etc"),
             containers: Mutex::default(),
@@ -101,7 +121,7 @@ impl Provisioner {
         };
         let settings = provisioner.settings();
         if settings.user_namespaces == Some(true) {
-            provisioner.user_namespace()?;
+            provisioner.id_mapping()?;
         }
         if let Some(name) = &settings.seccomp_profile {
             const INVALID: &str = "invalid --seccomp_profile_name";
@@ -142,25 +162,33 @@ impl Provisioner {
         leases.map(|lease| lease.image.without_defaults()).collect()
     }
 
-    /// Returns a path of the user namespace for images, which is valid while this process runs.
-    pub(crate) fn user_namespace(&self) -> Result<Option<PathBuf>, StepError> {
+    /// Returns what the flags and this host allow. May block.
+    pub(super) fn id_mapping(&self) -> Result<IdMapping, StepError> {
         let ProvisionerSettings { user_namespaces, first_id, .. } = *self.settings();
-        if user_namespaces != Some(false) && self.user_namespace.get().is_none() {
-            let map = format!("0 {first_id} {ID_COUNT}");
-            // A passing failure, such as a lack of memory, must not turn the protection off.
-            let is_unsupported = |error: &io::Error| {
-                matches!(error.raw_os_error(), Some(nix::libc::EPERM | nix::libc::EINVAL | nix::libc::ENOSPC))
-            };
-            let namespace = match create_user_namespace(&map, &map) {
-                Err(error) if user_namespaces.is_none() && is_unsupported(&error) => {
-                    tracing::warn!(%error, "cannot create user namespaces; root in an image is root on this host");
-                    None
-                }
-                created => Some(created.during("cannot create a user namespace (--user_namespaces)")?),
-            };
-            self.user_namespace.get_or_init(|| namespace);
+        if user_namespaces == Some(false) {
+            return Ok(IdMapping::Off);
         }
-        Ok(self.user_namespace.get().and_then(Option::as_ref).map(path_for_launcher))
+        if let Some(known) = self.id_mapping.get() {
+            return Ok(*known);
+        }
+        // A passing failure, such as a lack of memory, must not turn the protection off.
+        let is_unsupported = |error: &io::Error| match error.raw_os_error() {
+            Some(nix::libc::EPERM | nix::libc::EINVAL) => true,
+            Some(nix::libc::ENOSPC) => allows_no_user_namespaces(),
+            _ => false,
+        };
+        let mapping = match (UserNamespace::New { first_id }).open() {
+            Ok(namespace) if Overlay::can_map_layers(&self.store.path("layers"), &namespace) => {
+                IdMapping::SharedLayers
+            }
+            Ok(_) => IdMapping::CopiedLayers,
+            Err(error) if user_namespaces.is_none() && is_unsupported(&error) => {
+                tracing::warn!(%error, "cannot create user namespaces; root in an image is root on this host");
+                IdMapping::Off
+            }
+            Err(error) => return Err(error).during("cannot create a user namespace (--user_namespaces)"),
+        };
+        Ok(*self.id_mapping.get_or_init(|| mapping))
     }
 
     /// Returns a path of an empty mount namespace, from which containers can start faster than from a copy of the host's. May block.
@@ -170,7 +198,7 @@ impl Provisioner {
                 .inspect_err(|error| tracing::warn!(%error, "cannot create an empty mount namespace; images start more slowly"))
                 .ok()
         };
-        let namespace = self.empty_mounts.get_or_init(|| Overlay::can_be_detached().then(create).flatten());
+        let namespace = self.empty_mounts.get_or_init(create);
         namespace.as_ref().map(path_for_launcher)
     }
 

@@ -9,7 +9,7 @@ use protocol::notation::Span;
 use protocol::resources::Scalar;
 use protocol::team::{SUBMITTER_LABEL, TEAM_LABEL};
 use protocol::{
-    Carried, Command, CommandInfo, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Resource,
+    Carried, Command, CommandInfo, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Resource,
     ResourceLimits, Resources, Role, TaskInfo, TaskStatus, wire,
 };
 use wire::v1::NetworkInfo;
@@ -68,6 +68,7 @@ impl Agent {
         ContainerSpec {
             container_id: container_id.clone(),
             framework_id: framework_id.clone(),
+            team: Owner::of(&info.labels, framework).team,
             executor,
             command_executor: first.executor.is_none(),
             sandbox,

@@ -195,7 +195,8 @@ async fn check_gains(
     let mut rejection = ErrorResponse::forbidden(
         "Only administrators can request a user or privileges that no task of the executor has",
     );
-    let mut restricted = request.info.as_ref().filter(|info| requests_privileges(info));
+    let policy = api.policy.latest();
+    let mut restricted = request.info.as_ref().filter(|info| requests_privileges(&policy, info));
     // A session runs in its parent as it is.
     if restricted.is_none()
         && request.kind != ContainerKind::Session

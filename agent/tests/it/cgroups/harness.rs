@@ -70,6 +70,7 @@ impl CgroupHarness {
         self.containerizer.launch(ContainerSpec {
             container_id: id.clone(),
             framework_id: "F".into(),
+            team: Default::default(),
             environment: Vec::new(),
             executor: ExecutorInfo::new("e", CommandInfo::shell(script)),
             command_executor: false,

@@ -31,7 +31,8 @@ impl Drop for FrozenFileSystem {
 #[test]
 #[ignore = "system test: needs root, loop devices and mkfs.ext4"]
 fn recovery_reports_its_progress_and_ends_although_a_killed_process_is_blocked() {
-    let mut cluster = TestCluster::start();
+    let mut cluster = TestCluster::without_agent();
+    cluster.start_agent(&["--isolation=auto,-namespaces/pid"], &[]);
     let frozen = FrozenFileSystem::mount(cluster.shared_dir().join("frozen"));
     let pid_file = cluster.shared_dir().join("pid");
     // Without checkpoints, the next agent process removes the container.

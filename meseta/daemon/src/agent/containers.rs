@@ -78,8 +78,8 @@ pub struct PrivilegeFlags {
     /// Mount a /tmp and a /var/tmp from the sandbox into each container (filesystem/linux).
     #[arg(long)]
     private_tmp: bool,
-    /// Follow symbolic links in the host paths of volumes; turn this off if the ACL mount_host_paths
-    /// restricts them (filesystem/linux).
+    /// Follow symbolic links in the host paths of volumes, except for teams; turn this off if the ACL
+    /// mount_host_paths restricts them (filesystem/linux).
     #[arg(long, default_value_t = true)]
     follow_host_path_links: bool,
     /// Reject containers that request the PID namespace of the agent (namespaces/pid).

@@ -131,7 +131,7 @@ pub struct ExecutorFlags {
     executor_environment_variables: Option<VariableList>,
     /// Run tasks as the user that they request; needs root.
     #[arg(long, default_value_t = true)]
-    switch_user: bool,
+    pub(super) switch_user: bool,
 }
 
 impl ExecutorFlags {

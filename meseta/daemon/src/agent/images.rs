@@ -43,7 +43,7 @@ pub struct ImageFlags {
     /// Whether the users of images, also root, are users without rights on the host.
     #[arg(long, value_name = "NAME", default_value = "auto")]
     user_namespaces: UserNamespaceMode,
-    /// First of the 65536 user and group IDs of the host that images get.
+    /// First of the user and group IDs of the host that images get; each team gets 65536.
     #[arg(long, value_name = "N", default_value = "1879048192", value_parser = first_id)]
     user_namespace_first_id: u32,
     /// Directory with seccomp profiles in Docker's format.

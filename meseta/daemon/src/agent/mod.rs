@@ -296,6 +296,7 @@ fn listen_config(flags: &AgentFlags, masters: &[Address]) -> Result<ListenConfig
 /// Returns the configuration of the containerizer, without the GPUs and ports that the agent offers.
 fn containerizer_config(flags: &AgentFlags, work_dir: &Path) -> Result<ProcessConfig> {
     let mut config = ProcessConfig::new(work_dir)?;
+    config.switches_user = flags.executors.switch_user;
     let stall_timeout = flags.fetcher.fetcher_stall_timeout;
     config.provisioner =
         flags.images.settings(&flags.networks, &flags.containers.isolation, stall_timeout)?;

@@ -39,7 +39,7 @@ fn session_does_not_start_in_a_directory_that_has_replaced_the_sandbox() {
     let replace = "own=$PWD; cd /; mount -t tmpfs x ${own%/*}; ln -s $DIR/private/inner $own";
     let _run = cluster.sleeper_in_own_mounts(replace);
     let output = cluster.shell("$EXEC p -- cat file");
-    assert!(output.contains("a mount hides the sandbox"), "{output}");
+    assert!(output.contains("file: No such file"), "{output}");
 }
 
 #[test]

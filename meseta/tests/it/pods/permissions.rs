@@ -101,11 +101,27 @@ fn tasks_of_a_pod_have_their_own_users_and_cannot_use_the_socket_of_executors() 
 
 #[test]
 #[ignore = "system test: needs root"]
-fn session_in_mounts_that_a_user_has_made_gains_no_privileges() {
+fn agent_takes_no_mount_that_a_task_has_made() {
     assert_root();
-    let cluster = PodCluster::start(&[]);
-    let _run = cluster.sleeper_in_own_mounts("true");
-    assert_eq!(cluster.exec("p", "grep NoNewPrivs /proc/self/status"), "NoNewPrivs:\t1");
+    for (isolation, has_init) in [("--isolation=auto", true), ("--isolation=auto,-namespaces/pid", false)] {
+        let cluster = PodCluster::start(&[isolation]);
+        let _run = cluster.sleeper_in_own_mounts("mkdir p; touch p/real; mount --rbind /proc p");
+        let listed = cluster.shell("$EXEC p -- ls p");
+        let source = json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "PARENT", "path": "p" } });
+        let volume = json!({ "mode": "RW", "container_path": "v", "source": source });
+        let container = json!({ "type": "MESOS", "volumes": [volume] });
+        let id = child(&cluster.running("p"), "c");
+        let fields = json!({ "container_id": id, "command": { "value": "ls v" }, "container": container });
+        let (_, reason) = cluster.call("LAUNCH_NESTED_CONTAINER", fields);
+        if has_init {
+            cluster.wait(&id);
+            assert_eq!([listed, cluster.exec("p", "cat containers/c/stdout")], ["real"; 2]);
+        } else {
+            for refusal in [listed, reason] {
+                assert!(refusal.contains("has moved into mounts of its own"), "{refusal}");
+            }
+        }
+    }
 }
 
 #[test]

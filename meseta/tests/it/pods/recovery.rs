@@ -84,7 +84,7 @@ fn tasks_end_with_their_executor_even_without_an_agent() {
 
 #[test]
 fn tasks_without_checkpointing_get_sigterm_when_their_agent_dies() {
-    kill_agent_and_expect_sigterm(&[]);
+    kill_agent_and_expect_sigterm(&["--isolation=auto,-namespaces/pid"]);
 }
 
 #[test]

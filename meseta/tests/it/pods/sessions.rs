@@ -188,7 +188,7 @@ fn command_that_stops_itself_in_a_terminal_continues() {
 
 #[test]
 fn session_that_has_stopped_its_monitor_ends_with_its_client() {
-    let cluster = PodCluster::start(&["--launcher=posix"]);
+    let cluster = PodCluster::start(&["--launcher=posix", "--isolation=auto,-namespaces/pid"]);
     let (_run, task) = cluster.sleeper(&[]);
     let id = child(&task, "stubborn");
     cluster.session(&id, "kill -STOP $PPID; echo stopped; sleep 600", false).expect("stopped");

@@ -180,17 +180,31 @@ pub fn add_address(name: &str, address: Ipv4Addr, prefix: u8) -> io::Result<()> 
 
 /// Adds a default route, unless there is one.
 pub fn add_default_route(gateway: Ipv4Addr) -> io::Result<()> {
-    let mut route = RouteMessage::default();
-    route.header.address_family = AddressFamily::Inet;
-    route.header.table = RouteHeader::RT_TABLE_MAIN;
-    route.header.protocol = RouteProtocol::Boot;
-    route.header.scope = RouteScope::Universe;
-    route.header.kind = RouteType::Unicast;
+    let mut route = unicast_route(RouteScope::Universe);
     route.attributes.push(RouteAttribute::Gateway(RouteAddress::Inet(gateway)));
     match request(&RouteNetlinkMessage::NewRoute(route), CREATE | NLM_F_EXCL) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         added => added,
     }
+}
+
+/// Routes one address through an interface, in place of an earlier route for that address.
+pub fn set_host_route(name: &str, address: Ipv4Addr) -> io::Result<()> {
+    let mut route = unicast_route(RouteScope::Link);
+    route.header.destination_prefix_length = 32;
+    route.attributes.push(RouteAttribute::Destination(RouteAddress::Inet(address)));
+    route.attributes.push(RouteAttribute::Oif(index(name)?));
+    request(&RouteNetlinkMessage::NewRoute(route), CREATE | NLM_F_REPLACE)
+}
+
+fn unicast_route(scope: RouteScope) -> RouteMessage {
+    let mut route = RouteMessage::default();
+    route.header.address_family = AddressFamily::Inet;
+    route.header.table = RouteHeader::RT_TABLE_MAIN;
+    route.header.protocol = RouteProtocol::Boot;
+    route.header.scope = scope;
+    route.header.kind = RouteType::Unicast;
+    route
 }
 
 fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {

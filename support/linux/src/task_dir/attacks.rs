@@ -167,6 +167,10 @@ const METHODS: &[Method] = &[
         let uid = if is_root() { TASK_UID + 1 } else { task_uid() };
         dir.change_owners(task_uid(), uid, gid).map(nothing)
     }),
+    method("map_owners", |dir, _| {
+        let new = if is_root() { TASK_UID + 1 } else { task_uid() };
+        dir.map_owners(&|uid, gid| (if uid == task_uid() { new } else { uid }, gid)).map(nothing)
+    }),
     reaching(Reach::LinkedFiles, method("status_of", |dir, path| Ok(size(dir.status_of(path)?.size)))),
     reaching(Reach::LinkedFiles, method("read_file", |dir, path| read(dir.read_file(path)?))),
     reaching(Reach::LinkedFiles, method("append_to_file", |dir, path| write(dir.append_to_file(path)?))),

@@ -389,6 +389,15 @@ impl TaskDir {
         change_owners(self.0.try_clone()?, old_uid, uid, gid, MAX_OWNER_DEPTH)
     }
 
+    /// Replaces the user and the group of this directory and of all files in it by those that `map` returns for
+    /// them. Does not enter other file systems, nor directories more than 128 levels deep.
+    ///
+    /// # Errors
+    /// This process is not root.
+    pub fn map_owners(&self, map: &dyn Fn(u32, u32) -> (u32, u32)) -> io::Result<()> {
+        map_owners(&self.0, self.status()?.device, map, MAX_OWNER_DEPTH)
+    }
+
     /// Sets the modification time of this directory, given as the time since 1970.
     ///
     /// # Errors
@@ -438,6 +447,29 @@ fn change_owners(file: TaskFile, old_uid: u32, uid: u32, gid: u32, depth: u32) -
         change_owners(directory.locate(Path::new(&name?))?, old_uid, uid, gid, depth - 1)?;
     }
     directory.set_owner(uid, Some(gid))
+}
+
+fn map_owners(
+    file: &TaskFile,
+    device: u64,
+    map: &dyn Fn(u32, u32) -> (u32, u32),
+    depth: u32,
+) -> io::Result<()> {
+    let status = file.status()?;
+    if status.device != device {
+        return Ok(());
+    }
+    if status.kind == FileKind::Directory && depth > 0 {
+        let directory = TaskDir(file.try_clone()?);
+        for name in directory.list()? {
+            match directory.locate(Path::new(&name?)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                found => map_owners(&found?, device, map, depth - 1)?,
+            }
+        }
+    }
+    let (uid, gid) = map(status.uid, status.gid);
+    if uid == status.uid && gid == status.gid { Ok(()) } else { file.set_owner(uid, Some(gid)) }
 }
 
 /// Reports a link in the place of a directory like any other file there.

@@ -197,11 +197,13 @@ fn describe(
     let executor = parent.and_then(|parent| parent.origin.executor.clone());
     let is_elevated = is_elevated || parent.is_some_and(|parent| parent.origin.is_elevated);
     let user = command.user.clone().or_else(|| parent?.origin.user.clone());
+    let team = parent.map(|parent| parent.origin.team.clone()).unwrap_or_default();
     let spec = ContainerSpec {
         container_id: id.clone(),
         framework_id: executor
             .as_ref()
             .map_or(STANDALONE_FRAMEWORK.into(), |(framework_id, _)| framework_id.clone()),
+        team: team.clone(),
         executor: ExecutorInfo::new(id.as_str(), command),
         command_executor: false,
         sandbox: sandbox.strip_prefix(work_dir).unwrap_or(&sandbox).to_owned(),
@@ -211,7 +213,10 @@ fn describe(
         limits,
         container: info.as_ref().and_then(Carried::new),
     };
-    Ok((Relative::new(id, ContainerOrigin { kind, executor, user, is_elevated }, sandbox, resources), spec))
+    Ok((
+        Relative::new(id, ContainerOrigin { kind, executor, team, user, is_elevated }, sandbox, resources),
+        spec,
+    ))
 }
 
 /// Checks that there is room for a new container.

@@ -78,7 +78,8 @@ pub(super) fn create(new: &Relative, user: Option<&str>, ancestors: &[Arc<Relati
     create_directory(&base, last_name(containers)?, 0o755)?;
     let containers = open_containers(containers)?;
     let name = last_name(&new.sandbox)?;
-    create_directory(&containers, name, 0o750)?;
+    // The outermost sandbox protects those in it.
+    create_directory(&containers, name, if ancestors.is_empty() { 0o700 } else { 0o750 })?;
     let sandbox = containers.directory(name)?;
     if sandbox_end::read(&sandbox).is_some() {
         sandbox_end::record(&sandbox, None)?;
@@ -136,7 +137,8 @@ fn guard(sandbox: &Path, guest: Option<u32>) -> io::Result<()> {
     if let Some(guest) = guest {
         users.entry(guest).or_insert(SEARCH);
     }
-    let mut mode = status.mode | owner.map_or(0, |_| GUARDED);
+    // The bits of the group are the mask of the ACL, and must let guests pass.
+    let mut mode = status.mode | owner.map_or(0o010, |_| GUARDED);
     // First, so that the user never lacks access.
     match directory.set_attribute(ACL_ATTRIBUTE, &acl(&users)) {
         // The user then writes as a member of the directory's group, and all users can pass.
@@ -179,12 +181,12 @@ fn named_users(directory: &TaskDir) -> BTreeMap<u32, u16> {
     encoded.get(4..).unwrap_or_default().chunks_exact(8).filter_map(decode).collect()
 }
 
-/// Encodes an ACL with mode 750 and the permissions of further users. Source: `linux/posix_acl_xattr.h`.
+/// Encodes an ACL with mode 700 and the permissions of further users. Source: `linux/posix_acl_xattr.h`.
 fn acl(users: &BTreeMap<u32, u16>) -> Vec<u8> {
     let named = users.iter().map(|(user, permissions)| (NAMED_USER, *permissions, *user));
     // The entries for the owner, the named users, the group, the mask, and others.
     let entries =
-        [(0x01, ALL, 0)].into_iter().chain(named).chain([(0x04, 5, 0), (0x10, ALL, 0), (0x20, 0, 0)]);
+        [(0x01, ALL, 0)].into_iter().chain(named).chain([(0x04, 0, 0), (0x10, ALL, 0), (0x20, 0, 0)]);
     let mut encoded = 2_u32.to_le_bytes().to_vec();
     for (tag, permissions, user) in entries {
         encoded.put_u16_le(tag);

@@ -18,7 +18,7 @@ use crate::host::context::During;
 use crate::host::volumes::volume_paths;
 use crate::isolation::links;
 use crate::launch::init::command_of;
-use crate::plan::{ContainerSpec, LaunchPlan, LaunchSpec, Mount};
+use crate::plan::{Confinement, ContainerSpec, LaunchPlan, LaunchSpec, Mount};
 
 const SHARED_MEMORY: &str = "/dev/shm";
 
@@ -32,8 +32,15 @@ pub(super) fn command_process(record: &ContainerRecord) -> Option<i32> {
     command_of(first, record.heritage.as_ref()?.has_init)
 }
 
-/// Returns the process whose namespaces the children of a container join.
-pub(super) fn entry_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
+/// Returns the process whose namespaces the children of a container join. The command may have moved into namespaces of its
+/// own, but the first process of a PID namespace is Meseta's, and stays in those that the agent has created.
+pub(super) fn namespace_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
+    let entry = entry_process(inner, record)?;
+    Some(if record.heritage.as_ref()?.has_pid_namespace { record.first_process() } else { entry })
+}
+
+/// Returns the process whose user and variables the sessions of a container get.
+fn entry_process(inner: &Inner, record: &ContainerRecord) -> Option<i32> {
     match record.heritage.as_ref()?.root {
         RootKind::Docker => inner.provisioner.docker_pid(&record.container_id),
         RootKind::Host | RootKind::Image { .. } => command_process(record),
@@ -69,7 +76,7 @@ pub(super) fn check_parent(
         }
         _ => {}
     }
-    entry_process(inner, parent).ok_or_else(|| NotFound(parent.container_id.clone()))
+    namespace_process(inner, parent).ok_or_else(|| NotFound(parent.container_id.clone()))
 }
 
 /// Plans that a container joins the cgroups of its parent, if it shares them.
@@ -137,6 +144,7 @@ pub(crate) fn inherit(
         is_default_executor: launch.agent_directory.is_some(),
         first_process: None,
         has_init: launch.has_init(),
+        has_pid_namespace: launch.plan.namespaces.pid,
         terminal: info.tty_info.map(Into::into),
         has_limits: spec.limits != Default::default(),
         plan: of_each_process(&launch.plan),
@@ -190,7 +198,7 @@ fn of_each_process(plan: &LaunchPlan) -> LaunchPlan {
         rlimits: plan.rlimits.clone(),
         capabilities: plan.capabilities.clone(),
         no_new_privileges: plan.no_new_privileges,
-        confinement: plan.confinement.clone(),
+        confinement: Confinement { user_namespace: None, ..plan.confinement.clone() },
         ..LaunchPlan::default()
     }
 }

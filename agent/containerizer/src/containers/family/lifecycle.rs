@@ -16,7 +16,7 @@ use protocol::ContainerId;
 use protocol::wire::v1::ContainerInfo;
 
 use super::directories;
-use super::inherit::{entry_process, shares_ipc};
+use super::inherit::{namespace_process, shares_ipc};
 use super::origin::{ContainerKind, ContainerResult};
 use super::relative::{Relative, Stage};
 use super::table::descendants;
@@ -126,7 +126,7 @@ pub(crate) fn instruct_monitor(
     }
     let id = &record.container_id;
     let neighbor = || {
-        let pid = entry_process(inner, &*parent_of(inner, id)?.record()?)?;
+        let pid = namespace_process(inner, &*parent_of(inner, id)?.record()?)?;
         Some((pid, identity::start_time(pid)?))
     };
     let parent = id
@@ -246,11 +246,13 @@ pub(crate) fn finish(inner: &Inner, mut record: ContainerRecord, end: &Container
     lock(&inner.family.default_executors).remove(&record.first_process());
     let stored = record.has_monitor().then(|| fs::read_link(status_link(inner, &record)).ok()).flatten();
     let stored = stored.as_deref().and_then(Path::to_str);
-    // The exit status of an init process is 128 + the signal that has ended its child.
-    let has_init = record.heritage.as_ref().is_some_and(|heritage| heritage.has_init);
+    // The exit status of an init process is 128 + the signal that has ended its child. Monitors of older agents,
+    // which recorded no PID namespace, have stored only that.
+    let is_of_init =
+        record.heritage.as_ref().is_some_and(|heritage| heritage.has_init && !heritage.has_pid_namespace);
     let to_wait_status = |status: i32| if (129..=192).contains(&status) { status - 128 } else { status << 8 };
     let wait_status = match stored.and_then(|text| text.parse().ok()) {
-        Some(status) if has_init => Some(to_wait_status(identity::exit_status(status))),
+        Some(status) if is_of_init => Some(to_wait_status(identity::exit_status(status))),
         exact => exact.or(end.status.map(to_wait_status)),
     };
     let shared = || (wait_status != Some(0)).then(|| shared_limitation(inner, &relative)).flatten();

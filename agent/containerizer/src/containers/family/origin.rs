@@ -1,7 +1,9 @@
 //! The kinds of containers, their origins and their results.
 
 use protocol::wire::v1::ContainerInfo;
-use protocol::{CommandInfo, ContainerId, ExecutorId, FrameworkId, Reason, ResourceLimits, Resources};
+use protocol::{
+    CommandInfo, ContainerId, ExecutorId, FrameworkId, Reason, ResourceLimits, Resources, TeamName,
+};
 use serde::{Deserialize, Serialize};
 
 /// How a container is related to others.
@@ -29,6 +31,9 @@ pub struct ContainerOrigin {
     pub kind: ContainerKind,
     /// The executor of the outermost container. Absent if that is standalone.
     pub executor: Option<(FrameworkId, ExecutorId)>,
+    /// The team of the outermost container.
+    #[serde(default)]
+    pub team: TeamName,
     /// Absent for the agent's own user.
     pub user: Option<String>,
     /// Whether an operator has given this container, or one above it, another user or privileges.

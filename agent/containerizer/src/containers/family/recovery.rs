@@ -39,8 +39,13 @@ pub(crate) async fn restore(
     let mut ended = Vec::new();
     for record in &records {
         let id = &record.container_id;
-        let older =
-            ContainerOrigin { kind: ContainerKind::Executor, executor: None, user: None, is_elevated: false };
+        let older = ContainerOrigin {
+            kind: ContainerKind::Executor,
+            executor: None,
+            team: Default::default(),
+            user: None,
+            is_elevated: false,
+        };
         let origin = record.heritage.as_ref().map_or(older, |heritage| heritage.origin.clone());
         let kind = origin.kind;
         let same_boot = record.boot_id == inner.records.boot_id;

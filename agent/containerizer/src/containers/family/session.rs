@@ -8,7 +8,7 @@ use linux::procfs::{Environment, Stat};
 use super::error::InheritError;
 use super::heritage::{Heritage, PRIVATE_VARIABLES, RootKind};
 use crate::host::context::During;
-use crate::plan::{Capabilities, ContainerSpec, LaunchSpec, SeccompProfile, UserIds};
+use crate::plan::{Capabilities, ContainerSpec, LaunchSpec, SeccompProfile, UserIds, UserNamespace};
 use crate::provisioner::image::users;
 
 /// Number of `CAP_MKNOD` in `linux/capability.h`.
@@ -35,8 +35,8 @@ pub(super) fn plan(
     launch.session_directory = Some(working_dir.clone());
     launch.user = None;
     let confinement = &mut launch.plan.confinement;
-    // The recorded path ends with the agent's process.
-    confinement.user_namespace = (*first_id != 0).then(|| format!("/proc/{pid}/ns/user").into());
+    confinement.user_namespace =
+        (*first_id != 0).then(|| UserNamespace::Existing(format!("/proc/{pid}/ns/user").into()));
     let is_confined_by_user =
         *first_id == 0 && parent.origin.user.as_ref().is_some_and(|user| user != "root");
     match &spec.executor.command.user {

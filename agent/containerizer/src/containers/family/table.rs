@@ -64,6 +64,7 @@ impl Family {
         let origin = ContainerOrigin {
             kind: ContainerKind::Executor,
             executor,
+            team: spec.team.clone(),
             user: spec.user.clone(),
             is_elevated: false,
         };

@@ -37,7 +37,7 @@ use crate::launch::child::{join_cgroups, read_spec};
 use crate::launch::credentials::{self, CredentialsError};
 use crate::launch::error::LaunchError;
 use crate::launch::output::PipeEnds;
-use crate::plan::{LaunchSpec, UserIds};
+use crate::plan::{LaunchSpec, UserIds, UserNamespace};
 
 /// Makes a logger store what its pipes contain, and exit. Not SIGTERM, which operators send to all processes of the
 /// program at once, while tasks still write during their shutdown.
@@ -66,7 +66,7 @@ pub(crate) struct LoggerSpec {
     image_user: Option<UserIds>,
     /// ID on the host of user 0 of the image.
     first_id: u32,
-    user_namespace: Option<PathBuf>,
+    user_namespace: Option<UserNamespace>,
     /// Whether the task may ignore the modes of files, if it runs as root.
     overrides_modes: bool,
     settings: LoggerSettings,
@@ -274,11 +274,10 @@ fn create_files(
     Ok(writer)
 }
 
-/// Takes on the user of the container, in its user namespace if it has one.
-#[expect(clippy::disallowed_methods, reason = "the kernel controls these paths")]
+/// Takes on the user of the container, in a user namespace with the same IDs if the container has one.
 fn become_user(spec: &LoggerSpec, user: Option<Account>) -> Result<(), LaunchError> {
-    if let Some(path) = &spec.user_namespace {
-        let namespace = File::open(path).map_err(LaunchError::Streams)?;
+    if let Some(namespace) = &spec.user_namespace {
+        let namespace = namespace.open().map_err(LaunchError::Streams)?;
         setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(CredentialsError::ImageUser)?;
     }
     let image_user = spec.image_user.as_ref().map(|user| Account::from_numbers(user, 0));

@@ -47,11 +47,21 @@ const PASSING_ERRORS: [(&str, Trouble); 12] = [
     ("handshake timeout", Trouble::Silent),
 ];
 
+/// The cases in which the daemon asks the registry for an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PullPolicy {
+    IfMissing,
+    /// Unless the operator has built or loaded the image. The daemon does not record whose login has pulled an image.
+    UnlessLocal,
+    Always,
+}
+
 /// An image that the daemon has.
 pub(crate) struct DockerImage {
     pub(crate) defaults: RuntimeDefaults,
     /// Digest by which its registry serves it. Absent if the daemon names none, or several.
     pub(crate) digest: Option<Digest>,
+    is_from_registry: bool,
 }
 
 /// Marks the error of a pull as passing if the registry has caused it. A daemon that hangs is not asked again.
@@ -111,18 +121,19 @@ impl DockerDaemon {
         Self { client, owner: owner.to_string() }
     }
 
-    /// Pulls an image if it is missing or `force` is set, while `report` returns true.
+    /// Pulls an image if the policy demands it, while `report` returns true.
     pub(crate) fn pull(
         &self,
         name: &str,
-        force: bool,
+        policy: PullPolicy,
         logins: &Logins,
         report: impl Fn(String) -> bool,
     ) -> io::Result<DockerImage> {
         let image = ImageName::parse(name).map_err(io::Error::other)?;
         match self.inspect(name, &image) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Ok(_) if force => {}
+            Ok(_) if policy == PullPolicy::Always => {}
+            Ok(found) if policy == PullPolicy::UnlessLocal && found.is_from_registry => {}
             found => return found,
         }
         let report = |state: String| {
@@ -138,10 +149,11 @@ impl DockerDaemon {
     fn inspect(&self, name: &str, image: &ImageName) -> io::Result<DockerImage> {
         let details: ImageDetails = api::decode(self.client.get(&format!("/images/{name}/json"))?)?;
         let names = details.repo_digests.iter().flatten();
+        let is_from_registry = names.clone().next().is_some();
         let mut digests: Vec<Digest> = names.filter_map(|other| image.digest_in(other)).collect();
         // With several digests, one may be that of this host's architecture, which other hosts cannot run.
         let digest = digests.pop().filter(|_| digests.is_empty());
-        Ok(DockerImage { defaults: details.config.unwrap_or_default(), digest })
+        Ok(DockerImage { defaults: details.config.unwrap_or_default(), digest, is_from_registry })
     }
 
     fn download(

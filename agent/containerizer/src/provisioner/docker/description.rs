@@ -17,8 +17,8 @@ use super::api::{
 };
 use super::daemon::{AGENT_LABEL, CONTAINER_LABEL, DockerDaemon, container_name};
 use super::error::DockerError;
-use super::native;
 use super::parameters::{self, apply};
+use super::{native, team_network};
 use crate::host::account::Account;
 use crate::host::context::During;
 use crate::host::files;
@@ -40,6 +40,9 @@ pub(crate) struct DockerContainer {
     pub(super) directory: PathBuf,
     pub(super) body: CreateRequest,
     pub(super) network: Option<Carried<NetworkInfo>>,
+    /// The network of the daemon that replaces the requested one.
+    #[serde(skip)]
+    team_network: Option<&'static str>,
 }
 
 /// Returns the limits for the resources of a container. Source: Mesos.
@@ -115,6 +118,7 @@ impl DockerContainer {
             directory,
             body,
             network: Carried::new(&native::network(info)),
+            team_network: None,
         }
     }
 
@@ -157,6 +161,12 @@ impl DockerContainer {
             Some(user.map(Account::ids).map_or("0".to_owned(), |(uid, gid)| format!("{uid}:{gid}")));
     }
 
+    /// Moves the container of a team away from the daemon's default bridge. May block.
+    pub(crate) fn separate_network(&mut self, info: &ContainerInfo) -> Result<(), DockerError> {
+        self.team_network = team_network::replacement(&self.daemon, native::network(info).name())?;
+        Ok(())
+    }
+
     /// Completes the description, and returns it for the proxy.
     pub(crate) fn finish(
         mut self,
@@ -171,7 +181,7 @@ impl DockerContainer {
         if !files::is_plain_name(network.name()) {
             return Err(DockerError::NetworkName { name: network.name().to_owned() });
         }
-        self.body.host_config.network_mode = Some(network.name().to_owned());
+        self.body.host_config.network_mode = Some(self.team_network.unwrap_or(network.name()).to_owned());
         for parameter in info.docker.iter().flat_map(|docker| &docker.parameters) {
             if parameter.key == "label"
                 && [AGENT_LABEL, CONTAINER_LABEL].iter().any(|own| parameter.value.starts_with(own))

@@ -10,6 +10,10 @@ pub(crate) enum DockerError {
     NeedsRoot { feature: String },
     #[error("'{name}' is not the name of a Docker network")]
     NetworkName { name: String },
+    #[error(
+        "this daemon cannot isolate teams on its bridge; use a container of type MESOS, or another network"
+    )]
+    SharedBridge,
     #[error("the labels {AGENT_LABEL} and {CONTAINER_LABEL} are reserved")]
     ReservedLabel,
     #[error("Docker cannot mount secrets or images as volumes; use a container of type MESOS")]

@@ -11,6 +11,7 @@ pub(super) mod error;
 pub(super) mod native;
 mod parameters;
 mod proxy;
+mod team_network;
 
 pub use daemon::DockerSettings;
 pub use proxy::proxy_main;

@@ -35,6 +35,11 @@ impl fmt::Display for Digest {
 }
 
 impl Digest {
+    /// Returns the first 64 bits.
+    pub(crate) fn number(&self) -> u64 {
+        u64::from_str_radix(&self.hex()[..16], 16).expect("a digest has hexadecimal digits")
+    }
+
     pub fn of(bytes: impl AsRef<[u8]>) -> Self {
         Self::from_hash(ring::digest::digest(&SHA256, bytes.as_ref()).as_ref())
     }

@@ -230,6 +230,7 @@ impl Puller<'_> {
             layers: [&[EMPTY_LAYER.to_owned()], below].concat(),
             directory: self.store.path("staging").join(name),
             first_id: self.first_id,
+            stored_first_id: None,
         };
         files::remove(&overlay.directory)?;
         self.ensure_room(DiskSpace::at(&overlay.store)?)?;

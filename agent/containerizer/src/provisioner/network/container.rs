@@ -11,7 +11,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, fstatfs};
 use protocol::container::{BRIDGE_NETWORK, NO_NETWORK};
 use protocol::wire::v1::NetworkInfo;
-use protocol::{Carried, ContainerId};
+use protocol::{Carried, ContainerId, TeamName};
 use serde::{Deserialize, Serialize};
 
 use super::bridge;
@@ -74,13 +74,14 @@ impl ContainerNetwork<'_> {
     pub(crate) fn create(
         &self,
         settings: &NetworkSettings,
+        team: &TeamName,
         requests: &[NetworkInfo],
         hostname: &str,
     ) -> Result<(), StepError> {
         let namespace = self.create_namespace().during("cannot create a network namespace")?;
         let mut attachments = Vec::new();
         for request in requests.iter().filter(|request| request.name() != NO_NETWORK) {
-            self.add(settings, &namespace, request, &mut attachments)
+            self.add(settings, team, &namespace, request, &mut attachments)
                 .during(format_args!("cannot join the network '{}'", request.name()))?;
         }
         let of_plugins = attachments.iter().filter_map(|one| one.plugins.as_ref()?.resolver());
@@ -123,6 +124,7 @@ impl ContainerNetwork<'_> {
     fn add(
         &self,
         settings: &NetworkSettings,
+        team: &TeamName,
         namespace: &File,
         request: &NetworkInfo,
         all: &mut Vec<Attachment>,
@@ -143,7 +145,7 @@ impl ContainerNetwork<'_> {
             Some(plugins) => plugins
                 .add(&Interface { container_id, name, namespace: &self.namespace(), directory })
                 .map(|()| plugins.addresses())?,
-            None => vec![bridge::add(settings, container_id, namespace, name, request)?.into()],
+            None => vec![bridge::add(settings, team, container_id, namespace, name, request)?.into()],
         };
         *status = Carried::new(&NetworkInfo {
             ip_addresses: addresses.iter().copied().map(describe_address).collect(),

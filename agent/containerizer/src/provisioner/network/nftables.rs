@@ -18,10 +18,18 @@ const REGISTER: i32 = libc::NFT_REG_1;
 pub(super) enum Term<'a> {
     From(Subnet),
     To(Subnet),
-    ToThisHost,
+    ToThisHost(bool),
+    /// The route to the source does not lead through the input interface.
+    FromOtherLink,
+    /// The route to the destination does not lead through the input interface.
+    ToOtherLink,
+    /// The sender is a process of this host whose user is not root.
+    FromOrdinaryUser,
     /// Number of the protocol, and destination port.
     ToPort(u8, u16),
+    /// The name of the input interface starts with this text.
     InputInterface(&'a str, bool),
+    /// The name of the output interface starts with this text.
     OutputInterface(&'a str, bool),
     /// The destination of the connection has been translated.
     Redirected(bool),
@@ -62,8 +70,7 @@ impl Term<'_> {
                 compare(true, &subnet.address.octets()),
             ]
         };
-        let interface =
-            |key, name: &str, equal| vec![meta(key), compare(equal, format!("{name:\0<16}").as_bytes())];
+        let interface = |key, name: &str, equal| vec![meta(key), compare(equal, name.as_bytes())];
         let connection = |key, bits: u32, any: bool| {
             vec![expression("ct", &[REGISTER, key], &[]), mask(bits.to_ne_bytes()), compare(!any, &[0; 4])]
         };
@@ -71,12 +78,24 @@ impl Term<'_> {
         let destination_translated = 1 << 5;
         let address_type = 3;
         let of_destination = 2;
+        let of_source = 1;
+        let output_interface = 1;
+        let through_input = 1 << 3;
+        let other_link = |end: i32| {
+            vec![
+                expression("fib", &[REGISTER, output_interface, end | through_input], &[]),
+                compare(true, &[0; 4]),
+            ]
+        };
         match *self {
             Self::From(subnet) => address(12, subnet),
             Self::To(subnet) => address(16, subnet),
-            Self::ToThisHost => vec![
+            Self::FromOtherLink => other_link(of_source),
+            Self::ToOtherLink => other_link(of_destination),
+            Self::FromOrdinaryUser => vec![meta(libc::NFT_META_SKUID), compare(false, &[0; 4])],
+            Self::ToThisHost(is) => vec![
                 expression("fib", &[REGISTER, address_type, of_destination], &[]),
-                compare(true, &u32::from(libc::RTN_LOCAL).to_ne_bytes()),
+                compare(is, &u32::from(libc::RTN_LOCAL).to_ne_bytes()),
             ],
             Self::ToPort(protocol, port) => vec![
                 meta(libc::NFT_META_L4PROTO),
@@ -115,6 +134,7 @@ pub(super) struct Chain(&'static str, &'static str, i32, i32);
 impl Chain {
     pub(super) const RAW: Self = Self("raw", "filter", libc::NF_INET_PRE_ROUTING, libc::NF_IP_PRI_RAW);
     pub(super) const FORWARD: Self = Self("forward", "filter", libc::NF_INET_FORWARD, libc::NF_IP_PRI_FILTER);
+    pub(super) const LOCAL: Self = Self("local", "filter", libc::NF_INET_LOCAL_OUT, libc::NF_IP_PRI_FILTER);
     pub(super) const PREROUTING: Self =
         Self("prerouting", "nat", libc::NF_INET_PRE_ROUTING, libc::NF_IP_PRI_NAT_DST);
     pub(super) const OUTPUT: Self = Self("output", "nat", libc::NF_INET_LOCAL_OUT, libc::NF_IP_PRI_NAT_DST);

@@ -214,3 +214,28 @@ fn podman_runs_tasks_like_docker() {
     check_basics(&test);
     test.wait_until_clean();
 }
+
+#[test]
+#[ignore = "system test: needs root and Docker"]
+fn teams_in_docker_share_neither_the_bridge_nor_pulled_images() {
+    let test = ImageCluster::start("dockerd", &FLAGS);
+    let _containerd = start_containerd();
+    let _dockerd = start_dockerd();
+    shell("ip address add 192.0.2.1/32 dev lo");
+    let task = |team, script: &str| {
+        of_team(team, in_docker(&test, script)).with("container.docker.network", "BRIDGE")
+    };
+    let web = task("a", SERVER).with("health_check", health_check("http", json!({"port": 80})));
+    let mapping = json!({"host_port": 31000, "container_port": 80});
+    test.launch_with("web", "ports:[31000-31000]", web.with("container.docker.port_mappings", [mapping]));
+    let address = addresses(&test.running("web", true)).remove(0);
+    let pulls = test.registry.requests("busybox/manifests");
+    let script = format!("timeout 60 wget -qO- 192.0.2.1:31000; not timeout 1 wget -qO- {address}");
+    assert_eq!(test.run("stranger", task("b", &script)), "hello");
+    assert!(test.registry.requests("busybox/manifests") > pulls, "the registry must check the login");
+    let by_id = json!([{"name": shell("docker network ls -qf name=bridge")}]);
+    let by_id =
+        task("b", "true").with("container.docker.network", "USER").with("container.network_infos", by_id);
+    test.fails("id", by_id, "not the name of a Docker network");
+    test.kill("web");
+}

@@ -11,6 +11,7 @@ mod pods;
 mod pulls;
 mod registry;
 mod room;
+mod teams;
 mod volumes;
 
 use std::fs;
@@ -279,6 +280,11 @@ impl With for Value {
         *path.split('.').fold(&mut self, |object, name| &mut object[name]) = value.into();
         self
     }
+}
+
+/// Gives a task to a team.
+fn of_team(team: &str, task: Value) -> Value {
+    task.with("labels.labels", json!([{"key": "meseta.team", "value": team}]))
 }
 
 /// A script that serves "hello" on port 80.

@@ -51,9 +51,8 @@ fn volumes_of_all_kinds_appear_in_an_image() {
     test.wait_until_clean();
 }
 
-#[test]
-#[ignore = "system test: needs root and tools for images"]
-fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
+/// Returns a cluster with a persistent volume at `/data`, and the resources of a task that uses it.
+fn cluster_with_volume() -> (ImageCluster, Resources) {
     let mut test = ImageCluster::start("", &["--resources=cpus:4;mem:1024;disk(db):100"]);
     let disk = json!({"persistence": {"id": "v"}, "volume": {"mode": "RW", "container_path": "/data"}});
     let scalar = |name: &str, value: u32| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
@@ -67,6 +66,34 @@ fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
     let resources = json!([scalar("cpus", 1), scalar("mem", 32), volume]);
     let resources = Resources::from_json(&resources.to_string()).unwrap();
     test.framework = TestFramework::start_in_role(&test.cluster, "db", true, "db".into());
+    (test, resources)
+}
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn volume_stays_usable_for_a_teammate_and_with_the_ids_of_a_team() {
+    let (test, resources) = cluster_with_volume();
+    let run = |id, team, account: &str, script| {
+        let task = of_team(team, in_image("busybox", script)).with("command.user", account);
+        let variable = json!({"name": "MESETA_IMAGE_USER", "value": "root"});
+        test.launch_using(id, resources.clone(), task.with("command.environment.variables", [variable]));
+        test.finished(id)
+    };
+    run(
+        "older",
+        "default",
+        "daemon",
+        "umask 077; cd /data; mkdir db; touch db/a db/b; chown 999:999 db db/b",
+    );
+    let list = "chown 999 /data; stat -c %u:%g /data/db/*";
+    assert_eq!(run("first", "a", "daemon", list), "0:0 999:999");
+    assert_eq!(run("teammate", "a", "nobody", list), "0:0 999:999");
+}
+
+#[test]
+#[ignore = "system test: needs root and tools for images"]
+fn persistent_volumes_keep_the_owners_that_an_image_has_set() {
+    let (test, resources) = cluster_with_volume();
     let run_as = |user: &str, script: &str| {
         let id = format!("task{}", test.framework.histories().len());
         test.launch_using(&id, resources.clone(), in_image("busybox", script).with("command.user", user));
