@@ -34,7 +34,7 @@ pub(super) fn to_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).expect("all keys of a policy must be strings")
 }
 
-fn from_json<T: serde::de::DeserializeOwned>(json: &str) -> Decoded<T> {
+pub(super) fn from_json<T: serde::de::DeserializeOwned>(json: &str) -> Decoded<T> {
     serde_json::from_str(json).map_err(|error| format!("the policy is invalid: {error}"))
 }
 
