@@ -167,10 +167,13 @@ impl Agent {
             let owner = Owner::of(&task.labels, framework);
             let principal = if trusts_labels { &owner.submitter } else { &framework.principal };
             let subject = Subject { level: Some(Level::Framework), principal: principal.clone() };
-            // The master has decided that the framework may act for this owner.
-            let of_owner =
-                FrameworkInfo { labels: owner.labels(), principal: owner.submitter, ..framework.clone() };
-            authorize_task(&policy, &subject, &of_owner, None, task)
+            // ACLs name no teams, so the task is checked as if its submitter had a framework of its own.
+            let own = FrameworkInfo { labels: Vec::new(), principal: principal.clone(), ..framework.clone() };
+            let mut task = TaskInfo { labels: Vec::new(), ..task.clone() };
+            if let Some(executor) = &mut task.executor {
+                executor.labels.clear();
+            }
+            authorize_task(&policy, &subject, &own, None, &task)
         });
         let reason = match work {
             TaskOrGroup::Task(_) => Reason::TaskUnauthorized,
