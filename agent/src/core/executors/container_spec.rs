@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use protocol::container::ResolvedImage;
 use protocol::notation::Span;
 use protocol::resources::Scalar;
-use protocol::team::{SUBMITTER_LABEL, TEAM_LABEL};
 use protocol::{
     Carried, Command, CommandInfo, ContainerId, ExecutorInfo, FrameworkId, FrameworkInfo, Owner, Resource,
     ResourceLimits, Resources, Role, TaskInfo, TaskStatus, wire,
@@ -202,10 +201,8 @@ pub(in crate::core) fn command_executor_info(framework_id: &FrameworkId, task: &
     ]
     .into_iter()
     .collect::<Resources>();
-    let owner_labels =
-        task.labels.iter().filter(|label| [TEAM_LABEL, SUBMITTER_LABEL].contains(&label.key.as_str()));
-    info.labels.extend(owner_labels.cloned());
     info.shutdown_grace_period = None;
+    // They also name the owner of the sandbox.
     info.labels.clone_from(&task.labels);
     info
 }

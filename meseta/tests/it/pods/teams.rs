@@ -104,6 +104,21 @@ fn team_sees_a_task_but_only_its_account_enters_it() {
 }
 
 #[test]
+fn commands_log_in_at_agents_only_with_tickets() {
+    let team = TeamCluster::start();
+    let cluster = &team.cluster;
+    let admin = cluster.token_of("ada", "admin");
+    for line in [format!("exec --via=agent {} true", team.field("id")), "image prune".to_owned()] {
+        let (status, _, stderr) = cluster.start_as(&admin, &line).wait();
+        assert!(status.success(), "{line}: {stderr:?}");
+    }
+    let log = || fs::read_to_string(cluster.path("agent/audit.log")).unwrap();
+    eventually(true, || log().contains("WAIT_CONTAINER"));
+    let log = log();
+    assert!(log.contains(r#""role":"ticket""#) && !log.contains(r#""role":"admin""#), "{log}");
+}
+
+#[test]
 fn session_ends_when_its_user_leaves_the_team() {
     let TeamCluster { _run, cluster, task, .. } = &mut TeamCluster::start();
     let id = child(&task["container_id"], "shell");
